@@ -4,9 +4,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/exit_code.h"
-#include "base/json_depth.h"
+#include "base/json.h"
 #include "base/redact.h"
-#include "net/exact_json.h"
 
 namespace p2p::agent {
 

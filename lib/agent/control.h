@@ -7,7 +7,7 @@
 // change is on disk when "done" or "ready" is sent.
 //
 // agent/requests.h declares the requests, and the header of each service their events. Strings may
-// hold any bytes (net/exact_json.h).
+// hold any bytes (base/json.h).
 #pragma once
 
 #include <filesystem>

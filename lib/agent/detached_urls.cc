@@ -5,8 +5,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "agent/fetch_json.h"
+#include "base/json.h"
 #include "engine/cache/cache.h"
-#include "net/exact_json.h"
 #include "net/log.h"
 
 namespace p2p::agent {

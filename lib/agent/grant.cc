@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
+#include "base/json.h"
 #include "crypto/derived_key.h"
 
 namespace p2p::agent {
@@ -103,8 +104,7 @@ Error revoked_grant(const GrantId& id) {
 }
 
 Result<Link> link_in(const nlohmann::json& request) {
-  const auto text = request.find("link");
-  return Link::parse(text != request.end() && text->is_string() ? text->get<std::string>() : "");
+  return Link::parse(json_text(request, "link"));
 }
 
 Result<nlohmann::json> granted_request(const nlohmann::json& request, const Keyring& keys) {

@@ -7,11 +7,11 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "agent/service_status.h"
+#include "base/json.h"
 #include "content/link.h"
 #include "engine/http_body.h"
 #include "engine/network.h"
 #include "http/metrics.h"
-#include "net/json_text.h"
 
 namespace p2p::agent {
 namespace {
@@ -39,14 +39,15 @@ std::optional<Place> place_of(const Manifest& manifest, const std::string& path)
   return std::nullopt;
 }
 
+// Concatenated, since a tree of JSON values for a million files takes many times the memory.
 std::string list_of(const Manifest& manifest) {
-  net::JsonWriter json;
-  json.begin_object().field("name", manifest.name).key("files").begin_array();
+  std::string json = absl::StrCat(R"({"name":)", json_quoted(manifest.name), R"(,"files":[)");
   const std::vector<bool> is_private = private_entries(manifest);
   for (std::size_t i = 0; i < manifest.entries.size(); ++i)
     if (const p2p::Entry& entry = manifest.entries[i]; entry.is_file() && !is_private[i])
-      json.begin_object().field("path", entry.path).field("bytes", entry.size_bytes).end_object();
-  return json.end_array().end_object().take() + "\n";
+      absl::StrAppend(&json, json.ends_with('[') ? "" : ",", R"({"path":)", json_quoted(entry.path),
+                      R"(,"bytes":)", entry.size_bytes, "}");
+  return std::move(json) + "]}\n";
 }
 
 // A content's id as it is spelled in full; nothing for anything else.

@@ -2,6 +2,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/fetch_json.h"
+#include "base/json.h"
 #include "crypto/digest.h"
 
 namespace p2p::agent {
@@ -59,8 +60,7 @@ Requests own_requests() {
 }
 
 const std::string& own_requests_tag() {
-  static const std::string tag =
-      chunk_digest(bytes_of(nlohmann::json(own_requests()).dump())).hex();
+  static const std::string tag = chunk_digest(bytes_of(json_line(own_requests()))).hex();
   return tag;
 }
 

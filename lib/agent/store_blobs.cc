@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "base/json.h"
 #include "crypto/digest.h"
 #include "crypto/sha256.h"
 #include "engine/cache/cache.h"
@@ -61,12 +62,12 @@ Bytes encode_name_record(const std::string& name, const NameRecord& record) {
                          {"told", record.told}};
   if (!record.fields.empty()) json["fields"] = record.fields;
   if (record.is_fixed) json["fixed"] = true;
-  const std::string text = json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+  const std::string text = json_line(json);
   return Bytes(text.begin(), text.end());
 }
 
 std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& name) {
-  const auto json = nlohmann::json::parse(bytes.begin(), bytes.end(), nullptr, false);
+  const auto json = parse_untrusted_json(text_of(bytes));
   if (!json.is_object()) return std::nullopt;
   try {
     const auto digest = parse_sha256(json.at("sha256").get<std::string>());
@@ -94,8 +95,8 @@ StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent)
 
 Status StoreBlobs::restore(std::string_view text) {
   for (const absl::string_view line : absl::StrSplit(std::string(text), '\n', absl::SkipEmpty())) {
-    const auto json = nlohmann::json::parse(line.begin(), line.end(), nullptr, false);
-    if (!json.contains("name") || !json.at("name").is_string()) continue;
+    const auto json = parse_untrusted_json({line.data(), line.size()});
+    if (!json_member(json, "name").is_string()) continue;
     const std::string name = json.at("name");
     if (const auto record = decode_name_record(bytes_of({line.data(), line.size()}), name);
         record && !names_.contains(name))

@@ -18,6 +18,7 @@
 
 #include "base/endpoint.h"
 #include "base/hex_id.h"
+#include "base/json.h"
 #include "base/result.h"
 #include "base/time.h"
 

@@ -4,26 +4,13 @@
 #include <cstdint>
 #include <utility>
 
+#include "base/utf8.h"
+
 namespace p2p {
 namespace {
 
 constexpr std::string_view kUtf8Mark = "\xef\xbb\xbf";
 constexpr std::uint32_t kMark = 0xfeff;
-
-void append_utf8(std::uint32_t point, std::string& text) {
-  const auto byte = [](std::uint32_t value) { return static_cast<char>(value); };
-  if (point < 0x80) {
-    text += byte(point);
-  } else if (point < 0x800) {
-    text += {byte(0xc0 | point >> 6), byte(0x80 | (point & 0x3f))};
-  } else if (point < 0x10000) {
-    text +=
-        {byte(0xe0 | point >> 12), byte(0x80 | (point >> 6 & 0x3f)), byte(0x80 | (point & 0x3f))};
-  } else {
-    text += {byte(0xf0 | point >> 18), byte(0x80 | (point >> 12 & 0x3f)),
-             byte(0x80 | (point >> 6 & 0x3f)), byte(0x80 | (point & 0x3f))};
-  }
-}
 
 bool is_between(std::uint32_t value, std::uint32_t first, std::uint32_t last) {
   return value >= first && value <= last;

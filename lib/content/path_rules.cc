@@ -9,6 +9,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
+#include "base/utf8.h"
 
 namespace p2p {
 namespace {
@@ -22,17 +23,12 @@ bool is_control(utf8proc_int32_t point) {
 
 // What is wrong with the characters, or null.
 const char* character_problem(std::string_view text, Bidi bidi) {
-  const auto* at = reinterpret_cast<const utf8proc_uint8_t*>(text.data());
-  const auto* end = at + text.size();
-  while (at != end) {
-    utf8proc_int32_t point = *at;
-    // Most names are ASCII; the library refuses overlong forms and surrogates in the others.
-    const utf8proc_ssize_t used = point < 0x80 ? 1 : utf8proc_iterate(at, end - at, &point);
-    if (used <= 0) return "is not valid UTF-8";
+  while (!text.empty()) {
+    const std::int32_t point = take_character(text).point;
+    if (point < 0) return "is not valid UTF-8";
     if (is_control(point)) return "has a control character";
     if (bidi == Bidi::kRefused && is_direction_mark(point))
       return "has a bidirectional text control character, which can disguise its name";
-    at += used;
   }
   return nullptr;
 }

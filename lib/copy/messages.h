@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "agent/fetch_json.h"
+#include "base/json.h"
 #include "copy/frames.h"
-#include "net/exact_json.h"
 
 namespace p2p::copy {
 

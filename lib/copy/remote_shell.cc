@@ -11,6 +11,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "base/json.h"
 
 namespace p2p::copy {
 namespace {
@@ -182,9 +183,9 @@ void RemoteShell::upload_from(const std::string& bytes, std::size_t offset) {
 // `p2p cp-host` logs JSON. Other lines are from ssh or the shell, and may explain a failure.
 void RemoteShell::on_error_line(std::optional<std::string_view> line) {
   if (!line) return;
-  const auto logged = nlohmann::json::parse(*line, nullptr, false);
-  if (logged.contains("message") && logged["message"].is_string())
-    return handlers_.on_warning(logged["message"].get<std::string>());
+  const nlohmann::json logged = parse_untrusted_json(*line);
+  if (json_member(logged, "message").is_string())
+    return handlers_.on_warning(json_text(logged, "message"));
   std::string text(line->substr(0, kMaxShellLineBytes));
   absl::StripAsciiWhitespace(&text);
   if (!text.empty()) last_errors_.push_back(std::move(text));

@@ -12,23 +12,16 @@
 #include <iterator>
 #include <sstream>
 
+#include "absl/strings/str_replace.h"
+#include "base/utf8.h"
 #include "base/version.h"
-#include "net/json_text.h"
 
 namespace p2p::http {
 namespace {
 
 std::string escaped(std::string_view text, bool quotes) {
-  std::string out;
-  for (const char c : net::valid_utf8(text)) {
-    if (c == '\n') {
-      out += "\\n";
-      continue;
-    }
-    if (c == '\\' || (quotes && c == '"')) out.push_back('\\');
-    out.push_back(c);
-  }
-  return out;
+  return absl::StrReplaceAll(valid_utf8(text),
+                             {{"\n", "\\n"}, {"\\", "\\\\"}, {"\"", quotes ? "\\\"" : "\""}});
 }
 
 std::string number_text(double value) {

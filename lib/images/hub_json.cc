@@ -3,7 +3,7 @@
 #include <mutex>
 #include <nlohmann/json.hpp>
 
-#include "base/json_depth.h"
+#include "base/json.h"
 
 namespace p2p::images {
 namespace {
@@ -33,11 +33,10 @@ SharedText without_xet(SharedText json) {
 }
 
 RepositoryInfo parse_repository_info(std::string_view json) {
-  if (is_nested_too_deeply(json)) return {};
   const std::lock_guard lock(parsing_hub_json);
-  const ordered_json parsed = ordered_json::parse(json, nullptr, false);
+  const nlohmann::json parsed = parse_untrusted_json(json);
   RepositoryInfo info;
-  if (parsed.contains("sha") && parsed["sha"].is_string()) info.commit = parsed["sha"];
+  info.commit = json_text(parsed, "sha");
   if (parsed.contains("private") && parsed.contains("gated"))
     info.is_open = parsed["private"] == false && parsed["gated"] == false;
   return info;

@@ -9,16 +9,13 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "base/json_depth.h"
+#include "base/json.h"
 #include "crypto/sha256.h"
-#include "origin/json_fields.h"
 
 namespace p2p::images {
 namespace {
 
 using nlohmann::json;
-using origin::json_member;
-using origin::json_text;
 
 constexpr char kOciIndex[] = "application/vnd.oci.image.index.v1+json";
 constexpr char kOciManifest[] = "application/vnd.oci.image.manifest.v1+json";
@@ -138,7 +135,7 @@ Result<ImageManifest> parse_image_manifest(std::string_view text) {
     return Error{ErrorCode::kLimit, absl::StrCat("the image manifest is larger than ",
                                                  kMaxImageManifestBytes, " bytes")};
   if (is_nested_too_deeply(text)) return malformed("it is nested too deeply");
-  const json whole = json::parse(text, nullptr, false);
+  const json whole = parse_untrusted_json(text);
   if (!whole.is_object()) return malformed("it is not a JSON object");
   ImageManifest manifest;
   manifest.media_type = json_text(whole, "mediaType");
@@ -146,9 +143,9 @@ Result<ImageManifest> parse_image_manifest(std::string_view text) {
     return malformed("its media type is invalid");
   std::vector<const json*> items;
   const auto add_list = [&](const char* key) {
-    const auto list = whole.find(key);
-    if (list == whole.end() || !list->is_array()) return false;
-    for (const json& item : *list) items.push_back(&item);
+    const json& list = json_member(whole, key);
+    if (!list.is_array()) return false;
+    for (const json& item : list) items.push_back(&item);
     return true;
   };
   if (add_list("manifests")) {

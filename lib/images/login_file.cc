@@ -1,20 +1,19 @@
 #include "images/login_file.h"
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "origin/json_fields.h"
+#include "base/json.h"
 
 namespace p2p::images {
 namespace {
 
-using origin::json_text;
-
 Result<nlohmann::json> login_object(std::string_view text) {
-  nlohmann::json object = origin::parse_untrusted_json(text);
+  nlohmann::json object = parse_untrusted_json(text);
   if (!object.is_object()) return Error{ErrorCode::kMalformed, "it is not a JSON object"};
   return Result<nlohmann::json>(std::move(object));
 }

@@ -8,11 +8,11 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "agent/service_status.h"
+#include "base/json.h"
 #include "engine/network.h"
 #include "images/image_service.h"
 #include "images/route.h"
 #include "images/tokens.h"
-#include "net/json_text.h"
 #include "net/log.h"
 #include "origin/url.h"
 
@@ -189,10 +189,9 @@ void answer_registry_call(Call& call, const Route& route, Source& source,
 
 void send_registry_error(http::HttpReply& reply, int status, std::string_view code,
                          std::string_view message) {
-  net::JsonWriter json;
-  json.begin_object().key("errors").begin_array().begin_object();
-  json.field("code", code).field("message", message);
-  reply.send(status, "application/json", json.end_object().end_array().end_object().take() + "\n",
+  reply.send(status, "application/json",
+             absl::StrCat(R"({"errors":[{"code":)", json_quoted(code), R"(,"message":)",
+                          json_quoted(message), "}]}\n"),
              {{kRegistryVersionHeader, kRegistryVersion}});
 }
 

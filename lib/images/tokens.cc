@@ -1,14 +1,15 @@
 #include "images/tokens.h"
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "base/json.h"
 #include "images/buffer.h"
 #include "net/loop.h"
 #include "origin/headers.h"
-#include "origin/json_fields.h"
 #include "origin/url.h"
 
 namespace p2p::images {
@@ -142,11 +143,11 @@ std::optional<Tokens::Token> Tokens::read_token(const UpstreamReply& reply,
   if (reply.status() != 200) return std::nullopt;
   const SharedText body = read_body(*reply.response, kMaxTokenBytes, stop);
   if (!body) return std::nullopt;
-  const nlohmann::json json = origin::parse_untrusted_json(*body);
+  const nlohmann::json json = parse_untrusted_json(*body);
   for (const char* name : {"token", "access_token"}) {
-    const nlohmann::json& token = origin::json_member(json, name);
+    const nlohmann::json& token = json_member(json, name);
     if (!token.is_string()) continue;
-    const nlohmann::json& expires = origin::json_member(json, "expires_in");
+    const nlohmann::json& expires = json_member(json, "expires_in");
     const std::int64_t stated =
         expires.is_number_integer() ? expires.get<std::int64_t>() : kTokenSeconds;
     const std::chrono::seconds life(std::clamp(stated, kTokenSeconds, kMaxTokenSeconds));

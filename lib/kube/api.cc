@@ -2,6 +2,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/backoff.h"
+#include "base/json.h"
 #include "origin/document.h"
 #include "origin/environment.h"
 #include "origin/retry.h"
@@ -66,7 +67,7 @@ Result<bool> Api::apply(const Change& change, const std::stop_token& stop) {
   P2P_ASSIGN(origin::Request request,
              request_for(change.path + (change.kind == kCreate ? "?fieldManager=p2p" : "")));
   request.method = change.kind == kDelete ? "DELETE" : "PATCH";
-  request.body = change.body.dump();
+  request.body = json_line(change.body);
   request.headers.emplace_back("Content-Type",
                                change.kind == kCreate       ? "application/apply-patch+yaml"
                                : change.kind == kMergePatch ? "application/merge-patch+json"

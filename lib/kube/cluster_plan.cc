@@ -1,6 +1,7 @@
 #include "kube/cluster_plan.h"
 
 #include "absl/strings/str_cat.h"
+#include "base/json.h"
 
 namespace p2p::kube {
 namespace {
@@ -60,7 +61,7 @@ Plan finish_deletion(const json& object, const std::string& path, const std::str
   for (const json& each : all)
     if (each != finalizer) others.push_back(each);
   if (others == all)
-    return {.problems = {absl::StrCat(title, " is being deleted, and waits for ", all.dump())}};
+    return {.problems = {absl::StrCat(title, " is being deleted, and waits for ", json_line(all))}};
   const json metadata = {{"resourceVersion", text_at(object, "metadata.resourceVersion")},
                          {"finalizers", others}};
   return {{{Change::Kind::kMergePatch,
@@ -190,7 +191,7 @@ Plan plan_nodes(const std::vector<ModelVolume>& models, const std::string& start
       plan.changes.push_back({Change::Kind::kMergePatch,
                               "/api/v1/nodes/" + name,
                               {{"metadata", {{"labels", labels}}}},
-                              absl::StrCat("label the node ", name, " with ", labels.dump())});
+                              absl::StrCat("label the node ", name, " with ", json_line(labels))});
   return plan;
 }
 
@@ -201,7 +202,7 @@ std::string check_chart_object(const ChartObject& wanted, const Observed& object
   for (const auto& [path, value] : wanted.fields)
     if (const json& found = field_at(*object, path);
         found != value && !(found.empty() && value.empty()))
-      return absl::StrCat(title, " has the ", path, " ", found.dump(),
+      return absl::StrCat(title, " has the ", path, " ", json_line(found),
                           ", and not that of the values; delete it, and run helm upgrade");
   const auto count = [&](const char* path) {
     const json& number = field_at(*object, path);

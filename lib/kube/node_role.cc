@@ -2,6 +2,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "agent/replica_responses.h"
+#include "base/json.h"
 #include "kube/api.h"
 #include "kube/model_folder.h"
 #include "net/log.h"
@@ -50,7 +51,7 @@ std::string zone_of(const Node& node, const NodeSettings& settings) {
 }
 
 Status write_zone(const NodeSettings& settings, const std::string& zone) {
-  const std::string line = zone.empty() ? "" : "zone = " + nlohmann::json(zone).dump() + "\n";
+  const std::string line = zone.empty() ? "" : "zone = " + json_line(zone) + "\n";
   return write_file_atomically(settings.config, "[agent]\n" + line, {.mode = 0644});
 }
 

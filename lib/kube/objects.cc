@@ -4,7 +4,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "base/json_depth.h"
+#include "base/json.h"
 
 namespace p2p::kube {
 namespace {
@@ -46,17 +46,15 @@ std::string intended_node(const json& pod) {
 }  // namespace
 
 Result<json> parse_json(std::string_view text) {
-  json parsed = is_nested_too_deeply(text) ? json() : json::parse(text, nullptr, false);
+  json parsed = parse_untrusted_json(text);
   if (!parsed.is_object()) return Error{ErrorCode::kMalformed, "expected a JSON object"};
   return parsed;
 }
 
 const json& field_at(const json& object, std::string_view path) {
-  static const json none;
   const std::size_t dot = path.find('.');
-  const auto found = object.find(path.substr(0, dot));
-  if (found == object.end()) return none;
-  return dot == std::string_view::npos ? *found : field_at(*found, path.substr(dot + 1));
+  const json& member = json_member(object, path.substr(0, dot));
+  return dot == std::string_view::npos ? member : field_at(member, path.substr(dot + 1));
 }
 
 std::string text_at(const json& object, std::string_view path) {

@@ -17,9 +17,7 @@ add_library(p2p_net STATIC
   drain_watch.cc
   encrypted_stream.cc
   file_watch.cc
-  exact_json.cc
   fragments.cc
-  json_text.cc
   key_file_watch.cc
   lane.cc
   line_client.cc

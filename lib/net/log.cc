@@ -5,11 +5,11 @@
 
 #include <atomic>
 #include <chrono>
-#include <cstdio>
-#include <ctime>
 
+#include "absl/strings/str_cat.h"
+#include "absl/time/time.h"
+#include "base/json.h"
 #include "base/redact.h"
-#include "net/json_text.h"
 #include "net/terminal_text.h"
 
 namespace p2p::net {
@@ -44,33 +44,22 @@ spdlog::level::level_enum level_of(LogLevel level) {
   return spdlog::level::info;
 }
 
-// RFC 3339, in UTC, to the millisecond.
-std::string time_text(std::chrono::system_clock::time_point now) {
-  const auto milliseconds =
-      std::chrono::floor<std::chrono::milliseconds>(now).time_since_epoch().count();
-  const std::time_t seconds = static_cast<std::time_t>(milliseconds / 1000);
-  std::tm utc{};
-  gmtime_r(&seconds, &utc);
-  char text[64];
-  const std::size_t length = std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &utc);
-  std::snprintf(text + length, sizeof text - length, ".%03dZ",
-                static_cast<int>(milliseconds % 1000));
-  return text;
-}
-
-std::string json_line(spdlog::level::level_enum level, const std::string& text) {
+// The time is that of RFC 3339, in UTC, to the millisecond.
+std::string json_entry(spdlog::level::level_enum level, const std::string& text) {
   const auto name = spdlog::level::to_string_view(level);
-  JsonWriter json;
-  json.begin_object().field("time", time_text(std::chrono::system_clock::now()));
-  json.field("level", std::string_view(name.data(), name.size())).field("message", text);
-  return json.end_object().take();
+  return absl::StrCat(
+      R"({"time":")",
+      absl::FormatTime("%Y-%m-%dT%H:%M:%E3SZ", absl::FromChrono(std::chrono::system_clock::now()),
+                       absl::UTCTimeZone()),
+      R"(","level":)", json_quoted({name.data(), name.size()}), R"(,"message":)", json_quoted(text),
+      "}");
 }
 
 void write(spdlog::level::level_enum level, const std::string& message) {
   if (!logger().should_log(level)) return;
   const std::string text = redact_secrets(message);
   if (auto wipe = before_line.load()) wipe();
-  logger().log(level, format == LogFormat::kJson ? json_line(level, text) : terminal_text(text));
+  logger().log(level, format == LogFormat::kJson ? json_entry(level, text) : terminal_text(text));
 }
 
 }  // namespace

@@ -3,9 +3,10 @@
 #include <utf8proc.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <vector>
 
+#include "absl/strings/str_format.h"
+#include "base/utf8.h"
 #include "content/path_rules.h"
 
 namespace p2p::net {
@@ -18,29 +19,19 @@ bool is_control(utf8proc_int32_t point) {
          is_direction_mark(point);
 }
 
-void append_number(std::string& shown, const char* format, unsigned number) {
-  char spelled[8];
-  std::snprintf(spelled, sizeof spelled, format, number);
-  shown += spelled;
-}
-
 struct Character {
-  std::size_t begin, end;  // in bytes
+  std::size_t begin;  // in bytes
   std::size_t width;
 };
 
 // What is no UTF-8 counts one column a byte.
 std::vector<Character> characters_of(std::string_view text) {
   std::vector<Character> found;
-  for (std::size_t at = 0; at < text.size();) {
-    utf8proc_int32_t point = 0;
-    const utf8proc_ssize_t used =
-        utf8proc_iterate(reinterpret_cast<const utf8proc_uint8_t*>(text.data()) + at,
-                         static_cast<utf8proc_ssize_t>(text.size() - at), &point);
-    const std::size_t end = at + (used > 0 ? static_cast<std::size_t>(used) : 1);
-    const int width = used > 0 ? utf8proc_charwidth(point) : 1;
-    found.push_back({at, end, static_cast<std::size_t>(std::max(width, 0))});
-    at = end;
+  for (std::string_view rest = text; !rest.empty();) {
+    const std::size_t begin = text.size() - rest.size();
+    const std::int32_t point = take_character(rest).point;
+    const int width = point < 0 ? 1 : utf8proc_charwidth(point);
+    found.push_back({begin, static_cast<std::size_t>(std::max(width, 0))});
   }
   return found;
 }
@@ -58,20 +49,15 @@ std::string terminal_text(std::string_view text, Lines lines) {
   std::string shown;
   shown.reserve(text.size() + 16);
   while (!text.empty()) {
-    const auto* at = reinterpret_cast<const utf8proc_uint8_t*>(text.data());
-    utf8proc_int32_t point = *at;
-    const utf8proc_ssize_t used =
-        point < 0x80 ? 1 : utf8proc_iterate(at, static_cast<utf8proc_ssize_t>(text.size()), &point);
-    const auto bytes = static_cast<std::size_t>(std::max<utf8proc_ssize_t>(used, 1));
-    if (used <= 0)
-      append_number(shown, "\\x%02x", *at);
+    const auto [point, bytes] = take_character(text);
+    if (point < 0)
+      absl::StrAppendFormat(&shown, "\\x%02x", static_cast<unsigned char>(bytes[0]));
     else if (!is_control(point) || (lines == Lines::kMany && (point == '\n' || point == '\t')))
-      shown += text.substr(0, bytes);
+      shown += bytes;
     else if (point == '\n')
       shown += "\\n";
     else
-      append_number(shown, "\\u%04x", static_cast<unsigned>(point));
-    text.remove_prefix(bytes);
+      absl::StrAppendFormat(&shown, "\\u%04x", point);
   }
   return shown;
 }

@@ -9,6 +9,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "base/json.h"
 #include "crypto/datagram.h"
 #include "net/log.h"
 #include "node/gossip_service.h"
@@ -30,12 +31,9 @@ struct Kept {
 Result<std::optional<Kept>> read_identity(const std::filesystem::path& path) {
   P2P_ASSIGN(const auto text, read_state_file(path, kMaxStateBytes));
   if (!text) return std::optional<Kept>();
-  const auto json = nlohmann::json::parse(*text, nullptr, /*allow_exceptions=*/false);
-  const bool sound = json.is_object() && json.contains("private_key") && json.contains("epoch") &&
-                     json["private_key"].is_string() && json["epoch"].is_number_unsigned();
-  auto key = sound ? Secret::parse(json["private_key"].get<std::string>())
-                   : Result<Secret>(Error{ErrorCode::kMalformed, ""});
-  if (!key)
+  const nlohmann::json json = parse_untrusted_json(*text);
+  const auto key = Secret::parse(json_text(json, "private_key"));
+  if (!key || !json_member(json, "epoch").is_number_unsigned())
     return Error{ErrorCode::kIo,
                  absl::StrCat(path.string(),
                               " is corrupt; remove it, and this host will join as a new member")};
@@ -58,7 +56,7 @@ Result<std::vector<Endpoint>> read_known(const std::filesystem::path& path) {
 Status keep_identity(const std::filesystem::path& file, const MemberState& state) {
   const nlohmann::json json = {{"private_key", state.identity.private_key.reveal()},
                                {"epoch", state.epoch}};
-  return write_private_file(file, json.dump() + "\n", Replace::kYes);
+  return write_private_file(file, json_line(json) + "\n", Replace::kYes);
 }
 
 }  // namespace

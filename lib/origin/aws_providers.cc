@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <ctime>
+#include <nlohmann/json.hpp>
 #include <set>
 #include <utility>
 
@@ -11,10 +12,10 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
+#include "base/json.h"
 #include "origin/aws_signature.h"
 #include "origin/document.h"
 #include "origin/environment.h"
-#include "origin/json_fields.h"
 #include "origin/retry.h"
 #include "origin/url.h"
 #include "origin/xml.h"

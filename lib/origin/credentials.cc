@@ -3,14 +3,15 @@
 #include <algorithm>
 #include <condition_variable>
 #include <mutex>
+#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "base/json.h"
 #include "origin/document.h"
 #include "origin/environment.h"
-#include "origin/json_fields.h"
 #include "origin/retry.h"
 #include "origin/url.h"
 
@@ -142,7 +143,7 @@ Result<IssuedCredentials> parse_token(std::string_view text, WallTime now) {
   const auto number = [&](const char* key) -> std::optional<std::chrono::seconds> {
     const nlohmann::json& member = json_member(json, key);
     std::uint32_t value = 0;
-    if (!absl::SimpleAtoi(member.is_number() ? member.dump() : json_text(json, key), &value))
+    if (!absl::SimpleAtoi(member.is_number() ? json_line(member) : json_text(json, key), &value))
       return std::nullopt;
     return std::chrono::seconds(value);
   };

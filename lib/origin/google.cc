@@ -1,11 +1,13 @@
 #include "origin/google.h"
 
+#include <nlohmann/json.hpp>
+
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "base/json.h"
 #include "origin/headers.h"
-#include "origin/json_fields.h"
 
 namespace p2p::origin {
 namespace {

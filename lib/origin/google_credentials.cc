@@ -1,15 +1,16 @@
 #include "origin/google_credentials.h"
 
 #include <ctime>
+#include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/strip.h"
+#include "base/json.h"
 #include "crypto/rsa.h"
 #include "origin/credentials.h"
 #include "origin/environment.h"
 #include "origin/headers.h"
-#include "origin/json_fields.h"
 #include "origin/url.h"
 
 namespace p2p::origin {
@@ -39,8 +40,8 @@ Result<Form> google_grant(const nlohmann::json& file, const std::string& token_u
                                  {"aud", token_url},
                                  {"iat", now},
                                  {"exp", now + kAssertionSeconds}};
-  const std::string text =
-      absl::WebSafeBase64Escape(header.dump()) + "." + absl::WebSafeBase64Escape(claims.dump());
+  const std::string text = absl::WebSafeBase64Escape(json_line(header)) + "." +
+                           absl::WebSafeBase64Escape(json_line(claims));
   const auto signature = sign_rs256(field("private_key"), text);
   if (!signature) return Error{ErrorCode::kUsage, "its private_key is not an RSA key in PEM"};
   return Form{{"grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"},

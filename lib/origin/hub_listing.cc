@@ -1,6 +1,7 @@
 #include "origin/hub_listing.h"
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 #include <set>
 #include <utility>
 
@@ -9,12 +10,12 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "base/json.h"
 #include "base/percent_decoding.h"
 #include "crypto/checksum.h"
 #include "crypto/sha256.h"
 #include "origin/document.h"
 #include "origin/environment.h"
-#include "origin/json_fields.h"
 #include "origin/url.h"
 
 namespace p2p::origin {
@@ -99,7 +100,7 @@ class HubLister {
       entry["lfs"]["oid"] = file.sha256->hex();
     else
       entry["oid"] = file.git_hash;
-    absl::StrAppend(&*tree_, tree_->empty() ? "" : ",", entry.dump());
+    absl::StrAppend(&*tree_, tree_->empty() ? "" : ",", json_line(entry));
     if (!file.has_digest() || tree_->size() + 2 > kMaxHubTreeBytes) tree_.reset();
   }
 

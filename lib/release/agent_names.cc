@@ -7,6 +7,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
+#include "base/json.h"
 #include "net/disk_thread.h"
 #include "net/log.h"
 #include "net/saved_state.h"
@@ -366,7 +367,8 @@ struct NameService::State {
     for (const Relay* relay : published) newer.push_back(relay->request());
     for (const absl::string_view line : absl::StrSplit(std::string(text), '\n', absl::SkipEmpty()))
       try {
-        if (auto request = decode_request(json::parse(line))) keep_published(*std::move(request));
+        if (auto request = decode_request(parse_trusted_json({line.data(), line.size()})))
+          keep_published(*std::move(request));
       } catch (const json::exception&) {
         net::log_warn(file.path().string() + " has a corrupt line");
       }

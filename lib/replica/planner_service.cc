@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "agent/json_line.h"
+#include "base/json.h"
 #include "http/metrics.h"
 #include "net/log.h"
 #include "node/node.h"
@@ -200,7 +200,7 @@ std::string PlannerService::page_json() const {
   hosts.resize(std::min(hosts.size(), kMaxShownHosts));
   json["agents"] = nlohmann::json::array();
   for (const HostRow& row : hosts) json["agents"].push_back(row_of(row));
-  return agent::json_line(json);
+  return json_line(json);
 }
 
 void PlannerService::add_metrics(http::MetricsText& metrics) const {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "base/json.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
 #include "os/state_folder.h"
@@ -37,15 +38,13 @@ Result<SeedState> load_seed_state(const ContentId& content) {
     return SeedState{Secret::random(), 0};
   const auto text = read_whole_file(path, kMaxSeedStateBytes);
   if (!text) return Error{ErrorCode::kIo, text.error().message, text.error().cause};
-  const auto json = nlohmann::json::parse(*text, nullptr, /*allow_exceptions=*/false);
-  const bool sound = json.is_object() && json.contains("secret") && json["secret"].is_string();
-  auto secret = sound ? Secret::parse(json["secret"].get<std::string>())
-                      : Result<Secret>(Error{ErrorCode::kMalformed, ""});
+  const nlohmann::json json = parse_untrusted_json(*text);
+  const auto secret = Secret::parse(json_text(json, "secret"));
   if (!secret)
     return Error{
         ErrorCode::kIo,
         absl::StrCat(path.string(), " is corrupt; remove it to give this content a new link")};
-  const bool has_port = json.contains("port") && json["port"].is_number_unsigned();
+  const bool has_port = json_member(json, "port").is_number_unsigned();
   const auto port = has_port ? json["port"].get<std::uint64_t>() : 0;
   return SeedState{*secret, port <= 65535 ? static_cast<std::uint16_t>(port) : std::uint16_t{0}};
 }
@@ -54,7 +53,7 @@ Status save_seed_state(const ContentId& content, const SeedState& state) {
   P2P_TRY(make_state_folder(kSeeds));
   P2P_ASSIGN(const std::filesystem::path path, seed_file(content));
   const nlohmann::json json = {{"secret", state.secret.reveal()}, {"port", state.port}};
-  return write_private_file(path, json.dump() + "\n", Replace::kYes);
+  return write_private_file(path, json_line(json) + "\n", Replace::kYes);
 }
 
 Result<HashCache> open_hash_cache() {

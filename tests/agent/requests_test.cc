@@ -6,8 +6,8 @@ using namespace p2p;
 using namespace p2p::agent;
 using nlohmann::json;
 
+#include "base/json.h"
 #include "base/random.h"
-#include "net/exact_json.h"
 
 namespace {
 

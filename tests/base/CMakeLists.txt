@@ -3,6 +3,7 @@ p2p_test(
   backoff_test.cc
   endpoint_test.cc
   fields_test.cc
+  json_test.cc
   plain_text_test.cc
   random_test.cc
   rate_limiter_test.cc

@@ -7,7 +7,7 @@
 
 #include "agent/fetch_json.h"
 #include "base/check.h"
-#include "base/json_depth.h"
+#include "base/json.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   using namespace p2p;

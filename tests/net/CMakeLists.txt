@@ -8,7 +8,6 @@ p2p_test(net
   file_watch_test.cc
   handshake_rate_test.cc
   hostile_peer.cc
-  json_text_test.cc
   line_server_test.cc
   loop_test.cc
   name_lookups_test.cc

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
-#include "agent/json_line.h"
+#include "base/json.h"
 #include "base/redact.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
@@ -14,11 +14,9 @@ FlagSpec* add_json_flag(CommandSpec& command, bool& value, std::string_view help
   return command.add_flag("--json", value, help)->envname(own_name(command.name, "P2P_JSON"));
 }
 
-void print_json(const nlohmann::json& object) { print(agent::json_line(object) + "\n"); }
+void print_json(const nlohmann::json& object) { print(json_line(object) + "\n"); }
 
-void print_json_event(const nlohmann::json& event) {
-  print_or_warn(agent::json_line(event) + "\n");
-}
+void print_json_event(const nlohmann::json& event) { print_or_warn(json_line(event) + "\n"); }
 
 std::string_view json_cause(ExitCode code, Cause cause) {
   if (cause != Cause::kUnknown) return cause_name(cause);

@@ -8,7 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
-#include "agent/json_line.h"
+#include "base/json.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
@@ -114,11 +114,11 @@ void SeedProgress::print_progress(const engine::Uploads& uploads) {
   nlohmann::json each = nlohmann::json::array();
   for (const node::Fetcher& fetcher : uploads.fetchers)
     each.push_back({{"address", fetcher.address}, {"percent", percent(fetcher)}});
-  std::string text = agent::json_line({{"event", "progress"},
-                                       {"fetchers", std::move(each)},
-                                       {"done", done_},
-                                       {"bytes_sent", uploads.sent_bytes},
-                                       {"bytes_per_second", sent_.now()}});
+  std::string text = json_line({{"event", "progress"},
+                                {"fetchers", std::move(each)},
+                                {"done", done_},
+                                {"bytes_sent", uploads.sent_bytes},
+                                {"bytes_per_second", sent_.now()}});
   if (text == last_json_) return;
   print_or_warn(text + "\n");
   last_json_ = std::move(text);
@@ -161,8 +161,7 @@ void SeedProgress::stop() {
 std::string link_line(const Link& link, SeedOutput output) {
   const std::string text = link.to_string();
   if (output == SeedOutput::kText) return text + "\n";
-  return agent::json_line({{"event", "seeding"}, {"link", text}, {"id", link.content.hex()}}) +
-         "\n";
+  return json_line({{"event", "seeding"}, {"link", text}, {"id", link.content.hex()}}) + "\n";
 }
 
 }  // namespace p2p::cli

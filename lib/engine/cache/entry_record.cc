@@ -4,8 +4,8 @@
 #include <span>
 
 #include "absl/strings/str_cat.h"
+#include "base/json.h"
 #include "engine/options_json.h"
-#include "net/exact_json.h"
 
 namespace p2p::engine {
 

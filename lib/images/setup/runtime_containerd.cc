@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "base/json.h"
 #include "images/setup/runtime_parts.h"
 #include "os/rooted.h"
 
@@ -397,7 +398,7 @@ Status add_endpoint(RuntimeFiles& files, const ConfigFile& file, const std::stri
         {{file.plugin, {{"registry", {{"mirrors", {{registry, {{"endpoint", endpoints}}}}}}}}}}}});
   const std::string header = absl::StrCat("[plugins.", toml_quoted(file.plugin),
                                           ".registry.mirrors.", toml_quoted(registry), "]");
-  const std::string line = "endpoint = " + endpoints.dump();
+  const std::string line = "endpoint = " + json_line(endpoints);
   std::string text =
       toml.with_section(toml.lines().size(), {std::string(kSetupMark), header, "  " + line});
   if (number != 0) {

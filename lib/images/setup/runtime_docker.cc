@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "base/json.h"
 #include "images/name.h"
 #include "images/setup/runtime_parts.h"
 
@@ -141,7 +142,7 @@ std::vector<Member> members_of(std::string_view text) {
     member.begin = at;
     at = end_of_text(text, at);
     member.key =
-        nlohmann::json::parse(text.substr(member.begin, at - member.begin)).get<std::string>();
+        parse_trusted_json(text.substr(member.begin, at - member.begin)).get<std::string>();
     at = skip_blanks(text, text.find(':', at) + 1);
     member.value = at;
     at = member.end = end_of_value(text, at);
@@ -165,7 +166,7 @@ bool is_blank(std::string_view text) {
 Result<nlohmann::json> read_object(const std::string& text, const std::string& shown) {
   if (is_blank(text)) return nlohmann::json::object();
   try {
-    nlohmann::json json = nlohmann::json::parse(text);
+    nlohmann::json json = parse_trusted_json(text);
     if (json.is_object()) return json;
     return Error{ErrorCode::kMalformed, absl::StrCat(shown, ":1: expected a JSON object")};
   } catch (const nlohmann::json::parse_error& failure) {
@@ -227,7 +228,7 @@ std::string without_mirror(const std::string& text, const std::string& url, bool
   std::size_t count = 0, begin = 0, end = 0;
   for (std::size_t at = skip_blanks(text, mirrors->value + 1); text[at] != ']'; ++count) {
     const std::size_t last = end_of_value(text, at);
-    const nlohmann::json value = nlohmann::json::parse(text.substr(at, last - at));
+    const nlohmann::json value = parse_trusted_json(text.substr(at, last - at));
     if (value == url || value == url + "/") begin = at, end = last;
     at = skip_blanks(text, last);
     if (text[at] == ',') at = skip_blanks(text, at + 1);

@@ -14,6 +14,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "base/json.h"
 #include "images/setup/runtime_files.h"
 
 namespace p2p::images::setup {
@@ -121,14 +122,8 @@ Result<TomlText> TomlText::parse(std::string_view text, const std::string& shown
 }
 
 const nlohmann::json& TomlText::at(const KeyPath& path) const {
-  static const nlohmann::json kNone;
   const nlohmann::json* value = &tree_;
-  for (const std::string& key : path) {
-    if (!value->is_object()) return kNone;
-    const auto member = value->find(key);
-    if (member == value->end()) return kNone;
-    value = &*member;
-  }
+  for (const std::string& key : path) value = &json_member(*value, key);
   return *value;
 }
 
@@ -196,8 +191,7 @@ const nlohmann::json& setting_of(const nlohmann::json& table, std::string_view k
 
 std::string toml_quoted(std::string_view text) {
   // What JSON escapes, TOML reads in the same way.
-  return nlohmann::json(std::string(text))
-      .dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+  return json_line(std::string(text));
 }
 
 }  // namespace p2p::images::setup

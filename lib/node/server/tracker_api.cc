@@ -2,12 +2,14 @@
 
 #include <algorithm>
 #include <cmath>
+#include <nlohmann/json.hpp>
 #include <tuple>
 #include <utility>
 
 #include "absl/strings/escaping.h"
 #include "base/hex_id.h"
-#include "net/json_text.h"
+#include "base/json.h"
+#include "base/utf8.h"
 #include "tracker/follower_state.h"
 #include "tracker/swarm_view.h"
 
@@ -27,79 +29,102 @@ using tracker::SwarmHistory;
 using tracker::SwarmSummary;
 using tracker::SwarmView;
 
-double rounded(double value, double steps) { return std::round(value * steps) / steps; }
+using Json = nlohmann::json;
+
+// To a multiple of 1 / `steps`. A whole number is printed as 5, not as 5.0.
+Json rounded(double value, double steps = 1) {
+  value = std::round(value * steps) / steps;
+  const bool is_whole = value == std::floor(value) && std::abs(value) < 0x1p63;
+  return is_whole ? Json(static_cast<std::int64_t>(value)) : Json(value);
+}
 
 // [[seconds since the first, completion]...], the last as it is now where somebody fetches.
-void write_curve(net::JsonWriter& json, const SwarmHistory& history,
-                 const std::optional<double>& completion, const SwarmSummary& summary,
-                 std::size_t most) {
-  json.key("curve").begin_array();
-  if (!history.points().empty()) {
-    auto points = history.points();
-    if (completion && summary.fetchers > summary.finished)
-      points.push_back({net::Loop::now(), *completion});
-    const std::size_t step = (points.size() + most - 1) / most;
-    for (std::size_t i = 0; i < points.size(); ++i) {
-      if (i % step != 0 && i + 1 != points.size()) continue;
-      json.begin_array()
-          .value(rounded(to_seconds(points[i].at - points.front().at), 10))
-          .value(rounded(points[i].completion, 1000))
-          .end_array();
-    }
-  }
-  json.end_array();
+Json curve_json(const SwarmHistory& history, const std::optional<double>& completion,
+                const SwarmSummary& summary, std::size_t most) {
+  Json curve = Json::array();
+  if (history.points().empty()) return curve;
+  auto points = history.points();
+  if (completion && summary.fetchers > summary.finished)
+    points.push_back({net::Loop::now(), *completion});
+  const std::size_t step = (points.size() + most - 1) / most;
+  for (std::size_t i = 0; i < points.size(); ++i)
+    if (i % step == 0 || i + 1 == points.size())
+      curve.push_back(Json::array({rounded(to_seconds(points[i].at - points.front().at), 10),
+                                   rounded(points[i].completion, 1000)}));
+  return curve;
 }
 
-void write_swarm(net::JsonWriter& json, const SwarmView& view, const SwarmHistory& past,
-                 std::size_t points) {
+Json swarm_json(const SwarmView& view, const SwarmHistory& past, std::size_t points) {
   const SwarmSummary& summary = view.summary;
-  json.field("id", summary.swarm.hex()).field("name", view.name);
-  json.field("bytes", view.bytes).field("chunks", view.chunks);
-  json.field("peers", summary.peers).field("complete", summary.complete);
-  json.field("seeders", summary.peers - summary.fetchers);
-  json.field("fetchers", past.fetchers(summary));
-  json.field("finished", past.finished(summary));
-  json.field("fetching", summary.fetchers - summary.finished);
-  json.field("reporting", view.reporting).field("no_source", view.lacks_source);
-  json.key("completion");
   const std::optional<double> completion = past.completion(summary);
-  completion ? json.value(rounded(*completion, 1000)) : json.null();
-  json.field("down", std::round(view.down)).field("up", std::round(view.up));
-  json.key("limit");
-  view.limit ? json.value(std::round(*view.limit)) : json.null();
-  write_curve(json, past, completion, summary, points);
+  return {{"id", summary.swarm.hex()},
+          {"name", valid_utf8(view.name)},
+          {"bytes", view.bytes},
+          {"chunks", view.chunks},
+          {"peers", summary.peers},
+          {"complete", summary.complete},
+          {"seeders", summary.peers - summary.fetchers},
+          {"fetchers", past.fetchers(summary)},
+          {"finished", past.finished(summary)},
+          {"fetching", summary.fetchers - summary.finished},
+          {"reporting", view.reporting},
+          {"no_source", view.lacks_source},
+          {"completion", completion ? rounded(*completion, 1000) : Json()},
+          {"down", rounded(view.down)},
+          {"up", rounded(view.up)},
+          {"limit", view.limit ? rounded(*view.limit) : Json()},
+          {"curve", curve_json(past, completion, summary, points)}};
 }
 
-void write_rollout(net::JsonWriter& json, const tracker::NameView& view) {
-  json.key("rollout").begin_object().field("release", view.newest);
+Json rollout_json(const tracker::NameView& view) {
+  Json json = {{"release", view.newest},
+               {"failed", view.failed},
+               {"behind", view.behind},
+               {"halted", view.is_halted},
+               {"stalled_seconds", rounded(to_seconds(view.stalled))},
+               {"problems", Json::array()}};
   if (const auto& rollout = view.rollout) {
-    json.field("state", rollout->has_failed  ? "failed"
-                        : rollout->stage > 0 ? "canary"
-                                             : "promoted");
-    json.field("stage", unsigned{rollout->stage}).field("stages", unsigned{rollout->stages});
-    json.field("bake_left_seconds", rollout->bake_left);
+    json["state"] = rollout->has_failed ? "failed" : rollout->stage > 0 ? "canary" : "promoted";
+    json["stage"] = rollout->stage;
+    json["stages"] = rollout->stages;
+    json["bake_left_seconds"] = rollout->bake_left;
   }
-  json.field("failed", view.failed).field("behind", view.behind).field("halted", view.is_halted);
-  json.field("stalled_seconds", std::round(to_seconds(view.stalled))).key("problems").begin_array();
   for (const auto& [host, why] : view.problems)
-    json.begin_object().field("host", host).field("why", why).end_object();
-  json.end_array().end_object();
+    json["problems"].push_back(Json{{"host", valid_utf8(host)}, {"why", valid_utf8(why)}});
+  return json;
 }
 
-void write_peer(net::JsonWriter& json, const PeerView& peer) {
-  json.begin_object().field("id", peer.peer.short_hex());
-  json.field("endpoint", peer.endpoint.port == 0 ? peer.endpoint.address.to_string()
-                                                 : peer.endpoint.to_string());
-  json.field("zone", peer.zone).field("complete", peer.complete).field("seeds", peer.seeds);
-  json.key("percent");
-  peer.percent ? json.value(*peer.percent) : json.null();
-  json.field("reports", peer.report.has_value());
-  json.field("down", std::round(peer.down)).field("up", std::round(peer.up));
-  json.field("behind", peer.behind).field("slow", peer.slow);
+Json release_json(std::uint64_t release, const tracker::NameView::Hosts& hosts) {
+  Json json = {{"number", release}, {text_of(FollowerState::kCurrent), running_hosts(hosts)}};
+  std::size_t others = 0;  // in a state that a later version has
+  for (const auto& [number, count] : hosts.states) {
+    const auto state = static_cast<FollowerState>(number);
+    const char* const text = text_of(state);
+    if (text == nullptr)
+      others += count;
+    else if (state != FollowerState::kCurrent)
+      json[text] = count;
+  }
+  json["others"] = others;
+  return json;
+}
+
+Json peer_json(const PeerView& peer) {
   // Two hexadecimal digits a column.
-  const std::string_view columns = peer.report ? text_of(peer.report->columns) : "";
-  json.field("columns", absl::BytesToHexString(absl::string_view(columns.data(), columns.size())));
-  json.end_object();
+  const std::string columns(peer.report ? text_of(peer.report->columns) : "");
+  return {{"id", peer.peer.short_hex()},
+          {"endpoint",
+           peer.endpoint.port == 0 ? peer.endpoint.address.to_string() : peer.endpoint.to_string()},
+          {"zone", valid_utf8(peer.zone)},
+          {"complete", peer.complete},
+          {"seeds", peer.seeds},
+          {"percent", peer.percent ? Json(*peer.percent) : Json()},
+          {"reports", peer.report.has_value()},
+          {"down", rounded(peer.down)},
+          {"up", rounded(peer.up)},
+          {"behind", peer.behind},
+          {"slow", peer.slow},
+          {"columns", absl::BytesToHexString(columns)}};
 }
 
 }  // namespace
@@ -141,55 +166,37 @@ std::string TrackerApi::swarms() {
   for (std::size_t i = 0; i < std::min(chosen.size(), tracker::kMaxWatchedSwarms); ++i)
     service.watch(chosen[i].swarm);
   const tracker::PeerTable& table = service.owner().table();
-  net::JsonWriter json;
-  json.begin_object().field("swarm_count", table.swarm_count());
-  json.field("peers", table.entry_count()).field("complete", table.complete_count());
-  json.key("swarms").begin_array();
+  Json list = Json::array();
   for (const SwarmSummary& summary : chosen) {
     // Of those that are not watched nothing is known but this.
     std::optional<SwarmView> view = SwarmView{summary};
     if (service.owner().watched(summary.swarm)) view = view_of(service.owner(), summary.swarm, now);
-    if (!view) continue;
-    json.begin_object();
-    write_swarm(json, *view, histories_.of(summary.swarm), kListedPoints);
-    json.end_object();
+    if (view) list.push_back(swarm_json(*view, histories_.of(summary.swarm), kListedPoints));
   }
-  return list_ = json.end_array().end_object().take();
+  return list_ = json_line({{"swarm_count", table.swarm_count()},
+                            {"peers", table.entry_count()},
+                            {"complete", table.complete_count()},
+                            {"swarms", std::move(list)}});
 }
 
 std::string TrackerApi::names() const {
   const Time now = net::Loop::now();
-  net::JsonWriter json;
-  json.begin_object().key("names").begin_array();
+  Json list = Json::array();
   for (const tracker::NameView& view : names_) {
-    json.begin_object().field("id", view.name.hex()).field("name", view.shown_name);
-    write_rollout(json, view);
-    json.field("hosts", view.hosts).key("releases").begin_array();
-    for (const auto& [release, hosts] : view.releases) {
-      json.begin_object().field("number", release);
-      json.field(text_of(FollowerState::kCurrent), running_hosts(hosts));
-      std::size_t others = 0;  // in a state that a later version has
-      for (const auto& [number, count] : hosts.states) {
-        const auto state = static_cast<FollowerState>(number);
-        const char* const text = text_of(state);
-        if (text == nullptr)
-          others += count;
-        else if (state != FollowerState::kCurrent)
-          json.field(text, count);
-      }
-      json.field("others", others).end_object();
-    }
-    json.end_array().key("curve").begin_array();
-    const std::vector<NamePoint>& points = name_histories_.points(view.name);
-    for (const NamePoint& point : points) {
-      json.begin_array().value(rounded(to_seconds(point.at - now), 10)).begin_array();
-      for (const auto& [release, hosts] : point.hosts)
-        json.begin_array().value(release).value(hosts).end_array();
-      json.end_array().end_array();
-    }
-    json.end_array().end_object();
+    Json releases = Json::array(), curve = Json::array();
+    for (const auto& [release, hosts] : view.releases)
+      releases.push_back(release_json(release, hosts));
+    // A map with numbers as keys becomes [[release, hosts]...].
+    for (const NamePoint& point : name_histories_.points(view.name))
+      curve.push_back(Json::array({rounded(to_seconds(point.at - now), 10), Json(point.hosts)}));
+    list.push_back(Json{{"id", view.name.hex()},
+                        {"name", valid_utf8(view.shown_name)},
+                        {"rollout", rollout_json(view)},
+                        {"hosts", view.hosts},
+                        {"releases", std::move(releases)},
+                        {"curve", std::move(curve)}});
   }
-  return json.end_array().end_object().take();
+  return json_line({{"names", std::move(list)}});
 }
 
 std::optional<std::string> TrackerApi::swarm(std::string_view hex) {
@@ -199,12 +206,10 @@ std::optional<std::string> TrackerApi::swarm(std::string_view hex) {
   service.watch(*id);
   const auto view = view_of(service.owner(), *id, net::Loop::now());
   if (!view) return std::nullopt;
-  net::JsonWriter json;
-  json.begin_object();
-  write_swarm(json, *view, histories_.of(*id), tracker::kMaxHistoryPoints);
-  json.key("members").begin_array();
-  for (const PeerView& peer : view->peers) write_peer(json, peer);
-  return json.end_array().end_object().take();
+  Json json = swarm_json(*view, histories_.of(*id), tracker::kMaxHistoryPoints);
+  Json& members = json["members"] = Json::array();
+  for (const PeerView& peer : view->peers) members.push_back(peer_json(peer));
+  return json_line(json);
 }
 
 std::size_t running_hosts(const tracker::NameView::Hosts& hosts) {
