@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "base/plain_text.h"
+#include "base/text.h"
 #include "crypto/derived_key.h"
 #include "crypto/digest.h"
 
@@ -75,8 +76,7 @@ Result<Keyring> Keyring::parse(std::string_view text) {
   std::vector<Secret> keys;
   std::size_t number = 0;
   while (!text.empty()) {
-    const std::string_view line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(line.size() + 1, text.size()));
+    const std::string_view line = take_until(text, '\n');
     P2P_ASSIGN(const std::optional<Secret> key, parse_key_line(line, ++number));
     if (key) keys.push_back(*key);
   }

@@ -7,9 +7,9 @@
 #include <algorithm>
 #include <string>
 
-#include "absl/strings/ascii.h"
-#include "absl/strings/escaping.h"
 #include "base/check.h"
+#include "base/hex_id.h"
+#include "base/text.h"
 
 namespace p2p {
 namespace {
@@ -59,11 +59,7 @@ Sha256 sha256_of(ByteView bytes) {
 std::optional<Sha256> parse_sha256(std::string_view text) {
   constexpr std::string_view kPrefix = "sha256:";
   if (text.starts_with(kPrefix)) text.remove_prefix(kPrefix.size());
-  const bool is_hex = std::all_of(text.begin(), text.end(),
-                                  [](unsigned char each) { return absl::ascii_isxdigit(each); });
-  if (text.size() != 2 * Sha256::kSize || !is_hex) return std::nullopt;
-  const std::string bytes = absl::HexStringToBytes(std::string(text));
-  return Sha256::from_bytes(bytes_of(bytes));
+  return id_of_hex<Sha256>(lower_case(text));
 }
 
 Sha256 hmac_sha256(ByteView key, ByteView message) {

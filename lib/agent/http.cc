@@ -4,10 +4,11 @@
 #include <map>
 #include <utility>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "agent/service_status.h"
+#include "base/hex_id.h"
 #include "base/json.h"
+#include "base/text.h"
 #include "content/link.h"
 #include "engine/http_body.h"
 #include "engine/network.h"
@@ -52,10 +53,7 @@ std::string list_of(const Manifest& manifest) {
 
 // A content's id as it is spelled in full; nothing for anything else.
 std::optional<ContentId> whole_id(const std::string& text) {
-  constexpr std::size_t kHexDigits = 2 * ContentId::kSize;
-  constexpr std::string_view kDigits = "0123456789abcdefABCDEF";
-  if (text.size() == kHexDigits && text.find_first_not_of(kDigits) == std::string::npos)
-    return ContentId::from_bytes(bytes_of(absl::HexStringToBytes(text)));
+  if (const auto id = id_of_hex<ContentId>(lower_case(text))) return id;
   if (text.size() != link_text_of(ContentId()).size()) return std::nullopt;
   const auto link = Link::parse("p2p://" + text);
   return link ? std::optional(link->content) : std::nullopt;

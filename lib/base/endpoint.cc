@@ -5,8 +5,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/numbers.h"
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "base/text.h"
 
 namespace p2p {
 namespace {
@@ -42,19 +43,14 @@ Error no_host_port(std::string_view what, std::string_view text) {
 }
 
 Result<std::uint16_t> parse_port(std::string_view text, std::string_view whole) {
-  std::uint32_t port = 0;
-  const bool digits =
-      !text.empty() && text.size() <= 5 &&
-      std::all_of(text.begin(), text.end(), [](char c) { return c >= '0' && c <= '9'; });
-  if (!digits || !absl::SimpleAtoi(absl::string_view(text.data(), text.size()), &port) ||
-      port > 65535)
+  const auto port = parse_number<std::uint16_t>(text);
+  if (!port || text.size() > 5)
     return no_host_port("missing or invalid port (0 to 65535) in", whole);
-  return static_cast<std::uint16_t>(port);
+  return *port;
 }
 
-bool is_host_character(char c) {
-  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-         c == '.' || c == '_';
+bool is_host_character(unsigned char c) {
+  return absl::ascii_isalnum(c) || c == '-' || c == '.' || c == '_';
 }
 
 }  // namespace

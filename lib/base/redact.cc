@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
+#include "base/text.h"
 
 namespace p2p {
 namespace {
@@ -18,8 +19,6 @@ constexpr Text kLastKeyCharacters = "AEIMQUYcgkosw048";  // the two spare bits a
 constexpr std::size_t kMinDamagedKeyLength = 32;
 constexpr Text kBase64 = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_";
 constexpr Text kBlanks = " \t\r\n";
-
-std::string lowercase(Text text) { return absl::AsciiStrToLower(std::string(text)); }
 
 // Tells random base64 from a file name by its mix of letters. About one random key in a million
 // reads like a name. A word of another length, such as a key that was pasted with a character too
@@ -101,7 +100,7 @@ void find_query_tokens(Text word, Spans& found) {
     at = end;
     const std::size_t equals = parameter.find('=');
     if (equals == Text::npos) continue;
-    const std::string name = lowercase(parameter.substr(0, equals));
+    const std::string name = lower_case(parameter.substr(0, equals));
     for (const Text ending : {"token", "signature", "sig", "password", "secret", "key"})
       if (name.ends_with(ending))
         found.push_back(
@@ -133,11 +132,11 @@ class KnownSecrets {
     const std::size_t length = std::min(secret.size(), kSecretFragmentLength);
     const std::lock_guard lock(mutex_);
     for (std::size_t at = 0; at + length <= secret.size(); ++at)
-      fragments_.insert(lowercase(secret.substr(at, length)));
+      fragments_.insert(lower_case(secret.substr(at, length)));
   }
 
   void find(Text text, Spans& found) {
-    const std::string lower = lowercase(text);
+    const std::string lower = lower_case(text);
     const std::lock_guard lock(mutex_);
     for (const std::string& fragment : fragments_)
       for (std::size_t at = lower.find(fragment); at != Text::npos;

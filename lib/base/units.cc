@@ -3,13 +3,12 @@
 #include <algorithm>
 #include <array>
 #include <cmath>
-#include <cstdio>
 #include <optional>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "base/text.h"
 
 namespace p2p {
 namespace {
@@ -51,14 +50,6 @@ constexpr double kMostBytesPerSecond = 1e15;
 // Thirty years are for ever, and fit a Duration.
 constexpr double kMostSeconds = 1e9;
 
-constexpr std::string_view kBlanks = " \t\r\n";
-
-std::string_view trimmed(std::string_view text) {
-  const std::size_t first = text.find_first_not_of(kBlanks);
-  if (first == text.npos) return {};
-  return text.substr(first, text.find_last_not_of(kBlanks) + 1 - first);
-}
-
 // Of "64 KiB"; no number where it does not begin with one.
 struct Quantity {
   std::optional<double> number;
@@ -76,10 +67,6 @@ Quantity split_unit(std::string_view text) {
   double value = 0;
   if (!number.empty() && absl::SimpleAtod(number, &value)) found.number = value;
   return found;
-}
-
-std::string lower(std::string_view text) {
-  return absl::AsciiStrToLower(absl::string_view(text.data(), text.size()));
 }
 
 bool take_end(std::string_view& text, std::string_view end) {
@@ -108,7 +95,7 @@ std::optional<double> bytes_in(std::string_view unit) {
 // Bytes a second in one of this unit. What is in bits says "bit" or "bps"; who writes "MBps" with a
 // large B means bytes.
 std::optional<double> bytes_per_second_in(std::string_view written) {
-  std::string in_small_letters = lower(written);
+  std::string in_small_letters = lower_case(written);
   std::erase(in_small_letters, ' ');
   std::string_view unit = in_small_letters;
   const bool per_second = take_end(unit, "/s") || take_end(unit, "/sec");
@@ -131,7 +118,7 @@ std::string three_digits(double value) {
 
 Result<std::uint64_t> parse_size(std::string_view text) {
   const auto [number, name] = split_unit(text);
-  const auto unit = bytes_in(lower(name));
+  const auto unit = bytes_in(lower_case(name));
   if (number && unit) {
     const double bytes = *number * *unit;
     if (bytes < 9.2e18) return static_cast<std::uint64_t>(std::llround(bytes));
@@ -167,7 +154,7 @@ Result<double> parse_seconds(std::string_view text) {
       const std::size_t end = std::min(
           rest.find_first_of("0123456789.", rest.find_first_not_of("0123456789.")), rest.size());
       const auto [number, name] = split_unit(rest.substr(0, end));
-      const std::string unit = lower(name);
+      const std::string unit = lower_case(name);
       const auto found = std::find_if(kTimeUnits.begin(), kTimeUnits.end(),
                                       [&](const Unit& each) { return each.name == unit; });
       if (!number || found == kTimeUnits.end()) return refusal();

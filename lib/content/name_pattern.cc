@@ -10,6 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "base/plain_text.h"
 #include "base/shell_word.h"
+#include "base/text.h"
 #include "content/path_rules.h"
 
 namespace p2p {
@@ -167,8 +168,7 @@ Result<std::vector<std::string>> parse_ignore_file(std::string_view bytes) {
   P2P_ASSIGN(const std::string text, plain_text(bytes));
   std::vector<std::string> patterns;
   for (std::string_view rest = text; !rest.empty();) {
-    std::string_view line = rest.substr(0, rest.find('\n'));
-    rest.remove_prefix(std::min(line.size() + 1, rest.size()));
+    std::string_view line = take_until(rest, '\n');
     if (line.ends_with('\r')) line.remove_suffix(1);
     line = without_trailing_spaces(line);
     if (!line.starts_with('#') && NamePattern::parse(line)) patterns.emplace_back(line);

@@ -1,13 +1,11 @@
 #include "http/message.h"
 
 #include <algorithm>
-#include <charconv>
-#include <limits>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "base/percent_decoding.h"
+#include "base/text.h"
 #include "os/host_name.h"
 
 namespace p2p::http {
@@ -16,22 +14,11 @@ namespace {
 // Of the digits; more than fits is as good as the most that does. Nothing where other signs are
 // among them, or there are none.
 std::optional<std::uint64_t> read_number(std::string_view digits) {
-  if (digits.empty()) return std::nullopt;
-  constexpr std::uint64_t kMost = std::numeric_limits<std::uint64_t>::max();
-  std::uint64_t value = 0;
-  for (const char c : digits) {
-    if (c < '0' || c > '9') return std::nullopt;
-    const auto digit = static_cast<std::uint64_t>(c - '0');
-    value = value > (kMost - digit) / 10 ? kMost : value * 10 + digit;
-  }
-  return value;
+  if (digits.empty() || !std::ranges::all_of(digits, absl::ascii_isdigit)) return std::nullopt;
+  return parse_number(digits).value_or(UINT64_MAX);
 }
 
-std::string_view trimmed(std::string_view text) {
-  const std::size_t first = text.find_first_not_of(" \t");
-  if (first == std::string_view::npos) return {};
-  return text.substr(first, text.find_last_not_of(" \t") + 1 - first);
-}
+std::string_view without_blanks(std::string_view text) { return trimmed(text, " \t"); }
 
 std::string_view without_port(std::string_view host) {
   if (host.starts_with('[')) {
@@ -43,7 +30,7 @@ std::string_view without_port(std::string_view host) {
 
 // Is the tag among these, or any ("*")? A weak one, W/"...", counts where `weakly` is said.
 bool names_tag(std::string_view list, std::string_view tag, bool weakly) {
-  if (trimmed(list) == "*") return true;
+  if (without_blanks(list) == "*") return true;
   while (!list.empty()) {
     const bool weak = list.starts_with("W/\"");
     if (weak) list.remove_prefix(2);
@@ -68,7 +55,7 @@ std::string one_spelling(std::string_view name) {
 
 // The host that a Host header names.
 std::string named_host(std::string_view header) {
-  return one_spelling(without_port(trimmed(header)));
+  return one_spelling(without_port(without_blanks(header)));
 }
 
 std::string own_name() { return one_spelling(host_name()); }
@@ -130,22 +117,21 @@ HttpCondition check_conditions(const HttpRequest& request, std::string_view etag
 
 std::string_view range_of(const HttpRequest& request, std::string_view etag) {
   if (request.head) return {};
-  if (request.has("if-range") && (etag.empty() || trimmed(request.header("if-range")) != etag))
+  if (request.has("if-range") &&
+      (etag.empty() || without_blanks(request.header("if-range")) != etag))
     return {};
   return request.header("range");
 }
 
 HttpRange parse_range(std::string_view header, std::uint64_t size) {
   constexpr std::string_view kUnit = "bytes=";
-  header = trimmed(header);
-  if (!absl::StartsWithIgnoreCase(absl::string_view(header.data(), header.size()),
-                                  absl::string_view(kUnit.data(), kUnit.size())))
-    return {};
+  header = without_blanks(header);
+  if (lower_case(header.substr(0, kUnit.size())) != kUnit) return {};
   header.remove_prefix(kUnit.size());
   const std::size_t dash = header.find('-');
   if (dash == std::string_view::npos) return {};
-  const std::string_view from = trimmed(header.substr(0, dash));
-  const std::string_view to = trimmed(header.substr(dash + 1));
+  const std::string_view from = without_blanks(header.substr(0, dash));
+  const std::string_view to = without_blanks(header.substr(dash + 1));
   const auto first = read_number(from), last = read_number(to);
   const HttpRange none{HttpRange::Kind::kUnsatisfiable};
   if (from.empty()) {  // the last so many

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
+#include "base/text.h"
 #include "crypto/sha256.h"
 #include "http/message.h"
 
@@ -16,8 +17,7 @@ constexpr std::string_view kPortMark = "__";
 std::optional<std::string> take_ns(std::string_view query, std::string& others) {
   std::optional<std::string> ns;
   while (!query.empty()) {
-    const std::string_view item = query.substr(0, query.find('&'));
-    query.remove_prefix(std::min(item.size() + 1, query.size()));
+    const std::string_view item = take_until(query, '&');
     if (!item.starts_with("ns="))
       others.append(others.empty() ? "" : "&").append(item);
     else if (!ns)

@@ -3,7 +3,6 @@
 #include <time.h>
 
 #include <algorithm>
-#include <charconv>
 #include <string>
 
 #include "absl/strings/ascii.h"
@@ -12,29 +11,12 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "base/text.h"
 
 namespace p2p::origin {
 namespace {
 
 constexpr std::int64_t kLongestRetryAfter = 366 * 24 * 3600;  // seconds: what is longer is cut
-
-std::string_view stripped(std::string_view text) {
-  constexpr std::string_view kBlanks = " \t\r\n";
-  const std::size_t first = text.find_first_not_of(kBlanks);
-  if (first == text.npos) return {};
-  return text.substr(first, text.find_last_not_of(kBlanks) + 1 - first);
-}
-
-std::string lower_case(std::string_view text) { return absl::AsciiStrToLower(std::string(text)); }
-
-// Digits and nothing else.
-std::optional<std::uint64_t> parse_number(std::string_view text) {
-  std::uint64_t number = 0;
-  const char* end = text.data() + text.size();
-  const auto [stop, error] = std::from_chars(text.data(), end, number);
-  if (text.empty() || error != std::errc{} || stop != end) return std::nullopt;
-  return number;
-}
 
 // A value that is passed on must not be able to begin a header of its own.
 std::string without_controls(std::string_view text) {
@@ -74,9 +56,9 @@ bool is_token_char(char c) {
 
 std::optional<ContentRange> parse_content_range(std::string_view value) {
   constexpr std::string_view kUnit = "bytes";
-  value = stripped(value);
+  value = trimmed(value);
   if (lower_case(value.substr(0, kUnit.size())) != kUnit) return std::nullopt;
-  value = stripped(value.substr(kUnit.size()));
+  value = trimmed(value.substr(kUnit.size()));
   const std::size_t slash = value.find('/');
   if (slash == value.npos) return std::nullopt;
   const std::string_view part = value.substr(0, slash), whole = value.substr(slash + 1);
@@ -98,7 +80,7 @@ std::optional<ContentRange> parse_content_range(std::string_view value) {
 }
 
 std::optional<Duration> parse_retry_after(std::string_view value, std::int64_t now) {
-  value = stripped(value);
+  value = trimmed(value);
   std::int64_t seconds = 0;
   if (!value.empty() && std::all_of(value.begin(), value.end(), absl::ascii_isdigit)) {
     const auto number = parse_number(value);
@@ -163,13 +145,13 @@ Status HeaderReader::add(std::string_view line) {
   }
   if (line.front() == ' ' || line.front() == '\t') {  // goes on with the header before it
     if (!answer_.headers.empty())
-      absl::StrAppend(&answer_.headers.back().second, " ", without_controls(stripped(line)));
+      absl::StrAppend(&answer_.headers.back().second, " ", without_controls(trimmed(line)));
     return {};
   }
   const std::string_view name = line.substr(0, line.find(':'));
   if (name.size() < line.size() && !name.empty() && std::ranges::all_of(name, is_token_char))
     answer_.headers.emplace_back(lower_case(name),
-                                 without_controls(stripped(line.substr(name.size() + 1))));
+                                 without_controls(trimmed(line.substr(name.size() + 1))));
   return {};
 }
 

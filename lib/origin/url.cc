@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <cstdint>
 #include <vector>
 
@@ -14,6 +13,7 @@
 #include "absl/strings/str_split.h"
 #include "base/endpoint.h"
 #include "base/percent_decoding.h"
+#include "base/text.h"
 #include "origin/listing.h"
 
 namespace p2p::origin {
@@ -37,11 +37,9 @@ bool split_host_and_port(std::string_view text, UrlParts& parts) {
   if (parts.host.empty() || parts.host.find_first_not_of(allowed) != std::string::npos)
     return false;
   if (text.empty() || text == ":") return true;
-  std::uint16_t port = 0;
-  const char* const end = text.data() + text.size();
-  const auto [stop, error] = std::from_chars(text.data() + 1, end, port);
-  if (text.front() != ':' || error != std::errc{} || stop != end) return false;
-  if (port != (parts.scheme == "https" ? 443 : 80)) parts.port = std::to_string(port);
+  const auto port = parse_number<std::uint16_t>(text.substr(1));
+  if (text.front() != ':' || !port) return false;
+  if (*port != (parts.scheme == "https" ? 443 : 80)) parts.port = std::to_string(*port);
   return true;
 }
 

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/plain_text.h"
 #include "base/redact.h"
+#include "base/text.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
 
@@ -45,11 +46,7 @@ Error no_key_file(const std::filesystem::path& path, const Error& why) {
 
 std::vector<std::string> lines_of(std::string_view text) {
   std::vector<std::string> lines;
-  while (!text.empty()) {
-    const std::string_view line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(line.size() + 1, text.size()));
-    lines.emplace_back(line);
-  }
+  while (!text.empty()) lines.emplace_back(take_until(text, '\n'));
   return lines;
 }
 

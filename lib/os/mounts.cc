@@ -14,6 +14,7 @@
 #include <mutex>
 
 #include "absl/strings/str_cat.h"
+#include "base/text.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
 
@@ -118,14 +119,9 @@ std::optional<std::set<std::string, std::less<>>> current_mounts() {
 std::set<std::string, std::less<>> parse_mounts(std::string_view table) {
   std::set<std::string, std::less<>> mounts;
   while (!table.empty()) {
-    const std::size_t end = std::min(table.find('\n'), table.size());
-    std::string_view line = table.substr(0, end);
-    table.remove_prefix(std::min(end + 1, table.size()));
-    for (int i = 0; i < kFieldsBefore; ++i) {
-      const std::size_t blank = line.find(' ');
-      line = blank == std::string_view::npos ? std::string_view() : line.substr(blank + 1);
-    }
-    line = line.substr(0, line.find(' '));
+    std::string_view line = take_until(table, '\n');
+    for (int i = 0; i < kFieldsBefore; ++i) take_until(line, ' ');
+    line = take_until(line, ' ');
     if (line.starts_with('/')) mounts.insert(unescaped(line));
   }
   return mounts;

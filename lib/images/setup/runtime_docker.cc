@@ -8,6 +8,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "base/json.h"
+#include "base/text.h"
 #include "images/name.h"
 #include "images/setup/runtime_parts.h"
 
@@ -40,16 +41,10 @@ Status append_flag_lines(RuntimeFiles& files, const fs::path& path, bool is_unit
   bool goes_on = false;
   for (const std::string& each : lines_with_ends(*text)) {
     ++number;
-    std::string_view line = each;
-    while (!line.empty() && kJsonWhitespace.find(line.back()) != kJsonWhitespace.npos)
-      line.remove_suffix(1);
-    while (!line.empty() && kJsonWhitespace.find(line.front()) != kJsonWhitespace.npos)
-      line.remove_prefix(1);
+    const std::string_view line = trimmed(each);
     if (line.starts_with('#') || line.starts_with(';')) continue;
     if (is_unit && line == "ExecStart=")
-      lines.erase(std::remove_if(lines.begin(), lines.end(),
-                                 [](const FlagLine& old) { return old.is_of_unit; }),
-                  lines.end());
+      std::erase_if(lines, [](const FlagLine& old) { return old.is_of_unit; });
     if (!is_unit || goes_on || line.starts_with("ExecStart=") || line.starts_with("Environment="))
       lines.push_back(
           {absl::StrCat(files.shown(path).string(), ":", number), std::string(line), is_unit});

@@ -1,10 +1,9 @@
 #include "node/server/redis/address.h"
 
-#include <charconv>
-
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "base/percent_decoding.h"
+#include "base/text.h"
 
 namespace p2p::redis {
 namespace {
@@ -47,11 +46,9 @@ Result<StoreAddress> StoreAddress::parse(std::string_view url) {
   if (const std::size_t slash = rest.find('/'); slash != std::string_view::npos) {
     const std::string_view number = rest.substr(slash + 1);
     rest = rest.substr(0, slash);
-    const char* end = number.data() + number.size();
-    const auto read = std::from_chars(number.data(), end, address.database);
-    if (!number.empty() &&
-        (read.ec != std::errc() || read.ptr != end || address.database > kMaxStoreDatabase))
-      return usage("invalid database number");
+    const auto database = parse_number<decltype(address.database)>(number.empty() ? "0" : number);
+    if (!database || *database > kMaxStoreDatabase) return usage("invalid database number");
+    address.database = *database;
   }
   const auto where = HostPort::parse(rest);
   // Not in whose words it is no such thing: they would quote a password that stands there by

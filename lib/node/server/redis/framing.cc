@@ -1,9 +1,10 @@
 #include "node/server/redis/framing.h"
 
 #include <algorithm>
-#include <charconv>
 #include <cstdint>
 #include <utility>
+
+#include "base/text.h"
 
 namespace p2p::redis {
 namespace {
@@ -59,11 +60,9 @@ bool RedisFraming::on_line() {
     return true;
   }
   if ((kind != '$' && kind != '*') || length < 4 || length > kMaxHeaderBytes) return false;
-  std::int64_t announced = 0;
-  const char* const end = line.data() + length - 2;
-  const auto [at, error] = std::from_chars(line.data() + 1, end, announced);
-  if (error != std::errc() || at != end || announced < -1 || announced > kMaxAnnounced)
-    return false;
+  const auto number = parse_number<std::int64_t>(std::string_view(line).substr(1, length - 3));
+  if (!number || *number < -1 || *number > kMaxAnnounced) return false;
+  const std::int64_t announced = *number;
   if (kind == '$' && announced >= 0) {
     payload_due_ = static_cast<std::size_t>(announced) + 2;
     return true;
