@@ -19,14 +19,6 @@ constexpr std::uint32_t kDataBit = 0x80000000u;
 constexpr std::uint32_t kLengthMask = 0x00ffffffu;
 static_assert(kMaxMessageBytes <= kLengthMask && kMaxDataBodyBytes <= kLengthMask);
 
-using Nonce = std::array<std::uint8_t, 12>;
-
-Nonce nonce_of(std::uint64_t counter) {
-  Nonce nonce{};
-  put_u64(nonce.data() + 4, counter);
-  return nonce;
-}
-
 std::size_t max_body_bytes(FrameKind kind) {
   return kind == FrameKind::kData ? kMaxDataBodyBytes : kMaxMessageBytes;
 }
@@ -79,7 +71,7 @@ class FrameKey {
   ~FrameKey() { sodium_memzero(&aes_, sizeof aes_); }
 
   void encrypt(const FrameParts& frame, std::uint64_t counter) {
-    const Nonce nonce = nonce_of(counter);
+    const Nonce nonce = counter_nonce(counter);
     if (cipher_ == Cipher::kAes256Ocb)
       ocb_encrypt(key_, nonce, frame.header, frame.body, frame.tag);
     else if (is_bulk(frame))
@@ -95,7 +87,7 @@ class FrameKey {
   }
 
   bool decrypt(const FrameParts& frame, std::uint64_t counter) {
-    const Nonce nonce = nonce_of(counter);
+    const Nonce nonce = counter_nonce(counter);
     if (cipher_ == Cipher::kAes256Ocb)
       return ocb_decrypt(key_, nonce, frame.header, frame.body, frame.tag);
     if (is_bulk(frame))

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "crypto/derived_key.h"
 #include "crypto/digest.h"
+#include "crypto/keys.h"
 
 namespace p2p {
 namespace {
@@ -21,14 +22,7 @@ constexpr std::size_t kEpochAt = kSenderAt + PeerId::kSize;
 constexpr std::size_t kCounterAt = kEpochAt + 8;
 static_assert(kCounterAt + 8 == kDatagramHeaderBytes);
 static_assert(kDatagramTagBytes == crypto_aead_chacha20poly1305_ietf_ABYTES);
-
-using Nonce = std::array<std::uint8_t, crypto_aead_chacha20poly1305_ietf_NPUBBYTES>;
-
-Nonce nonce_of(std::uint64_t counter) {
-  Nonce nonce{};
-  put_u64(nonce.data() + 4, counter);
-  return nonce;
-}
+static_assert(Nonce().size() == crypto_aead_chacha20poly1305_ietf_NPUBBYTES);
 
 // The whole header and, of a bound datagram, the receiver's session tag.
 struct Additional {
@@ -115,7 +109,7 @@ Bytes DatagramSealer::seal_with(const Key& key, std::uint64_t counter, ByteView 
   const Additional additional(ByteView(datagram).first(kDatagramHeaderBytes), bound_to);
   P2P_CHECK(crypto_aead_chacha20poly1305_ietf_encrypt(
                 datagram.data() + kDatagramHeaderBytes, nullptr, packet.data(), packet.size(),
-                additional.bytes.data(), additional.size, nullptr, nonce_of(counter).data(),
+                additional.bytes.data(), additional.size, nullptr, counter_nonce(counter).data(),
                 key.secret.view().data()) == 0);
   return datagram;
 }
@@ -181,7 +175,7 @@ bool DatagramOpener::decrypt(const Header& header, std::size_t key_index,
   std::uint8_t* const body = datagram.data() + kDatagramHeaderBytes;
   return crypto_aead_chacha20poly1305_ietf_decrypt(
              body, nullptr, nullptr, body, datagram.size() - kDatagramHeaderBytes,
-             additional.bytes.data(), additional.size, nonce_of(header.counter).data(),
+             additional.bytes.data(), additional.size, counter_nonce(header.counter).data(),
              key.view().data()) == 0;
 }
 

@@ -83,12 +83,6 @@ Result<Keyring> Keyring::parse(std::string_view text) {
   return of(std::move(keys));
 }
 
-std::string Keyring::reveal() const {
-  std::string text;
-  for (std::size_t i = 0; i < size(); ++i) absl::StrAppend(&text, entry(i).key.reveal(), "\n");
-  return text;
-}
-
 std::optional<std::size_t> Keyring::find(const KeyHint& hint) const {
   for (std::size_t i = 0; i < size(); ++i)
     if (entry(i).hint == hint) return i;

@@ -49,8 +49,6 @@ class Keyring {
   // comments after '#' and blanks around a key mean nothing. kLimit where the text has more than
   // kMaxKeyFileBytes, kMalformed with the number of a line that is no key, and the errors of of().
   static Result<Keyring> parse(std::string_view text);
-  // The text of a key file with these keys and nothing else. Holds the secrets.
-  std::string reveal() const;
 
   std::size_t size() const { return shared_ ? shared_->keys.size() : 0; }
   bool empty() const { return size() == 0; }

@@ -51,6 +51,14 @@ struct KeyPair {
   static KeyPair from_private(const Secret& private_key);
 };
 
+// Of frames and datagrams: 4 zero bytes and the counter, big-endian.
+using Nonce = std::array<std::uint8_t, 12>;
+inline Nonce counter_nonce(std::uint64_t counter) {
+  Nonce nonce{};
+  put_u64(nonce.data() + 4, counter);
+  return nonce;
+}
+
 // 64 random bits from the system, to seed a Random.
 std::uint64_t random_seed();
 

@@ -23,18 +23,6 @@ Error channel_ended() {
   return {ErrorCode::kInterrupted, "the connection between the command and the agent was closed"};
 }
 
-// `may_wait` is asked whenever the socket's receive timeout expires.
-bool receive_all(const Fd& socket, MutableBytes out,
-                 const std::function<bool()>& may_wait = nullptr) {
-  while (!out.empty()) {
-    const ssize_t count = recv(socket.get(), out.data(), out.size(), MSG_WAITALL);
-    if (count < 0 && (errno == EINTR || (errno == EAGAIN && may_wait && may_wait()))) continue;
-    if (count <= 0) return false;
-    out = out.subspan(static_cast<std::size_t>(count));
-  }
-  return true;
-}
-
 // The thread is detached, since it may wait for a disk that hangs.
 template <typename State>
 void run_until_end(const std::shared_ptr<State>& state) {
@@ -105,9 +93,10 @@ bool send_greeting(const Fd& socket, ByteView greeting) {
 // A refusal is a line of JSON, whose first bytes make a length above any limit.
 Result<Bytes> receive_greeting(const Fd& socket, std::size_t max_bytes) {
   std::array<std::uint8_t, 4> length{};
-  if (!receive_all(socket, length) || get_u32(length.data()) > max_bytes) return channel_ended();
+  if (!net::receive_all(socket, length) || get_u32(length.data()) > max_bytes)
+    return channel_ended();
   Bytes greeting(get_u32(length.data()));
-  if (!receive_all(socket, greeting)) return channel_ended();
+  if (!net::receive_all(socket, greeting)) return channel_ended();
   return greeting;
 }
 
@@ -143,7 +132,7 @@ struct ReadServer::State : std::enable_shared_from_this<State> {
 
   void run() {
     if (greeting && !send_greeting(socket, greeting())) return;
-    for (RequestHeader header{}; receive_all(socket, header);) {
+    for (RequestHeader header{}; net::receive_all(socket, header);) {
       const ByteSource::Read read = get_u64(header.data());
       const std::uint32_t bytes = get_u32(header.data() + 16);
       std::unique_lock lock(mutex);
@@ -223,12 +212,13 @@ struct ReadClient::State {
 
   void run() {
     Bytes buffer;
-    for (ResponseHeader header{}; receive_all(socket, header, [this] { return may_wait(); });) {
+    for (ResponseHeader header{};
+         net::receive_all(socket, header, [this] { return may_wait(); });) {
       const std::uint32_t bytes = get_u32(header.data() + 9);
       if (bytes > kMaxReadBytes) return;
       if (buffer.size() < bytes) buffer.resize(bytes);
       const MutableBytes body = MutableBytes(buffer).first(bytes);
-      if (!receive_all(socket, body)) return;
+      if (!net::receive_all(socket, body)) return;
       std::unique_lock lock(mutex);
       const auto found = pending.extract(get_u64(header.data()));
       lock.unlock();
@@ -254,9 +244,7 @@ struct ReadClient::State {
 };
 
 ReadClient::ReadClient(Fd socket, Duration timeout) : state_(std::make_shared<State>()) {
-  const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(timeout).count();
-  const timeval limit{micros / 1'000'000, micros % 1'000'000};
-  setsockopt(socket.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+  net::set_timeout(socket, SO_RCVTIMEO, timeout);
   state_->socket = std::move(socket);
   run_until_end(state_);
 }

@@ -29,11 +29,8 @@ Secret open_blob_key() {
 }
 
 std::uint32_t blob_chunk_bytes(std::uint64_t total_bytes) {
-  constexpr std::uint64_t kWantedChunks = 8192;
-  std::uint32_t chunk_bytes = kMinChunkBytes;
-  while (chunk_bytes < kMaxChunkBytes && total_bytes > kWantedChunks * chunk_bytes)
-    chunk_bytes *= 2;
-  return chunk_bytes;
+  constexpr std::uint64_t kWantedBlobChunks = 8192;
+  return pick_chunk_bytes(total_bytes, kWantedBlobChunks);
 }
 
 Manifest blob_manifest(std::uint64_t bytes, const std::string& name) {

@@ -14,16 +14,6 @@ namespace {
 
 constexpr std::size_t kStreamFrameBytes = std::size_t{64} * 1024;
 
-bool receive_exactly(const Fd& socket, MutableBytes out) {
-  while (!out.empty()) {
-    const ssize_t count =
-        TEMP_FAILURE_RETRY(recv(socket.get(), out.data(), out.size(), MSG_WAITALL));
-    if (count <= 0) return false;
-    out = out.subspan(static_cast<std::size_t>(count));
-  }
-  return true;
-}
-
 struct StreamRelay {
   std::shared_ptr<const Fd> outer;
   Fd inner;
@@ -46,11 +36,11 @@ struct StreamRelay {
   // It leaves the other direction open, which may have a last response to deliver.
   void decrypt() {
     Bytes buffer(kFrameOverheadBytes + kStreamFrameBytes);
-    while (receive_exactly(*outer, {buffer.data(), kFrameHeaderBytes})) {
+    while (receive_all(*outer, {buffer.data(), kFrameHeaderBytes})) {
       const auto header = parse_frame_header(buffer);
       if (!header || header->body_bytes > kStreamFrameBytes) break;
       const MutableBytes frame(buffer.data(), kFrameOverheadBytes + header->body_bytes);
-      if (!receive_exactly(*outer, frame.subspan(kFrameHeaderBytes))) break;
+      if (!receive_all(*outer, frame.subspan(kFrameHeaderBytes))) break;
       const auto body = session.opener.open(frame);
       if (!body || !send_all(inner, text_of(*body))) break;
     }
@@ -74,7 +64,7 @@ Result<Session> shake_hands(const Fd& socket, Handshake::Role role, PskList psks
     const ssize_t count = recv(socket.get(), buffer.data(), buffer.size(), MSG_PEEK);
     if (count <= 0) break;
     const auto used = handshake.on_bytes({buffer.data(), static_cast<std::size_t>(count)});
-    receive_exactly(socket, {buffer.data(), used ? *used : static_cast<std::size_t>(count)});
+    receive_all(socket, {buffer.data(), used ? *used : static_cast<std::size_t>(count)});
     if (used) continue;
     send_all(socket, text_of(handshake.take_output()));
     return used.error();

@@ -39,6 +39,22 @@ bool send_all(const Fd& socket, std::string_view bytes) {
   return true;
 }
 
+bool receive_all(const Fd& socket, MutableBytes out, const std::function<bool()>& may_wait) {
+  while (!out.empty()) {
+    const ssize_t count = recv(socket.get(), out.data(), out.size(), MSG_WAITALL);
+    if (count < 0 && (errno == EINTR || (errno == EAGAIN && may_wait && may_wait()))) continue;
+    if (count <= 0) return false;
+    out = out.subspan(static_cast<std::size_t>(count));
+  }
+  return true;
+}
+
+void set_timeout(const Fd& socket, int option, Duration timeout) {
+  const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(timeout).count();
+  const timeval limit{micros / 1'000'000, micros % 1'000'000};
+  setsockopt(socket.get(), SOL_SOCKET, option, &limit, sizeof limit);
+}
+
 LineClient::LineClient(Loop& loop, Fd socket, OnLine on_line)
     : stream_(loop, std::move(socket),
               [this, on_line = std::move(on_line),

@@ -6,6 +6,8 @@
 #include <optional>
 #include <string_view>
 
+#include "base/bytes.h"
+#include "base/time.h"
 #include "net/byte_stream.h"
 #include "os/rooted.h"
 
@@ -15,6 +17,11 @@ namespace p2p::net {
 Fd connect_unix(const std::filesystem::path& path);
 // Blocks until all is sent. False, with errno set, if the other side is gone.
 bool send_all(const Fd& socket, std::string_view bytes);
+// Blocks until `out` is full. `may_wait` is asked whenever the socket's receive timeout expires.
+bool receive_all(const Fd& socket, MutableBytes out,
+                 const std::function<bool()>& may_wait = nullptr);
+// `option` is SO_RCVTIMEO or SO_SNDTIMEO.
+void set_timeout(const Fd& socket, int option, Duration timeout);
 
 class LineClient {
  public:

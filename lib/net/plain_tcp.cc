@@ -7,6 +7,7 @@
 #include <cerrno>
 
 #include "net/address.h"
+#include "net/line_client.h"
 
 namespace p2p::net {
 namespace {
@@ -37,12 +38,6 @@ socklen_t sockaddr_bytes(const sockaddr_storage& address) {
   return address.ss_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6);
 }
 
-void set_send_timeout(const Fd& socket, Duration timeout) {
-  const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(timeout).count();
-  const timeval limit{micros / 1'000'000, micros % 1'000'000};
-  setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
-}
-
 Fd close_with_errno(Fd socket, int number) {
   socket = Fd();
   errno = number;
@@ -69,10 +64,10 @@ Fd connect_tcp(const Endpoint& where, Duration timeout) {
   const sockaddr_storage address = sockaddr_of(where);
   Fd fd = new_plain_socket(address, 0);
   if (!fd) return fd;
-  set_send_timeout(fd, timeout);  // it also bounds connect()
+  set_timeout(fd, SO_SNDTIMEO, timeout);  // it also bounds connect()
   if (connect(fd.get(), reinterpret_cast<const sockaddr*>(&address), sockaddr_bytes(address)) != 0)
     return close_with_errno(std::move(fd), errno == EINPROGRESS ? ETIMEDOUT : errno);
-  set_send_timeout(fd, Duration::zero());
+  set_timeout(fd, SO_SNDTIMEO, Duration::zero());
   return fd;
 }
 

@@ -99,14 +99,6 @@ fs::path plain_absolute(const fs::path& path) {
   return plain.has_filename() ? plain : plain.parent_path();
 }
 
-std::optional<fs::path> path_of_descriptor(int fd) {
-  std::array<char, PATH_MAX> name;
-  const ssize_t length =
-      readlink(absl::StrCat("/proc/self/fd/", fd).c_str(), name.data(), name.size());
-  if (length <= 0) return std::nullopt;
-  return fs::path(std::string(name.data(), static_cast<std::size_t>(length)));
-}
-
 // Bypasses Table: renaming a folder changes the paths of the mounts in it without a notification.
 std::optional<std::set<std::string, std::less<>>> current_mounts() {
   const auto text = read_whole_file("/proc/self/mountinfo", UINT64_MAX);
@@ -128,6 +120,12 @@ std::set<std::string, std::less<>> parse_mounts(std::string_view table) {
 }
 
 MountPoint mount_of(const fs::path& path) { return table().find(plain_absolute(path).native()); }
+
+std::optional<fs::path> path_of_descriptor(int fd) {
+  std::error_code failure;
+  const fs::path path = fs::read_symlink(absl::StrCat("/proc/self/fd/", fd), failure);
+  return failure ? std::nullopt : std::optional(path);
+}
 
 MountPoint mount_of_descriptor(int fd) {
   const auto path = path_of_descriptor(fd);

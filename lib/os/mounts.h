@@ -16,6 +16,9 @@ namespace p2p {
 // Where a file system is mounted: "/srv/data", or "/". It stands for that file system.
 using MountPoint = std::string;
 
+// The name of an open file or folder. Nothing if /proc cannot tell.
+std::optional<std::filesystem::path> path_of_descriptor(int fd);
+
 // The longest mount point that the path begins with, by its text alone: symlinks are not followed.
 // A relative path begins at the working folder. Thread-safe; the table is read again only when it
 // has changed.

@@ -18,6 +18,7 @@
 #include "base/check.h"
 #include "content/zeros.h"
 #include "crypto/digest.h"
+#include "os/mounts.h"
 #include "os/on_threads.h"
 #include "storage/folders.h"
 #include "storage/holes.h"
@@ -48,15 +49,6 @@ bool is_untouched(const FileStamp& now, const FileStamp& before) {
 
 // Among the open files of a set: its folder. Files are numbers from 0.
 constexpr OpenFiles::Key kFolder = SIZE_MAX;
-
-// What an open folder is called; empty where nobody can say.
-std::filesystem::path name_of(const Fd& folder) {
-  std::array<char, PATH_MAX> name;
-  const std::string link = absl::StrCat("/proc/self/fd/", folder.get());
-  const ssize_t length = readlink(link.c_str(), name.data(), name.size());
-  if (length <= 0 || length == static_cast<ssize_t>(name.size())) return {};
-  return std::string(name.data(), static_cast<std::size_t>(length));
-}
 
 // Chunks that were hashed and are being read, each by somebody else. Who reads one may leave before
 // its end: so all sets share these few places, and the one that was read longest ago is given up.
@@ -483,7 +475,7 @@ std::unique_ptr<FileSet> FileSet::open_at(std::shared_ptr<const Manifest> manife
 
 void FileSet::release_folder() {
   if (!impl_->held_folder) return;
-  impl_->folder_path = name_of(*impl_->held_folder);
+  impl_->folder_path = path_of_descriptor(impl_->held_folder->get()).value_or("");
   if (impl_->folder_path.empty()) return;
   impl_->open.keep(kFolder, std::move(impl_->held_folder));
   impl_->held_folder = nullptr;

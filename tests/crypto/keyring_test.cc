@@ -37,7 +37,6 @@ TEST_CASE("the keys of a file keep their order, among blank lines and comments")
                    "#the old one\n \t\n", keys[1].reveal(), "\n#end"));
   REQUIRE(ring);
   CHECK(ring->secrets() == std::vector<Secret>{keys[2], keys[0], keys[1]});
-  CHECK(Keyring::parse(ring->reveal())->secrets() == ring->secrets());
 }
 
 TEST_CASE("a key is found by its hint, and a removed one is not") {
