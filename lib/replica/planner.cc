@@ -129,7 +129,7 @@ Pong Planner::pong_for(HostNumber number) {
   Pong pong{static_cast<std::uint32_t>(hosts_up_), clock_.unix_ms, host.hello.role};
   if (pong.role != Role::kDraining && pong.role != Role::kStopping) return pong;
   const bool awaits_hosts =
-      hosts_connected_ < hosts_expected_ && clock_.now - active_since_ < kReconnectTime;
+      hosts_connected_ < hosts_expected_ && clock_.now - active_since_ < kAgentReturnTime;
   const auto is_checked = [](const auto& each) {
     return each.second.check == Copy::Check::kOrdered;
   };
@@ -375,7 +375,7 @@ void Planner::remove_host(HostNumber number, HostRow::State state) {
 
 void Planner::hold(Entry& entry, Duration grace) {
   if (entry.is_new) return;
-  entry.short_hold_until = clock_.now + std::min(grace, kReconnectTime);
+  entry.short_hold_until = clock_.now + std::min(grace, kAgentReturnTime);
   // All hosts get such a request anyway. It only has to wait for a possible withdrawal.
   entry.hold_until = entry.request->is_for_all() ? entry.short_hold_until : clock_.now + grace;
   dirty_.insert(entry.request->id);
@@ -384,8 +384,8 @@ void Planner::hold(Entry& entry, Duration grace) {
 bool Planner::is_settled() const {
   const Duration active = clock_.now - active_since_;
   if (hosts_connected_ == 0)
-    return clock_.now - started_ >= kReconnectTime && active >= kHandoverTime;
-  return (hosts_up_ > 0 && hosts_up_ >= hosts_expected_) || active >= kReconnectTime;
+    return clock_.now - started_ >= kAgentReturnTime && active >= kHandoverTime;
+  return (hosts_up_ > 0 && hosts_up_ >= hosts_expected_) || active >= kAgentReturnTime;
 }
 
 // ---- requests ----

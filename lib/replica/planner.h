@@ -27,6 +27,7 @@
 
 #include "replica/authority.h"
 #include "replica/ledger.h"
+#include "tracker/announcer.h"
 
 namespace p2p::replica {
 
@@ -34,7 +35,7 @@ inline constexpr std::size_t kMaxHosts = 20'000;
 // Hosts that are up and store a request, holders included.
 inline constexpr std::size_t kWitnesses = 5;
 // Agents reconnect within tracker::kLastRetry.
-inline constexpr Duration kReconnectTime = std::chrono::seconds(22);
+inline constexpr Duration kAgentReturnTime = tracker::kLastRetry + std::chrono::seconds(2);
 // Agents find a member that has become a planner within this time.
 inline constexpr Duration kHandoverTime = std::chrono::seconds(3);
 inline constexpr std::size_t kRequestsInPage = 64;

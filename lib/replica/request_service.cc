@@ -136,7 +136,7 @@ class ReplicateSession : public agent::Session {
       tell_(nlohmann::json{
           {"event", "waiting"},
           {"message", "the tracker or member may have just started; waiting up to " +
-                          format_duration(kReconnectTime) + " for agents to report"}});
+                          format_duration(kAgentReturnTime) + " for agents to report"}});
     }
     if (!requester_->progress()) return;
     const nlohmann::json event = agent::event_of("progress", row_of(*requester_->progress()));

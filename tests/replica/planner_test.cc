@@ -224,7 +224,7 @@ TEST_CASE("a new planner is settled once the hosts that its agents remember are 
   test.join(1, first);
   CHECK_FALSE(test.planner.overview().is_settled);
   SECTION("the other returns") { test.join(2, hello(2)); }
-  SECTION("it does not") { test.run(kReconnectTime); }
+  SECTION("it does not") { test.run(kAgentReturnTime); }
   CHECK(test.planner.overview().is_settled);
 }
 
