@@ -13,8 +13,6 @@
 
 #include "base/id.h"
 #include "base/result.h"
-#include "base/time.h"
-#include "content/blob.h"
 #include "engine/reader.h"
 #include "engine/request.h"
 

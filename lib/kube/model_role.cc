@@ -1,6 +1,5 @@
 #include <future>
 
-#include "absl/strings/str_cat.h"
 #include "agent/store_client.h"
 #include "base/redact.h"
 #include "crypto/sha256.h"

@@ -13,7 +13,6 @@
 #include <string>
 #include <vector>
 
-#include "base/bytes.h"
 #include "base/result.h"
 #include "content/byte_source.h"
 #include "content/manifest.h"

@@ -6,7 +6,6 @@
 #include "absl/strings/strip.h"
 #include "origin/credentials.h"
 #include "origin/environment.h"
-#include "origin/headers.h"
 
 namespace p2p::origin {
 namespace {

@@ -3,7 +3,6 @@
 #include <cstdlib>
 
 #include "os/private_file.h"
-#include "os/rooted.h"
 
 namespace p2p {
 namespace {

@@ -1,6 +1,5 @@
 #include "release/name_owners.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"

@@ -20,7 +20,6 @@
 #include <set>
 #include <string>
 #include <variant>
-#include <vector>
 
 #include "base/backoff.h"
 #include "replica/authority.h"

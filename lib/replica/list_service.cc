@@ -1,8 +1,5 @@
 #include "replica/list_service.h"
 
-#include <algorithm>
-#include <nlohmann/json.hpp>
-
 #include "engine/network.h"
 #include "replica/authority.h"
 #include "replica/lister.h"

@@ -16,7 +16,6 @@
 #include "base/id.h"
 #include "base/result.h"
 #include "content/part.h"
-#include "crypto/digest.h"
 #include "os/rooted.h"
 
 namespace p2p {

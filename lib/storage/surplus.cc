@@ -12,7 +12,6 @@
 #include "content/path_rules.h"
 #include "content/unmatched_patterns.h"
 #include "os/mounts.h"
-#include "os/private_file.h"
 #include "os/state_folder.h"
 #include "storage/folders.h"
 #include "storage/part_record.h"

@@ -5,7 +5,6 @@
 #include <vector>
 
 #include "content/manifest.h"
-#include "storage/metadata.h"
 #include "storage/partial_folder.h"
 
 namespace p2p {

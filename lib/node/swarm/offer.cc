@@ -2,7 +2,6 @@
 
 #include <utility>
 
-#include "crypto/digest.h"
 #include "net/log.h"
 
 namespace p2p::node {
