@@ -192,9 +192,134 @@ doctor::RestartSettings fixed_settings_of_file(const AgentDaemonOptions& options
   return settings;
 }
 
-// What SIGHUP changes; the rest needs a restart.
-Status reload(engine::LocalEngine& agent, replica::AgentReplicas& replicas,
-              const AgentDaemonOptions& running) {
+// The engine of an agent, and the services around it.
+class AgentDaemon {
+ public:
+  // The loop and the options must outlive it.
+  AgentDaemon(net::Loop& loop, const AgentDaemonOptions& options)
+      : loop_(loop), options_(options) {}
+
+  Status start();
+  // Applies the limits in the configuration file; the other settings need a restart.
+  Status reload();
+  // Hands over last copies, serves the peers that still fetch, and then stops the loop.
+  void stop();
+  std::string summary() const;
+
+ private:
+  Status start_replicas(const engine::CacheLimits& limits);
+  Status start_http(const HttpAddresses& where);
+
+  net::Loop& loop_;
+  const AgentDaemonOptions& options_;
+  std::filesystem::path store_, socket_;
+  // In the order in which they start. Each may use those above it until it is destroyed.
+  std::unique_ptr<engine::LocalEngine> engine_;
+  std::optional<release::NameService> names_;
+  std::optional<images::ImageService> images_;
+  std::optional<agent::Control> control_;
+  std::optional<replica::AgentReplicas> replicas_;
+  std::optional<agent::Revocations> revocations_;
+  std::unique_ptr<images::MirrorService> mirror_;
+  std::unique_ptr<agent::Http> http_, metrics_;
+  std::unique_ptr<agent::Control> grant_port_;
+};
+
+Status AgentDaemon::start() {
+  P2P_ASSIGN(const HttpAddresses where, parse_http_addresses(options_.http, options_.metrics));
+  engine::EngineConfig config;
+  config.is_daemon = true;
+  P2P_ASSIGN(store_, store_of(options_));
+  config.cache = store_;
+  P2P_ASSIGN(config.limits, policy_of(options_));
+  P2P_TRY(make_parent_folders(store_));
+  NetworkOptions network = options_;
+  if (network.listen.empty()) network.listen = absl::StrCat(":", kUsualAgentPort);
+  P2P_ASSIGN(engine_, start_local_engine(loop_, network, {}, config));
+  names_.emplace(
+      loop_, engine_->network().config().cluster_keys,
+      [this] { return engine_->network().link_of({}); }, store_ / release::kPublishedNamesFile);
+  engine_->network().on_new_keys([this](const Keyring& keys) { names_->set_keys(keys); });
+  images_.emplace(*engine_);
+  agent::Control& control = control_.emplace(loop_);
+  images_->serve(control);
+  P2P_TRY(start_replicas(config.limits));
+  agent::serve_fetches(control, *engine_);
+  agent::serve_store(control, *engine_);
+  revocations_.emplace(*engine_, !options_.grants.empty());
+  const agent::GrantPolicy grant_policy{*revocations_, options_.refuses_legacy_grants};
+  agent::serve_grant_requests(control, *engine_, grant_policy);
+  socket_ = options_.socket.empty() ? agent::prepare_socket_path()
+                                    : std::filesystem::path(options_.socket);
+  control.serve(agent::NameRequest::kOp, names_->service());
+  P2P_TRY(make_parent_folders(socket_));
+  P2P_TRY(control.listen(socket_));
+  const auto queries =
+      agent::query_service(loop_, [this] { return engine_->network().config().cluster_keys; });
+  for (const char* op : agent::kQueryOps) control.serve(op, queries);
+  P2P_ASSIGN(auto mirror, mirror_config(options_.images));
+  if (mirror) {
+    P2P_ASSIGN(mirror_, images::MirrorService::start(loop_, *engine_, *images_, control,
+                                                     *std::move(mirror)));
+    net::log_info("registry mirror at http://" + mirror_->local().to_string() +
+                  "; run `p2p images setup` to point this host's container runtime at it");
+  }
+  std::error_code ignored;
+  doctor::serve_doctor(
+      control, *engine_,
+      {kProgramVersion, std::filesystem::absolute(origins().config_file, ignored),
+       mirror_ ? mirror_->local().to_string() : "", fixed_settings_of_file(options_),
+       options_.grants, [grant_policy](const Link& grant) {
+         return agent::check_grant(agent::id_of_grant(*grant.secret), grant_policy);
+       }});
+  P2P_TRY(start_http(where));
+  if (!options_.grants.empty()) {
+    P2P_ASSIGN(const Endpoint address, parse_place("--grants", options_.grants));
+    P2P_ASSIGN(grant_port_, agent::open_grant_port(*engine_, address, grant_policy));
+    net::log_info("accepting grants at tcp://" + grant_port_->local().to_string());
+  }
+  control.serve<agent::StopRequest>([](const auto&, const agent::Tell& tell) {
+    tell(nlohmann::json::object());
+    std::raise(SIGTERM);
+    return nullptr;
+  });
+  return {};
+}
+
+Status AgentDaemon::start_replicas(const engine::CacheLimits& limits) {
+  replica::HolderConfig holder;
+  holder.on_image = [this](const replica::Request& request) {
+    if (const replica::Item& first = request.items.front(); first.blob)
+      images_->remember_tag(request.name, first.blob->kind,
+                            {first.blob->digest, first.bytes, request.resolved});
+  };
+  P2P_ASSIGN(holder.space, replica_space_of(options_, *engine_, limits));
+  P2P_ASSIGN(holder.operators, operators_of(options_.operators, !options_.cluster_key.empty()));
+  holder.grace = from_seconds(options_.replica_grace_seconds);
+  replicas_.emplace(*engine_, *control_, std::move(holder));
+  return {};
+}
+
+Status AgentDaemon::start_http(const HttpAddresses& where) {
+  const auto more_metrics = [this](http::MetricsText& text) {
+    replicas_->add_metrics(text);
+    if (mirror_) mirror_->add_metrics(text);
+  };
+  if (where.all) {
+    P2P_ASSIGN(http_, agent::Http::start(loop_, *engine_, *where.all, options_.http_hosts));
+    http_->add_metrics(more_metrics);
+    net::log_info("contents and metrics at http://" + http_->local().to_string() + "/");
+  }
+  if (where.metrics) {
+    P2P_ASSIGN(metrics_, agent::Http::start(loop_, *engine_, *where.metrics, options_.http_hosts,
+                                            agent::Http::Serves::kMetrics));
+    metrics_->add_metrics(more_metrics);
+    net::log_info("metrics at http://" + metrics_->local().to_string() + "/metrics");
+  }
+  return {};
+}
+
+Status AgentDaemon::reload() {
   P2P_TRY(parse_command_line_again());
   const Origins& from = origins();
   if (from.config_file.empty()) {
@@ -203,11 +328,11 @@ Status reload(engine::LocalEngine& agent, replica::AgentReplicas& replicas,
   }
   P2P_ASSIGN(const engine::CacheLimits policy, policy_of(*last_parsed));
   P2P_ASSIGN(const net::BandwidthLimits rates, parse_limits(last_parsed->limits));
-  P2P_ASSIGN(const std::uint64_t replica_space, replica_space_of(*last_parsed, agent, policy));
-  replicas.set_space(replica_space);
-  agent.network().set_limits(rates);
-  agent.set_limits(policy);
-  const nlohmann::json wanted = fixed_settings(*last_parsed), in_use = fixed_settings(running);
+  P2P_ASSIGN(const std::uint64_t replica_space, replica_space_of(*last_parsed, *engine_, policy));
+  replicas_->set_space(replica_space);
+  engine_->network().set_limits(rates);
+  engine_->set_limits(policy);
+  const nlohmann::json wanted = fixed_settings(*last_parsed), in_use = fixed_settings(options_);
   for (const auto& setting : wanted.items())
     if (setting.value() != in_use.at(setting.key()))
       net::log_warn(setting.key() +
@@ -221,113 +346,39 @@ Status reload(engine::LocalEngine& agent, replica::AgentReplicas& replicas,
   return {};
 }
 
+void AgentDaemon::stop() {
+  names_->on_stopping();
+  net::log_info("stopping; waiting for peers that are still downloading from this host");
+  replicas_->stop([this, deadline = net::Loop::now() + replica::kStopTimeout] {
+    engine_->stop(std::clamp(deadline - net::Loop::now(), Duration::zero(), kDrainTime),
+                  [this] { loop_.stop(); });
+  });
+}
+
+std::string AgentDaemon::summary() const {
+  return absl::StrCat(counted(engine_->report().size(), "content", "contents"), " in ",
+                      store_.string(), ", listening on ",
+                      engine_->network().node().transport().local().to_string(), " for peers and ",
+                      socket_.string(), " for this host");
+}
+
 Result<int> run_agent(const AgentDaemonOptions& options) {
   umask(022);  // who may enter the store may read what it holds
-  P2P_ASSIGN(const HttpAddresses where, parse_http_addresses(options.http, options.metrics));
   net::Loop loop;
-  engine::EngineConfig config;
-  config.is_daemon = true;
-  P2P_ASSIGN(config.cache, store_of(options));
-  P2P_ASSIGN(config.limits, policy_of(options));
-  P2P_TRY(make_parent_folders(*config.cache));
-  NetworkOptions network = options;
-  if (network.listen.empty()) network.listen = absl::StrCat(":", kUsualAgentPort);
-  P2P_ASSIGN(const auto started, start_local_engine(loop, network, {}, config));
-  engine::LocalEngine& agent = *started;
-  release::NameService names(
-      loop, agent.network().config().cluster_keys, [&] { return agent.network().link_of({}); },
-      *config.cache / release::kPublishedNamesFile);
-  agent.network().on_new_keys([&](const Keyring& keys) { names.set_keys(keys); });
-  images::ImageService image_service(agent);
-  agent::Control control(loop);
-  image_service.serve(control);
-  replica::HolderConfig holder;
-  holder.on_image = [&](const replica::Request& request) {
-    if (const replica::Item& first = request.items.front(); first.blob)
-      image_service.remember_tag(request.name, first.blob->kind,
-                                 {first.blob->digest, first.bytes, request.resolved});
-  };
-  P2P_ASSIGN(holder.space, replica_space_of(options, agent, config.limits));
-  P2P_ASSIGN(holder.operators, operators_of(options.operators, !options.cluster_key.empty()));
-  holder.grace = from_seconds(options.replica_grace_seconds);
-  replica::AgentReplicas replicas(agent, control, std::move(holder));
-  agent::serve_fetches(control, agent);
-  agent::serve_store(control, agent);
-  agent::Revocations revocations(agent, !options.grants.empty());
-  const agent::GrantPolicy grant_policy{revocations, options.refuses_legacy_grants};
-  agent::serve_grant_requests(control, agent, grant_policy);
-  const std::filesystem::path socket =
-      options.socket.empty() ? agent::prepare_socket_path() : std::filesystem::path(options.socket);
-  control.serve(agent::NameRequest::kOp, names.service());
-  P2P_TRY(make_parent_folders(socket));
-  P2P_TRY(control.listen(socket));
-  const auto queries =
-      agent::query_service(loop, [&] { return agent.network().config().cluster_keys; });
-  for (const char* op : agent::kQueryOps) control.serve(op, queries);
-  P2P_ASSIGN(auto mirror, mirror_config(options.images));
-  std::unique_ptr<images::MirrorService> images;
-  if (mirror) {
-    P2P_ASSIGN(images, images::MirrorService::start(loop, agent, image_service, control,
-                                                    *std::move(mirror)));
-    net::log_info("registry mirror at http://" + images->local().to_string() +
-                  "; run `p2p images setup` to point this host's container runtime at it");
-  }
-  std::error_code ignored;
-  doctor::serve_doctor(control, agent,
-                       {kProgramVersion, std::filesystem::absolute(origins().config_file, ignored),
-                        images ? images->local().to_string() : "", fixed_settings_of_file(options),
-                        options.grants, [grant_policy](const Link& grant) {
-                          return agent::check_grant(agent::id_of_grant(*grant.secret),
-                                                    grant_policy);
-                        }});
-  const auto more_metrics = [&](http::MetricsText& text) {
-    replicas.add_metrics(text);
-    if (images) images->add_metrics(text);
-  };
-  std::unique_ptr<agent::Http> http, metrics;
-  if (where.all) {
-    P2P_ASSIGN(http, agent::Http::start(loop, agent, *where.all, options.http_hosts));
-    http->add_metrics(more_metrics);
-    net::log_info("contents and metrics at http://" + http->local().to_string() + "/");
-  }
-  if (where.metrics) {
-    P2P_ASSIGN(metrics, agent::Http::start(loop, agent, *where.metrics, options.http_hosts,
-                                           agent::Http::Serves::kMetrics));
-    metrics->add_metrics(more_metrics);
-    net::log_info("metrics at http://" + metrics->local().to_string() + "/metrics");
-  }
-  std::unique_ptr<agent::Control> grant_port;
-  if (!options.grants.empty()) {
-    P2P_ASSIGN(const Endpoint address, parse_place("--grants", options.grants));
-    P2P_ASSIGN(grant_port, agent::open_grant_port(agent, address, grant_policy));
-    net::log_info("accepting grants at tcp://" + grant_port->local().to_string());
-  }
+  AgentDaemon daemon(loop, options);
+  P2P_TRY(daemon.start());
   loop.on_signal(SIGHUP, [&](int) {
     notify_service(ServiceState::kReloading);
-    if (const Status done = reload(agent, replicas, options); !done)
+    if (const Status done = daemon.reload(); !done)
       net::log_error("reload failed, keeping the previous configuration: " +
                      with_origin(done.error().message));
     notify_service(ServiceState::kReady);
   });
-  control.serve<agent::StopRequest>([](const auto&, const agent::Tell& tell) {
-    tell(nlohmann::json::object());
-    std::raise(SIGTERM);
-    return nullptr;
-  });
   on_interrupt(loop, [&] {
     notify_service(ServiceState::kStopping);
-    names.on_stopping();
-    net::log_info("stopping; waiting for peers that are still downloading from this host");
-    replicas.stop([&, deadline = net::Loop::now() + replica::kStopTimeout] {
-      agent.stop(std::clamp(deadline - net::Loop::now(), Duration::zero(), kDrainTime),
-                 [&] { loop.stop(); });
-    });
+    daemon.stop();
   });
-  net::log_info(absl::StrCat("started an agent with ",
-                             counted(agent.report().size(), "content", "contents"), " in ",
-                             config.cache->string(), ", listening on ",
-                             agent.network().node().transport().local().to_string(),
-                             " for peers and ", socket.string(), " for this host"));
+  net::log_info("started an agent with " + daemon.summary());
   notify_service(ServiceState::kReady);
   loop.run();
   return kOk;
