@@ -25,6 +25,7 @@ add_library(p2p_release STATIC
   publisher.cc
   publisher_key.cc
   records.cc
+  reference_rules.cc
   release_seeder.cc
   releases_folder.cc
   shell_command.cc

@@ -4,6 +4,7 @@ p2p_test(release
   name_link_test.cc
   name_members_test.cc
   publication_test.cc
+  reference_rules_test.cc
   releases_folder_test.cc
   rollout_test.cc
 )

@@ -1,16 +1,11 @@
 #include "tools/p2p/publish_references.h"
 
 #include <algorithm>
-#include <map>
 #include <set>
-#include <tuple>
 #include <utility>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "agent/store_client.h"
-#include "base/hex_id.h"
-#include "engine/cache/entry_record.h"
 #include "net/log.h"
 #include "replica/request.h"
 #include "tools/p2p/doctor_source.h"
@@ -22,14 +17,6 @@ constexpr const char* kUnlisted = "which is no longer listed";
 constexpr const char* kUnpublished = "which was not published";
 constexpr const char* kNewReplicasAdvice =
     "Publishing its files again with --copies makes new ones, but also rolls them out";
-
-// By content id in hex, with the latest release of each.
-std::map<std::string, std::uint64_t> needed_contents(const ReleaseList& list) {
-  std::map<std::string, std::uint64_t> contents;
-  for (const Release& one : list.releases)
-    if (list.is_needed(one)) contents[one.content.hex()] = one.number;
-  return contents;
-}
 
 // Versions before 0.3.0 made the request of a release in the place of the operator's.
 bool has_unowned_request(const agent::ReplicateResult& done) {
@@ -43,27 +30,19 @@ NameReferences::NameReferences(release::Publisher& publisher, const NetworkOptio
                                std::optional<agent::Client> agent, Duration stall_timeout)
     : publisher_(publisher),
       link_(publisher.link()),
-      before_(publisher.releases()),
       options_(options),
       agent_(std::move(agent)),
       stall_timeout_(stall_timeout),
-      owner_(absl::StrCat("name ", link_.name, " (", link_.key().swarm().short_hex(), ")")) {}
-
-std::uint64_t NameReferences::next_number() const {
-  return before_.newest() != nullptr ? before_.newest()->number + 1 : 1;
-}
-
-std::string NameReferences::owner_of(std::uint64_t release) const {
-  return absl::StrCat(owner_, ", release ", release);
-}
+      rules_{publisher.releases(),
+             absl::StrCat("name ", link_.name, " (", link_.key().swarm().short_hex(), ")")} {}
 
 Link NameReferences::link_of(const ContentId& content) const {
-  const Release* const listed = before_.find_content(content);
+  const Release* const listed = rules_.before.find_content(content);
   return (listed != nullptr ? *listed : Release{.content = content}).link(link_);
 }
 
 void NameReferences::claim(CopiesOptions& copies, const ListChange& change) {
-  copies.owner = owner_of(next_number());
+  copies.owner = rules_.owner_of(rules_.next_number());
   copies.owner_key = link_.key().swarm().hex();
   copies.on_replicated = [this](const nlohmann::json& done) {
     was_requested_ = done.get<agent::ReplicateResult>().was_requested;
@@ -72,11 +51,12 @@ void NameReferences::claim(CopiesOptions& copies, const ListChange& change) {
   copies.before_request = std::bind_front(&NameReferences::remember_earlier_request, this);
   copies.free_space = std::bind_front(&NameReferences::free_space, this, change);
   copies_ = copies;
+  rules_.wants_copies = !copies.copies.empty();
 }
 
 // A name has one request for each content, so the next release may overwrite an earlier one's.
 void NameReferences::remember_earlier_request(const ContentId& next) {
-  const Release* const earlier = before_.find_content(next);
+  const Release* const earlier = rules_.before.find_content(next);
   if (earlier == nullptr || !earlier->has_copies) return;
   const Requests own = requests().value_or(Requests());
   if (const auto found = own.find(next); found != own.end() && found->second.is_labeled)
@@ -100,15 +80,15 @@ Status NameReferences::free_space(ListChange change, const ContentId& next, std:
   for (bool is_done = false; !is_done;) {
     const auto listing = list_space(options_, agent_, link_.members);
     if (!listing) return failure(listing.error());
-    const Requests own = own_requests(listing->requests);
+    const Requests own = rules_.own_requests(listing->requests);
     for (const auto& [content, request] : own)
-      if (tried.empty() && content != next && request.release >= next_number() &&
+      if (tried.empty() && content != next && request.release >= rules_.next_number() &&
           plan.releases.find_content(content) == nullptr)
         net::log_warn(absl::StrCat("another publish of ", link_.name,
                                    " takes replica space. If it was killed, run `p2p replicate ",
                                    replica::request_id(content, copies_.owner_key).short_hex(),
                                    " --copies 0`"));
-    std::vector<OwnRequest> spare = spare_requests(own, plan, next);
+    std::vector<OwnRequest> spare = rules_.spare_requests(own, plan, next);
     std::erase_if(spare, [&](const OwnRequest& one) { return tried.contains(one.content); });
     std::vector<std::string> ids;
     ids.reserve(spare.size());
@@ -131,22 +111,6 @@ Status NameReferences::free_space(ListChange change, const ContentId& next, std:
   return {};
 }
 
-// First come the requests of publishes that were killed and have lost their number to another one,
-// then the releases, oldest first.
-std::vector<NameReferences::OwnRequest> NameReferences::spare_requests(
-    const Requests& requests, const Published& plan, const ContentId& next) const {
-  const auto needed = needed_contents(plan.releases);
-  std::vector<OwnRequest> spare;
-  for (const auto& [content, request] : requests)
-    if (content != next && request.release < next_number() && !needed.contains(content.hex()) &&
-        !plan.in_use.contains(content))
-      spare.push_back(request);
-  std::ranges::sort(spare, {}, [&](const OwnRequest& one) {
-    return std::pair(plan.releases.find_content(one.content) != nullptr, one.release);
-  });
-  return spare;
-}
-
 // Returns false if the request is not this name's to withdraw.
 Result<bool> NameReferences::give_up(const OwnRequest& request, const ReleaseList& releases) {
   const bool is_listed = releases.find_content(request.content) != nullptr;
@@ -164,9 +128,9 @@ void NameReferences::undo() const {
   if (!publisher_.is_in_doubt()) {
     if (replaced_)
       request_again(*replaced_);
-    else if (next_ && !copies_.copies.empty() && !was_requested_ &&
-             publisher_.releases().find_content(*next_) == nullptr)
-      (void)withdraw(link_of(*next_), next_number(), kUnpublished);
+    else if (rules_.next && rules_.wants_copies && !was_requested_ &&
+             publisher_.releases().find_content(*rules_.next) == nullptr)
+      (void)withdraw(link_of(*rules_.next), rules_.next_number(), kUnpublished);
   }
   // All requests go out before the first search, since their copies are evictable until then.
   std::vector<OwnRequest> requested;
@@ -190,7 +154,7 @@ bool NameReferences::request_again(const OwnRequest& request) const {
                                 .link = link_of(request.content),
                                 .bytes = request.row.bytes,
                                 .name = request.row.name,
-                                .owner = owner_of(request.release),
+                                .owner = rules_.owner_of(request.release),
                                 .owner_key = copies_.owner_key};
   auto done = run_order(order, options_, agent_);
   // One copy keeps the release, if something else has taken the space of the others.
@@ -217,12 +181,12 @@ bool NameReferences::is_lost(const ContentId& content) const {
 
 // The next build usually overwrites the path, and this release must then still be fetchable.
 Status NameReferences::keep_next(const ContentId& content, const std::string& path) {
-  next_ = content;
-  if (!agent_ || !copies_.copies.empty()) return {};
+  rules_.next = content;
+  if (!agent_ || rules_.wants_copies) return {};
   const Status copied = agent::copy_to_store(*agent_, content);
   if (!copied && copied.error().code == ErrorCode::kInterrupted) return copied;
   if (copied || agent::knows_owners(*agent_))
-    P2P_TRY(agent::set_pinned(*agent_, content.hex(), {true, owner_, next_number()}));
+    P2P_TRY(agent::set_pinned(*agent_, content.hex(), {true, rules_.owner, rules_.next_number()}));
   if (copied)
     net::log_info("the agent seeds a copy of " + path + " from its store");
   else
@@ -236,68 +200,50 @@ Status NameReferences::keep_next(const ContentId& content, const std::string& pa
 void NameReferences::update() const {
   const ReleaseList& after = publisher_.releases();
   if (agent_) update_pins(after);
-  if (next_ && !copies_.copies.empty() && after.find_content(*next_) == nullptr)
-    (void)withdraw(link_of(*next_), next_number(), kUnlisted);
-  if (const Release* const last = after.newest();
-      last != nullptr && last->number >= next_number() && last->restores != 0 && last->has_copies)
-    if (const auto requested = requests(); requested && !requested->contains(last->content) &&
-                                           !needed_contents(before_).contains(last->content.hex()))
+  if (rules_.next && rules_.wants_copies && after.find_content(*rules_.next) == nullptr)
+    (void)withdraw(link_of(*rules_.next), rules_.next_number(), kUnlisted);
+  if (const Release* const last = after.newest(); last != nullptr &&
+                                                  last->number >= rules_.next_number() &&
+                                                  last->restores != 0 && last->has_copies)
+    if (const auto requested = requests();
+        requested && !requested->contains(last->content) && !rules_.was_needed(last->content))
       net::log_warn(absl::StrCat("release ", last->restores, " gave up its replicas for space. ",
                                  kNewReplicasAdvice));
   renumber(after);
   // The name's new request takes the place of one for an earlier release of the same bytes.
-  if (const Release* const earlier = has_unowned_request_ ? before_.find_content(*next_) : nullptr;
+  if (const Release* const earlier =
+          has_unowned_request_ ? rules_.before.find_content(*rules_.next) : nullptr;
       earlier != nullptr && earlier->has_copies)
     (void)withdraw_unowned(earlier->link(link_));
-  withdraw_dropped(after);
-  withdraw_forgotten(after);
+  for (const auto& [content, release] : rules_.dropped_releases(after))
+    (void)withdraw(release->link(link_), release->number, kUnlisted);
+  if (!rules_.may_have_forgotten()) return;
+  const Requests requested = requests().value_or(Requests());
+  for (const auto& [content, request] : requested)
+    if (rules_.is_forgotten(request, after))
+      (void)withdraw(link_of(content), request.release, kUnlisted);
 }
 
 // A concurrent publisher may have taken the number that claim() expected.
 void NameReferences::renumber(const ReleaseList& after) const {
   const Release* const release =
-      next_ && !copies_.copies.empty() ? after.find_content(*next_) : nullptr;
-  if (release == nullptr || release->number <= next_number() ||
+      rules_.next && rules_.wants_copies ? after.find_content(*rules_.next) : nullptr;
+  if (release == nullptr || release->number <= rules_.next_number() ||
       (agent_ && !agent::knows_owners(*agent_)))
     return;
   replica::ReplicateOrder order = copies_order(copies_);
-  order.text = replica::request_id(*next_, copies_.owner_key).hex();
-  order.owner = owner_of(release->number);
+  order.text = replica::request_id(*rules_.next, copies_.owner_key).hex();
+  order.owner = rules_.owner_of(release->number);
   if (const auto done = run_order(order, options_, agent_); !done)
     net::log_warn(absl::StrCat("`p2p replicas` shows a wrong number for release ", release->number,
                                ": ", done.error().message));
 }
 
-// This also ends the pins of publishes that failed, and of releases that were replaced from other
-// hosts. A pin for a later number than `before_` has may be that of a publish that is running.
 void NameReferences::update_pins(const ReleaseList& after) const {
   const auto contents = agent::list_contents(*agent_);
   if (!contents) return net::log_warn("cannot unpin older releases: " + contents.error().message);
-  const auto needed = needed_contents(after), was_needed = needed_contents(before_);
   for (const engine::ListedContent& content : *contents) {
-    const auto pin = content.pins.find(owner_);
-    const auto release = needed.find(content.id);
-    const bool has_pin = pin != content.pins.end();
-    // Before 0.3.0 a publisher pinned the releases that were needed, and named no owner.
-    const bool adopts =
-        content.pins.contains(engine::kLegacyOwner) && was_needed.contains(content.id);
-    // A rollback may restore a release whose pin has ended.
-    const auto is_restored = [&] {
-      return !next_ && !was_needed.contains(content.id) && content.state == "complete" &&
-             std::ranges::none_of(after.releases, [&](const Release& one) {
-               return one.number == release->second && one.has_copies;
-             });
-    };
-    std::optional<engine::PinChange> change;
-    if (release != needed.end() &&
-        (adopts || (has_pin ? pin->second < release->second
-                            : is_restored() ||
-                                  (next_ && content.id == next_->hex() && copies_.copies.empty()))))
-      change = {true, owner_, release->second};
-    else if (release == needed.end() &&
-             (agent::knows_owners(*agent_) ? adopts || (has_pin && pin->second < next_number())
-                                           : was_needed.contains(content.id)))
-      change = {false, owner_};
+    const auto change = rules_.pin_change(content, after, agent::knows_owners(*agent_));
     if (!change) continue;
     if (const auto changed = agent::set_pinned(*agent_, content.id, *change); !changed)
       net::log_warn(
@@ -305,48 +251,9 @@ void NameReferences::update_pins(const ReleaseList& after) const {
   }
 }
 
-void NameReferences::withdraw_dropped(const ReleaseList& after) const {
-  std::map<ContentId, const Release*> dropped;
-  for (const Release& release : before_.releases)
-    if (release.has_copies && after.find_content(release.content) == nullptr)
-      dropped[release.content] = &release;
-  for (const auto& [content, release] : dropped)
-    (void)withdraw(release->link(link_), release->number, kUnlisted);
-}
-
-// Ends the requests of publishes that were killed, and those whose withdrawal failed. A request for
-// a more recent number may be that of a publish that is still running.
-void NameReferences::withdraw_forgotten(const ReleaseList& after) const {
-  if (next_number() <= kMaxReleases ||
-      (copies_.copies.empty() && std::ranges::none_of(before_.releases, &Release::has_copies)))
-    return;
-  const Requests requested = requests().value_or(Requests());
-  for (const auto& [content, request] : requested)
-    if (after.find_content(content) == nullptr && request.release <= next_number() - kMaxReleases)
-      (void)withdraw(link_of(content), request.release, kUnlisted);
-}
-
-NameReferences::Requests NameReferences::own_requests(
-    const std::vector<agent::ListedRequest>& listed) const {
-  Requests own;
-  const std::string prefix = owner_ + ", release ";
-  for (const agent::RequestRow& request : listed) {
-    const auto content = id_of_hex<ContentId>(request.content);
-    if (!content) continue;
-    std::uint64_t number = 0;
-    if (request.owner.starts_with(prefix) &&
-        absl::SimpleAtoi(request.owner.substr(prefix.size()), &number))
-      own[*content] = {*content, number, request, true};
-    // Versions before 0.3.0 name no owner.
-    else if (const Release* one = before_.find_content(*content); one != nullptr && one->has_copies)
-      own.try_emplace(*content, OwnRequest{*content, one->number, request});
-  }
-  return own;
-}
-
 std::optional<NameReferences::Requests> NameReferences::requests() const {
   const auto listed = list_requests(options_, agent_, link_.members);
-  if (listed) return own_requests(listed->requests);
+  if (listed) return rules_.own_requests(listed->requests);
   net::log_warn("cannot list the replicas of releases: " + listed.error().message);
   return std::nullopt;
 }
@@ -354,8 +261,9 @@ std::optional<NameReferences::Requests> NameReferences::requests() const {
 // Returns whether there was a request. Both withdrawals log their errors.
 Result<bool> NameReferences::withdraw(const Link& link, std::uint64_t number,
                                       const char* why) const {
-  const auto done = run_order(
-      {.link = link, .owner = owner_, .owner_key = link_.key().swarm().hex()}, options_, agent_);
+  const auto done =
+      run_order({.link = link, .owner = rules_.owner, .owner_key = link_.key().swarm().hex()},
+                options_, agent_);
   if (!done) {
     net::log_warn(absl::StrCat("cannot withdraw the replicas of release ", number, ": ",
                                done.error().message, "; a later publish tries again"));
