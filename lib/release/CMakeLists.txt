@@ -11,6 +11,7 @@ add_library(p2p_release_core STATIC
   rollout_observer.cc
   stage_watch.cc
   switch_gate.cc
+  wait_rules.cc
 )
 target_link_libraries(p2p_release_core PUBLIC p2p_content)
 

@@ -7,4 +7,5 @@ p2p_test(release
   reference_rules_test.cc
   releases_folder_test.cc
   rollout_test.cc
+  wait_rules_test.cc
 )

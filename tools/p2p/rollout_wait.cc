@@ -15,31 +15,9 @@
 namespace p2p::cli {
 namespace {
 
-using RolloutOutcome = RolloutProgress::Outcome;
-
 // CI systems end a job that prints nothing for long.
 constexpr Duration kProgressRepeat = std::chrono::seconds(30);
 constexpr std::size_t kMaxNamedHosts = 20;
-
-struct Ending {
-  ExitCode code;
-  const char* key;
-  const char* text;
-};
-
-Ending ending_of(RolloutOutcome outcome) {
-  switch (outcome) {
-    case RolloutOutcome::kRolledOut:
-      return {kOk, "rolled_out", "is rolled out"};
-    case RolloutOutcome::kFailed:
-      return {kRolloutFailed, "failed", "has failed"};
-    case RolloutOutcome::kSuperseded:
-      return {kSuperseded, "superseded", "was superseded by a later release"};
-    case RolloutOutcome::kRunning:
-      break;
-  }
-  return {kTimedOut, "timed_out", "is not rolled out after --timeout, and its rollout continues"};
-}
 
 nlohmann::json hosts_json(const std::vector<HostReport>& hosts) {
   nlohmann::json list = nlohmann::json::array();
@@ -84,16 +62,6 @@ void name_hosts(const std::vector<HostReport>& hosts) {
 
 }  // namespace
 
-Time WaitOptions::deadline(Time start, const Release& release) const {
-  if (timeout_seconds)
-    return *timeout_seconds == 0 ? kNever : start + from_seconds(*timeout_seconds);
-  return start + kDefaultRolloutTimeout +
-         std::chrono::seconds(std::min<std::uint64_t>(
-             release.canary ? std::uint64_t{release.canary->bake_seconds} * release.canary->stages()
-                            : 0,
-             UINT32_MAX));
-}
-
 void add_wait_options(CommandSpec& command, WaitOptions& options, const std::string& prefix) {
   command
       .add_flag("--wait", options.wait,
@@ -122,10 +90,6 @@ RolloutDisplay::RolloutDisplay(std::string name, const Release& release, bool js
   last_.release = release;
 }
 
-std::string RolloutDisplay::title() const {
-  return absl::StrCat("release ", last_.release.number, " of ", name_);
-}
-
 void RolloutDisplay::show(const RolloutProgress& progress) {
   const Time now = net::Loop::now();
   const bool is_news = progress.text != last_.text || now >= repeat_at_;
@@ -133,8 +97,10 @@ void RolloutDisplay::show(const RolloutProgress& progress) {
   last_ = progress;
   for (std::vector<HostReport>* hosts : {&last_.failed, &last_.pending, &last_.down})
     std::ranges::sort(*hosts, {}, &HostReport::name);
-  if (has_passed) net::log_info(title() + " has passed its canary stage");
-  if (!is_news || progress.outcome != RolloutOutcome::kRunning) return;
+  if (has_passed)
+    net::log_info(absl::StrCat("release ", last_.release.number, " of ", name_,
+                               " has passed its canary stage"));
+  if (!is_news || progress.outcome != RolloutProgress::Outcome::kRunning) return;
   repeat_at_ = now + kProgressRepeat;
   if (json_) return print_json_event(progress_event("progress", progress));
   std::string text = progress.text;
@@ -145,7 +111,7 @@ void RolloutDisplay::show(const RolloutProgress& progress) {
 }
 
 int RolloutDisplay::finish() {
-  const Ending ending = ending_of(last_.outcome);
+  const WaitEnding ending = ending_of(last_.outcome);
   if (json_) {
     nlohmann::json event = progress_event("done", last_);
     event.update({{"outcome", ending.key},
@@ -157,35 +123,8 @@ int RolloutDisplay::finish() {
     print_json_event(event);
   }
   name_hosts(last_.failed);
-  if (ending.code == kTimedOut) {
-    // In the canary stage the other hosts are meant to wait.
-    std::vector<HostReport> late = last_.pending;
-    if (last_.bake_seconds)
-      std::erase_if(late,
-                    [](const HostReport& host) { return host.state == FollowerState::kWaiting; });
-    name_hosts(late);
-  }
-  std::string text = absl::StrCat(title(), " ", ending.text, ": ",
-                                  last_.text.empty() ? "no reports could be read" : last_.text);
-  if (!last_.down.empty())
-    absl::StrAppend(&text, "; ", last_.down.size(), " more stopped or down, such as ",
-                    last_.down.front().name);
-  if (ending.code == kRolloutFailed && last_.release.state == ReleaseState::kPromoted &&
-      last_.current >= last_.failed.size())
-    absl::StrAppend(&text, ". It stays promoted, because at least half of the hosts are healthy");
-  if (std::ranges::any_of(last_.failed, &HostReport::is_forked))
-    absl::StrAppend(&text, ". To end the fork, publish a release with --start-over");
-  else if (ending.code == kRolloutFailed && !last_.failed.empty() &&
-           (last_.current > 0 || !last_.failed.front().has_just_joined) &&
-           std::ranges::all_of(last_.failed, &HostReport::is_newcomer))
-    absl::StrAppend(&text, ". The failed hosts were not healthy before it either");
-  else if (ending.code == kRolloutFailed && last_.release.restores != 0)
-    absl::StrAppend(
-        &text, ". It restores an earlier release, so look for an outage; the hosts stay on it");
-  else if (ending.code == kRolloutFailed && last_.last_good != 0)
-    absl::StrAppend(&text, ". Publish a fix, or roll all hosts back to release ", last_.last_good,
-                    " with `p2p publish ", name_, " --rollback ", last_.last_good,
-                    "` and the same key and tracker flags");
+  name_hosts(late_hosts(last_));
+  const std::string text = closing_text(name_, last_);
   ending.code == kOk ? net::log_info(text) : net::log_error(text);
   return ending.code;
 }

@@ -1,24 +1,14 @@
 // The flag --wait of `publish` and `releases`: shows a rollout's progress, and its outcome.
 #pragma once
 
-#include <optional>
 #include <string>
 
-#include "release/rollout_observer.h"
+#include "release/wait_rules.h"
 #include "tools/p2p/commands.h"
 
 namespace p2p::cli {
 
 inline constexpr Duration kWaitPollInterval = std::chrono::milliseconds(500);
-// Without --timeout, a rollout gets this long plus its bake time.
-inline constexpr Duration kDefaultRolloutTimeout = std::chrono::minutes(20);
-
-struct WaitOptions {
-  bool wait = false, json = false;
-  std::optional<double> timeout_seconds;
-
-  Time deadline(Time start, const Release& release) const;
-};
 
 // Adds --wait and --timeout. Their variables begin with `prefix`, since the bare names are common.
 void add_wait_options(CommandSpec& command, WaitOptions& options, const std::string& prefix);
@@ -35,8 +25,6 @@ class RolloutDisplay {
   int finish();
 
  private:
-  std::string title() const;
-
   std::string name_;
   bool json_;
   RolloutProgress last_;

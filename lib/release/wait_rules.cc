@@ -1,0 +1,70 @@
+#include "release/wait_rules.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+
+namespace p2p {
+
+Time WaitOptions::deadline(Time start, const Release& release) const {
+  if (timeout_seconds)
+    return *timeout_seconds == 0 ? kNever : start + from_seconds(*timeout_seconds);
+  return start + kDefaultRolloutTimeout +
+         std::chrono::seconds(std::min<std::uint64_t>(
+             release.canary ? std::uint64_t{release.canary->bake_seconds} * release.canary->stages()
+                            : 0,
+             UINT32_MAX));
+}
+
+WaitEnding ending_of(RolloutProgress::Outcome outcome) {
+  switch (outcome) {
+    case RolloutProgress::Outcome::kRolledOut:
+      return {kOk, "rolled_out", "is rolled out"};
+    case RolloutProgress::Outcome::kFailed:
+      return {kRolloutFailed, "failed", "has failed"};
+    case RolloutProgress::Outcome::kSuperseded:
+      return {kSuperseded, "superseded", "was superseded by a later release"};
+    case RolloutProgress::Outcome::kRunning:
+      break;
+  }
+  return {kTimedOut, "timed_out", "is not rolled out after --timeout, and its rollout continues"};
+}
+
+std::vector<HostReport> late_hosts(const RolloutProgress& progress) {
+  if (progress.outcome != RolloutProgress::Outcome::kRunning) return {};
+  std::vector<HostReport> late = progress.pending;
+  // In the canary stage the other hosts are meant to wait.
+  if (progress.bake_seconds)
+    std::erase_if(late,
+                  [](const HostReport& host) { return host.state == FollowerState::kWaiting; });
+  return late;
+}
+
+std::string closing_text(const std::string& name, const RolloutProgress& progress) {
+  const WaitEnding ending = ending_of(progress.outcome);
+  std::string text =
+      absl::StrCat("release ", progress.release.number, " of ", name, " ", ending.text, ": ",
+                   progress.text.empty() ? "no reports could be read" : progress.text);
+  if (!progress.down.empty())
+    absl::StrAppend(&text, "; ", progress.down.size(), " more stopped or down, such as ",
+                    progress.down.front().name);
+  if (ending.code == kRolloutFailed && progress.release.state == ReleaseState::kPromoted &&
+      progress.current >= progress.failed.size())
+    absl::StrAppend(&text, ". It stays promoted, because at least half of the hosts are healthy");
+  if (std::ranges::any_of(progress.failed, &HostReport::is_forked))
+    absl::StrAppend(&text, ". To end the fork, publish a release with --start-over");
+  else if (ending.code == kRolloutFailed && !progress.failed.empty() &&
+           (progress.current > 0 || !progress.failed.front().has_just_joined) &&
+           std::ranges::all_of(progress.failed, &HostReport::is_newcomer))
+    absl::StrAppend(&text, ". The failed hosts were not healthy before it either");
+  else if (ending.code == kRolloutFailed && progress.release.restores != 0)
+    absl::StrAppend(
+        &text, ". It restores an earlier release, so look for an outage; the hosts stay on it");
+  else if (ending.code == kRolloutFailed && progress.last_good != 0)
+    absl::StrAppend(&text, ". Publish a fix, or roll all hosts back to release ",
+                    progress.last_good, " with `p2p publish ", name, " --rollback ",
+                    progress.last_good, "` and the same key and tracker flags");
+  return text;
+}
+
+}  // namespace p2p

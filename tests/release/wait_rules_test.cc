@@ -1,0 +1,70 @@
+#include "release/wait_rules.h"
+
+#include <catch2/catch.hpp>
+
+#include "tests/release/rollout_fixtures.h"
+
+namespace p2p {
+
+TEST_CASE("a wait gets the bake time of every stage, unless it has a timeout") {
+  const Time start = Time() + std::chrono::hours(1);
+  Release staged;
+  WaitOptions options;
+  CHECK(options.deadline(start, staged) == start + kDefaultRolloutTimeout);
+  staged.canary.emplace().bake_seconds = 60;
+  staged.canary->waves.resize(2);
+  CHECK(options.deadline(start, staged) ==
+        start + kDefaultRolloutTimeout + std::chrono::minutes(3));
+  options.timeout_seconds = 5;
+  CHECK(options.deadline(start, staged) == start + std::chrono::seconds(5));
+  options.timeout_seconds = 0;
+  CHECK(options.deadline(start, staged) == kNever);
+}
+
+TEST_CASE("each outcome of a wait has its own exit code") {
+  CHECK(ending_of(RolloutProgress::Outcome::kRolledOut).code == 0);
+  CHECK(ending_of(RolloutProgress::Outcome::kFailed).code == 10);
+  CHECK(ending_of(RolloutProgress::Outcome::kRunning).code == 11);
+  CHECK(ending_of(RolloutProgress::Outcome::kSuperseded).code == 12);
+}
+
+TEST_CASE("hosts that wait for the canaries are not late") {
+  RolloutProgress progress;
+  progress.pending = {fixtures::report_on(progress.release, 1, FollowerState::kWaiting),
+                      fixtures::report_on(progress.release, 2, FollowerState::kFetching)};
+  CHECK(late_hosts(progress).size() == 2);
+  progress.bake_seconds = 60;
+  REQUIRE(late_hosts(progress).size() == 1);
+  CHECK(late_hosts(progress).front().name == "web-2");
+  progress.outcome = RolloutProgress::Outcome::kSuperseded;
+  CHECK(late_hosts(progress).empty());
+}
+
+TEST_CASE("a failed wait ends with the advice that fits best") {
+  RolloutProgress progress;
+  progress.outcome = RolloutProgress::Outcome::kFailed;
+  progress.release.number = 3;
+  progress.failed = {fixtures::report_on(progress.release, 1, FollowerState::kFailed)};
+  const auto says = [&](const char* part) {
+    return closing_text("app", progress).find(part) != std::string::npos;
+  };
+  CHECK(closing_text("app", progress) == "release 3 of app has failed: no reports could be read");
+  progress.last_good = 2;
+  CHECK(says("`p2p publish app --rollback 2`"));
+  progress.release.restores = 1;
+  CHECK(says("look for an outage"));
+  CHECK_FALSE(says("--rollback"));
+  progress.failed.front().is_newcomer = true;
+  CHECK(says("not healthy before it either"));
+  progress.failed.front().has_just_joined = true;
+  CHECK(says("look for an outage"));
+  progress.failed.front().is_forked = true;
+  CHECK(says("--start-over"));
+  CHECK_FALSE(says("It stays promoted"));
+  progress.current = 1;
+  CHECK(says("It stays promoted"));
+  progress.down = {fixtures::report_on(progress.release, 2, FollowerState::kCurrent)};
+  CHECK(says("1 more stopped or down, such as web-2"));
+}
+
+}  // namespace p2p
