@@ -2,42 +2,16 @@
 // result.
 #pragma once
 
-#include <algorithm>
 #include <functional>
-#include <string>
 
 #include "base/result.h"
-#include "base/units.h"
 #include "engine/engine.h"
-#include "net/loop.h"
+#include "replica/time_limit.h"
 #include "tools/p2p/replica_call.h"
 
 namespace p2p::cli {
 
-// TimeLimit: a command's --timeout, which its steps share.
-class TimeLimit {
- public:
-  // Counts from now. 0: no limit.
-  explicit TimeLimit(double seconds = 0)
-      : total_(from_seconds(seconds)),
-        deadline_(seconds > 0 ? net::Loop::now() + total_ : kNever) {}
-
-  Time deadline() const { return deadline_; }
-  bool has_passed() const { return net::Loop::now() >= deadline_; }
-  // Zero only if there is no limit.
-  Duration left() const {
-    if (deadline_ == kNever) return Duration::zero();
-    return std::max<Duration>(deadline_ - net::Loop::now(), std::chrono::milliseconds(1));
-  }
-  Error timed_out(const std::string& state) const {
-    return {ErrorCode::kUnreachable, "timed out after " + format_duration(total_) + ": " + state,
-            Cause::kTimeout};
-  }
-
- private:
-  Duration total_;
-  Time deadline_;
-};
+using replica::TimeLimit;
 
 struct ReadContext {
   agent::Callee callee;
