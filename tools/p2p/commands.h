@@ -48,6 +48,7 @@ void add_agent(CommandSpec& app, Run& run);
 void add_kubernetes(CommandSpec& app, Run& run);
 void add_grant(CommandSpec& app, Run& run);
 void add_images(CommandSpec& app, Run& run);
+void add_runtime_setup(CommandSpec& images, Run& run);  // `setup` of `p2p images`
 void add_store_commands(CommandSpec& app, Run& run);
 void add_node(CommandSpec& app, Run& run);
 void add_members(CommandSpec& app, Run& run);
@@ -93,6 +94,17 @@ Run body_of(std::shared_ptr<Options> options, Result<int> (*body)(const Options&
     const Result<int> result = body(*options);
     return result ? *result : fail(result.error());
   };
+}
+
+// Adds a command that runs `body`. Its options live as long as the command.
+template <typename Options>
+std::pair<CommandSpec*, Options*> add_command(CommandSpec& app, Run& run, std::string_view name,
+                                              Result<int> (*body)(const Options&),
+                                              std::string_view help) {
+  const auto options = std::make_shared<Options>();
+  CommandSpec* const command = app.add_subcommand(name, help);
+  command->callback([options, body, &run] { run = body_of(options, body); });
+  return {command, options.get()};
 }
 
 // The first line on stdout of a tracker or a member.

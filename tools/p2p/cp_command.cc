@@ -2,7 +2,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <memory>
 
 #include "absl/strings/str_cat.h"
 #include "content/name_pattern.h"
@@ -266,8 +265,8 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
 }  // namespace
 
 void add_cp(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<CopyOptions>();
-  CommandSpec* command = app.add_subcommand("cp", "Copy a file or folder to many hosts by ssh");
+  const auto [command, options] =
+      add_command(app, run, "cp", copy_to_hosts, "Copy a file or folder to many hosts by ssh");
   command
       ->add_option(
           "SOURCE", options->sources,
@@ -342,7 +341,6 @@ void add_cp(CommandSpec& app, Run& run) {
       "  p2p cp ./model 'gpu[01-16]:/scratch/'\n"
       "  p2p cp hf://org/model user@a,user@b:/data --update --delete\n"
       "  p2p cp s3://logs/day/ :/tmp --hosts nodes --rsh 'srun --overlap -u -N1 -n1 -w'");
-  command->callback([options, &run] { run = body_of(options, copy_to_hosts); });
 }
 
 }  // namespace p2p::cli

@@ -379,14 +379,14 @@ Result<int> serve_copy(const CopyHostOptions& given) {
 }  // namespace
 
 void add_cp_host(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<CopyHostOptions>();
-  CommandSpec* command = app.add_subcommand("cp-host", "One host's part of `p2p cp`")->hidden();
+  const auto [command, options] =
+      add_command(app, run, "cp-host", serve_copy, "One host's part of `p2p cp`");
+  command->hidden();
   command->add_option("VERSION", options->version, "Of the protocol")->required();
   command->add_option("SECONDS", options->timeout_seconds, "End after this silence")->required();
   command->add_flag("--check", options->only_checks, "Only say whether the version is supported");
   command->add_option("--home", options->home, "Under sudo: the login's HOME");
   command->add_option("--connection", options->connection, "Under sudo: its SSH_CONNECTION");
-  command->callback([options, &run] { run = body_of(options, serve_copy); });
 }
 
 }  // namespace p2p::cli

@@ -219,9 +219,8 @@ Result<int> deploy(const DeployCommandOptions& options) {
 }  // namespace
 
 void add_deploy(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<DeployCommandOptions>();
-  CommandSpec* command =
-      app.add_subcommand("deploy", "Install a release in a folder of this host, or roll it back");
+  const auto [command, options] = add_command(
+      app, run, "deploy", deploy, "Install a release in a folder of this host, or roll it back");
   command
       ->add_option("FOLDER", options->folder,
                    "The folder that holds `releases` and the symlink `current`")
@@ -265,7 +264,6 @@ void add_deploy(CommandSpec& app, Run& run) {
       "Example:\n"
       "  p2p deploy /srv/app release 'p2p://...#...' --then 'systemctl reload app'\n"
       "  p2p deploy /srv/app status");
-  command->callback([options, &run] { run = body_of(options, deploy); });
 }
 
 }  // namespace p2p::cli

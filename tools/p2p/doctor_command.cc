@@ -486,9 +486,8 @@ Result<int> run_doctor(const DoctorOptions& options) {
 }  // namespace
 
 void add_doctor(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<DoctorOptions>();
-  CommandSpec* command =
-      app.add_subcommand("doctor", "Find out why transfers on this host fail or are slow");
+  const auto [command, options] = add_command(
+      app, run, "doctor", run_doctor, "Find out why transfers on this host fail or are slow");
   command->add_option(
       "SOURCE", options->source.text,
       "Also check this link, name link, URL, or name or id from `p2p list`; - reads it from stdin");
@@ -524,7 +523,6 @@ void add_doctor(CommandSpec& app, Run& run) {
       "the bottleneck. It uses the agent's settings, changes nothing and stores no data. To check "
       "the flags of a fetch that runs without the agent, pass the same ones and --no-agent.\n\n"
       "Exit codes: 0: no problem was found, though there may be warnings; 1: a problem was found.");
-  command->callback([options, &run] { run = body_of(options, run_doctor); });
 }
 
 }  // namespace p2p::cli

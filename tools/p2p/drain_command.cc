@@ -146,9 +146,8 @@ Result<int> drain(const DrainOptions& options) {
 }  // namespace
 
 void add_drain(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<DrainOptions>();
-  CommandSpec* command =
-      app.add_subcommand("drain", "Hand this host's replicas to others, or retire a dead host");
+  const auto [command, options] = add_command(
+      app, run, "drain", drain, "Hand this host's replicas to others, or retire a dead host");
   command
       ->add_option("HOST", options->host,
                    "A dead host to retire, by its name or address in `p2p hosts`")
@@ -165,7 +164,6 @@ void add_drain(CommandSpec& app, Run& run) {
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");
   command->footer("Example:\n  p2p drain --timeout 20m\n  p2p drain --undo\n  p2p drain web-9");
-  command->callback([options, &run] { run = body_of(options, drain); });
 }
 
 }  // namespace p2p::cli

@@ -1,7 +1,6 @@
 // p2p follow: keeps a folder of this host at the newest release of a name.
 #include <unistd.h>
 
-#include <memory>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -111,9 +110,8 @@ Result<int> follow(const FollowOptions& options) {
 }  // namespace
 
 void add_follow(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<FollowOptions>();
-  CommandSpec* command =
-      app.add_subcommand("follow", "Keep a folder at the newest release of a name");
+  const auto [command, options] =
+      add_command(app, run, "follow", follow, "Keep a folder at the newest release of a name");
   command->add_option("NAME-LINK", options->link, "The name's link, or - to read it from stdin")
       ->required();
   add_flag_option(*command, "--into", options->into,
@@ -166,7 +164,6 @@ void add_follow(CommandSpec& app, Run& run) {
       "app'\n\n"
       "The commands of --then and --check get P2P_RELEASE_NUMBER, P2P_RELEASE_PATH, "
       "P2P_PREVIOUS_RELEASE_NUMBER and P2P_PREVIOUS_RELEASE_PATH.");
-  command->callback([options, &run] { run = body_of(options, follow); });
 }
 
 }  // namespace p2p::cli

@@ -258,9 +258,9 @@ Result<int> print_grant(const GrantOptions& options) {
 }  // namespace
 
 void add_grant(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<GrantOptions>();
-  CommandSpec* command = app.add_subcommand(
-      "grant", "Print a link with which a pod gets one content without the cluster key");
+  const auto [command, options] =
+      add_command(app, run, "grant", print_grant,
+                  "Print a link with which a pod gets one content without the cluster key");
   command->add_option(
       "CONTENT", options->content,
       "A link, a name or id from `p2p list`, a grant to renew, or - to read a link from stdin");
@@ -292,7 +292,6 @@ void add_grant(CommandSpec& app, Run& run) {
       "  p2p grant --revoke GRANT\n\n"
       "A grant works at every agent that runs with --grants, until it expires, is revoked, or its "
       "key leaves the key file. Treat it as a password.");
-  command->callback([options, &run] { run = body_of(options, print_grant); });
 }
 
 }  // namespace p2p::cli

@@ -2,7 +2,6 @@
 #include "tools/p2p/hosts_command.h"
 
 #include <algorithm>
-#include <memory>
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
@@ -72,12 +71,11 @@ Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
 }
 
 void add_hosts(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<HostsOptions>();
-  CommandSpec* command = app.add_subcommand("hosts", "List the agents of the cluster");
+  const auto [command, options] =
+      add_command(app, run, "hosts", show_hosts, "List the agents of the cluster");
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonLinesHelp)->envname("P2P_JSON");
   command->footer("Example:\n  p2p hosts");
-  command->callback([options, &run] { run = body_of(options, show_hosts); });
 }
 
 }  // namespace p2p::cli

@@ -15,7 +15,6 @@
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/pod.h"
 #include "tools/p2p/progress_line.h"
-#include "tools/p2p/runtime_setup_command.h"
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"

@@ -301,24 +301,22 @@ void add_join_options(CommandSpec& command, JoinOptions& options) {
 }  // namespace
 
 void add_init(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<JoinOptions>();
-  CommandSpec* command = app.add_subcommand(
-      "init", "Make a secure cluster with this host as its first, and print an invite");
+  const auto [command, options] =
+      add_command(app, run, "init", init_cluster,
+                  "Make a secure cluster with this host as its first, and print an invite");
   add_join_options(*command, *options);
   command->footer("Example:\n  sudo p2p init\n\nRun it again to print the invite again.");
-  command->callback([options, &run] { run = body_of(options, init_cluster); });
 }
 
 void add_join(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<JoinOptions>();
-  CommandSpec* command = app.add_subcommand("join", "Add this host to the cluster of an invite");
+  const auto [command, options] =
+      add_command(app, run, "join", join_cluster, "Add this host to the cluster of an invite");
   command->add_option("INVITE", options->invite, "From `p2p init`, or - to read it from stdin")
       ->required();
   command->add_flag("--with-tracker", options->with_tracker,
                     "Also run a tracker here, for failover, and print an invite that names it");
   add_join_options(*command, *options);
   command->footer("Example:\n  sudo p2p join 'p2p-invite://...'\n  sudo p2p join - <invite.txt");
-  command->callback([options, &run] { run = body_of(options, join_cluster); });
 }
 
 }  // namespace p2p::cli

@@ -1,6 +1,5 @@
 // p2p inspect: what a link names, or what a path would be.
 #include <map>
-#include <memory>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
@@ -252,9 +251,8 @@ Result<int> inspect(const InspectOptions& options) {
 }  // namespace
 
 void add_inspect(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<InspectOptions>();
-  CommandSpec* command =
-      app.add_subcommand("inspect", "Show what a link contains, or the id that a path would get");
+  const auto [command, options] = add_command(
+      app, run, "inspect", inspect, "Show what a link contains, or the id that a path would get");
   command
       ->add_option("LINK-OR-PATH", options->subject,
                    "A link, an s3://, gs://, az:// or hf:// URL, a file, a folder, or a name or id "
@@ -275,7 +273,6 @@ void add_inspect(CommandSpec& app, Run& run) {
   add_json_flag(*command, options->json)->envname("P2P_JSON");
   add_agent_options(*command, options->agent, true);
   command->footer("Example:\n  p2p inspect 'p2p://...#...' --files\n  p2p inspect ./release");
-  command->callback([options, &run] { run = body_of(options, inspect); });
 }
 
 }  // namespace p2p::cli

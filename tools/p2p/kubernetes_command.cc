@@ -35,13 +35,12 @@ Result<int> run_kubernetes(const KubernetesOptions& options) {
 }  // namespace
 
 void add_kubernetes(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<KubernetesOptions>();
-  CommandSpec* command =
-      app.add_subcommand("kubernetes", "One container's part of the Helm chart")->hidden();
+  const auto [command, options] =
+      add_command(app, run, "kubernetes", run_kubernetes, "One container's part of the Helm chart");
+  command->hidden();
   command->add_option("ROLE", options->role, "The container's job")->required();
   command->add_option("SETTINGS", options->settings, "A JSON object")->required();
   command->add_option("ARGUMENT", options->arguments, "After --, for the command that it runs");
-  command->callback([options, &run] { run = body_of(options, run_kubernetes); });
 }
 
 }  // namespace p2p::cli

@@ -1,5 +1,4 @@
 // p2p lookup: who owns a content's list of peers, and what the owners say who has it.
-#include <memory>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
@@ -49,9 +48,8 @@ Result<int> lookup(const QueryOptions& options) {
 }  // namespace
 
 void add_lookup(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<QueryOptions>();
-  CommandSpec* command =
-      app.add_subcommand("lookup", "Show which peers have a content, and how much of it");
+  const auto [command, options] = add_command(
+      app, run, "lookup", lookup, "Show which peers have a content, and how much of it");
   command
       ->add_option("LINK", options->link,
                    "The link of a content or a name, a name or id from `p2p list`, or - to read a "
@@ -73,7 +71,6 @@ void add_lookup(CommandSpec& app, Run& run) {
       "seeders are the fallback. Each returns up to 50 random peers, with their progress at their "
       "last announce, which may be minutes old.\n\n"
       "Exit codes: 0: an owner responded, even with no peers; 4: none did.");
-  command->callback([options, &run] { run = body_of(options, lookup); });
 }
 
 }  // namespace p2p::cli

@@ -1,5 +1,4 @@
 // p2p members: who is in the cluster, and who is not any more.
-#include <memory>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
@@ -36,8 +35,8 @@ Result<int> members(const MembersOptions& options) {
 }  // namespace
 
 void add_members(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<MembersOptions>();
-  CommandSpec* command = app.add_subcommand("members", "List the members of a gossip cluster");
+  const auto [command, options] =
+      add_command(app, run, "members", members, "List the members of a gossip cluster");
   add_cluster_options(*command, *options);
   add_list_option(*command, "--status", options->statuses, "List only the members with this status")
       ->one_of({"alive", "suspect", "dead", "left"});
@@ -50,7 +49,6 @@ void add_members(CommandSpec& app, Run& run) {
       "or the time at which a member stopped being alive. The three longest-running members "
       "remember dead and departed members for 24 hours.\n\n"
       "Exit code 4: no member responded.");
-  command->callback([options, &run] { run = body_of(options, members); });
 }
 
 }  // namespace p2p::cli

@@ -213,9 +213,9 @@ Result<int> unmount_folder(const UnmountOptions& options) {
 }  // namespace
 
 void add_mount(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<MountCommandOptions>();
-  CommandSpec* command =
-      app.add_subcommand("mount", "Mount a content as a read-only folder, before it is downloaded");
+  const auto [command, options] =
+      add_command(app, run, "mount", mount_link,
+                  "Mount a content as a read-only folder, before it is downloaded");
   command
       ->add_option("LINK", options->source.text,
                    "A link, a URL, a name or id from `p2p list`, or - or @/PATH to read a link "
@@ -282,16 +282,14 @@ void add_mount(CommandSpec& app, Run& run) {
       "  p2p mount @/run/grant /srv/model --agent tcp://node:7950\n\n"
       "The second form takes a link from `p2p grant`. "
       "The command runs until `p2p umount` or Ctrl-C, and seeds what it has fetched.");
-  command->callback([options, &run] { run = body_of(options, mount_link); });
 }
 
 void add_umount(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<UnmountOptions>();
-  CommandSpec* command = app.add_subcommand("umount", "Unmount a folder of `p2p mount`");
+  const auto [command, options] =
+      add_command(app, run, "umount", unmount_folder, "Unmount a folder of `p2p mount`");
   command->add_option("DIR", options->folder, "The mount point")->required()->type_name("FOLDER");
   add_json_flag(*command, options->json);
   command->footer("Example:\n  p2p umount /srv/model");
-  command->callback([options, &run] { run = body_of(options, unmount_folder); });
 }
 
 }  // namespace p2p::cli

@@ -1,5 +1,4 @@
 // p2p node: a member of the cluster that holds its part of the hash table, and no content.
-#include <memory>
 #include <optional>
 
 #include "base/exit_code.h"
@@ -71,9 +70,8 @@ Result<int> run_node(const NodeOptions& options) {
 }  // namespace
 
 void add_node(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<NodeOptions>();
-  CommandSpec* command =
-      app.add_subcommand("node", "Run a member of a gossip cluster, and print its address");
+  const auto [command, options] = add_command(
+      app, run, "node", run_node, "Run a member of a gossip cluster, and print its address");
   add_gossip_options(*command, options->gossip);
   add_flag_option(*command, "--listen", options->listen,
                   "TCP address to listen on for announces; any free port by default")
@@ -89,7 +87,6 @@ void add_node(CommandSpec& app, Run& run) {
   command->footer(
       "Example:\n  p2p node --gossip 0.0.0.0:7946\n"
       "  p2p node --gossip 0.0.0.0:7946 --join first.example:7946");
-  command->callback([options, &run] { run = body_of(options, run_node); });
 }
 
 }  // namespace p2p::cli

@@ -296,9 +296,8 @@ Result<int> publish(const PublishOptions& given) {
 }  // namespace
 
 void add_publish(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<PublishOptions>();
-  CommandSpec* command =
-      app.add_subcommand("publish", "Publish a release under a name, and print the name's link");
+  const auto [command, options] = add_command(
+      app, run, "publish", publish, "Publish a release under a name, and print the name's link");
   command->add_option("NAME", options->name, "The name that hosts follow, like app")->required();
   command
       ->add_option("PATH", options->seed.paths,
@@ -343,7 +342,6 @@ void add_publish(CommandSpec& app, Run& run) {
       "  p2p publish app ./build --key publisher.key --tracker tracker.example:7000\n"
       "  p2p publish app ./build --key publisher.key --copies 3 --canary 5% --wait\n"
       "  p2p publish app --key publisher.key --rollback 7");
-  command->callback([options, &run] { run = body_of(options, publish); });
 }
 
 }  // namespace p2p::cli

@@ -1,5 +1,4 @@
 // p2p reachability: which members do not answer this host, whatever the others think of them.
-#include <memory>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
@@ -33,9 +32,9 @@ Result<int> reachability(const QueryOptions& options) {
 }  // namespace
 
 void add_reachability(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<QueryOptions>();
-  CommandSpec* command =
-      app.add_subcommand("reachability", "Ping every gossip member, and list the unreachable ones");
+  const auto [command, options] =
+      add_command(app, run, "reachability", reachability,
+                  "Ping every gossip member, and list the unreachable ones");
   add_cluster_options(*command, *options);
   add_json_flag(*command, options->json, kJsonLinesHelp)->envname("P2P_JSON");
   command->footer(
@@ -45,7 +44,6 @@ void add_reachability(CommandSpec& app, Run& run) {
       "total. An unreachable member with the status `alive` is reached by other members, but not "
       "by this host.\n\n"
       "Exit codes: 0: all responded; 1: some did not; 4: none did.");
-  command->callback([options, &run] { run = body_of(options, reachability); });
 }
 
 }  // namespace p2p::cli

@@ -1,7 +1,6 @@
 // p2p releases: lists a name's releases and the states of its followers.
 #include <algorithm>
 #include <map>
-#include <memory>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
@@ -140,7 +139,7 @@ Result<int> wait_for_rollout(const ReleasesOptions& options, release::NameOwners
   return display.finish();
 }
 
-Result<int> list_releases(ReleasesOptions options) {
+Result<int> list_releases(const ReleasesOptions& options) {
   P2P_ASSIGN(NameLink link, options.link != "-" && NameLink::check_name(options.link)
                                 ? release::find_known_name(options.link)
                                 : read_name_link(options.link));
@@ -206,9 +205,8 @@ Result<int> list_releases(ReleasesOptions options) {
 }  // namespace
 
 void add_releases(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<ReleasesOptions>();
-  CommandSpec* command =
-      app.add_subcommand("releases", "List a name's releases and the state of its hosts");
+  const auto [command, options] = add_command(app, run, "releases", list_releases,
+                                              "List a name's releases and the state of its hosts");
   command
       ->add_option("NAME-LINK", options->link,
                    "The link that `p2p publish` prints, - to read it from stdin, or the plain name "
@@ -232,12 +230,6 @@ void add_releases(CommandSpec& app, Run& run) {
       "Under RELEASE, 'current' marks the last good release, which `fetch` gets. Under HOSTS, it "
       "counts the hosts that run the release. In --json, the key 'current' marks the newest "
       "release.");
-  command->callback([options, &run] {
-    run = [options] {
-      const Result<int> result = list_releases(*options);
-      return result ? *result : fail(result.error());
-    };
-  });
 }
 
 }  // namespace p2p::cli

@@ -1,6 +1,5 @@
 // p2p replicas: the wanted and the actual copies of everything that the cluster keeps.
 #include <algorithm>
-#include <memory>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -103,14 +102,12 @@ Result<int> list_replicas(const ReplicasOptions& options) {
 }  // namespace
 
 void add_replicas(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<ReplicasOptions>();
-  CommandSpec* command =
-      app.add_subcommand("replicas", "Show where the replicas are, and which are missing");
+  const auto [command, options] = add_command(app, run, "replicas", list_replicas,
+                                              "Show where the replicas are, and which are missing");
   command->add_option("CONTENT", options->content, "Show only this name, id or link");
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonLinesHelp)->envname("P2P_JSON");
   command->footer("Example:\n  p2p replicas");
-  command->callback([options, &run] { run = body_of(options, list_replicas); });
 }
 
 }  // namespace p2p::cli

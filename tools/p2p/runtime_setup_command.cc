@@ -1,5 +1,4 @@
-#include "tools/p2p/runtime_setup_command.h"
-
+// p2p images setup: configures this host's container runtimes to use the agent's registry mirror.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -16,6 +15,7 @@
 #include "images/setup/runtime_setup.h"
 #include "net/log.h"
 #include "os/private_file.h"
+#include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
@@ -159,7 +159,9 @@ void print_setup(const SetupOptions& options, const MirrorSetup& setup,
                        "\nRunning containers are not affected.\n"));
 }
 
-Result<int> set_up(const SetupOptions& options) {
+Result<int> set_up(const SetupOptions& given) {
+  SetupOptions options = given;
+  options.json |= origin_of("--json") == "--json";  // also as `p2p images --json setup`
   P2P_ASSIGN(const MirrorSetup setup, mirror_setup_of(options));
   const Result<SetupOutcome> outcome = change_runtimes(options, setup);
   if (!outcome) {
@@ -189,9 +191,9 @@ Result<int> set_up(const SetupOptions& options) {
 }  // namespace
 
 void add_runtime_setup(CommandSpec& images, Run& run) {
-  auto options = std::make_shared<SetupOptions>();
-  CommandSpec* command = images.add_subcommand(
-      "setup", "Configure containerd, Podman, CRI-O and Docker to use the agent's registry mirror");
+  const auto [command, options] = add_command(
+      images, run, "setup", set_up,
+      "Configure containerd, Podman, CRI-O and Docker to use the agent's registry mirror");
   add_flag_option(*command, "--mirror", options->mirror, "Address of the agent's --images")
       ->type_name("ADDR:PORT")
       ->show_default();
@@ -234,12 +236,6 @@ void add_runtime_setup(CommandSpec& images, Run& run) {
       "Existing settings stay, and each changed file gets a backup. The command restarts nothing; "
       "it prints the restart command if one is needed. While the agent is down, runtimes pull from "
       "the registry.");
-  command->callback([options, &run] {
-    run = [options] {
-      options->json |= origin_of("--json") == "--json";  // also as `p2p images --json setup`
-      return body_of(options, set_up)();
-    };
-  });
 }
 
 }  // namespace p2p::cli

@@ -465,8 +465,8 @@ void add_seeding_options(CommandSpec& command, SeedOptions& options) {
 }
 
 void add_seed(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<SeedOptions>();
-  CommandSpec* command = app.add_subcommand("seed", "Share a file or folder, and print its link");
+  const auto [command, options] =
+      add_command(app, run, "seed", run_seed, "Share a file or folder, and print its link");
   command
       ->add_option("PATH", options->paths,
                    "The file or folder; several paths become one folder, and - reads stdin")
@@ -490,7 +490,6 @@ void add_seed(CommandSpec& app, Run& run) {
       "  p2p seed *.iso --name images\n"
       "  p2p seed app --archive --exclude .git --exclude-from app/.gitignore\n"
       "  p2p seed ./release --tracker tracker.example:7000 --advertise 10.0.0.5");
-  command->callback([options, &run] { run = body_of(options, run_seed); });
 }
 
 }  // namespace p2p::cli

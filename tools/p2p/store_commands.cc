@@ -1,6 +1,5 @@
 // p2p list, pin, unpin, rm, gc, link and status: what the agent of this host has.
 #include <algorithm>
-#include <memory>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
@@ -251,14 +250,11 @@ Result<int> collect_garbage(const StoreOptions& options) {
 
 using Body = Result<int> (*)(const StoreOptions&);
 
-std::pair<CommandSpec*, std::shared_ptr<StoreOptions>> add(CommandSpec& app, Run& run,
-                                                           const char* name, const char* help,
-                                                           Body body) {
-  auto options = std::make_shared<StoreOptions>();
-  CommandSpec* command = app.add_subcommand(name, help);
+std::pair<CommandSpec*, StoreOptions*> add(CommandSpec& app, Run& run, const char* name,
+                                           const char* help, Body body) {
+  const auto [command, options] = add_command(app, run, name, body, help);
   add_agent_options(*command, options->agent, false);
   add_json_flag(*command, options->json, kJsonLinesHelp);
-  command->callback([options, &run, body] { run = body_of(options, body); });
   return {command, options};
 }
 

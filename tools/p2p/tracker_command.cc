@@ -170,8 +170,8 @@ Result<int> make_key(const KeygenOptions& options) {
 }  // namespace
 
 void add_tracker(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<TrackerOptions>();
-  CommandSpec* command = app.add_subcommand("tracker", "Run a tracker, and print its address");
+  const auto [command, options] =
+      add_command(app, run, "tracker", track, "Run a tracker, and print its address");
   add_flag_option(*command, "--listen", options->listen,
                   "Address to listen on; any free port by default")
       ->type_name("ADDR:PORT");
@@ -206,13 +206,11 @@ void add_tracker(CommandSpec& app, Run& run) {
   command->footer(
       "Example:\n  p2p tracker --listen 0.0.0.0:7000\n"
       "  p2p tracker --listen 0.0.0.0:7000 --store redis://store.example:6379");
-  command->callback([options, &run] { run = body_of(options, track); });
 }
 
 void add_keygen(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<KeygenOptions>();
-  CommandSpec* command =
-      app.add_subcommand("keygen", "Generate a cluster key, or a publisher's signing keys");
+  const auto [command, options] = add_command(
+      app, run, "keygen", make_key, "Generate a cluster key, or a publisher's signing keys");
   add_file_option(*command, "-o,--output", options->output,
                   "Write the key to this file, readable only by you; stdout by default");
   command
@@ -224,7 +222,6 @@ void add_keygen(CommandSpec& app, Run& run) {
   add_json_flag(*command, options->json);
   command->footer(
       "Example:\n  p2p keygen -o cluster.key\n  p2p keygen --publisher -o publisher.key");
-  command->callback([options, &run] { run = body_of(options, make_key); });
 }
 
 }  // namespace p2p::cli

@@ -259,9 +259,8 @@ Result<int> verify(const VerifyOptions& options) {
 }  // namespace
 
 void add_verify(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<VerifyOptions>();
-  CommandSpec* command =
-      app.add_subcommand("verify", "Check a file, a folder or the agent's copy against a link");
+  const auto [command, options] = add_command(
+      app, run, "verify", verify, "Check a file, a folder or the agent's copy against a link");
   command
       ->add_option("LINK", options->subject,
                    "The link, an s3://, gs://, az:// or hf:// URL, a name or id from `p2p list`, "
@@ -284,7 +283,6 @@ void add_verify(CommandSpec& app, Run& run) {
       "How long to look for a peer that has the manifest, or the data for a repair");
   add_agent_options(*command, options->agent, true);
   command->footer("Example:\n  p2p verify 'p2p://...#...' /srv/big.iso\n  p2p verify big.iso");
-  command->callback([options, &run] { run = body_of(options, verify); });
 }
 
 }  // namespace p2p::cli
