@@ -485,18 +485,13 @@ void add_agent(CommandSpec& app, Run& run) {
   add_operators_option(*command, options->operators);
   add_list_option(*command, "--tracker", options->trackers, "A tracker of the cluster")
       ->type_name("HOST[:PORT]");
-  command
-      ->add_option(
-          "--grants", options->grants,
-          "Serve clients that have a link from `p2p grant`, such as pods, at this address, "
-          "like 192.0.2.7:7950. Needs --cluster-key. Off by default")
-      ->envname("P2P_AGENT_GRANTS")
+  add_own_option(*command, "--grants", &options->grants,
+                 "Serve clients that have a link from `p2p grant`, such as pods, at this address, "
+                 "like 192.0.2.7:7950. Needs --cluster-key. Off by default")
       ->type_name("ADDR:PORT")
       ->group(FlagGroup::kNetwork);
-  command
-      ->add_flag("--no-legacy-grants", options->refuses_legacy_grants,
+  add_own_option(*command, "--no-legacy-grants", &options->refuses_legacy_grants,
                  "Accept only grants made with --for, and only over an encrypted connection")
-      ->envname("P2P_AGENT_NO_LEGACY_GRANTS")
       ->group(FlagGroup::kNetwork);
   add_images_options(*command, options->images);
   add_gossip_options(*command, options->gossip);

@@ -66,9 +66,10 @@ void add_version(CommandSpec& app, Run& run);
 void add_completion(CommandSpec& app, Run& run);
 void add_man(CommandSpec& app, Run& run);
 
+enum class Variables { kShared, kOwn };  // see add_own_option()
 // Which files of a folder. Each argument is one pattern: a name may have commas.
 void add_part_options(CommandSpec& command, PartPatterns& part, std::string_view only_help,
-                      std::string_view except_help);
+                      std::string_view except_help, Variables variables = Variables::kShared);
 
 // --stall-timeout, of at least `least` seconds. Its default is the present value of `seconds`.
 FlagSpec* add_stall_timeout_option(CommandSpec& command, double& seconds, std::string_view help,

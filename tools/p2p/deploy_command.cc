@@ -234,17 +234,14 @@ void add_deploy(CommandSpec& app, Run& run) {
       ->one_of({"release", "rollback", "status", "path"});
   command->add_option("LINK", options->link, "A link or a content id, or - to read it from stdin");
   // P2P_THEN and P2P_KEEP are meant for the host's follower.
-  command
-      ->add_option(
-          "--then", options->then,
-          "Shell command to run after the switch; if it fails, repeat the release to retry it")
-      ->envname("P2P_DEPLOY_THEN")
+  add_own_option(
+      *command, "--then", &options->then,
+      "Shell command to run after the switch; if it fails, repeat the release to retry it")
       ->type_name("COMMAND");
-  command->add_option("--keep", options->keep, "Releases to keep, including the current one")
-      ->envname("P2P_DEPLOY_KEEP")
+  add_own_option(*command, "--keep", &options->keep, "Releases to keep, including the current one")
       ->show_default()
       ->range(1, UINT_MAX);
-  add_install_options(*command, *options, "P2P_DEPLOY_");
+  add_install_options(*command, *options);
   add_flag_option(*command, "--linger", options->linger_seconds,
                   "Without an agent: keep seeding for this long after the fetch, like 5m")
       ->transform(seconds_from(0))

@@ -70,8 +70,7 @@ release::DeployOptions InstallOptions::for_deployment() const {
   return options;
 }
 
-void add_install_options(CommandSpec& command, InstallOptions& options,
-                         const std::string& own_prefix) {
+void add_install_options(CommandSpec& command, InstallOptions& options) {
   const auto own_flags = std::ssize(command.flags);
   add_network_options(command, options);
   add_part_options(command, options.part,
@@ -87,11 +86,9 @@ void add_install_options(CommandSpec& command, InstallOptions& options,
   add_copy_option(command, options.copy);
   for (auto flag = std::next(command.flags.begin(), own_flags); flag != command.flags.end(); ++flag)
     flag->inherits("fetch");
-  command
-      .add_flag(
-          "--same-owner", options.same_owner,
-          "Restore an archive's owners, setuid and setgid bits, capabilities and ACLs; needs root")
-      ->envname(own_prefix + "SAME_OWNER")
+  add_own_option(
+      command, "--same-owner", &options.same_owner,
+      "Restore an archive's owners, setuid and setgid bits, capabilities and ACLs; needs root")
       ->group(FlagGroup::kWriting);
 }
 

@@ -22,9 +22,8 @@ struct InstallOptions : NetworkOptions {
 };
 
 // Adds the flags that `fetch` has too, and lets them inherit its variables and configuration.
-// --same-owner inherits nothing: its variable starts with `own_prefix`.
-void add_install_options(CommandSpec& command, InstallOptions& options,
-                         const std::string& own_prefix);
+// --same-owner inherits nothing: its variable is the command's own.
+void add_install_options(CommandSpec& command, InstallOptions& options);
 
 // As choose_agent(), but waits until `deadline` for an agent that is named or whose systemd unit is
 // enabled: after a boot it may still be starting. The caller sets the engine.

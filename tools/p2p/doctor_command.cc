@@ -492,16 +492,14 @@ void add_doctor(CommandSpec& app, Run& run) {
       "SOURCE", options->source.text,
       "Also check this link, name link, URL, or name or id from `p2p list`; - reads it from stdin");
   add_json_flag(*command, options->json, "Print one JSON object per finding");
-  command->add_option("--timeout", options->timeout_seconds, "How long to wait for each response")
-      ->envname("P2P_DOCTOR_TIMEOUT")
+  add_own_option(*command, "--timeout", &options->timeout_seconds,
+                 "How long to wait for each response")
       ->transform(seconds_from(0.1))
       ->type_name("TIME")
       ->show_default();
-  command
-      ->add_option(
-          "--root", options->root,
-          "The folder with the host's files, to check its container runtime from a container")
-      ->envname("P2P_DOCTOR_ROOT")
+  add_own_option(
+      *command, "--root", &options->root,
+      "The folder with the host's files, to check its container runtime from a container")
       ->type_name("FOLDER");
   add_source_options(*command, options->source, "P2P_DOCTOR_");
   add_network_options(*command, *options);

@@ -152,11 +152,8 @@ void add_drain(CommandSpec& app, Run& run) {
       ->add_option("HOST", options->host,
                    "A dead host to retire, by its name or address in `p2p hosts`")
       ->at_most_one();
-  command
-      ->add_option(
-          "--timeout", options->timeout_seconds,
-          "Fail if this host is not drained within this time, like 20m; no limit by default")
-      ->envname("P2P_DRAIN_TIMEOUT")
+  add_own_option(*command, "--timeout", &options->timeout_seconds,
+                 "Fail if this host is not drained within this time, like 20m; no limit by default")
       ->transform(seconds_from(0))
       ->type_name("TIME");
   command->add_flag("--undo", options->undo, "Let this host take replicas again");

@@ -121,40 +121,32 @@ void add_follow(CommandSpec& app, Run& run) {
                   "Shell command to run after each switch; retried until it succeeds")
       ->type_name("COMMAND");
   // These have no host-wide variables, since such names are common in scripts.
-  command
-      ->add_option(
-          "--then-timeout", options->then_timeout_seconds,
-          "Stop the --then command after this time, and count it as failed; no limit by default")
-      ->envname("P2P_FOLLOW_THEN_TIMEOUT")
+  add_own_option(
+      *command, "--then-timeout", &options->then_timeout_seconds,
+      "Stop the --then command after this time, and count it as failed; no limit by default")
       ->transform(seconds_from(0))
       ->type_name("TIME")
       ->group(FlagGroup::kHealth);
-  command
-      ->add_option("--check", options->check,
-                   "Shell command that checks the host's health. Three failures in a row fail the "
-                   "host, and each failure restarts a canary's bake time")
-      ->envname("P2P_FOLLOW_CHECK")
+  add_own_option(*command, "--check", &options->check,
+                 "Shell command that checks the host's health. Three failures in a row fail the "
+                 "host, and each failure restarts a canary's bake time")
       ->type_name("COMMAND")
       ->group(FlagGroup::kHealth)
       ->frequent();
-  command
-      ->add_option("--check-interval", options->check_interval_seconds,
-                   "Time between health checks")
-      ->envname("P2P_FOLLOW_CHECK_INTERVAL")
+  add_own_option(*command, "--check-interval", &options->check_interval_seconds,
+                 "Time between health checks")
       ->transform(seconds_from(0.1))
       ->show_default()
       ->type_name("TIME")
       ->group(FlagGroup::kHealth);
-  command
-      ->add_flag("--rollback-on-failure", options->rolls_back,
+  add_own_option(*command, "--rollback-on-failure", &options->rolls_back,
                  "Return to the previous good release if --then or --check fails for a new one")
-      ->envname("P2P_FOLLOW_ROLLBACK_ON_FAILURE")
       ->group(FlagGroup::kHealth);
   add_flag_option(*command, "--keep", options->keep, "Releases to keep, including the current one")
       ->show_default()
       ->range(1, 1000);
   add_json_flag(*command, options->json, "Print each change of this host's state as a JSON line");
-  add_install_options(*command, *options, "P2P_FOLLOW_");
+  add_install_options(*command, *options);
   add_advertise_option(*command, *options);
   for (FlagSpec& flag : command->flags)
     for (const char* serving : {"--advertise", "--up-limit", "--peer-up-limit", "--tracker"})

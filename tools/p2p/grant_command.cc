@@ -264,10 +264,8 @@ void add_grant(CommandSpec& app, Run& run) {
   command->add_option(
       "CONTENT", options->content,
       "A link, a name or id from `p2p list`, a grant to renew, or - to read a link from stdin");
-  command
-      ->add_option("--for", options->lifetime_seconds,
-                   "Make a grant that expires after this time, like 30d, and can be revoked alone")
-      ->envname("P2P_GRANT_FOR")
+  add_own_option(*command, "--for", &options->lifetime_seconds,
+                 "Make a grant that expires after this time, like 30d, and can be revoked alone")
       ->transform(check_lifetime)
       ->type_name("TIME");
   command->add_flag("--revoke", options->revokes,

@@ -21,11 +21,9 @@ void add_images_options(CommandSpec& command, ImagesOptions& options) {
       "The model hub that the mirror serves under /hf; https://huggingface.co by default")
       ->type_name("URL")
       ->group(FlagGroup::kMirror);
-  command
-      .add_flag("--no-remembered-tags", options.forgets_tags,
-                "While a registry or hub is down, fail requests for a tag or branch instead of "
-                "serving its cached version")
-      ->envname("P2P_NO_REMEMBERED_TAGS")
+  add_flag_option(command, "--no-remembered-tags", options.forgets_tags,
+                  "While a registry or hub is down, fail requests for a tag or branch instead of "
+                  "serving its cached version")
       ->group(FlagGroup::kMirror);
 }
 

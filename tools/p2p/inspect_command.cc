@@ -267,7 +267,7 @@ void add_inspect(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kNetwork);
   add_stall_timeout_option(*command, options->timeout_seconds,
                            "For a link: how long to look for a peer");
-  command->add_flag("--files", options->files, "List every file")->envname("P2P_FILES");
+  add_flag_option(*command, "--files", options->files, "List every file");
   add_part_options(*command, options->part, "List only the matching files, as in `p2p fetch`",
                    "Do not list the matching files");
   add_json_flag(*command, options->json)->envname("P2P_JSON");

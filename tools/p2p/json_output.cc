@@ -11,7 +11,7 @@
 namespace p2p::cli {
 
 FlagSpec* add_json_flag(CommandSpec& command, bool& value, std::string_view help) {
-  return command.add_flag("--json", value, help)->envname(own_name(command.name, "P2P_JSON"));
+  return add_own_option(command, "--json", &value, help);
 }
 
 void print_json(const nlohmann::json& object) { print(json_line(object) + "\n"); }

@@ -39,12 +39,11 @@ struct Globals {
 // The whole command line. `run` is set to the body of the command that is chosen.
 void build(CommandSpec& app, Globals& globals, Run& run) {
   app.add("--help-all", FlagSpec::Help{}, "Show the help with all flags");
-  app.add_option("--config", globals.config,
-                 "Read flags from this TOML file, which has a [section] for each command")
-      ->envname("P2P_CONFIG")
+  add_flag_option(app, "--config", globals.config,
+                  "Read flags from this TOML file, which has a [section] for each command")
       ->type_name("FILE");
-  app.add_flag("-v,--verbose", globals.verbose, "Also log debug messages")->envname("P2P_VERBOSE");
-  app.add_flag("-q,--quiet", globals.quiet, "Log only warnings and errors")->envname("P2P_QUIET");
+  add_flag_option(app, "-v,--verbose", globals.verbose, "Also log debug messages");
+  add_flag_option(app, "-q,--quiet", globals.quiet, "Log only warnings and errors");
   app.add_enum("--log-format", globals.log_format,
                "Format of the log on stderr; json is one object per line",
                {{"text", net::LogFormat::kText}, {"json", net::LogFormat::kJson}})

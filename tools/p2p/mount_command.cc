@@ -224,11 +224,9 @@ void add_mount(CommandSpec& app, Run& run) {
   command->add_option("DIR", options->folder, "The mount point: an empty or new folder")
       ->required()
       ->type_name("FOLDER");
-  command
-      ->add_flag("--on-demand", options->on_demand,
-                 "Fetch only the data that is read, with some read-ahead; by default the rest "
-                 "follows in the background")
-      ->envname("P2P_ON_DEMAND");
+  add_flag_option(*command, "--on-demand", options->on_demand,
+                  "Fetch only the data that is read, with some read-ahead; by default the rest "
+                  "follows in the background");
   add_flag_option(*command, "--cache", options->cache,
                   "Keep the data here instead of in the agent's store; without an agent "
                   "~/.cache/p2p/mounts by default")
@@ -243,35 +241,20 @@ void add_mount(CommandSpec& app, Run& run) {
   add_stall_timeout_option(
       *command, options->timeout_seconds,
       "Fail a read if no peer has its data for this long, like 5m; 0 waits forever");
-  command
-      ->add_flag("--allow-others", options->allow_others,
-                 "Let other users read the mount. Users other than root need user_allow_other in "
-                 "/etc/fuse.conf")
-      ->envname("P2P_ALLOW_OTHERS");
-  command
-      ->add_flag("--same-owner", options->same_owner,
+  add_flag_option(*command, "--allow-others", options->allow_others,
+                  "Let other users read the mount. Users other than root need user_allow_other in "
+                  "/etc/fuse.conf");
+  add_own_option(*command, "--same-owner", &options->same_owner,
                  "Show an archive's owners, setuid and setgid bits, capabilities and ACLs. They "
-                 "take effect if root mounts")
-      ->envname("P2P_MOUNT_SAME_OWNER");
+                 "take effect if root mounts");
   // P2P_ONLY and the like are for `fetch`, and must not change the mounts of existing scripts.
   add_source_options(*command, options->source, "P2P_MOUNT_");
-  command
-      ->add_option("--only", options->part.only, "Mount only the matching files, as in `p2p fetch`")
-      ->type_name("PATTERN")
-      ->envname("P2P_MOUNT_ONLY")
-      ->group(FlagGroup::kSelection)
-      ->frequent();
-  command->add_option("--except", options->part.except, "Hide the matching files")
-      ->type_name("PATTERN")
-      ->envname("P2P_MOUNT_EXCEPT")
-      ->group(FlagGroup::kSelection)
-      ->frequent();
-  command
-      ->add_option(
-          "--from", options->older,
-          "Reuse data from an older version on this disk; it is copied before the mount appears")
+  add_part_options(*command, options->part, "Mount only the matching files, as in `p2p fetch`",
+                   "Hide the matching files", Variables::kOwn);
+  add_own_option(
+      *command, "--from", &options->older,
+      "Reuse data from an older version on this disk; it is copied before the mount appears")
       ->type_name("PATH")
-      ->envname("P2P_MOUNT_FROM")
       ->group(FlagGroup::kStore);
   add_json_flag(*command, options->json, kJsonEventsHelp);
   add_network_options(*command, *options);

@@ -103,9 +103,8 @@ void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_
       ->type_name("SOCKET")
       ->group(FlagGroup::kAgent);
   if (!can_do_without) return;
-  command
-      .add_flag("--no-agent", options.never, "Run in this process, even if the host has an agent")
-      ->from_environment()
+  add_flag_option(command, "--no-agent", options.never,
+                  "Run in this process, even if the host has an agent")
       ->group(FlagGroup::kAgent);
 }
 
@@ -170,11 +169,10 @@ void add_network_options(CommandSpec& command, NetworkOptions& options, WithZone
 }
 
 void add_origin_options(CommandSpec& command, NetworkOptions& options) {
-  command
-      .add_flag("--trust-peers", options.trusts_peers,
-                "Without a cluster key, accept image tags and URLs without --sha256 from any peer; "
-                "for trusted networks only")
-      ->envname("P2P_TRUST_PEERS")
+  add_flag_option(
+      command, "--trust-peers", options.trusts_peers,
+      "Without a cluster key, accept image tags and URLs without --sha256 from any peer; "
+      "for trusted networks only")
       ->group(FlagGroup::kOrigin);
   add_flag_option(command, "--origin-connections", options.origin_connections,
                   "Maximum parallel connections to web servers, object stores and registries; each "

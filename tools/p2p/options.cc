@@ -88,15 +88,16 @@ Result<HostPort> parse_one_advertised(const std::string& given) {
 }  // namespace
 
 void add_part_options(CommandSpec& command, PartPatterns& part, std::string_view only_help,
-                      std::string_view except_help) {
-  add_flag_option(command, "--only", part.only, only_help)
-      ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection)
-      ->frequent();
-  add_flag_option(command, "--except", part.except, except_help)
-      ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection)
-      ->frequent();
+                      std::string_view except_help, Variables variables) {
+  const auto add = [&](const char* name, std::vector<std::string>& patterns,
+                       std::string_view help) {
+    FlagSpec* const flag = variables == Variables::kOwn
+                               ? add_own_option(command, name, &patterns, help)
+                               : add_flag_option(command, name, patterns, help);
+    flag->type_name("PATTERN")->group(FlagGroup::kSelection)->frequent();
+  };
+  add("--only", part.only, only_help);
+  add("--except", part.except, except_help);
 }
 
 FlagSpec* add_stall_timeout_option(CommandSpec& command, double& seconds, std::string_view help,

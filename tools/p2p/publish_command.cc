@@ -332,7 +332,7 @@ void add_publish(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kRollout);
   add_copies_option(*command, options->seed.copies,
                     "Replicate to this many agents before publishing, and do not keep seeding");
-  add_wait_options(*command, options->wait, "P2P_PUBLISH_");
+  add_wait_options(*command, options->wait);
   add_json_flag(*command, options->wait.json, kJsonEventsHelp);
   add_seeding_options(*command, options->seed);
   add_stall_timeout_option(*command, options->timeout_seconds,

@@ -213,16 +213,15 @@ void add_releases(CommandSpec& app, Run& run) {
                    "if this user publishes or follows it here")
       ->required();
   // P2P_TRACKER must not change what existing scripts list.
-  command
-      ->add_option("--tracker", options->trackers, "A tracker to query besides those in the link")
-      ->envname("P2P_RELEASES_TRACKER")
+  add_own_option(*command, "--tracker", &options->trackers,
+                 "A tracker to query besides those in the link")
       ->type_name("HOST[:PORT]")
       ->splits_at_commas = true;
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "Cluster key file, made by `p2p keygen`");
   add_stall_timeout_option(*command, options->timeout_seconds,
                            "How long to wait for a tracker or member to respond");
-  add_wait_options(*command, options->wait, "P2P_RELEASES_");
+  add_wait_options(*command, options->wait);
   add_json_flag(*command, options->wait.json, kJsonLinesHelp)->envname("P2P_JSON");
   add_agent_options(*command, options->agent, true);
   command->footer(

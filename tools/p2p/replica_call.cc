@@ -13,7 +13,6 @@
 #include "tools/p2p/host_setup.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/operator_keys.h"
-#include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
 namespace {
@@ -80,26 +79,21 @@ std::string check_lifetime(std::string& text) {
 }
 
 FlagSpec* add_copies_option(CommandSpec& command, CopiesOptions& options, std::string_view help) {
-  return command.add_option("--copies", options.copies, help)
-      ->envname(own_name(command.name, "P2P_COPIES"))
+  return add_own_option(command, "--copies", &options.copies, help)
       ->transform(check_copies)
       ->type_name("N")
       ->frequent();
 }
 
 void add_copies_time_options(CommandSpec& command, CopiesOptions& options) {
-  command
-      .add_option("--for", options.lifetime_seconds,
-                  "Withdraw the request for replicas after this time, like 7d; never by default")
-      ->envname(own_name(command.name, "P2P_FOR"))
+  add_own_option(command, "--for", &options.lifetime_seconds,
+                 "Withdraw the request for replicas after this time, like 7d; never by default")
       ->transform(check_lifetime)
       ->type_name("TIME")
       ->group(FlagGroup::kReplicas);
-  command
-      .add_option(
-          "--timeout", options.timeout_seconds,
-          "Fail if the replicas are not complete within this time, like 20m; no limit by default")
-      ->envname(own_name(command.name, "P2P_TIMEOUT"))
+  add_own_option(
+      command, "--timeout", &options.timeout_seconds,
+      "Fail if the replicas are not complete within this time, like 20m; no limit by default")
       ->transform(seconds_from(0))
       ->type_name("TIME")
       ->group(FlagGroup::kReplicas);

@@ -74,11 +74,9 @@ void add_rollout_options(CommandSpec& command, RolloutOptions& options) {
       ->type_name("TIME")
       ->formerly("--well-for")
       ->group(FlagGroup::kRollout);
-  command
-      .add_option("--max-unavailable", options.max_unavailable,
-                  "At most this many hosts, or this percentage, are between their switch and being "
-                  "healthy. The rollout stops if so many fail")
-      ->envname("P2P_PUBLISH_MAX_UNAVAILABLE")
+  add_own_option(command, "--max-unavailable", &options.max_unavailable,
+                 "At most this many hosts, or this percentage, are between their switch and being "
+                 "healthy. The rollout stops if so many fail")
       ->type_name("N|PERCENT")
       ->group(FlagGroup::kRollout);
 }

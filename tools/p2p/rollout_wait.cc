@@ -62,18 +62,14 @@ void name_hosts(const std::vector<HostReport>& hosts) {
 
 }  // namespace
 
-void add_wait_options(CommandSpec& command, WaitOptions& options, const std::string& prefix) {
-  command
-      .add_flag("--wait", options.wait,
-                "Wait for the rollout to end. Exit codes: 0: rolled out; 10: failed; 11: timed "
-                "out; 12: superseded by a later release")
-      ->envname(prefix + "WAIT")
+void add_wait_options(CommandSpec& command, WaitOptions& options) {
+  add_own_option(command, "--wait", &options.wait,
+                 "Wait for the rollout to end. Exit codes: 0: rolled out; 10: failed; 11: timed "
+                 "out; 12: superseded by a later release")
       ->group(FlagGroup::kRollout)
       ->frequent();
-  command
-      .add_option("--timeout", options.timeout_seconds,
-                  "Time limit of --wait; 20m plus the bake time by default, 0 waits forever")
-      ->envname(prefix + "TIMEOUT")
+  add_own_option(command, "--timeout", &options.timeout_seconds,
+                 "Time limit of --wait; 20m plus the bake time by default, 0 waits forever")
       ->transform(seconds_from(0))
       ->type_name("TIME")
       ->group(FlagGroup::kRollout);

@@ -10,8 +10,9 @@ namespace p2p::cli {
 
 inline constexpr Duration kWaitPollInterval = std::chrono::milliseconds(500);
 
-// Adds --wait and --timeout. Their variables begin with `prefix`, since the bare names are common.
-void add_wait_options(CommandSpec& command, WaitOptions& options, const std::string& prefix);
+// Adds --wait and --timeout. Their variables are the command's own, since the bare names are
+// common.
+void add_wait_options(CommandSpec& command, WaitOptions& options);
 
 // Reports a timeout before there is a rollout to wait for. Returns kTimedOut.
 int time_out(const std::string& message);

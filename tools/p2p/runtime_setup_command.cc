@@ -201,20 +201,19 @@ void add_runtime_setup(CommandSpec& images, Run& run) {
                   "A registry to mirror, as in the agent's --registry; may be repeated. Default: "
                   "the common public registries")
       ->type_name("HOST[=URL]");
-  command->add_flag("--dry-run", options->dry_run, "Show the changes as a diff, and write nothing")
-      ->envname("P2P_DRY_RUN");
-  command->add_flag("--undo", options->undo, "Remove the mirror, and restore the original files")
-      ->envname("P2P_UNDO");
+  add_flag_option(*command, "--dry-run", options->dry_run,
+                  "Show the changes as a diff, and write nothing");
+  add_flag_option(*command, "--undo", options->undo,
+                  "Remove the mirror, and restore the original files");
   command->add_flag("--prune", options->prune,
                     "Also remove the mirror from registries that are no longer listed");
   command->add_flag("--best-effort", options->best_effort,
                     "If a configuration cannot be changed, warn and exit with 0");
   add_json_flag(*command, options->json);
-  command->add_flag("--containerd", options->containerd, "Only containerd, also of k3s and RKE2")
-      ->envname("P2P_CONTAINERD");
-  command->add_flag("--podman", options->podman, "Only Podman, CRI-O, Buildah and Skopeo")
-      ->envname("P2P_PODMAN");
-  command->add_flag("--docker", options->docker, "Only Docker")->envname("P2P_DOCKER");
+  add_flag_option(*command, "--containerd", options->containerd,
+                  "Only containerd, also of k3s and RKE2");
+  add_flag_option(*command, "--podman", options->podman, "Only Podman, CRI-O, Buildah and Skopeo");
+  add_flag_option(*command, "--docker", options->docker, "Only Docker");
   command
       ->add_option("--containerd-config", options->containerd_config,
                    "Path of containerd's config.toml on the host; implies --containerd")

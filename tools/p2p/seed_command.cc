@@ -455,9 +455,8 @@ void add_seeding_options(CommandSpec& command, SeedOptions& options) {
   add_file_option(command, "--cluster-key", options.cluster_key,
                   "Cluster key file, made by `p2p keygen`; fetching then requires the key");
   add_zone_option(command, options);
-  command
-      .add_flag("--rehash", options.rehash, "Hash all files again instead of using cached hashes")
-      ->envname("P2P_REHASH")
+  add_flag_option(command, "--rehash", options.rehash,
+                  "Hash all files again instead of using cached hashes")
       ->group(FlagGroup::kSelection);
   add_limit_options(command, options.limits);
   add_threads_option(command, options);

@@ -213,10 +213,8 @@ void add_keygen(CommandSpec& app, Run& run) {
       app, run, "keygen", make_key, "Generate a cluster key, or a publisher's signing keys");
   add_file_option(*command, "-o,--output", options->output,
                   "Write the key to this file, readable only by you; stdout by default");
-  command
-      ->add_flag("--publisher", options->publisher,
-                 "Generate a signing key for `p2p publish`, and its root key in FILE.root")
-      ->envname("P2P_PUBLISHER");
+  add_flag_option(*command, "--publisher", options->publisher,
+                  "Generate a signing key for `p2p publish`, and its root key in FILE.root");
   add_file_option(*command, "--root", options->root,
                   "Replace a lost or stolen signing key, authorized by this root key");
   add_json_flag(*command, options->json);

@@ -164,6 +164,12 @@ const CommandSpec* CommandSpec::find_subcommand(std::string_view command_name) c
   return nullptr;
 }
 
+FlagSpec* add_own_option(CommandSpec& command, std::string_view names, FlagSpec::Target target,
+                         std::string_view help) {
+  FlagSpec* flag = command.add(names, target, help);
+  return flag->envname(own_name(command.name, shared_name(flag->name)));
+}
+
 FlagSpec* add_file_option(CommandSpec& command, std::string_view names, std::string& value,
                           std::string_view help) {
   return add_flag_option(command, names, value, help)->type_name("FILE");

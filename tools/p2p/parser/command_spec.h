@@ -162,7 +162,10 @@ FlagSpec* add_flag_option(CommandSpec& command, std::string_view names, T& value
                           std::string_view help) {
   return command.add_option(names, value, help)->from_environment();
 }
-// The same for a path.
+// The same with a variable of this command alone: --keep of `deploy` is P2P_DEPLOY_KEEP.
+FlagSpec* add_own_option(CommandSpec& command, std::string_view names, FlagSpec::Target target,
+                         std::string_view help);
+// As add_flag_option(), for a path.
 FlagSpec* add_file_option(CommandSpec& command, std::string_view names, std::string& value,
                           std::string_view help);
 // The same for a list, whose values may also be separated by commas.
