@@ -396,7 +396,7 @@ Result<AgentConfig> check_config(const std::string& file) {
   P2P_TRY(parse_limits(options.limits));
   // The agent's command line may have the --images that the file's registries need.
   if (!options.images.listen.empty()) P2P_TRY(mirror_config(options.images));
-  if (!options.listen.empty()) P2P_TRY(parse_listen(options.listen));
+  P2P_TRY(parse_listen(options.listen));
   if (!options.gossip.gossip.empty()) P2P_TRY(parse_place("--gossip", options.gossip.gossip));
   if (!options.replica_space.empty() && !parse_size(options.replica_space))
     return Error{ErrorCode::kUsage,
@@ -461,14 +461,12 @@ void add_agent(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kStore);
   add_flag_option(*command, "--max-idle", options->max_idle_seconds,
                   "Evict contents that were not used for this long, like 30d; never by default")
-      ->transform(read_idle_time)
-      ->type_name("TIME")
+      ->time(read_idle_time)
       ->group(FlagGroup::kStore);
   add_flag_option(
       *command, "--scrub-interval", options->scrub_seconds,
       "Rehash and repair replicas and pinned contents this often; 30d by default, 0 for never")
-      ->transform(read_idle_time)
-      ->type_name("TIME")
+      ->time(read_idle_time)
       ->group(FlagGroup::kStore);
   add_flag_option(
       *command, "--replica-space", options->replica_space,
@@ -479,8 +477,7 @@ void add_agent(CommandSpec& app, Run& run) {
   add_flag_option(
       *command, "--replica-grace", options->replica_grace_seconds,
       "How long this host may be down before other agents replace its replicas; 5m by default")
-      ->transform(read_grace_time)
-      ->type_name("TIME")
+      ->time(read_grace_time)
       ->group(FlagGroup::kReplicas);
   add_operators_option(*command, options->operators);
   add_list_option(*command, "--tracker", options->trackers, "A tracker of the cluster")

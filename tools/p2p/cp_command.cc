@@ -284,21 +284,15 @@ void add_cp(CommandSpec& app, Run& run) {
       ->add_option("--rsh", options->ssh.rsh,
                    "Use this shell command in place of ssh. It gets the host and sh as arguments")
       ->type_name("COMMAND");
-  command->add_option("-i,--identity", options->ssh.identities, "For ssh: log in with this key")
-      ->type_name("FILE")
-      ->group(FlagGroup::kNetwork);
-  command->add_option("-P,--ssh-port", options->ssh.port, "For ssh: the hosts' port")
-      ->type_name("PORT")
-      ->group(FlagGroup::kNetwork);
-  command->add_option("-o,--ssh-option", options->ssh.options, "For ssh: an option, like User=root")
-      ->type_name("OPTION")
-      ->group(FlagGroup::kNetwork);
-  command->add_option("-J,--jump", options->ssh.jump, "For ssh: connect through this jump host")
-      ->type_name("HOST")
-      ->group(FlagGroup::kNetwork);
-  command->add_option("-F,--ssh-config", options->ssh.config, "For ssh: its configuration file")
-      ->type_name("FILE")
-      ->group(FlagGroup::kNetwork);
+  const auto add_for_ssh = [spec = command](const char* names, const char* type, auto& value,
+                                            const std::string& help) {
+    spec->add_option(names, value, "For ssh: " + help)->type_name(type)->group(FlagGroup::kNetwork);
+  };
+  add_for_ssh("-i,--identity", "FILE", options->ssh.identities, "log in with this key");
+  add_for_ssh("-P,--ssh-port", "PORT", options->ssh.port, "the hosts' port");
+  add_for_ssh("-o,--ssh-option", "OPTION", options->ssh.options, "an option, like User=root");
+  add_for_ssh("-J,--jump", "HOST", options->ssh.jump, "connect through this jump host");
+  add_for_ssh("-F,--ssh-config", "FILE", options->ssh.config, "its configuration file");
   command
       ->add_option("--port", options->port,
                    "The TCP port on which the hosts serve each other; any free one by default")

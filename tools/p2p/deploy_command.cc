@@ -244,9 +244,8 @@ void add_deploy(CommandSpec& app, Run& run) {
   add_install_options(*command, *options);
   add_flag_option(*command, "--linger", options->linger_seconds,
                   "Without an agent: keep seeding for this long after the fetch, like 5m")
-      ->transform(seconds_from(0))
+      ->time(seconds_from(0))
       ->inherits("fetch")
-      ->type_name("TIME")
       ->group(FlagGroup::kNetwork);
   add_flag_option(*command, "--overwrite", options->overwrite,
                   "Replace an incomplete copy of the release")

@@ -19,7 +19,6 @@
 #include "images/name.h"
 #include "images/setup/runtime_setup.h"
 #include "net/log.h"
-#include "node/node.h"
 #include "origin/url.h"
 #include "os/key_file.h"
 #include "release/known_names.h"
@@ -233,8 +232,7 @@ Status set_up_network(DoctorContext& context, bool listens) {
   P2P_ASSIGN(network.join, parse_join(options.gossip.join, {}));
   if (!listens) return {};
   P2P_ASSIGN(network.advertised, parse_advertised(options.advertised));
-  P2P_ASSIGN(network.listen, options.listen.empty() ? node::default_listen_endpoint()
-                                                    : parse_listen(options.listen));
+  P2P_ASSIGN(network.listen, parse_listen(options.listen));
   return {};
 }
 
@@ -494,8 +492,7 @@ void add_doctor(CommandSpec& app, Run& run) {
   add_json_flag(*command, options->json, "Print one JSON object per finding");
   add_own_option(*command, "--timeout", &options->timeout_seconds,
                  "How long to wait for each response")
-      ->transform(seconds_from(0.1))
-      ->type_name("TIME")
+      ->time(seconds_from(0.1))
       ->show_default();
   add_own_option(
       *command, "--root", &options->root,

@@ -6,9 +6,9 @@
 #include "absl/strings/str_join.h"
 #include "net/log.h"
 #include "tools/p2p/flag_warnings.h"
-#include "tools/p2p/hosts_command.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/operator_keys.h"
+#include "tools/p2p/replica_call.h"
 #include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
@@ -154,8 +154,7 @@ void add_drain(CommandSpec& app, Run& run) {
       ->at_most_one();
   add_own_option(*command, "--timeout", &options->timeout_seconds,
                  "Fail if this host is not drained within this time, like 20m; no limit by default")
-      ->transform(seconds_from(0))
-      ->type_name("TIME");
+      ->time(seconds_from(0));
   command->add_flag("--undo", options->undo, "Let this host take replicas again");
   add_operator_key_option(*command, *options);
   add_planner_options(*command, *options);

@@ -124,8 +124,7 @@ void add_follow(CommandSpec& app, Run& run) {
   add_own_option(
       *command, "--then-timeout", &options->then_timeout_seconds,
       "Stop the --then command after this time, and count it as failed; no limit by default")
-      ->transform(seconds_from(0))
-      ->type_name("TIME")
+      ->time(seconds_from(0))
       ->group(FlagGroup::kHealth);
   add_own_option(*command, "--check", &options->check,
                  "Shell command that checks the host's health. Three failures in a row fail the "
@@ -135,9 +134,8 @@ void add_follow(CommandSpec& app, Run& run) {
       ->frequent();
   add_own_option(*command, "--check-interval", &options->check_interval_seconds,
                  "Time between health checks")
-      ->transform(seconds_from(0.1))
+      ->time(seconds_from(0.1))
       ->show_default()
-      ->type_name("TIME")
       ->group(FlagGroup::kHealth);
   add_own_option(*command, "--rollback-on-failure", &options->rolls_back,
                  "Return to the previous good release if --then or --check fails for a new one")

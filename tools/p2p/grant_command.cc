@@ -4,7 +4,6 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
-#include "absl/time/time.h"
 #include "agent/grant.h"
 #include "agent/grant_service.h"
 #include "net/log.h"
@@ -188,10 +187,6 @@ Result<int> revoke_grant(const GrantOptions& options) {
   return kOk;
 }
 
-std::string grant_time_text(std::int64_t time) {
-  return absl::FormatTime("%Y-%m-%d %H:%M", absl::FromUnixSeconds(time), absl::LocalTimeZone());
-}
-
 Result<int> list_grants(const GrantOptions& options) {
   if (!options.content.empty() || options.revokes)
     return Error{ErrorCode::kUsage, "--list takes no CONTENT, and cannot be used with --revoke"};
@@ -227,8 +222,8 @@ Result<int> list_grants(const GrantOptions& options) {
     else
       rows.push_back({id.hex(), state,
                       grant.content ? grant.content->hex().substr(0, kShownContentDigits) : "-",
-                      grant.content ? grant_time_text(grant.created) : "-",
-                      expiry ? grant_time_text(*expiry) : "never"});
+                      grant.content ? date_text(grant.created) : "-",
+                      expiry ? date_text(*expiry) : "never"});
   }
   if (options.json) return kOk;
   print(table_text(rows));
@@ -266,8 +261,7 @@ void add_grant(CommandSpec& app, Run& run) {
       "A link, a name or id from `p2p list`, a grant to renew, or - to read a link from stdin");
   add_own_option(*command, "--for", &options->lifetime_seconds,
                  "Make a grant that expires after this time, like 30d, and can be revoked alone")
-      ->transform(check_lifetime)
-      ->type_name("TIME");
+      ->time(check_lifetime);
   command->add_flag("--revoke", options->revokes,
                     "CONTENT is a grant or its id: revoke it at all agents");
   command->add_flag("--list", options->lists,

@@ -1,12 +1,11 @@
 // p2p hosts: the agents of a cluster.
-#include "tools/p2p/hosts_command.h"
-
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/replica_call.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 
@@ -19,13 +18,12 @@ struct HostsOptions : NetworkOptions {
 
 std::vector<std::string> host_row(const agent::ListedAgent& host) {
   const auto text = [](const std::string& value) { return value.empty() ? "-" : value; };
-  const std::chrono::seconds silence(host.last_seen_seconds);
   return {text(host.name),
           text(host.address),
           text(host.zone),
           host.version.empty() ? "0.2" : host.version,
           text(host.state),
-          silence.count() == 0 ? "now" : format_duration(silence) + " ago",
+          ago_text(static_cast<std::int64_t>(host.last_seen_seconds)),
           host.free_bytes ? format_bytes(*host.free_bytes) : "-",
           host.space_bytes == 0 && host.replicas == 0
               ? "-"
@@ -56,19 +54,6 @@ Result<int> show_hosts(const HostsOptions& options) {
 }
 
 }  // namespace
-
-Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
-                                         const NetworkOptions& options,
-                                         const std::optional<agent::Client>& agent) {
-  P2P_ASSIGN(agent::ClusterListing listing, run_hosts_query(query, options, agent));
-  if (std::ranges::none_of(listing.cluster.planners,
-                           [](const auto& each) { return each.knows_hosts; }))
-    return Error{
-        ErrorCode::kRefused,
-        "the trackers or members run a version of p2p that keeps no list of hosts; upgrade one",
-        Cause::kUnsupported};
-  return listing;
-}
 
 void add_hosts(CommandSpec& app, Run& run) {
   const auto [command, options] =

@@ -30,9 +30,7 @@ struct ImagesCommandOptions {
 };
 
 std::string ago(std::int64_t time) {
-  if (time == 0) return "-";
-  const std::int64_t seconds = engine::wall_clock_seconds() - time;
-  return seconds < 1 ? "now" : format_duration(std::chrono::seconds(seconds)) + " ago";
+  return time == 0 ? "-" : ago_text(engine::wall_clock_seconds() - time);
 }
 
 void print_images(const std::vector<images::MirrorStatus::Image>& images) {

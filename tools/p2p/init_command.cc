@@ -19,9 +19,9 @@
 #include "os/temp_folder.h"
 #include "release/publisher_key.h"
 #include "tools/p2p/host_setup.h"
-#include "tools/p2p/hosts_command.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/service_config.h"
+#include "tools/p2p/replica_call.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {

@@ -262,9 +262,7 @@ void add_inspect(CommandSpec& app, Run& run) {
                   "For a path: the chunk size, as in `p2p seed`")
       ->type_name("SIZE");
   add_tree_flags(*command, options->tree_flags);
-  add_file_option(*command, "--cluster-key", options->cluster_key,
-                  "Cluster key file, made by `p2p keygen`")
-      ->group(FlagGroup::kNetwork);
+  add_cluster_key_option(*command, *options)->group(FlagGroup::kNetwork);
   add_stall_timeout_option(*command, options->timeout_seconds,
                            "For a link: how long to look for a peer");
   add_flag_option(*command, "--files", options->files, "List every file");

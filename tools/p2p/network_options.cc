@@ -8,7 +8,6 @@
 #include "agent/socket_path.h"
 #include "agent/store_client.h"
 #include "net/log.h"
-#include "node/node.h"
 #include "os/key_file.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/parser/variables.h"
@@ -134,6 +133,11 @@ void add_advertise_option(CommandSpec& command, NetworkOptions& options) {
       ->group(FlagGroup::kNetwork);
 }
 
+FlagSpec* add_cluster_key_option(CommandSpec& command, NetworkOptions& options) {
+  return add_file_option(command, "--cluster-key", options.cluster_key,
+                         "Cluster key file, made by `p2p keygen`");
+}
+
 void add_zone_option(CommandSpec& command, NetworkOptions& options) {
   add_flag_option(command, "--zone", options.zone,
                   "This host's zone, like rack-17; peers in the same zone are preferred")
@@ -159,9 +163,7 @@ void add_network_options(CommandSpec& command, NetworkOptions& options, WithZone
                   "Address to listen on for peers; any free port by default")
       ->type_name("ADDR:PORT")
       ->group(FlagGroup::kNetwork);
-  add_file_option(command, "--cluster-key", options.cluster_key,
-                  "Cluster key file, made by `p2p keygen`")
-      ->group(FlagGroup::kNetwork);
+  add_cluster_key_option(command, options)->group(FlagGroup::kNetwork);
   if (with_zone == WithZone::kYes) add_zone_option(command, options);
   add_limit_options(command, options.limits);
   add_threads_option(command, options);
@@ -272,10 +274,7 @@ Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
   config.trusts_peers = options.trusts_peers;
   config.origin_connections = options.origin_connections;
   config.threads = options.threads;
-  config.listen = node::default_listen_endpoint();
-  if (!options.listen.empty()) {
-    P2P_ASSIGN(config.listen, parse_listen(options.listen));
-  }
+  P2P_ASSIGN(config.listen, parse_listen(options.listen));
   std::optional<IpAddress> address;
   for (const HostPort& each : config.advertised)
     if (auto ip = IpAddress::parse(each.host); ip && !address) address = *ip;

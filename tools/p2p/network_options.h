@@ -37,6 +37,7 @@ struct NetworkOptions {
 void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without);
 // One flag each, for commands that do not take all of add_network_options().
 void add_advertise_option(CommandSpec& command, NetworkOptions& options);
+FlagSpec* add_cluster_key_option(CommandSpec& command, NetworkOptions& options);
 void add_zone_option(CommandSpec& command, NetworkOptions& options);
 void add_threads_option(CommandSpec& command, NetworkOptions& options);
 // A flag for every field but `advertised` and those of add_origin_options().

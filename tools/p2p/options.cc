@@ -2,13 +2,11 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cstdint>
-#include <cstring>
-#include <fstream>
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
@@ -31,6 +29,7 @@
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/parser/usage_errors.h"
 #include "tools/p2p/standard_streams.h"
+#include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {
 namespace {
@@ -41,11 +40,8 @@ constexpr std::uint16_t kDefaultTrackerPort = 7000;
 // One short line; what follows it would be a mistake.
 constexpr std::size_t kMaxShortFileBytes = 1024;
 
-std::string trimmed(std::string text) {
-  while (!text.empty() && std::isspace(static_cast<unsigned char>(text.back()))) text.pop_back();
-  const auto first =
-      std::find_if(text.begin(), text.end(), [](unsigned char c) { return !std::isspace(c); });
-  return std::string(first, text.end());
+std::string trimmed(const std::string& text) {
+  return std::string(absl::StripAsciiWhitespace(text));
 }
 
 // Where a link may have been broken into lines, and how long more of it is waited for.
@@ -104,8 +100,7 @@ FlagSpec* add_stall_timeout_option(CommandSpec& command, double& seconds, std::s
                                    double least) {
   return add_flag_option(command, "--stall-timeout", seconds, help)
       ->formerly("--patience")
-      ->transform(seconds_from(least))
-      ->type_name("TIME")
+      ->time(seconds_from(least))
       ->show_default();
 }
 
@@ -157,7 +152,9 @@ Result<Endpoint> parse_place(const std::string& flag, const std::string& given) 
           "; write it like 0.0.0.0:7000, [::]:7000 or 127.0.0.1:0 (0: any free port)")};
 }
 
-Result<Endpoint> parse_listen(const std::string& text) { return parse_place("--listen", text); }
+Result<Endpoint> parse_listen(const std::string& text) {
+  return text.empty() ? node::default_listen_endpoint() : parse_place("--listen", text);
+}
 
 Result<std::string> parse_zone(const std::string& text) {
   if (!is_zone(text))
@@ -210,8 +207,8 @@ bool names_link_file(const std::string& argument) {
 
 Result<std::string> read_link_text(const std::string& argument) {
   if (names_link_file(argument)) {
-    P2P_ASSIGN(std::string text, read_whole_file(argument.substr(1), kMaxStdinSourceBytes));
-    return trimmed(std::move(text));
+    P2P_ASSIGN(const std::string text, read_whole_file(argument.substr(1), kMaxStdinSourceBytes));
+    return trimmed(text);
   }
   return argument == "-" ? read_link_from_stdin() : argument;
 }
@@ -226,20 +223,14 @@ Result<Link> read_link(const std::string& argument) {
 }
 
 Result<std::string> read_short_file(const std::string& flag, const std::string& path) {
-  std::string text(kMaxShortFileBytes + 1, '\0');
-  std::ifstream file(path);
-  if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
-  if (!file.is_open() || file.bad())
-    return Error{ErrorCode::kUsage, flag + ": cannot read " + path + ": " + std::strerror(errno),
-                 cause_of_errno(errno)};
-  text.resize(static_cast<std::size_t>(file.gcount()));
+  P2P_ASSIGN(const std::string text, read_flag_file(flag.c_str(), path, kMaxShortFileBytes));
   if (text.size() > kMaxShortFileBytes)
     return Error{ErrorCode::kUsage,
                  absl::StrCat(flag, ": ", path, " is longer than ", kMaxShortFileBytes, " bytes")};
   auto plain = plain_text(text);
   if (!plain)
     return Error{ErrorCode::kUsage, absl::StrCat(flag, ": ", path, ": ", plain.error().message)};
-  return trimmed(*std::move(plain));
+  return trimmed(*plain);
 }
 
 Result<std::optional<Secret>> read_cluster_key(const std::string& path) {

@@ -67,8 +67,7 @@ void add_query_options(CommandSpec& command, QueryOptions& options) {
                   "A member of the cluster to query; by default the agent's cluster, or the "
                   "members that this host has known")
       ->type_name("HOST:PORT");
-  add_file_option(command, "--cluster-key", options.cluster_key,
-                  "Cluster key file, made by `p2p keygen`");
+  add_cluster_key_option(command, options);
   add_stall_timeout_option(command, options.timeout_seconds, "How long to wait for a response",
                            0.1);
   add_agent_options(command, options.agent, true);

@@ -5,7 +5,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/time/time.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
@@ -30,10 +29,6 @@ struct ReleasesOptions : NetworkOptions {
 };
 
 constexpr std::size_t kShownFailures = 20;
-
-std::string date_of(std::int64_t time) {
-  return absl::FormatTime("%Y-%m-%d %H:%M", absl::FromUnixSeconds(time), absl::LocalTimeZone());
-}
 
 struct ListedHost : HostReport {
   bool is_down = false;  // its report has expired, though its follower was not stopped
@@ -166,7 +161,7 @@ Result<int> list_releases(const ReleasesOptions& options) {
   for (const Release& release : releases)
     rows.push_back(
         {absl::StrCat(release.number, &release == state.releases.last_good() ? " current" : ""),
-         text_of(release.state), date_of(release.time), release.content.hex().substr(0, 12),
+         text_of(release.state), date_text(release.time), release.content.hex().substr(0, 12),
          hosts_text(release, hosts), release.note});
   print(table_text(rows));
   std::size_t shown = 0;
@@ -217,8 +212,7 @@ void add_releases(CommandSpec& app, Run& run) {
                  "A tracker to query besides those in the link")
       ->type_name("HOST[:PORT]")
       ->splits_at_commas = true;
-  add_file_option(*command, "--cluster-key", options->cluster_key,
-                  "Cluster key file, made by `p2p keygen`");
+  add_cluster_key_option(*command, *options);
   add_stall_timeout_option(*command, options->timeout_seconds,
                            "How long to wait for a tracker or member to respond");
   add_wait_options(*command, options->wait);

@@ -1,5 +1,6 @@
 #include "tools/p2p/replica_call.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/strings/numbers.h"
@@ -88,14 +89,12 @@ FlagSpec* add_copies_option(CommandSpec& command, CopiesOptions& options, std::s
 void add_copies_time_options(CommandSpec& command, CopiesOptions& options) {
   add_own_option(command, "--for", &options.lifetime_seconds,
                  "Withdraw the request for replicas after this time, like 7d; never by default")
-      ->transform(check_lifetime)
-      ->type_name("TIME")
+      ->time(check_lifetime)
       ->group(FlagGroup::kReplicas);
   add_own_option(
       command, "--timeout", &options.timeout_seconds,
       "Fail if the replicas are not complete within this time, like 20m; no limit by default")
-      ->transform(seconds_from(0))
-      ->type_name("TIME")
+      ->time(seconds_from(0))
       ->group(FlagGroup::kReplicas);
 }
 
@@ -114,8 +113,7 @@ void add_planner_options(CommandSpec& command, NetworkOptions& options) {
       ->type_name("HOST[:PORT]");
   add_list_option(command, "--join", options.gossip.join, "A gossip member of the cluster")
       ->type_name("HOST:PORT");
-  add_file_option(command, "--cluster-key", options.cluster_key,
-                  "Cluster key file, made by `p2p keygen`");
+  add_cluster_key_option(command, options);
   add_agent_options(command, options.agent, true);
 }
 
@@ -183,6 +181,19 @@ Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
   P2P_TRY(check_can_replicate(options, agent, false, agent::HostsRequest::kOp));
   query.trackers = with_tracker_ports(options.trackers);
   return run_listing(query, replica::hosts_service, options, agent, {});
+}
+
+Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
+                                         const NetworkOptions& options,
+                                         const std::optional<agent::Client>& agent) {
+  P2P_ASSIGN(agent::ClusterListing listing, run_hosts_query(query, options, agent));
+  if (std::ranges::none_of(listing.cluster.planners,
+                           [](const auto& each) { return each.knows_hosts; }))
+    return Error{
+        ErrorCode::kRefused,
+        "the trackers or members run a version of p2p that keeps no list of hosts; upgrade one",
+        Cause::kUnsupported};
+  return listing;
 }
 
 Result<replica::SpaceListing> list_space(const NetworkOptions& options,

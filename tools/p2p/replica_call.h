@@ -72,6 +72,11 @@ Result<replica::SpaceListing> list_space(const NetworkOptions& options,
                                          const std::optional<agent::Client>& agent,
                                          const std::vector<HostPort>& members);
 
+// As run_hosts_query(), but fails if all planners are too old to list their hosts.
+Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
+                                         const NetworkOptions& options,
+                                         const std::optional<agent::Client>& agent);
+
 // Shows the events of the op "replicate": on stdout as JSON, or else on stderr.
 class CopiesProgress {
  public:

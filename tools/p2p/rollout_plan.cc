@@ -69,9 +69,8 @@ void add_rollout_options(CommandSpec& command, RolloutOptions& options) {
   add_flag_option(
       command, "--bake-time", options.bake_seconds,
       "How long the canaries of each stage must be healthy before the next hosts follow")
-      ->transform(seconds_from(0))
+      ->time(seconds_from(0))
       ->show_default()
-      ->type_name("TIME")
       ->formerly("--well-for")
       ->group(FlagGroup::kRollout);
   add_own_option(command, "--max-unavailable", &options.max_unavailable,

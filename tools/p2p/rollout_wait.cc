@@ -70,8 +70,7 @@ void add_wait_options(CommandSpec& command, WaitOptions& options) {
       ->frequent();
   add_own_option(command, "--timeout", &options.timeout_seconds,
                  "Time limit of --wait; 20m plus the bake time by default, 0 waits forever")
-      ->transform(seconds_from(0))
-      ->type_name("TIME")
+      ->time(seconds_from(0))
       ->group(FlagGroup::kRollout);
 }
 

@@ -48,10 +48,6 @@ std::string shown_state(const engine::ListedContent& content) {
   return content.problem_kind.empty() ? "damaged" : content.problem_kind;
 }
 
-std::string used_ago(std::int64_t seconds) {
-  return seconds < 1 ? "now" : format_duration(std::chrono::seconds(seconds)) + " ago";
-}
-
 // Agents of version 0.2 do not report owners.
 std::string kept_text(const engine::ListedContent& content) {
   std::vector<std::string> reasons;
@@ -78,7 +74,7 @@ void print_contents(const Contents& contents) {
     if (kept.empty()) kept = content.in_use ? "in use" : "-";
     rows.push_back({content.id.substr(0, 12), content.name.empty() ? "-" : content.name,
                     format_bytes(content.bytes), shown_state(content), kept,
-                    used_ago(content.idle_seconds), absl::StrCat(content.peers)});
+                    ago_text(content.idle_seconds), absl::StrCat(content.peers)});
   }
   print(table_text(rows));
   for (const engine::ListedContent& content : contents)

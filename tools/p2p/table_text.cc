@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "absl/time/time.h"
+#include "base/units.h"
 #include "net/terminal_text.h"
 
 namespace p2p::cli {
@@ -24,6 +26,15 @@ std::string table_text(std::vector<std::vector<std::string>> rows) {
     text += '\n';
   }
   return text;
+}
+
+std::string date_text(std::int64_t unix_time) {
+  return absl::FormatTime("%Y-%m-%d %H:%M", absl::FromUnixSeconds(unix_time),
+                          absl::LocalTimeZone());
+}
+
+std::string ago_text(std::int64_t seconds) {
+  return seconds < 1 ? "now" : format_duration(std::chrono::seconds(seconds)) + " ago";
 }
 
 }  // namespace p2p::cli

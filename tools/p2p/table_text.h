@@ -12,4 +12,9 @@ namespace p2p::cli {
 // the head. Every row has as many cells.
 std::string table_text(std::vector<std::vector<std::string>> rows);
 
+// "2025-01-31 14:05" in the local time zone.
+std::string date_text(std::int64_t unix_time);
+// "now", or a duration and "ago".
+std::string ago_text(std::int64_t seconds);
+
 }  // namespace p2p::cli

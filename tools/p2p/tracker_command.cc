@@ -84,10 +84,7 @@ Result<std::filesystem::path> state_folder_of(const Endpoint& listen) {
 
 Result<int> track(const TrackerOptions& options) {
   node::TrackerDaemonConfig config;
-  config.listen = node::default_listen_endpoint();
-  if (!options.listen.empty()) {
-    P2P_ASSIGN(config.listen, parse_listen(options.listen));
-  }
+  P2P_ASSIGN(config.listen, parse_listen(options.listen));
   P2P_ASSIGN(config.store, store_of(options));
   config.handshakes_per_second = options.handshakes_per_second;
   P2P_ASSIGN(config.http, http_of(options));

@@ -275,9 +275,7 @@ void add_verify(CommandSpec& app, Run& run) {
                     "For an archive: also check owners, setuid bits, capabilities and ACLs");
   add_json_flag(*command, options->json);
   add_selection_flags(*command, options->tree_flags);
-  add_file_option(*command, "--cluster-key", options->cluster_key,
-                  "Cluster key file, made by `p2p keygen`")
-      ->group(FlagGroup::kNetwork);
+  add_cluster_key_option(*command, *options)->group(FlagGroup::kNetwork);
   add_stall_timeout_option(
       *command, options->timeout_seconds,
       "How long to look for a peer that has the manifest, or the data for a repair");

@@ -80,6 +80,10 @@ FlagSpec* FlagSpec::transform(Validator function) {
   return this;
 }
 
+FlagSpec* FlagSpec::time(Validator to_seconds) {
+  return transform(std::move(to_seconds))->type_name("TIME");
+}
+
 FlagSpec* FlagSpec::at_most_one() {
   is_single = true;
   return this;

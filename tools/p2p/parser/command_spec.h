@@ -78,6 +78,8 @@ struct FlagSpec {
   FlagSpec* one_of(std::initializer_list<const char*> names);
   FlagSpec* ignore_case();
   FlagSpec* transform(Validator function);
+  // The value is a TIME, which `to_seconds` checks and converts.
+  FlagSpec* time(Validator to_seconds);
   // For a positional list.
   FlagSpec* at_most_one();
 
