@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <cstdio>
 #include <memory>
 #include <nlohmann/json.hpp>
 
@@ -16,6 +15,7 @@
 #include "agent/queries.h"
 #include "agent/socket_path.h"
 #include "agent/store_service.h"
+#include "base/counted.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "base/version.h"
@@ -24,7 +24,6 @@
 #include "images/mirror.h"
 #include "net/log.h"
 #include "node/node.h"
-#include "os/key_file.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
 #include "os/service_notify.h"
@@ -40,7 +39,6 @@
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/operator_keys.h"
 #include "tools/p2p/parser/command_line.h"
-#include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
 namespace {

@@ -12,7 +12,6 @@
 
 #include "base/endpoint.h"
 #include "base/result.h"
-#include "base/time.h"
 #include "content/link.h"
 #include "content/peer_secret.h"
 #include "crypto/keys.h"

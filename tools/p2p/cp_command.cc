@@ -21,7 +21,6 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/parser/command_line.h"
-#include "tools/p2p/standard_streams.h"
 #include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {

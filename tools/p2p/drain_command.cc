@@ -4,12 +4,12 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "base/counted.h"
 #include "net/log.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/operator_keys.h"
 #include "tools/p2p/replica_call.h"
-#include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
 namespace {

@@ -1,9 +1,6 @@
 // The body of `p2p fetch`, for commands that do more with the copy.
 #pragma once
 
-#include <filesystem>
-#include <memory>
-
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {

@@ -7,11 +7,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "base/counted.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/loop.h"
 #include "net/terminal_text.h"
-#include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
 namespace {

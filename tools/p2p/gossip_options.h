@@ -1,8 +1,6 @@
 // The flags of who is a member of a cluster: --gossip and --join.
 #pragma once
 
-#include <functional>
-#include <memory>
 #include <optional>
 #include <string>
 #include <vector>

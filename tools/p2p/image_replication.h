@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "images/name.h"
-#include "tools/p2p/commands.h"
 #include "tools/p2p/origin_replication.h"
 #include "tools/p2p/replica_call.h"
 

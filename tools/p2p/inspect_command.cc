@@ -6,6 +6,7 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/time.h"
+#include "base/counted.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "content/part.h"
@@ -25,7 +26,6 @@
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/subject.h"
-#include "tools/p2p/table_text.h"
 #include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {

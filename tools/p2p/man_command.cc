@@ -1,7 +1,6 @@
 // p2p man: manual pages, made from the parser's own tree of commands. Hidden: packages install what
 // it prints. Each command of the program has a page; those below it stand on the same page.
 #include <algorithm>
-#include <cctype>
 #include <cstring>
 #include <utility>
 

@@ -24,10 +24,8 @@
 #include "release/name_link.h"
 #include "storage/scan.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/gossip_options.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
-#include "tools/p2p/parser/usage_errors.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/tree_flags.h"
 

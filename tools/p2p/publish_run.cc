@@ -4,10 +4,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "base/counted.h"
 #include "net/log.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
 namespace {

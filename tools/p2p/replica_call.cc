@@ -9,6 +9,7 @@
 #include "base/counted.h"
 #include "base/units.h"
 #include "net/log.h"
+#include "replica/list_service.h"
 #include "replica/request.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/host_setup.h"

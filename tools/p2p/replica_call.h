@@ -7,7 +7,6 @@
 #include <optional>
 #include <string>
 
-#include "replica/list_service.h"
 #include "replica/request_service.h"
 #include "replica/withdrawal_plan.h"
 #include "tools/p2p/network_options.h"

@@ -9,6 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "agent/agent_engine.h"
 #include "agent/socket_path.h"
+#include "base/counted.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "content/pasted_link.h"
@@ -36,7 +37,6 @@
 #include "tools/p2p/seed_progress.h"
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
 namespace {

@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "content/link.h"
-#include "tools/p2p/commands.h"
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/replica_call.h"
 #include "tools/p2p/seed_progress.h"

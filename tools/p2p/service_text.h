@@ -1,7 +1,6 @@
 // Status lines and warnings about the agent's remote services (agent/service_status.h).
 #pragma once
 
-#include <nlohmann/json_fwd.hpp>
 #include <string>
 
 #include "agent/client.h"

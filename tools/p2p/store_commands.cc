@@ -14,7 +14,6 @@
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "os/state_file.h"
-#include "replica/request_service.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"

@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "agent/store_client.h"
+#include "base/counted.h"
 #include "base/units.h"
 #include "content/hash_chunks.h"
 #include "content/part.h"
@@ -24,7 +25,6 @@
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/subject.h"
-#include "tools/p2p/table_text.h"
 #include "tools/p2p/tree_flags.h"
 #include "tools/p2p/update_preview.h"
 
