@@ -420,42 +420,34 @@ void add_agent(CommandSpec& app, Run& run) {
   auto options = std::make_shared<AgentDaemonOptions>();
   CommandSpec* command =
       app.add_subcommand("agent", "Run the daemon that caches, fetches and seeds for this host");
-  add_flag_option(*command, "--store", options->store,
-                  "Folder for the cached contents; in the state folder by default")
-      ->type_name("FOLDER");
-  add_flag_option(*command, "--socket", options->socket,
+  add_flag_option(*command, "--store FOLDER", options->store,
+                  "Folder for the cached contents; in the state folder by default");
+  add_flag_option(*command, "--socket SOCKET", options->socket,
                   "Unix socket for this host's commands, which find it by --agent. The agent's "
                   "user and group may connect. By default agent.sock in $RUNTIME_DIRECTORY, in "
-                  "/run/p2p for root, or in $XDG_RUNTIME_DIR/p2p")
-      ->type_name("SOCKET");
-  add_flag_option(*command, "--listen", options->listen,
+                  "/run/p2p for root, or in $XDG_RUNTIME_DIR/p2p");
+  add_flag_option(*command, "--listen ADDR:PORT", options->listen,
                   "Address to listen on for peers; port 7947 by default")
-      ->type_name("ADDR:PORT")
       ->group(FlagGroup::kNetwork);
-  add_flag_option(*command, "--http", options->http,
+  add_flag_option(*command, "--http ADDR:PORT", options->http,
                   "Serve /content/ID, /metrics, /healthz and /readyz here, like 127.0.0.1:7948. "
                   "Any client that knows a content's id can read it. Off by default")
-      ->type_name("ADDR:PORT")
       ->group(FlagGroup::kHttp);
   add_flag_option(
-      *command, "--metrics", options->metrics,
+      *command, "--metrics ADDR:PORT", options->metrics,
       "Serve only /metrics, /healthz and /readyz here, like 0.0.0.0:7948. Off by default")
-      ->type_name("ADDR:PORT")
       ->group(FlagGroup::kHttp);
-  add_list_option(*command, "--http-host", options->http_hosts,
+  add_list_option(*command, "--http-host NAME", options->http_hosts,
                   "Also accept this name in the Host header of browsers' requests")
-      ->type_name("NAME")
       ->group(FlagGroup::kHttp);
   add_advertise_option(*command, *options);
-  add_flag_option(*command, "--max-size", options->max_size,
+  add_flag_option(*command, "--max-size SIZE", options->max_size,
                   "Size limit of the store, like 200GiB. The least recently used contents are "
-                  "evicted, unless they are pinned or in use. No limit by default")
-      ->type_name("SIZE");
-  add_flag_option(*command, "--min-free", options->min_free,
+                  "evicted, unless they are pinned or in use. No limit by default");
+  add_flag_option(*command, "--min-free SIZE", options->min_free,
                   "Disk space to keep free by evicting unused contents, like 50GiB or 10%; 0 for "
                   "none. It never makes a fetch fail")
       ->show_default()
-      ->type_name("SIZE")
       ->group(FlagGroup::kStore);
   add_flag_option(*command, "--max-idle", options->max_idle_seconds,
                   "Evict contents that were not used for this long, like 30d; never by default")
@@ -467,9 +459,8 @@ void add_agent(CommandSpec& app, Run& run) {
       ->time(read_idle_time)
       ->group(FlagGroup::kStore);
   add_flag_option(
-      *command, "--replica-space", options->replica_space,
+      *command, "--replica-space SIZE", options->replica_space,
       "Space in the store for the replicas of `p2p replicate`, like 200GiB; none by default")
-      ->type_name("SIZE")
       ->group(FlagGroup::kReplicas)
       ->frequent();
   add_flag_option(
@@ -478,12 +469,10 @@ void add_agent(CommandSpec& app, Run& run) {
       ->time(read_grace_time)
       ->group(FlagGroup::kReplicas);
   add_operators_option(*command, options->operators);
-  add_list_option(*command, "--tracker", options->trackers, "A tracker of the cluster")
-      ->type_name("HOST[:PORT]");
-  add_own_option(*command, "--grants", &options->grants,
+  add_list_option(*command, "--tracker HOST[:PORT]", options->trackers, "A tracker of the cluster");
+  add_own_option(*command, "--grants ADDR:PORT", &options->grants,
                  "Serve clients that have a link from `p2p grant`, such as pods, at this address, "
                  "like 192.0.2.7:7950. Needs --cluster-key. Off by default")
-      ->type_name("ADDR:PORT")
       ->group(FlagGroup::kNetwork);
   add_own_option(*command, "--no-legacy-grants", &options->refuses_legacy_grants,
                  "Accept only grants made with --for, and only over an encrypted connection")

@@ -277,30 +277,26 @@ void add_cp(CommandSpec& app, Run& run) {
           "Hosts like a,user@b,gpu[01-16]. A folder becomes PATH/NAME; a file does if PATH "
           "is a folder or ends in a slash. For a source on a host, a plain PATH is on this host")
       ->required();
-  command->add_option("--hosts", options->hosts_file, "Also copy to the hosts in this file")
-      ->type_name("FILE");
-  command
-      ->add_option("--rsh", options->ssh.rsh,
-                   "Use this shell command in place of ssh. It gets the host and sh as arguments")
-      ->type_name("COMMAND");
-  const auto add_for_ssh = [spec = command](const char* names, const char* type, auto& value,
+  command->add_option("--hosts FILE", options->hosts_file, "Also copy to the hosts in this file");
+  command->add_option(
+      "--rsh COMMAND", options->ssh.rsh,
+      "Use this shell command in place of ssh. It gets the host and sh as arguments");
+  const auto add_for_ssh = [spec = command](const char* names, auto& value,
                                             const std::string& help) {
-    spec->add_option(names, value, "For ssh: " + help)->type_name(type)->group(FlagGroup::kNetwork);
+    spec->add_option(names, value, "For ssh: " + help)->group(FlagGroup::kNetwork);
   };
-  add_for_ssh("-i,--identity", "FILE", options->ssh.identities, "log in with this key");
-  add_for_ssh("-P,--ssh-port", "PORT", options->ssh.port, "the hosts' port");
-  add_for_ssh("-o,--ssh-option", "OPTION", options->ssh.options, "an option, like User=root");
-  add_for_ssh("-J,--jump", "HOST", options->ssh.jump, "connect through this jump host");
-  add_for_ssh("-F,--ssh-config", "FILE", options->ssh.config, "its configuration file");
+  add_for_ssh("-i,--identity FILE", options->ssh.identities, "log in with this key");
+  add_for_ssh("-P,--ssh-port PORT", options->ssh.port, "the hosts' port");
+  add_for_ssh("-o,--ssh-option OPTION", options->ssh.options, "an option, like User=root");
+  add_for_ssh("-J,--jump HOST", options->ssh.jump, "connect through this jump host");
+  add_for_ssh("-F,--ssh-config FILE", options->ssh.config, "its configuration file");
   command
-      ->add_option("--port", options->port,
+      ->add_option("--port PORT", options->port,
                    "The TCP port on which the hosts serve each other; any free one by default")
-      ->range(1, UINT16_MAX)
-      ->type_name("PORT");
+      ->range(1, UINT16_MAX);
   command
-      ->add_option("--up-limit", options->limits.up,
+      ->add_option("--up-limit RATE", options->limits.up,
                    "Limit what each host sends, the source too, like 50MB/s or 400Mbit")
-      ->type_name("RATE")
       ->group(FlagGroup::kLimits);
   command->add_flag("--sudo", options->as_root, "Write as root, by `sudo -n` on each host");
   command->add_flag("-T,--no-target-directory", options->is_copy_itself,

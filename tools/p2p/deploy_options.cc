@@ -79,9 +79,8 @@ void add_install_options(CommandSpec& command, InstallOptions& options) {
                    "Skip the matching files");
   add_stall_timeout_option(command, options.timeout_seconds,
                            "Fail if no peer has the release for this long; 0 waits forever");
-  add_flag_option(command, "--from", options.older,
+  add_flag_option(command, "--from PATH", options.older,
                   "Reuse data from this file or folder, besides the latest releases")
-      ->type_name("PATH")
       ->group(FlagGroup::kWriting);
   add_copy_option(command, options.copy);
   for (auto flag = std::next(command.flags.begin(), own_flags); flag != command.flags.end(); ++flag)

@@ -495,15 +495,13 @@ void add_doctor(CommandSpec& app, Run& run) {
       ->time(seconds_from(0.1))
       ->show_default();
   add_own_option(
-      *command, "--root", &options->root,
-      "The folder with the host's files, to check its container runtime from a container")
-      ->type_name("FOLDER");
+      *command, "--root FOLDER", &options->root,
+      "The folder with the host's files, to check its container runtime from a container");
   add_source_options(*command, options->source, "P2P_DOCTOR_");
   add_network_options(*command, *options);
   add_origin_options(*command, *options);
-  add_list_option(*command, "--advertise", options->advertised,
+  add_list_option(*command, "--advertise HOST[:PORT]", options->advertised,
                   "The address at which other hosts reach this one; may be repeated")
-      ->type_name("HOST[:PORT]")
       ->group(FlagGroup::kNetwork);
   for (FlagSpec& flag : command->flags)
     if (flag.name == "--tracker" || flag.name == "--join" || flag.name == "--cluster-key")

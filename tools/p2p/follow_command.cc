@@ -114,22 +114,19 @@ void add_follow(CommandSpec& app, Run& run) {
       add_command(app, run, "follow", follow, "Keep a folder at the newest release of a name");
   command->add_option("NAME-LINK", options->link, "The name's link, or - to read it from stdin")
       ->required();
-  add_flag_option(*command, "--into", options->into,
-                  "The folder for the releases; its symlink `current` points to the active one")
-      ->type_name("FOLDER");
-  add_flag_option(*command, "--then", options->then,
-                  "Shell command to run after each switch; retried until it succeeds")
-      ->type_name("COMMAND");
+  add_flag_option(*command, "--into FOLDER", options->into,
+                  "The folder for the releases; its symlink `current` points to the active one");
+  add_flag_option(*command, "--then COMMAND", options->then,
+                  "Shell command to run after each switch; retried until it succeeds");
   // These have no host-wide variables, since such names are common in scripts.
   add_own_option(
       *command, "--then-timeout", &options->then_timeout_seconds,
       "Stop the --then command after this time, and count it as failed; no limit by default")
       ->time(seconds_from(0))
       ->group(FlagGroup::kHealth);
-  add_own_option(*command, "--check", &options->check,
+  add_own_option(*command, "--check COMMAND", &options->check,
                  "Shell command that checks the host's health. Three failures in a row fail the "
                  "host, and each failure restarts a canary's bake time")
-      ->type_name("COMMAND")
       ->group(FlagGroup::kHealth)
       ->frequent();
   add_own_option(*command, "--check-interval", &options->check_interval_seconds,

@@ -48,12 +48,11 @@ Result<std::vector<HostPort>> parse_join(const std::vector<std::string>& texts,
 }
 
 void add_gossip_options(CommandSpec& command, GossipOptions& options) {
-  add_flag_option(command, "--gossip", options.gossip,
+  add_flag_option(command, "--gossip ADDR:PORT", options.gossip,
                   "UDP address for gossip, by which a cluster finds peers without a tracker")
-      ->type_name("ADDR:PORT")
       ->group(FlagGroup::kNetwork);
-  add_list_option(command, "--join", options.join, "Join the gossip cluster through this member")
-      ->type_name("HOST:PORT")
+  add_list_option(command, "--join HOST:PORT", options.join,
+                  "Join the gossip cluster through this member")
       ->group(FlagGroup::kNetwork);
 }
 

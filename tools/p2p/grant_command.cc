@@ -266,12 +266,10 @@ void add_grant(CommandSpec& app, Run& run) {
                     "CONTENT is a grant or its id: revoke it at all agents");
   command->add_flag("--list", options->lists,
                     "List the grants that you created on this host, and all that are revoked");
-  add_list_option(*command, "--tracker", options->trackers,
-                  "With --cluster-key: a tracker that keeps the revocations")
-      ->type_name("HOST[:PORT]");
-  add_list_option(*command, "--join", options->gossip.join,
-                  "With --cluster-key: a gossip member of the cluster")
-      ->type_name("HOST:PORT");
+  add_list_option(*command, "--tracker HOST[:PORT]", options->trackers,
+                  "With --cluster-key: a tracker that keeps the revocations");
+  add_list_option(*command, "--join HOST:PORT", options->gossip.join,
+                  "With --cluster-key: a gossip member of the cluster");
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "Use this key file instead of the agent's key");
   add_agent_options(*command, options->agent, false);

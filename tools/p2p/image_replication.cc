@@ -60,10 +60,9 @@ replica::ReplicateOrder named_for_image(replica::ReplicateOrder order,
 void add_platform_option(CommandSpec& command, std::vector<std::string>& platforms,
                          std::string_view variable) {
   command
-      .add_option("--platform", platforms,
+      .add_option("--platform PLATFORM", platforms,
                   "For an image: the platform, like linux/arm64, or all; this host's by default")
       ->envname(variable)
-      ->type_name("PLATFORM")
       ->group(FlagGroup::kSelection);
 }
 

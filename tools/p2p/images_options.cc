@@ -5,21 +5,18 @@
 namespace p2p::cli {
 
 void add_images_options(CommandSpec& command, ImagesOptions& options) {
-  add_flag_option(command, "--images", options.listen,
+  add_flag_option(command, "--images ADDR:PORT", options.listen,
                   "Serve a registry mirror for this host's containerd, Docker, Podman or CRI-O "
                   "here, like 127.0.0.1:7949; see `p2p images setup`. Off by default")
-      ->type_name("ADDR:PORT")
       ->group(FlagGroup::kMirror)
       ->frequent();
-  add_list_option(command, "--registry", options.registries,
+  add_list_option(command, "--registry HOST[=URL]", options.registries,
                   "A registry to mirror, as image names spell it; add =URL if it is reached "
                   "elsewhere. The common public registries by default")
-      ->type_name("HOST[=URL]")
       ->group(FlagGroup::kMirror);
   add_flag_option(
-      command, "--hub", options.hub,
+      command, "--hub URL", options.hub,
       "The model hub that the mirror serves under /hf; https://huggingface.co by default")
-      ->type_name("URL")
       ->group(FlagGroup::kMirror);
   add_flag_option(command, "--no-remembered-tags", options.forgets_tags,
                   "While a registry or hub is down, fail requests for a tag or branch instead of "

@@ -290,11 +290,9 @@ Result<int> join_cluster(const JoinOptions& options) {
 }
 
 void add_join_options(CommandSpec& command, JoinOptions& options) {
-  command
-      .add_option("--advertise", options.advertised,
-                  "The name or address at which other hosts reach this host's tracker; its main "
-                  "address by default")
-      ->type_name("HOST");
+  command.add_option("--advertise HOST", options.advertised,
+                     "The name or address at which other hosts reach this host's tracker; its main "
+                     "address by default");
   add_json_flag(command, options.json);
 }
 

@@ -258,9 +258,8 @@ void add_inspect(CommandSpec& app, Run& run) {
                    "A link, an s3://, gs://, az:// or hf:// URL, a file, a folder, or a name or id "
                    "from `p2p list`")
       ->required();
-  add_flag_option(*command, "--chunk-size", options->chunk_size,
-                  "For a path: the chunk size, as in `p2p seed`")
-      ->type_name("SIZE");
+  add_flag_option(*command, "--chunk-size SIZE", options->chunk_size,
+                  "For a path: the chunk size, as in `p2p seed`");
   add_tree_flags(*command, options->tree_flags);
   add_cluster_key_option(*command, *options)->group(FlagGroup::kNetwork);
   add_stall_timeout_option(*command, options->timeout_seconds,

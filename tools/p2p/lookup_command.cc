@@ -57,9 +57,8 @@ void add_lookup(CommandSpec& app, Run& run) {
       ->required()
       ->envname("P2P_LINK");
   add_query_options(*command, *options);
-  add_list_option(*command, "--tracker", options->trackers,
+  add_list_option(*command, "--tracker HOST[:PORT]", options->trackers,
                   "A tracker to query besides those in the link")
-      ->type_name("HOST[:PORT]")
       ->group(FlagGroup::kNetwork);
   add_json_flag(*command, options->json, kJsonLinesHelp)->envname("P2P_JSON");
   command->footer(

@@ -39,9 +39,8 @@ struct Globals {
 // The whole command line. `run` is set to the body of the command that is chosen.
 void build(CommandSpec& app, Globals& globals, Run& run) {
   app.add("--help-all", FlagSpec::Help{}, "Show the help with all flags");
-  add_flag_option(app, "--config", globals.config,
-                  "Read flags from this TOML file, which has a [section] for each command")
-      ->type_name("FILE");
+  add_flag_option(app, "--config FILE", globals.config,
+                  "Read flags from this TOML file, which has a [section] for each command");
   add_flag_option(app, "-v,--verbose", globals.verbose, "Also log debug messages");
   add_flag_option(app, "-q,--quiet", globals.quiet, "Log only warnings and errors");
   app.add_enum("--log-format", globals.log_format,

@@ -227,16 +227,14 @@ void add_mount(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--on-demand", options->on_demand,
                   "Fetch only the data that is read, with some read-ahead; by default the rest "
                   "follows in the background");
-  add_flag_option(*command, "--cache", options->cache,
+  add_flag_option(*command, "--cache FOLDER", options->cache,
                   "Keep the data here instead of in the agent's store; without an agent "
                   "~/.cache/p2p/mounts by default")
-      ->type_name("FOLDER")
       ->group(FlagGroup::kStore);
-  add_flag_option(*command, "--min-free", options->min_free,
+  add_flag_option(*command, "--min-free SIZE", options->min_free,
                   "Without an agent: disk space to keep free by evicting unused mount caches, like "
                   "50GiB or 10%; 0 for none")
       ->show_default()
-      ->type_name("SIZE")
       ->group(FlagGroup::kStore);
   add_stall_timeout_option(
       *command, options->timeout_seconds,
@@ -252,9 +250,8 @@ void add_mount(CommandSpec& app, Run& run) {
   add_part_options(*command, options->part, "Mount only the matching files, as in `p2p fetch`",
                    "Hide the matching files", Variables::kOwn);
   add_own_option(
-      *command, "--from", &options->older,
+      *command, "--from PATH", &options->older,
       "Reuse data from an older version on this disk; it is copied before the mount appears")
-      ->type_name("PATH")
       ->group(FlagGroup::kStore);
   add_json_flag(*command, options->json, kJsonEventsHelp);
   add_network_options(*command, *options);

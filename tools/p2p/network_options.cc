@@ -95,11 +95,10 @@ Result<MaybeAgent> bypass(const std::string& flag, const AgentOptions& options, 
 }  // namespace
 
 void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without) {
-  add_flag_option(command, "--agent", options.socket,
+  add_flag_option(command, "--agent SOCKET", options.socket,
                   "Path of the agent's Unix socket, as set by `p2p agent --socket`; by default "
                   "/run/p2p/agent.sock or this user's own. With a link from `p2p grant`: "
                   "tcp://HOST:PORT of the agent's --grants")
-      ->type_name("SOCKET")
       ->group(FlagGroup::kAgent);
   if (!can_do_without) return;
   add_flag_option(command, "--no-agent", options.never,
@@ -127,9 +126,8 @@ bool demands_agent(const AgentOptions& options) {
 }
 
 void add_advertise_option(CommandSpec& command, NetworkOptions& options) {
-  add_list_option(command, "--advertise", options.advertised,
+  add_list_option(command, "--advertise HOST[:PORT]", options.advertised,
                   "Address at which peers reach this host, as behind NAT")
-      ->type_name("HOST[:PORT]")
       ->group(FlagGroup::kNetwork);
 }
 
@@ -139,9 +137,8 @@ FlagSpec* add_cluster_key_option(CommandSpec& command, NetworkOptions& options) 
 }
 
 void add_zone_option(CommandSpec& command, NetworkOptions& options) {
-  add_flag_option(command, "--zone", options.zone,
+  add_flag_option(command, "--zone ZONE", options.zone,
                   "This host's zone, like rack-17; peers in the same zone are preferred")
-      ->type_name("ZONE")
       ->group(FlagGroup::kNetwork);
 }
 
@@ -154,14 +151,12 @@ void add_threads_option(CommandSpec& command, NetworkOptions& options) {
 }
 
 void add_network_options(CommandSpec& command, NetworkOptions& options, WithZone with_zone) {
-  add_list_option(command, "--tracker", options.trackers,
+  add_list_option(command, "--tracker HOST[:PORT]", options.trackers,
                   "A tracker to use besides those in the link")
-      ->type_name("HOST[:PORT]")
       ->group(FlagGroup::kNetwork);
   add_gossip_options(command, options.gossip);
-  add_flag_option(command, "--listen", options.listen,
+  add_flag_option(command, "--listen ADDR:PORT", options.listen,
                   "Address to listen on for peers; any free port by default")
-      ->type_name("ADDR:PORT")
       ->group(FlagGroup::kNetwork);
   add_cluster_key_option(command, options)->group(FlagGroup::kNetwork);
   if (with_zone == WithZone::kYes) add_zone_option(command, options);

@@ -73,12 +73,10 @@ void add_node(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
       app, run, "node", run_node, "Run a member of a gossip cluster, and print its address");
   add_gossip_options(*command, options->gossip);
-  add_flag_option(*command, "--listen", options->listen,
-                  "TCP address to listen on for announces; any free port by default")
-      ->type_name("ADDR:PORT");
-  add_flag_option(*command, "--advertise", options->advertised,
-                  "IP address at which other members reach this host")
-      ->type_name("ADDR");
+  add_flag_option(*command, "--listen ADDR:PORT", options->listen,
+                  "TCP address to listen on for announces; any free port by default");
+  add_flag_option(*command, "--advertise ADDR", options->advertised,
+                  "IP address at which other members reach this host");
   add_file_option(
       *command, "--cluster-key", options->cluster_key,
       "Cluster key file, made by `p2p keygen`, which members must have; reloaded when it changes");

@@ -63,10 +63,9 @@ Result<agent::QueryResult> query_through(const agent::Client& agent, const Query
 }  // namespace
 
 void add_query_options(CommandSpec& command, QueryOptions& options) {
-  add_list_option(command, "--join", options.gossip.join,
+  add_list_option(command, "--join HOST:PORT", options.gossip.join,
                   "A member of the cluster to query; by default the agent's cluster, or the "
-                  "members that this host has known")
-      ->type_name("HOST:PORT");
+                  "members that this host has known");
   add_cluster_key_option(command, options);
   add_stall_timeout_option(command, options.timeout_seconds, "How long to wait for a response",
                            0.1);

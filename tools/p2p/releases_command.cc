@@ -208,9 +208,8 @@ void add_releases(CommandSpec& app, Run& run) {
                    "if this user publishes or follows it here")
       ->required();
   // P2P_TRACKER must not change what existing scripts list.
-  add_own_option(*command, "--tracker", &options->trackers,
+  add_own_option(*command, "--tracker HOST[:PORT]", &options->trackers,
                  "A tracker to query besides those in the link")
-      ->type_name("HOST[:PORT]")
       ->splits_at_commas = true;
   add_cluster_key_option(*command, *options);
   add_stall_timeout_option(*command, options->timeout_seconds,

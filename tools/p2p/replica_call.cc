@@ -81,9 +81,8 @@ std::string check_lifetime(std::string& text) {
 }
 
 FlagSpec* add_copies_option(CommandSpec& command, CopiesOptions& options, std::string_view help) {
-  return add_own_option(command, "--copies", &options.copies, help)
+  return add_own_option(command, "--copies N", &options.copies, help)
       ->transform(check_copies)
-      ->type_name("N")
       ->frequent();
 }
 
@@ -110,10 +109,9 @@ replica::ReplicateOrder copies_order(const CopiesOptions& options) {
 }
 
 void add_planner_options(CommandSpec& command, NetworkOptions& options) {
-  add_list_option(command, "--tracker", options.trackers, "A tracker of the cluster")
-      ->type_name("HOST[:PORT]");
-  add_list_option(command, "--join", options.gossip.join, "A gossip member of the cluster")
-      ->type_name("HOST:PORT");
+  add_list_option(command, "--tracker HOST[:PORT]", options.trackers, "A tracker of the cluster");
+  add_list_option(command, "--join HOST:PORT", options.gossip.join,
+                  "A gossip member of the cluster");
   add_cluster_key_option(command, options);
   add_agent_options(command, options.agent, true);
 }

@@ -58,11 +58,10 @@ Status plan_stages(const std::string& text, ListChange& change) {
 }  // namespace
 
 void add_rollout_options(CommandSpec& command, RolloutOptions& options) {
-  add_flag_option(command, "--canary", options.canary,
+  add_flag_option(command, "--canary PERCENT|ZONE", options.canary,
                   "Release to canaries first: a percentage of the hosts, like 5%, or a zone; "
                   "5%,25%,50% gives several stages. The next hosts "
                   "follow when 90% of a stage are healthy; the rollout stops if more than 10% fail")
-      ->type_name("PERCENT|ZONE")
       ->formerly("--first")
       ->group(FlagGroup::kRollout)
       ->frequent();
@@ -73,10 +72,9 @@ void add_rollout_options(CommandSpec& command, RolloutOptions& options) {
       ->show_default()
       ->formerly("--well-for")
       ->group(FlagGroup::kRollout);
-  add_own_option(command, "--max-unavailable", &options.max_unavailable,
+  add_own_option(command, "--max-unavailable N|PERCENT", &options.max_unavailable,
                  "At most this many hosts, or this percentage, are between their switch and being "
                  "healthy. The rollout stops if so many fail")
-      ->type_name("N|PERCENT")
       ->group(FlagGroup::kRollout);
 }
 

@@ -194,13 +194,12 @@ void add_runtime_setup(CommandSpec& images, Run& run) {
   const auto [command, options] = add_command(
       images, run, "setup", set_up,
       "Configure containerd, Podman, CRI-O and Docker to use the agent's registry mirror");
-  add_flag_option(*command, "--mirror", options->mirror, "Address of the agent's --images")
-      ->type_name("ADDR:PORT")
+  add_flag_option(*command, "--mirror ADDR:PORT", options->mirror,
+                  "Address of the agent's --images")
       ->show_default();
-  add_list_option(*command, "--registry", options->registries,
+  add_list_option(*command, "--registry HOST[=URL]", options->registries,
                   "A registry to mirror, as in the agent's --registry; may be repeated. Default: "
-                  "the common public registries")
-      ->type_name("HOST[=URL]");
+                  "the common public registries");
   add_flag_option(*command, "--dry-run", options->dry_run,
                   "Show the changes as a diff, and write nothing");
   add_flag_option(*command, "--undo", options->undo,
@@ -214,18 +213,14 @@ void add_runtime_setup(CommandSpec& images, Run& run) {
                   "Only containerd, also of k3s and RKE2");
   add_flag_option(*command, "--podman", options->podman, "Only Podman, CRI-O, Buildah and Skopeo");
   add_flag_option(*command, "--docker", options->docker, "Only Docker");
-  command
-      ->add_option("--containerd-config", options->containerd_config,
-                   "Path of containerd's config.toml on the host; implies --containerd")
-      ->type_name("FILE");
-  command
-      ->add_option("--containerd-hosts", options->containerd_hosts,
-                   "Write the hosts.toml files to this folder of the host, and leave config.toml "
-                   "alone; implies --containerd")
-      ->type_name("FOLDER");
-  add_flag_option(*command, "--root", options->root,
+  command->add_option("--containerd-config FILE", options->containerd_config,
+                      "Path of containerd's config.toml on the host; implies --containerd");
+  command->add_option(
+      "--containerd-hosts FOLDER", options->containerd_hosts,
+      "Write the hosts.toml files to this folder of the host, and leave config.toml "
+      "alone; implies --containerd");
+  add_flag_option(*command, "--root FOLDER", options->root,
                   "Where the host's file system is mounted, when running in a container")
-      ->type_name("FOLDER")
       ->show_default();
   command->footer(
       "Example:\n"

@@ -438,19 +438,16 @@ Result<int> seed(const SeedOptions& options) {
 
 void add_seeding_options(CommandSpec& command, SeedOptions& options) {
   add_tree_flags(command, options.tree_flags);
-  add_list_option(command, "--tracker", options.trackers,
+  add_list_option(command, "--tracker HOST[:PORT]", options.trackers,
                   "A tracker to put in the link. The content is announced to two of them, with "
-                  "failover to the others")
-      ->type_name("HOST[:PORT]");
+                  "failover to the others");
   add_gossip_options(command, options.gossip);
-  add_flag_option(command, "--listen", options.listen,
+  add_flag_option(command, "--listen ADDR:PORT", options.listen,
                   "Address to listen on for peers; any free port by default")
-      ->type_name("ADDR:PORT")
       ->group(FlagGroup::kNetwork);
   add_advertise_option(command, options);
-  add_flag_option(command, "--chunk-size", options.chunk_size,
+  add_flag_option(command, "--chunk-size SIZE", options.chunk_size,
                   "A power of two from 64KiB to 4MiB; by default chosen by the content's size")
-      ->type_name("SIZE")
       ->group(FlagGroup::kSelection);
   add_file_option(command, "--cluster-key", options.cluster_key,
                   "Cluster key file, made by `p2p keygen`; fetching then requires the key");
@@ -470,12 +467,10 @@ void add_seed(CommandSpec& app, Run& run) {
       ->add_option("PATH", options->paths,
                    "The file or folder; several paths become one folder, and - reads stdin")
       ->required();
-  add_flag_option(*command, "--name", options->name,
-                  "The content's name; by default the path's, or that of the paths' common folder")
-      ->type_name("NAME");
-  add_flag_option(*command, "--link", options->link,
-                  "Seed an existing link, after verifying that PATH matches it")
-      ->type_name("LINK");
+  add_flag_option(*command, "--name NAME", options->name,
+                  "The content's name; by default the path's, or that of the paths' common folder");
+  add_flag_option(*command, "--link LINK", options->link,
+                  "Seed an existing link, after verifying that PATH matches it");
   add_copies_option(*command, options->copies,
                     "Replicate to this many agents, or all, and exit once the replicas are on disk")
       ->group(FlagGroup::kReplicas);

@@ -167,17 +167,15 @@ Result<int> make_key(const KeygenOptions& options) {
 void add_tracker(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "tracker", track, "Run a tracker, and print its address");
-  add_flag_option(*command, "--listen", options->listen,
-                  "Address to listen on; any free port by default")
-      ->type_name("ADDR:PORT");
+  add_flag_option(*command, "--listen ADDR:PORT", options->listen,
+                  "Address to listen on; any free port by default");
   add_file_option(
       *command, "--cluster-key", options->cluster_key,
       "Cluster key file, made by `p2p keygen`, which peers must have; reloaded when it changes");
   add_operators_option(*command, options->operators);
-  add_flag_option(*command, "--store", options->store,
+  add_flag_option(*command, "--store URL", options->store,
                   "Keep the peer lists in Redis, at redis://HOST:PORT. Trackers can share them, "
-                  "and they survive a restart")
-      ->type_name("URL");
+                  "and they survive a restart");
   add_file_option(*command, "--store-password-file", options->store_password_file,
                   "Read the Redis password from this file");
   add_flag_option(*command, "--handshakes-per-second", options->handshakes_per_second,
@@ -186,17 +184,14 @@ void add_tracker(CommandSpec& app, Run& run) {
                   "contents grow in proportion. 0 turns these limits off")
       ->show_default()
       ->range(0u, node::kMaxHandshakesPerSecond);
-  add_flag_option(*command, "--http", options->http,
+  add_flag_option(*command, "--http ADDR:PORT", options->http,
                   "Serve the status page, /metrics, /healthz and /readyz here, without "
-                  "authentication. Off by default")
-      ->type_name("ADDR:PORT");
+                  "authentication. Off by default");
   add_flag_option(
-      *command, "--metrics", options->metrics,
-      "Serve only /metrics, /healthz and /readyz here, like 0.0.0.0:9090. Off by default")
-      ->type_name("ADDR:PORT");
-  add_list_option(*command, "--http-host", options->http_hosts,
-                  "Also accept this name in the Host header of browsers' requests; * accepts any")
-      ->type_name("NAME");
+      *command, "--metrics ADDR:PORT", options->metrics,
+      "Serve only /metrics, /healthz and /readyz here, like 0.0.0.0:9090. Off by default");
+  add_list_option(*command, "--http-host NAME", options->http_hosts,
+                  "Also accept this name in the Host header of browsers' requests; * accepts any");
   add_json_flag(*command, options->json, "Print the address as JSON");
   command->footer(
       "Example:\n  p2p tracker --listen 0.0.0.0:7000\n"

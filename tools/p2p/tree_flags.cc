@@ -57,15 +57,13 @@ Result<std::string> read_flag_file(const char* flag, const std::string& path,
 
 void add_selection_flags(CommandSpec& command, TreeFlags& flags) {
   command
-      .add_option("--exclude", flags.exclude,
+      .add_option("--exclude PATTERN", flags.exclude,
                   "Exclude the files that match this .gitignore pattern")
-      ->type_name("PATTERN")
       ->group(FlagGroup::kSelection)
       ->frequent();
   command
-      .add_option("--exclude-from", flags.exclude_from,
+      .add_option("--exclude-from FILE", flags.exclude_from,
                   "Read exclude patterns from this file, in .gitignore syntax")
-      ->type_name("FILE")
       ->group(FlagGroup::kSelection);
   command
       .add_flag("-L,--dereference", flags.dereference,

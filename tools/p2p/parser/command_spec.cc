@@ -136,6 +136,10 @@ void CommandSpec::start_command_group(std::string_view title) { next_group_title
 FlagSpec* CommandSpec::add(std::string_view names, FlagSpec::Target target,
                            std::string_view description) {
   FlagSpec& flag = flags.emplace_back();
+  if (const std::size_t blank = names.find(' '); blank != names.npos) {
+    flag.placeholder = names.substr(blank + 1);
+    names = names.substr(0, blank);
+  }
   if (const std::size_t comma = names.find(','); comma != names.npos) {
     flag.short_name = names.substr(0, comma);
     names.remove_prefix(comma + 1);

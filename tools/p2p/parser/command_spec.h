@@ -118,8 +118,9 @@ struct CommandSpec {
   // Subcommands that are added afterwards are listed under this title.
   void start_command_group(std::string_view title);
 
-  // `names` is "--zone", "-o,--output", or "LINK" for a positional argument. A flag whose target is
-  // a list may be repeated, and takes one word each time.
+  // `names` is written as in --help: "--pin", "-o,--output FILE" with its type_name(), or "LINK"
+  // for a positional argument. A flag whose target is a list may be repeated, and takes one word
+  // each time.
   FlagSpec* add(std::string_view names, FlagSpec::Target target, std::string_view description);
   template <typename T>
   FlagSpec* add_option(std::string_view names, T& value, std::string_view description) {
