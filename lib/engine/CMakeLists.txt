@@ -32,26 +32,31 @@ add_library(p2p_engine STATIC
   download/sibling_search.cc
   download/stall_detector.cc
   durable_handle.cc
+  entry_editor.cc
   fetch_progress.cc
   http_body.cc
   kept_hashes.cc
   local_engine.cc
   network.cc
   notes.cc
+  places.cc
   read_ahead.cc
   reader.cc
   recovery.cc
   report.cc
   request.cc
   seed.cc
+  seed_plan.cc
   seeded_chunks.cc
   seeder.cc
   storage.cc
   stored_trees.cc
   stream.cc
   siblings.cc
+  swarm_choice.cc
   swarm_tap.cc
   transfer.cc
+  transfer_queries.cc
   url_blob.cc
   url_resolver.cc
 )

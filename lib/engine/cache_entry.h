@@ -1,4 +1,4 @@
-// CacheEntry: what an engine knows about the stored data of one content.
+// CacheEntry: what an engine knows about the stored data of one content. See EntryEditor.
 #pragma once
 
 #include <algorithm>
@@ -25,7 +25,6 @@ struct CacheEntry {
   // The record, if `is_unknown`, or else the manifest or data could not be read, and may be intact.
   // Nothing is overwritten, and Contents::reread() tries again.
   bool is_unreadable = false;
-  bool is_dirty = false;             // the time of use is not saved yet
   bool is_repairing = false;         // it was complete, and may have no source now
   bool has_damaged = false;          // see Catalog::damaged_of()
   bool is_linked = false;            // copies share its files, as of the last Evictor::measure()

@@ -12,6 +12,7 @@
 #include "engine/cache/evictor.h"
 #include "engine/cache/older.h"
 #include "engine/network.h"
+#include "engine/transfer_queries.h"
 #include "net/log.h"
 #include "origin/url.h"
 
@@ -79,20 +80,14 @@ Status Contents::load() {
 }
 
 void Contents::restore(Left left) {
-  const std::int64_t now = context_.cache->clock().seconds(net::Loop::now());
   Transfer& transfer = add(left.record.content, context_.cache);
-  CacheEntry& entry = transfer.entry();
-  entry.record = std::move(left.record);
-  entry.is_dirty = !entry.record.used_at;  // idle time counts from this start on
-  entry.is_dirty |= follow_keys(entry.record, context_.network) && context_.is_daemon;
-  entry.record.used_at = std::min(entry.record.used_at.value_or(now), now);
-  if (left.problem) {
-    entry.is_unknown = true;
-    entry.is_unreadable = left.is_unreadable;
-    entry.problem = {Problem::Kind::kUnreadable, left.problem->message};
-    net::log_warn(absl::StrCat(entry.title(), " is not served: ", left.problem->message,
-                               left.is_unreadable ? ". It is kept until the file can be read"
-                                                  : ". Fetch it again by its link, or remove it"));
+  const CacheEntry& entry = transfer.entry();
+  const bool is_changed = follow_keys(left.record, context_.network) && context_.is_daemon;
+  transfer.edit().load(std::move(left), is_changed, *context_.store_time());
+  if (entry.is_unknown) {
+    net::log_warn(absl::StrCat(entry.title(), " is not served: ", entry.problem.text,
+                               entry.is_unreadable ? ". It is kept until the file can be read"
+                                                   : ". Fetch it again by its link, or remove it"));
   } else if (entry.record.is_transient && !entry.record.is_pinned()) {
     remove(entry.record.content);
   } else if (context_.is_daemon) {
@@ -100,7 +95,8 @@ void Contents::restore(Left left) {
     if (entry.record.is_seeded()) {
       context_.cache->remove_data(entry);  // of an unfinished copy
       // At once, so that even the first request may take a missing manifest for lost.
-      if (const auto held = catalog->load_manifest(entry.record)) entry.manifest = held->manifest;
+      if (const auto held = catalog->load_manifest(entry.record))
+        transfer.edit().set_manifest(held->manifest, false);
     } else if (entry.is_complete()) {
       // At once, or an early request would evict entries for files that are counted twice.
       context_.cache->files().set(entry.record.content, catalog->load_index(entry.record));
@@ -128,17 +124,19 @@ Status Contents::reread(const ContentId& id) {
 
 void Contents::on_keys_changed() {
   for (const auto& [id, transfer] : transfers_)
-    transfer->entry().is_dirty |= follow_keys(transfer->entry().record, context_.network);
+    if (EntryRecord record = transfer->entry().record; follow_keys(record, context_.network))
+      transfer->edit().set_access(record);
 }
 
 void Contents::change_access(Transfer& transfer, const Link& link) {
-  EntryRecord& record = transfer.entry().record;
+  EntryRecord record = transfer.entry().record;
   set_access(record, link, context_.network);
   add_addresses(record.trackers, link.trackers);
   net::log_info(transfer.entry().title() + (record.has_link_secret
                                                 ? " is now open to anyone with its link"
                                                 : " is now protected by the cluster key"));
-  transfer.save();
+  transfer.edit().set_access(record);
+  transfer.edit().save();
   transfer.restore();
 }
 
@@ -164,7 +162,7 @@ Result<Transfer*> Contents::entry_for(const ContentId& id, Request& request) {
   return nullptr;
 }
 
-bool Contents::take_over_files(CacheEntry& entry, const Request& request) {
+bool Contents::take_over_files(EntryEditor& edit, const Request& request) {
   const BlobSource& blob = std::get<BlobSource>(request.source);
   if (blob.selection == 0 || request.demand != Demand::kNow) return false;
   const CacheEntry* largest = nullptr;
@@ -178,9 +176,9 @@ bool Contents::take_over_files(CacheEntry& entry, const Request& request) {
         is_earlier_listing(other, blob))
       largest = &other;
   if (largest == nullptr) return false;
-  const ContentId earlier = largest->record.content, heir = entry.record.content;
-  entry.started_ms = largest->started_ms;
-  entry.partial_bytes = std::exchange(get(earlier)->entry().partial_bytes, 0);
+  const ContentId earlier = largest->record.content, heir = edit.entry().record.content;
+  edit.take_over(*largest);
+  get(earlier)->edit().set_stored(0);
   context_.cache->change(
       [=](const Catalog& catalog) { return catalog.move_partial(earlier, heir); });
   context_.network.pass_on_stores(earlier, heir);
@@ -262,7 +260,7 @@ std::optional<std::uint64_t> Contents::bytes_of_blob(const Sha256& digest) const
   if (transfer == nullptr) return std::nullopt;
   const CacheEntry& entry = transfer->entry();
   const bool is_intact = entry.is_complete() && entry.problem.kind == Problem::Kind::kNone;
-  return is_intact || transfer->is_in_use() ? std::optional(entry.record.bytes) : std::nullopt;
+  return is_intact || is_in_use(*transfer) ? std::optional(entry.record.bytes) : std::nullopt;
 }
 
 std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const {

@@ -32,7 +32,7 @@ class Contents {
   Result<Transfer*> entry_for(const ContentId& id, Request& request);
   // A new entry of a folder takes the files of an unfinished one with an earlier listing, and
   // removes that. False if there is none.
-  bool take_over_files(CacheEntry& entry, const Request& request);
+  bool take_over_files(EntryEditor& edit, const Request& request);
   // Fails its consumers, and removes it from the cache. `done` runs when that is on disk.
   void remove(ContentId id, OnDone done = nullptr);
 

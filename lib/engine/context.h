@@ -69,6 +69,12 @@ struct Context {
 
   // Frees the swarm of this content, if a tap has it.
   void close_tap(const ContentId& id);
+  // Somebody has asked to keep it in the store.
+  bool is_kept(const EntryRecord& record) const {
+    return record.is_pinned() || replicas.contains(record.content);
+  }
+  // Of the cache's clock, if there is one.
+  std::optional<std::int64_t> store_time() const;
   bool is_stopping() const { return stop.stop_requested(); }
   Error stopping_error() const {
     return {ErrorCode::kInterrupted, is_daemon ? "the agent is stopping" : "interrupted"};

@@ -14,6 +14,7 @@
 #include "engine/notes.h"
 #include "engine/siblings.h"
 #include "engine/storage.h"
+#include "engine/transfer_queries.h"
 #include "engine/url_blob.h"
 #include "engine/url_resolver.h"
 #include "net/log.h"
@@ -117,8 +118,7 @@ LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
 
 LocalEngine::~LocalEngine() {
   context_.stop.request_stop();
-  for (const auto& [id, transfer] : contents_.all())
-    if (transfer->entry().is_dirty) transfer->save();
+  for (const auto& [id, transfer] : contents_.all()) transfer->edit().flush();
 }
 
 Status LocalEngine::start() {
@@ -192,7 +192,7 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr) return attach(consumer);
   Transfer* const known = contents_.get(link->content);
-  if (known != nullptr && !request.local_copy) known->return_to_path();
+  if (known != nullptr && !request.local_copy) known->paths().return_to_path();
   // The lost manifest of a seeded path can be made again from the path.
   if (known != nullptr && known->entry().record.is_seeded() && !known->entry().is_unknown &&
       !known->entry().manifest && known->entry().record.parts().empty()) {
@@ -275,9 +275,9 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     transfer =
         &contents_.add(id, std::move(storage),
                        blob != nullptr ? StoredBlob{blob->digest, blob->kind()} : EntryKind());
-    transfer->entry().record.is_transient = true;  // until a request stores data in a cache
+    transfer->edit().set_transient(true);  // until a request stores data in a cache
     if (blob != nullptr && context_.cache && !consumer->wants_only_copy())
-      is_added = !contents_.take_over_files(transfer->entry(), request);
+      is_added = !contents_.take_over_files(transfer->edit(), request);
   }
   // Otherwise the other hosts that use this link could not fetch from here.
   if (const auto* const link = std::get_if<Link>(&request.source);
@@ -325,7 +325,7 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
         secret_of(other->request) == secret_of(request))
       other->complete({});
   transfer.attach(std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events)));
-  transfer.save([consumer](const Status& saved) {
+  transfer.edit().save([consumer](const Status& saved) {
     saved ? consumer->complete({}) : consumer->fail(saved.error());
   });
   return {};
@@ -356,7 +356,7 @@ std::vector<ContentReport> LocalEngine::report() const {
   const std::set<ContentId> borrowed = evictor_ ? evictor_->borrowed() : std::set<ContentId>();
   std::vector<ContentReport> reports;
   for (const auto& [id, transfer] : contents_.all())
-    reports.emplace_back(transfer->report()).in_use |= borrowed.contains(id);
+    reports.emplace_back(report_of(context_, *transfer)).in_use |= borrowed.contains(id);
   return reports;
 }
 
@@ -365,7 +365,7 @@ LocalEngine::Totals LocalEngine::totals() const {
   for (const auto& [id, transfer] : contents_.all()) {
     totals.complete +=
         transfer->entry().is_complete() && transfer->entry().problem.kind == Problem::Kind::kNone;
-    totals.fetching += transfer->activity() == Activity::kFetching;
+    totals.fetching += activity_of(*transfer) == Activity::kFetching;
   }
   return totals;
 }
@@ -374,11 +374,24 @@ const CacheEntry* LocalEngine::entry(const ContentId& id) const {
   return query<const CacheEntry*>(id, [](const Transfer& known) { return &known.entry(); });
 }
 
+std::optional<ContentReport> LocalEngine::report(const ContentId& id) const {
+  return query<std::optional<ContentReport>>(id, std::bind_front(report_of, std::cref(context_)));
+}
+
+std::optional<FetchSample> LocalEngine::sample(const ContentId& id) const {
+  return query<std::optional<FetchSample>>(id, sample_of);
+}
+
+bool LocalEngine::is_writing(const ContentId& id) const {
+  const auto* const download = query<const Download*>(id, &Transfer::last_download);
+  return download != nullptr && download->sample().is_writing;
+}
+
 void LocalEngine::check_files(const ContentId& id) { query<void>(id, &Transfer::check_files); }
 
 bool LocalEngine::is_needed_by_peers() const {
-  return std::ranges::any_of(contents_.all(),
-                             [](const auto& each) { return each.second->is_needed_by_peers(); });
+  return std::ranges::any_of(
+      contents_.all(), [](const auto& each) { return engine::is_needed_by_peers(*each.second); });
 }
 
 void LocalEngine::list(OnListed done) {
@@ -456,29 +469,29 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
         {ErrorCode::kUsage, entry.title() + " was fetched with --copy none, so the store has no "
                                             "copy to pin; fetch it with --store-only --pin"});
   const std::string owner = change.owner.empty() ? kOperator : change.owner;
-  Pins& pins = (*transfer)->entry().record.pins;
+  EntryEditor& edit = (*transfer)->edit();
   std::size_t bytes = owner.size();
-  for (const auto& [other, release] : pins) bytes += other == owner ? 0 : other.size();
+  for (const auto& [other, release] : edit.entry().record.pins)
+    bytes += other == owner ? 0 : other.size();
   if (change.pinned && bytes > kMaxPinBytes)
     return refuse(std::move(done),
                   {ErrorCode::kLimit, absl::StrCat("the owners' names of one content exceed ",
                                                    kMaxPinBytes, " bytes")});
   Pins before;
-  before.insert(pins.extract(owner));
-  if (owner != kOperator || !change.pinned) before.insert(pins.extract(kLegacyOwner));
+  before.insert(edit.unpin(owner));
+  if (owner != kOperator || !change.pinned) before.insert(edit.unpin(kLegacyOwner));
   if (change.pinned) {
-    (*transfer)->entry().record.pin_volumes.erase(owner);
-    pins[owner] = change.release;
+    edit.set_pin_volume(owner, "");
+    edit.pin(owner, change.release);
     folder_pins_.check(id, owner);
   }
-  (*transfer)->save(
-      lifetime_.guard([this, id, owner, before, done = std::move(done)](const Status& saved) {
-        if (Transfer* const same = contents_.get(id); same != nullptr && !saved) {
-          same->entry().record.pins.erase(owner);
-          same->entry().record.pins.insert(before.begin(), before.end());
-        }
-        if (done) done(saved);
-      }));
+  edit.save(lifetime_.guard([this, id, owner, before, done = std::move(done)](const Status& saved) {
+    if (Transfer* const same = contents_.get(id); same != nullptr && !saved) {
+      same->edit().unpin(owner);
+      for (const auto& [earlier, release] : before) same->edit().pin(earlier, release);
+    }
+    if (done) done(saved);
+  }));
 }
 
 std::shared_ptr<void> LocalEngine::keep(const ContentId& id, const std::string& owner) {
@@ -500,17 +513,18 @@ std::vector<std::string> LocalEngine::owners(const ContentId& id) const {
 std::vector<std::string> LocalEngine::purge(const ContentId& id) {
   Transfer* const transfer = contents_.get(id);
   if (transfer == nullptr) return {};
-  EntryRecord& record = transfer->entry().record;
+  const EntryRecord& record = transfer->entry().record;
   std::vector<std::string> keepers = owners(id);
   if (transfer->is_replica() || record.is_seeded() || !record.spare_paths.empty()) return keepers;
   if (transfer->consumers().any()) keepers.emplace_back("a running read, fetch or mount");
   if (keepers.empty()) {
     net::log_info("purging " + transfer->entry().title() + " from the store");
     contents_.remove(id);
-  } else if (!std::exchange(record.is_transient, true)) {
+  } else if (!record.is_transient) {
     net::log_warn(absl::StrCat(transfer->entry().title(), " is purged, but stays for now for ",
                                absl::StrJoin(keepers, "; ")));
-    transfer->save();
+    transfer->edit().set_transient(true);
+    transfer->edit().save();
   }
   return keepers;
 }
@@ -522,7 +536,7 @@ Status LocalEngine::check_removable(const ContentId& id) const {
     return each.is_complete() ||
            (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
   };
-  if (transfer->report().is_replica)
+  if (report_of(context_, *transfer).is_replica)
     return Error{
         ErrorCode::kUsage,
         absl::StrCat("this host keeps ", transfer->entry().title(),
@@ -577,7 +591,7 @@ void LocalEngine::tidy() {
   std::vector<ContentId> unreadable;
   for (const auto& [id, transfer] : contents_.all()) {
     if (transfer->entry().is_unreadable) unreadable.push_back(id);
-    if (transfer->entry().is_dirty) transfer->save();
+    transfer->edit().flush();
     if (transfer->entry().record.target() != nullptr && ticks_ % kTicksPerTargetCheck == 0)
       transfer->check_files();
   }

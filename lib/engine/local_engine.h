@@ -89,16 +89,12 @@ class LocalEngine : public Engine {
   bool is_needed_by_peers() const;
 
   // These accept an unknown id.
-  std::optional<ContentReport> report(const ContentId& id) const {
-    return query<std::optional<ContentReport>>(id, &Transfer::report);
-  }
+  std::optional<ContentReport> report(const ContentId& id) const;
   Result<Link> link_of(const ContentId& id) const;
   Step step(const ContentId& id) const { return query<Step>(id, &Transfer::step); }
-  bool is_writing(const ContentId& id) const { return query<bool>(id, &Transfer::is_writing); }
+  bool is_writing(const ContentId& id) const;
   // Nothing unless data is being fetched, checked or sealed.
-  std::optional<FetchSample> sample(const ContentId& id) const {
-    return query<std::optional<FetchSample>>(id, &Transfer::sample);
-  }
+  std::optional<FetchSample> sample(const ContentId& id) const;
   // Notices files that were changed or deleted since they were verified.
   void check_files(const ContentId& id);
 

@@ -30,9 +30,6 @@ struct Scanned {
 namespace {
 
 constexpr Duration kHashingEventInterval = std::chrono::milliseconds(200);
-// Bounds the record of one cache entry.
-constexpr std::size_t kMaxPathListBytes = 1024 * 1024;
-constexpr std::size_t kMaxSparePaths = 16;
 // Callers of check_paths() wait at most this long.
 constexpr Duration kCheckWait = std::chrono::seconds(1);
 // A larger folder is checked by a sample of its files.
@@ -154,45 +151,6 @@ Result<bool> check_stored_copy(const Catalog& catalog, const Scanned& scanned, c
                    ". Try again, or delete that copy with `p2p rm ", id.short_hex(), "`"));
 }
 
-// The earlier path of a content that is seeded from another becomes the first spare. If there are
-// too many, the oldest stay, since the later ones are mostly the workspaces of builds.
-void keep_spare_paths(EntryRecord& record, const CacheEntry& before) {
-  std::vector<SeededPath>& spares = record.spare_paths = before.record.spare_paths;
-  if (before.record.is_seeded() && !before.record.is_transient && !before.is_unknown)
-    spares.insert(spares.begin(), std::get<SeededPath>(before.record.kind));
-  std::erase_if(spares, [&](const SeededPath& each) {
-    return each.path == record.source() && each.parts == record.parts();
-  });
-  while (!spares.empty() &&
-         (spares.size() > kMaxSparePaths || encode_record(record).size() > kMaxPathListBytes))
-    spares.erase(spares.begin());
-  record.is_transient &= spares.empty();
-}
-
-// A known content keeps its secret, and so its link, unless the agent has got a cluster key since,
-// or has lost it.
-bool needs_new_secret(const SeedRequest& request, const EntryRecord& record,
-                      const Network& network) {
-  if (network.config().cluster_keys.empty()) return !record.has_link_secret;
-  return record.has_link_secret && !(request.link && request.link->secret);
-}
-
-std::optional<std::string> access_note(const SeedRequest& request, bool was_open,
-                                       const EntryRecord& seeded, const Network& network) {
-  if (request.link && !is_same_swarm(seeded, *request.link, network))
-    return seeded.name +
-           " keeps its existing link on this host. To serve the given link, remove it with `p2p "
-           "rm` first";
-  if (network.config().cluster_keys.empty()) return std::nullopt;
-  if (seeded.has_link_secret)
-    return seeded.name +
-           " is open: its link works without the cluster key. Seed it without --link to require "
-           "the key";
-  if (!was_open) return std::nullopt;
-  return seeded.name +
-         " is now protected by the cluster key; its old open link no longer works on this host";
-}
-
 }  // namespace
 
 void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& events) {
@@ -268,7 +226,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
     const auto& [other, stale] = *next++;
     const CacheEntry& entry = stale->entry();
     if (entry.record.source() != path || entry.record.parts() != scan.parts || other == id ||
-        scanned.coexisting.contains(other) || stale->use_spare_path())
+        scanned.coexisting.contains(other) || stale->paths().use_spare_path())
       continue;
     const std::string ended =
         absl::StrCat(path, " has changed: content ", other.short_hex(), " is no longer served");
@@ -277,105 +235,68 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
     stale->consumers().fail({ErrorCode::kCorrupt, path + " has changed since it was seeded"});
     contents_.remove(other);
   }
+  Transfer* const known = contents_.get(id);
+  P2P_ASSIGN(const SeedPlan plan, plan_seed({request,
+                                             {path, request.tree, scan.parts},
+                                             id,
+                                             *scan.manifest,
+                                             scanned.is_cached,
+                                             known != nullptr ? &known->entry() : nullptr,
+                                             known != nullptr && known->step() == Step::kServing},
+                                            context_.network));
+  if (plan.action == SeedPlan::Action::kNothing) {
+    done(context_.network.link_of(known->entry().record));
+    return {};
+  }
+  if (known == nullptr && context_.evictor != nullptr) P2P_TRY(context_.evictor->admit(false));
+  scan.notes.insert(scan.notes.end(), plan.notes.begin(), plan.notes.end());
+  if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
+  carry_out(plan, request.is_transient, std::move(scanned), done);
+  return {};
+}
+
+void Seeder::carry_out(const SeedPlan& plan, bool is_transient, Scanned scanned,
+                       const OnLink& done) {
+  const ContentId& id = plan.record.content;
   const bool is_known = contents_.get(id) != nullptr;
-  // The paths of a foreground command may be gone when it ends, so they displace no other entry.
-  if (is_known && request.is_transient && !scan.parts.empty())
-    if (const Transfer& known = *contents_.get(id);
-        known.entry().record.source() != path || known.entry().record.parts() != scan.parts) {
-      const CacheEntry& entry = known.entry();
-      if (known.step() != Step::kServing || entry.problem.kind != Problem::Kind::kNone ||
-          entry.record.is_transient || (!entry.record.is_seeded() && !scanned.is_cached))
-        return Error{ErrorCode::kExists,
-                     "the agent has " + entry.title() + " already, as a part or from other paths",
-                     Cause::kInUse};
-      done(context_.network.link_of(entry.record));
-      return {};
-    }
-  if (!is_known && context_.evictor != nullptr) P2P_TRY(context_.evictor->admit(false));
   Transfer& transfer =
       is_known
           ? *contents_.get(id)
           : contents_.add(id, context_.cache ? context_.cache : in_place_storage(context_.loop));
-  CacheEntry& entry = transfer.entry();
-  const bool keeps_secret =
-      is_known && !entry.is_unknown && !needs_new_secret(request, entry.record, context_.network);
-  const bool was_open = is_known && !entry.is_unknown && entry.record.has_link_secret;
-  EntryRecord seeded = record_for(request, *scan.manifest, entry, keeps_secret);
-  seeded.kind = SeededPath{path, request.tree, scan.parts};
-  keep_spare_paths(seeded, entry);
-  if (auto note = access_note(request, was_open, seeded, context_.network))
-    scan.notes.push_back(*std::move(note));
-  const bool keeps_copy = scanned.is_cached && !entry.record.is_seeded() && entry.is_complete();
-  if (!keeps_copy && !entry.is_unknown && entry.record.in_store() && entry.record.is_pinned())
-    scan.notes.push_back(absl::StrCat("the store's pinned copy of ", seeded.name,
-                                      " cannot be served, so ", path,
-                                      " takes its place; keep that path"));
-  if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
+  const CacheEntry& entry = transfer.entry();
+  const bool keeps_copy = plan.action == SeedPlan::Action::kKeepCopy;
   // Its manifest may have been lost until this scan.
   if (keeps_copy && (transfer.step() == Step::kIdle || !entry.manifest)) transfer.restore();
-  if (!keeps_secret && context_.cache && entry.is_complete() && transfer.step() != Step::kIdle)
-    contents_.change_access(transfer, context_.network.link_of(seeded));
+  if (plan.has_new_secret && context_.cache && entry.is_complete() &&
+      transfer.step() != Step::kIdle)
+    contents_.change_access(transfer, context_.network.link_of(plan.record));
   const auto link_when_saved = [&] {
     return lifetime_.guard(
         [done, link = context_.network.link_of(entry.record)](const Status& saved) {
           done(saved ? Result<Link>(link) : saved.error());
         });
   };
-  // The cache's own copy is safer than a path that others may change. It then stays, as a path
-  // would.
   if (keeps_copy) {
-    if (!request.is_transient) entry.record.pins.try_emplace(kOperator);
-    entry.record.is_transient = false;
-    transfer.save(link_when_saved());
-    return {};
+    transfer.edit().on_request(!is_transient);
+    transfer.edit().set_transient(false);
+    return transfer.edit().save(link_when_saved());
   }
   const CacheEntry before = entry;
-  entry = CacheEntry{seeded, scan.manifest};
-  if (before.record.is_seeded())
-    entry.reserved_bytes = before.reserved_bytes;  // it is being copied
-  transfer.touch();
+  transfer.edit().seed(plan.record, scanned.scan.manifest);
+  transfer.edit().touch(context_.store_time());
   if (context_.cache)
     context_.cache->change(
         [record = entry.record, encoded = std::move(scanned.encoded),
-         hashes = std::move(scan.record)](const Catalog& catalog) -> Status {
+         hashes = std::move(scanned.scan.record)](const Catalog& catalog) -> Status {
           P2P_TRY(catalog.save_manifest(record.content, encoded));
           P2P_TRY(catalog.save_hashes(record.content, hashes));
           return catalog.save(record);
         },
-        request.is_transient ? OnDone() : link_when_saved());
-  transfer.serve(std::move(scan.files));
+        is_transient ? OnDone() : link_when_saved());
+  transfer.serve(std::move(scanned.scan.files));
   if (context_.cache && is_known && !before.record.is_seeded()) context_.cache->remove_data(before);
   // A transient entry needs its consumer before the loop turns.
-  if (request.is_transient || !context_.cache) link_when_saved()(Status());
-  return {};
-}
-
-EntryRecord Seeder::record_for(const SeedRequest& request, const Manifest& manifest,
-                               const CacheEntry& before, bool keeps_secret) const {
-  EntryRecord record;
-  record.content = before.record.content;
-  record.state = EntryRecord::State::kComplete;
-  Link link = request.link.value_or(Link());
-  if (!link.secret && context_.network.config().cluster_keys.empty())
-    link.secret = Secret::random();
-  record.psk = before.record.psk;
-  record.has_link_secret = before.record.has_link_secret;
-  if (!keeps_secret) set_access(record, link, context_.network);
-  if (request.link) {
-    record.trackers = request.link->trackers;
-    record.seeders = request.link->seeders;
-    record.members = request.link->members;
-  }
-  add_addresses(record.trackers, request.trackers);
-  record.name = manifest.name;
-  record.bytes = manifest.layout().total_bytes;
-  record.pins = before.record.pins;
-  record.pin_volumes = before.record.pin_volumes;
-  record.added = before.record.added;
-  const bool was_seeded = before.record.is_seeded() && !before.record.is_transient &&
-                          before.problem.kind == Problem::Kind::kNone;
-  record.is_transient = request.is_transient && !was_seeded;
-  return record;
+  if (is_transient || !context_.cache) link_when_saved()(Status());
 }
 
 void Seeder::copy_to_cache(const ContentId& id, OnDone done) {
@@ -395,9 +316,9 @@ Status Seeder::begin_copy(const ContentId& id) {
   if (context_.is_stopping()) return context_.stopping_error();
   Transfer* const transfer = contents_.get(id);
   if (transfer == nullptr || !transfer->entry().record.is_seeded()) return removed_during_copy();
-  CacheEntry& entry = transfer->entry();
+  const CacheEntry& entry = transfer->entry();
   if (!entry.manifest) return Error{ErrorCode::kIo, entry.title() + " cannot be read yet"};
-  P2P_TRY(context_.evictor->reserve(entry, entry.record.bytes));
+  P2P_TRY(context_.evictor->reserve(transfer->edit(), entry.record.bytes));
   run_job(
       context_.loop, entry.record.source(), net::Loop::Job::kLong,
       [catalog = context_.cache->catalog(), entry, sources = contents_.sources_for(entry.record),
@@ -411,25 +332,22 @@ Status Seeder::begin_copy(const ContentId& id) {
 void Seeder::on_copied(const CacheEntry& source, Status outcome) {
   const ContentId id = source.record.content;
   Transfer* const transfer = contents_.get(id);
-  CacheEntry* const entry = transfer != nullptr ? &transfer->entry() : nullptr;
-  const bool is_seeded = entry != nullptr && entry->record.is_seeded();
+  const bool is_seeded = transfer != nullptr && transfer->entry().record.is_seeded();
   // An entry that was removed and seeded again has no reservation.
-  if (!is_seeded || std::exchange(entry->reserved_bytes, 0) != source.reserved_bytes)
+  if (!is_seeded || transfer->entry().reserved_bytes != source.reserved_bytes)
     outcome = removed_during_copy();
   else if (context_.is_stopping())
     outcome = context_.stopping_error();
+  if (is_seeded) transfer->edit().set_reserved(0);
   const OnDone end = lifetime_.guard(
       [this, id, outcome](const Status& saved) { end_copy(id, outcome ? saved : outcome); });
   if (outcome) {
-    entry->record.kind = StoredContent();
-    if (!std::exchange(entry->record.is_transient, false))
-      entry->record.pins.try_emplace(kOperator);  // as the path would stay
-    entry->record.verified_at = context_.cache->clock().seconds(net::Loop::now());
-    context_.cache->index(*entry, nullptr);
-    transfer->save(end);
+    transfer->edit().move_to_store(*context_.store_time());
+    context_.cache->index(transfer->entry(), nullptr);
+    transfer->edit().save(end);
     return transfer->restore();
   }
-  if (entry == nullptr) return context_.cache->remove(source, end);
+  if (transfer == nullptr) return context_.cache->remove(source, end);
   if (is_seeded) context_.cache->remove_data(source);  // otherwise a new download owns the data
   context_.cache->change(nullptr, end);
 }
@@ -448,15 +366,15 @@ void Seeder::check_paths(std::function<void()> done) {
                                    transfer->entry().problem.kind == Problem::Kind::kNone);
   });
   for (const auto& [id, transfer] : contents_.all()) {
-    CacheEntry& entry = transfer->entry();
+    const CacheEntry& entry = transfer->entry();
     // Between listings, a target is checked by its stamps; see Transfer::check_files().
     const bool is_listed_target = done && entry.record.target() != nullptr && entry.is_complete();
     if ((!entry.record.is_seeded() && !is_listed_target) || entry.is_unknown) continue;
     if (const auto [check, is_new] = checks_.try_emplace(id, now); !is_new) {
       if (now - check->second >= kDiskTimeout && entry.record.is_seeded())
-        entry.problem = {
-            Problem::Kind::kNoAnswer,
-            absl::StrCat("the disk with ", entry.record.source(), " is not responding")};
+        transfer->edit().set_problem(
+            {Problem::Kind::kNoAnswer,
+             "the disk with " + entry.record.source() + " is not responding"});
       continue;
     }
     if (!done && entry.problem.kind == Problem::Kind::kDamaged && entry.manifest)
@@ -511,13 +429,14 @@ void Seeder::on_path_checked(const ContentId& id, const Status& seen) {
   Transfer* const transfer = contents_.get(id);
   if (transfer != nullptr && !seen) transfer->on_target_failed(seen.error());
   if (transfer == nullptr || !transfer->entry().record.is_seeded()) return;
-  Problem& problem = transfer->entry().problem;
+  const Problem& problem = transfer->entry().problem;
   if (!seen) {
     const Error& why = seen.error();
-    if (why.cause == Cause::kOutOfResources || transfer->fail_over(why)) return;
-    problem = {why.code == ErrorCode::kCorrupt ? Kind::kChanged : Kind::kMissing,
-               absl::StrCat(why.message, "; restore it, or stop seeding it with `p2p rm ",
-                            id.hex().substr(0, 12), "`")};
+    if (why.cause == Cause::kOutOfResources || transfer->paths().fail_over(why)) return;
+    transfer->edit().set_problem(
+        {why.code == ErrorCode::kCorrupt ? Kind::kChanged : Kind::kMissing,
+         absl::StrCat(why.message, "; restore it, or stop seeding it with `p2p rm ",
+                      id.hex().substr(0, 12), "`")});
     // A durable handle is reopened then, and offers its own copy.
     transfer->consumers().fail({ErrorCode::kUnreachable, problem.text}, [&](const Consumer& each) {
       return each.request.local_copy &&
@@ -525,7 +444,7 @@ void Seeder::on_path_checked(const ContentId& id, const Status& seen) {
     });
   } else if (problem.kind == Kind::kMissing || problem.kind == Kind::kChanged ||
              problem.kind == Kind::kNoAnswer) {
-    problem = {};
+    transfer->edit().set_problem({});
     if (transfer->step() == Step::kIdle) transfer->restore();
   }
 }

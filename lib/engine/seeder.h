@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "engine/contents.h"
-#include "engine/seed.h"
+#include "engine/seed_plan.h"
 
 namespace p2p::engine {
 
@@ -36,8 +36,7 @@ class Seeder {
   // Unless it fails, `done` follows; within the call if nothing has to be saved.
   Status serve(const SeedRequest& request, Scanned scanned, const SeedEvents& events,
                const OnLink& done);
-  EntryRecord record_for(const SeedRequest& request, const Manifest& manifest,
-                         const CacheEntry& before, bool keeps_secret) const;
+  void carry_out(const SeedPlan& plan, bool is_transient, Scanned scanned, const OnLink& done);
   Status begin_copy(const ContentId& id);
   void on_copied(const CacheEntry& source, Status outcome);
   void end_copy(const ContentId& id, const Status& outcome);

@@ -6,6 +6,7 @@
 #include "absl/strings/str_split.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
+#include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
 #include "engine/url_blob.h"
@@ -27,6 +28,19 @@ bool is_offered_folder(const Transfer& transfer, const Network& network) {
          entry.record.psk == network.public_psk();
 }
 
+// Returns a key for each entry of a blob's manifest, or nothing while the keys are unknown.
+std::vector<Digest> file_keys(const Context& context, const Transfer& transfer) {
+  const Download* const download = transfer.last_download();
+  std::vector<Digest> keys;
+  if (const FileIds ids = download && download->blob() ? download->blob()->ids() : nullptr) {
+    for (const FileId& id : *ids) keys.push_back(id.key);
+  } else if (context.cache && transfer.entry().is_complete()) {
+    if (const auto index = context.cache->files().index_of(transfer.entry().record.content))
+      for (const IndexedFile& file : *index) keys.push_back(file.key);
+  }
+  return keys;
+}
+
 }  // namespace
 
 std::vector<std::string> topics_of(const std::string& name) {
@@ -45,7 +59,7 @@ std::vector<std::string> topics_of(const std::string& name) {
   return topics;
 }
 
-ObjectTable table_of(const Transfer& transfer, std::size_t most_objects) {
+ObjectTable table_of(const Context& context, const Transfer& transfer, std::size_t most_objects) {
   const CacheEntry& entry = transfer.entry();
   const StoredBlob& blob = *entry.record.blob();
   ObjectTable table{blob.digest,
@@ -54,7 +68,7 @@ ObjectTable table_of(const Transfer& transfer, std::size_t most_objects) {
                     blob.edition,
                     entry.is_complete() ? 0 : entry.started_ms,
                     blob.is_public};
-  const std::vector<Digest> keys = transfer.file_keys();
+  const std::vector<Digest> keys = file_keys(context, transfer);
   if (!entry.manifest || keys.size() != entry.manifest->entries.size()) return table;
   std::vector<std::tuple<std::uint64_t, std::size_t, std::uint64_t>> files;  // size, entry, offset
   for (std::uint64_t i = 0, offset = 0; i < keys.size(); ++i) {
@@ -110,10 +124,10 @@ void Siblings::offer(const std::string& topic, const Offer& offer) {
     space -= table.offsets.size();
     tables.push_back(std::move(table));
   };
-  add(table_of(*offer.entries.front(), space));
+  add(table_of(context_, *offer.entries.front(), space));
   for (const auto& tap : offer.taps) add(tap->table());
   for (std::size_t i = 1; i < std::min(offer.entries.size(), kMaxNoteTables); ++i)
-    add(table_of(*offer.entries[i], space));
+    add(table_of(context_, *offer.entries[i], space));
   tables.empty() ? notes_.withdraw(id) : notes_.offer(id, encode_object_tables(tables));
 }
 

@@ -19,7 +19,7 @@ inline constexpr std::size_t kMaxOfferedTopics = 256, kMaxAskedTopics = 8, kMaxT
 std::vector<std::string> topics_of(const std::string& name);
 
 // The entry's largest objects; none while their keys are not known.
-ObjectTable table_of(const Transfer& transfer, std::size_t most_objects);
+ObjectTable table_of(const Context& context, const Transfer& transfer, std::size_t most_objects);
 
 class Siblings {
  public:

@@ -7,10 +7,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
 #include "base/units.h"
 #include "content/verified_chunks.h"
-#include "engine/access.h"
 #include "engine/background_jobs.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
@@ -22,7 +20,6 @@
 namespace p2p::engine {
 namespace {
 
-using State = EntryRecord::State;
 using Ending = Download::Outcome::Kind;
 using After = Situation::Event;
 
@@ -34,11 +31,6 @@ std::function<void()> posting(net::Loop& loop, std::function<void()> task) {
   return [&loop, task = std::move(task)] { loop.post(task); };
 }
 
-bool lacks_keys(const std::shared_ptr<const FileIndex>& index) {
-  return !index ||
-         std::ranges::all_of(*index, [](const IndexedFile& each) { return each.key == Digest(); });
-}
-
 // Fails before any hashing, so that the retries for an unreadable file cost little.
 Status check_access(const Manifest& manifest, const std::filesystem::path& root) {
   for (const p2p::Entry& entry : manifest.entries)
@@ -47,6 +39,42 @@ Status check_access(const Manifest& manifest, const std::filesystem::path& root)
         faccessat(AT_FDCWD, path.c_str(), R_OK, AT_EACCESS) != 0 && errno == EACCES)
       return system_error("read", path, errno);
   return {};
+}
+
+bool serves_data(const node::HostedSwarm* swarm) {
+  return swarm != nullptr && swarm->session().running();
+}
+
+std::shared_ptr<Consumer> detached(Context& context, const EntryRecord& record, PartPatterns part) {
+  Request request{StoredSource()};
+  if (!record.is_blob()) {
+    Link link = context.network.link_of(record);
+    link.trackers = record.trackers;
+    link.seeders = record.seeders;
+    link.members = record.members;
+    request.source = std::move(link);
+    request.timeout = Duration::zero();
+  }
+  request.part = std::move(part);
+  request.detach = true;
+  request.limits = record.detached_limits;
+  return std::make_shared<Consumer>(context.loop, std::move(request), Events());
+}
+
+// Saves what the next start is to fetch.
+void save_intent(EntryEditor& edit, const Consumers& consumers) {
+  const auto is_detached = [](const Consumer& each) {
+    return each.request.detach && each.is_waiting();
+  };
+  std::vector<PartPatterns> parts;
+  for (const auto& consumer : consumers.all(is_detached))
+    if (const PartPatterns& part = consumer->request.part;
+        !part.empty() && std::ranges::find(parts, part) == parts.end())
+      parts.push_back(part);
+  // The next start could not reach the target of an only copy, and must not fill the store.
+  const bool is_whole = !edit.entry().is_complete() &&
+                        consumers.selection(std::not_fn(&Consumer::wants_only_copy)).whole;
+  if (edit.set_intent(is_whole, std::move(parts), consumers.limits(is_detached))) edit.save();
 }
 
 std::string summary_of(const FetchProgress& done) {
@@ -64,16 +92,11 @@ Transfer::Transfer(Context& context, std::shared_ptr<Storage> storage, const Con
     : context_(context),
       storage_(std::move(storage)),
       remove_(std::move(remove)),
+      edit_(id, std::move(kind), std::bind_front(&Storage::save, storage_)),
       consumers_(entry_, posting(context.loop, lifetime_.guard([this] {
                    if (download_) download_->steer();
                  })),
-                 posting(context.loop, lifetime_.guard([this] { update(); }))) {
-  entry_.record.kind = std::move(kind);
-  entry_.record.content = id;
-  entry_.record.state = State::kPartial;
-  entry_.record.added = wall_clock_seconds();
-  entry_.started_ms = absl::ToUnixMillis(absl::Now());
-}
+                 posting(context.loop, lifetime_.guard([this] { update(); }))) {}
 
 Transfer::~Transfer() { unhost(); }
 
@@ -83,7 +106,7 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   const Request& request = consumer->request;
   const bool wants_data = request.demand != Demand::kManifest;
   const bool needs_work = wants_data || !entry_.manifest;
-  const bool has_new_peers = needs_work && adopt(request);
+  const bool has_new_peers = needs_work && choice_.adopt(request);
   consumer->on_close = [this] { update(); };
   consumer->on_interrupt = [this, &self = *consumer] {
     if (self.is_waiting() && stage_.is(Step::kFetching)) return download_->interrupt(self);
@@ -95,11 +118,9 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   consumers_.add(consumer);
   if (!needs_work) return update();
 
-  entry_.is_unknown = false;
-  consumer->has_pinned = request.pin && entry_.record.pins.try_emplace(kOperator).second;
-  if (wants_data && context_.cache && !entry_.record.is_seeded())
-    entry_.record.is_transient = false;
-  touch();
+  consumer->has_pinned = edit_.on_request(request.pin);
+  if (wants_data && context_.cache && !entry_.record.is_seeded()) edit_.set_transient(false);
+  edit_.touch(context_.store_time());
   if (stage_.is(Step::kIdle))
     is_new ? download(true) : look();
   else if (has_new_peers && download_ && !(consumers_.is_readable() && consumers_.have().all()))
@@ -107,102 +128,18 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   else if (stage_.is(Step::kServing) && !consumer->is_guest())
     check_stamps();
   update();
-  if (entry_.is_dirty && !consumer->is_guest()) save();
-}
-
-// Takes the secret and the addresses of a request. Returns whether a download should start over
-// with them.
-bool Transfer::adopt(const Request& request) {
-  EntryRecord& record = entry_.record;
-  const auto* const link = std::get_if<Link>(&request.source);
-  if (const auto* const blob = std::get_if<BlobSource>(&request.source)) {
-    if (!blob->name.empty()) record.name = blob->name;
-    if (swarm_ == nullptr && !entry_.is_complete()) record.bytes = blob->bytes;
-    if (swarm_ == nullptr) set_access(record, *blob, context_.network);
-    if (auto& stored = *record.blob(); blob->ids) {
-      // The files of a replica, and those that version 0.2 has stored, have no keys yet.
-      if (stage_.is(Step::kServing) && context_.cache && blob->folder &&
-          lacks_keys(context_.cache->files().index_of(record.content)))
-        context_.cache->index(entry_, blob->ids);
-      stored.edition = blob->edition;
-      stored.selection = blob->selection;
-      if (!entry_.is_complete()) entry_.ids = blob->ids;
-      stored.is_public |= !blob->is_closed;
-    }
-  }
-  if (entry_.is_complete() && !stage_.is(Step::kIdle)) return false;
-
-  const EntryRecord before = record;
-  if (link != nullptr) {
-    const bool is_unused = stage_.is(Step::kServingPart) && !consumers_.any();
-    if (stage_.is(Step::kIdle) || is_unused ||
-        (!is_same_swarm(record, *link, context_.network) && may_change_swarm()) ||
-        (stage_.is(Step::kLooking) && !consumers_.any(&Consumer::is_open))) {
-      set_access(record, *link, context_.network);
-      record.trackers = record.seeders = record.members = {};
-    }
-    if (!is_same_swarm(record, *link, context_.network)) return false;
-    add_addresses(record.trackers, link->trackers);
-    add_addresses(record.seeders, link->seeders);
-    add_addresses(record.members, link->members);
-  }
-  add_addresses(record.trackers, request.trackers);
-  if (record.is_blob()) return false;
-  has_untried_addresses_ |= record.trackers != before.trackers || record.seeders != before.seeders;
-  return !is_same_swarm(record, before) || needs_other_addresses();
-}
-
-bool Transfer::needs_other_addresses() const {
-  return has_untried_addresses_ && download_ && !download_->is_hopeful();
-}
-
-// A content that was seeded again, or closed, has a new secret, and its old link must not block
-// the new one. So a download without a source uses the link of the newest request. A fetch by the
-// current link first gets the time to find its peers.
-bool Transfer::may_change_swarm() const {
-  if (entry_.record.is_blob() || !entry_.record.has_link_secret || !stage_.is(Step::kFetching))
-    return false;
-  if (download_->is_hopeful() || (consumers_.is_readable() && consumers_.have().all()))
-    return false;
-  return !consumers_.any([&](const Consumer& each) {
-    const auto* const link = std::get_if<Link>(&each.request.source);
-    if (link == nullptr) return !each.is_guest();
-    return each.has_handle() && each.request.demand == Demand::kNow &&
-           download_->time_without_source() < kRefusedTimeout &&
-           is_same_swarm(entry_.record, *link, context_.network);
-  });
-}
-
-void Transfer::follow_requests() {
-  if (stage_.is(Step::kFetching) && needs_other_addresses()) return restart();
-  if (!may_change_swarm()) return;
-  const auto by_link = consumers_.all(
-      [](const Consumer& each) { return std::holds_alternative<Link>(each.request.source); });
-  if (!by_link.empty() && adopt(by_link.back()->request)) restart();
-}
-
-void Transfer::add_detached(PartPatterns part) {
-  Request request{StoredSource()};
-  if (const EntryRecord& record = entry_.record; !record.is_blob()) {
-    Link link = context_.network.link_of(record);
-    link.trackers = record.trackers;
-    link.seeders = record.seeders;
-    link.members = record.members;
-    request.source = std::move(link);
-  }
-  request.part = std::move(part);
-  if (!entry_.record.is_blob()) request.timeout = Duration::zero();
-  request.detach = true;
-  request.limits = entry_.record.detached_limits;
-  consumers_.add(std::make_shared<Consumer>(context_.loop, std::move(request), Events()));
+  if (!consumer->is_guest()) edit_.flush();
 }
 
 void Transfer::restore() {
   is_saved_complete_ = entry_.is_complete();
   // The origin of a blob is not saved, so it resumes with its next request.
-  if (entry_.record.state == State::kWanted && !entry_.record.is_blob()) add_detached({});
-  for (const PartPatterns& part : entry_.record.detached_parts) add_detached(part);
-  record_intent();
+  const EntryRecord& record = entry_.record;
+  if (record.state == EntryRecord::State::kWanted && !record.is_blob())
+    consumers_.add(detached(context_, record, {}));
+  for (const PartPatterns& part : record.detached_parts)
+    consumers_.add(detached(context_, record, part));
+  save_intent(edit_, consumers_);
   look();
 }
 
@@ -211,8 +148,8 @@ void Transfer::update() {
   if (entry_.manifest) consumers_.apply_manifest(context_.cache != nullptr);
   // Most requests end in the second in which their completion was saved.
   if (consumers_.prune()) {
-    entry_.touched = net::Loop::now();
-    if (entry_.record.last_used != wall_clock_seconds()) touch();
+    edit_.set_touched(net::Loop::now());
+    if (entry_.record.last_used != wall_clock_seconds()) edit_.touch(context_.store_time());
   }
   if (context_.is_stopping()) return;
   if (swarm_ != nullptr) swarm_->session().set_limits(consumers_.limits());
@@ -225,13 +162,14 @@ void Transfer::update() {
       if (!consumer->has_handle() || consumer->request.demand != Demand::kNow)
         consumers_.open(*consumer);
   }
-  record_intent();
+  save_intent(edit_, consumers_);
   remove_if_disposable();
 }
 
 void Transfer::remove_if_disposable() {
   const auto is_disposable = [this] {
-    return entry_.record.is_transient && !is_kept() && !consumers_.any() && !context_.is_stopping();
+    return entry_.record.is_transient && !context_.is_kept(entry_.record) && !consumers_.any() &&
+           !context_.is_stopping();
   };
   if (is_disposable())
     context_.loop.post(lifetime_.guard([is_disposable, remove = remove_] {
@@ -239,52 +177,13 @@ void Transfer::remove_if_disposable() {
     }));
 }
 
-// Saves what the next start is to fetch. An entry with only some chunks selected is "partial",
-// which no version of the agent fetches or serves by itself.
-void Transfer::record_intent() {
-  EntryRecord& record = entry_.record;
-  State state = record.state;
-  std::vector<PartPatterns> parts;
-  if (!entry_.is_complete()) {
-    // The next start could not reach the target of an only copy, and must not fill the store.
-    state = consumers_.selection(std::not_fn(&Consumer::wants_only_copy)).whole ? State::kWanted
-                                                                                : State::kPartial;
-    for (const auto& consumer : consumers_.all(&Consumer::is_waiting))
-      if (const Request& request = consumer->request;
-          request.detach && !request.part.empty() &&
-          std::ranges::find(parts, request.part) == parts.end())
-        parts.push_back(request.part);
-  }
-  const net::BandwidthLimits limits = consumers_.limits(
-      [](const Consumer& each) { return each.request.detach && each.is_waiting(); });
-  if (state == record.state && parts == record.detached_parts && limits == record.detached_limits)
-    return;
-  record.detached_limits = limits;
-  record.state = state;
-  record.detached_parts = std::move(parts);
-  save();
-}
-
-void Transfer::touch() {
-  entry_.touched = net::Loop::now();
-  entry_.record.last_used = wall_clock_seconds();
-  entry_.record.predates_reserve = false;
-  if (context_.cache) entry_.record.used_at = context_.cache->clock().seconds(net::Loop::now());
-  entry_.is_dirty = true;
-}
-
-void Transfer::save(OnDone done) {
-  entry_.is_dirty = false;
-  storage_->save(entry_, std::move(done));
-}
-
 // Readers without a handle leave unannounced.
 void Transfer::tick() {
   if (consumers_.prune()) update();
   handle_damage();
-  follow_requests();
+  if (choice_.follow_requests()) restart();
   remove_if_disposable();
-  return_to_path();
+  paths_.return_to_path();
 }
 
 void Transfer::stop() {
@@ -292,122 +191,10 @@ void Transfer::stop() {
   consumers_.fail(why, [](const Consumer& each) {
     return !each.request.detach && (each.has_handle() || awaits_result(each));
   });
-  record_intent();
+  save_intent(edit_, consumers_);
   stop_check_.request_stop();
   if (stage_.is(Step::kFetching)) download_->cancel(why);
   if (swarm_ != nullptr && context_.is_daemon) swarm_->stop_announcing();
-}
-
-// ---- seeded paths ----
-
-bool Transfer::use_spare_path() {
-  EntryRecord& record = entry_.record;
-  if (record.spare_paths.empty() || !context_.cache) return false;
-  unhost();
-  if (!record.is_seeded()) context_.cache->remove_data(entry_);
-  record.kind = std::move(record.spare_paths.front());
-  record.spare_paths.erase(record.spare_paths.begin());
-  record.state = State::kComplete;
-  record.detached_parts.clear();
-  entry_.partial_bytes = entry_.reserved_bytes = entry_.read_bytes = 0;
-  entry_.is_repairing = false;
-  net::log_info(absl::StrCat("serving ", entry_.title(), " from ", record.source()));
-  save();
-  look();
-  return true;
-}
-
-void Transfer::return_to_path() {
-  if (stage_.is(Step::kIdle) && !entry_.is_complete() && !is_kept() && !consumers_.any())
-    use_spare_path();
-}
-
-bool Transfer::fail_over(const Error& why) {
-  std::vector<SeededPath>& spares = entry_.record.spare_paths;
-  if (spares.empty() || !context_.cache || why.cause == Cause::kOutOfResources) return false;
-  if (!proves_loss(why)) {
-    if (++repairs_ > kMaxRepairs) return false;  // all paths may be unreadable
-    spares.push_back(std::get<SeededPath>(entry_.record.kind));
-  }
-  return use_spare_path();
-}
-
-// The seeded path is gone or has changed. Returns whether another source takes its place: a spare
-// path, or else peers, if a fetch waits.
-bool Transfer::leave_path(const Error& why) {
-  if (fail_over(why)) return true;
-  EntryRecord& record = entry_.record;
-  // A replica of a running `seed --copies` must let that command report the change.
-  const auto fetches = consumers_.all([&](const Consumer& each) {
-    return each.is_waiting() && std::holds_alternative<Link>(each.request.source) &&
-           each.request.demand != Demand::kManifest &&
-           !(each.request.is_replica && record.is_transient);
-  });
-  if (!context_.is_daemon || fetches.empty()) return false;
-  unhost();
-  if (!std::exchange(record.is_transient, false))
-    record.spare_paths.push_back(std::get<SeededPath>(record.kind));
-  record.kind = StoredContent();
-  record.state = State::kPartial;
-  is_saved_complete_ = false;
-  for (const auto& fetch : fetches) {
-    fetch->warn(why.message + "; fetching the content from peers");
-    adopt(fetch->request);
-  }
-  save();
-  look();
-  return true;
-}
-
-// ---- only copies ----
-
-// Its user may delete a target at any time.
-bool Transfer::needs_store() const {
-  return is_kept() || consumers_.any([](const Consumer& each) {
-    const Request& request = each.request;
-    const bool is_store_only = each.has_handle() && each.is_waiting() &&
-                               request.demand == Demand::kNow && !request.accepts_only_copy;
-    return request.is_replica || request.detach || is_store_only;
-  });
-}
-
-// Remaining requests download the content again. Without any, the entry is removed.
-void Transfer::leave_target(const std::string& why) {
-  EntryRecord& record = entry_.record;
-  entry_.former_target = record.target()->path;
-  net::log_info(absl::StrCat("no longer serving ", entry_.title(), " from ", entry_.former_target,
-                             ": ", why));
-  const auto keeper = download_ ? download_->keeper() : nullptr;
-  unhost();
-  record.move_to_store();
-  record.state = State::kPartial;
-  entry_.partial_bytes = 0;
-  is_saved_complete_ = false;
-  const auto needs_data = [moves = needs_store()](const Consumer& each) {
-    // `p2p verify` must report the damage, and not hide it behind a second copy.
-    if (std::holds_alternative<StoredSource>(each.request.source) && !moves) return false;
-    return each.is_waiting() || !each.request.remote_target ||
-           !each.request.remote_target->is_only_copy();
-  };
-  // A command that was copying from it starts over, so that the store stays out of it.
-  consumers_.fail({ErrorCode::kCorrupt, why},
-                  [&](const Consumer& each) { return !needs_data(each) && &each != keeper.get(); });
-  for (const auto& consumer : consumers_.all(needs_data)) adopt(consumer->request);
-  record.is_transient = !consumers_.any(needs_data) && record.spare_paths.empty();
-  save();
-  consumers_.any(needs_data) ? download() : remove_if_disposable();
-}
-
-// After a move into the store has failed. If the target is damaged, it is left again.
-bool Transfer::return_to_target() {
-  if (entry_.former_target.empty() || is_kept() || context_.is_stopping()) return false;
-  context_.cache->remove_data(entry_);
-  entry_.partial_bytes = 0;
-  entry_.record.move_to_target(entry_.former_target);
-  entry_.record.state = State::kComplete;
-  save();
-  look();
-  return true;
 }
 
 // ---- stored data ----
@@ -426,8 +213,8 @@ Situation Transfer::situation(Situation::Event event, const Error& why) const {
           .is_complete = record.is_complete(),
           .has_manifest = entry_.manifest != nullptr,
           .has_consumers = consumers_.any(),
-          .is_kept = is_kept(),
-          .is_served = is_hosted_with_data(),
+          .is_kept = context_.is_kept(entry_.record),
+          .is_served = serves_data(swarm_),
           .is_suspect = is_suspect_,
           .may_repair = repairs_ < kMaxRepairs,
           .is_readable = consumers_.is_readable(),
@@ -436,9 +223,7 @@ Situation Transfer::situation(Situation::Event event, const Error& why) const {
 
 void Transfer::look() {
   unhost();
-  entry_.former_target.clear();
-  entry_.problem = {};
-  entry_.is_unreadable = false;
+  edit_.begin_look();
   if (entry_.is_complete()) host();  // peers wait for a slow disk, and are not refused
   storage_->look(entry_.record, net::guarded(stage_.begin(Step::kLooking),
                                              [this](Found found) { on_looked(std::move(found)); }));
@@ -446,19 +231,12 @@ void Transfer::look() {
 
 void Transfer::on_looked(Found found) {
   if (context_.is_stopping()) return fail({}, context_.stopping_error());
-  EntryRecord& record = entry_.record;
-  entry_.has_damaged = found.has_damaged;
-  entry_.partial_bytes = found.partial_bytes;
-  if (found.held.manifest) entry_.manifest = std::move(found.held.manifest);
-  if (found.held.proofs) entry_.proofs = std::move(found.held.proofs);
-  if (entry_.manifest && record.name.empty()) {
-    record.name = entry_.manifest->name;
-    record.bytes = entry_.manifest->layout().total_bytes;
-  }
+  const EntryRecord& record = entry_.record;
+  const bool has_completed = edit_.on_found(found);
   if (found.files) {
-    if (!entry_.is_complete() || !context_.cache->files().index_of(record.content))
+    if (has_completed || !context_.cache->files().index_of(record.content))
       context_.cache->index(entry_, nullptr);
-    if (std::exchange(record.state, State::kComplete) != State::kComplete) save();
+    if (has_completed) edit_.save();
     // A seeded path is never repaired, so its intact chunks are served in any case.
     if (std::exchange(must_check_, false) || (found.has_suspects && !record.is_seeded()))
       return check();
@@ -471,15 +249,15 @@ void Transfer::on_looked(Found found) {
   const Recovery next = recovery_for(now);
   if (next == Recovery::kRest) return unhost();
   if (next == Recovery::kWait) return fail_unreadable(found.problem);
-  if (next == Recovery::kLeaveTarget) return leave_target(found.problem.message);
+  if (next == Recovery::kLeaveTarget) return only_copies_.leave(found.problem.message);
   if (next == Recovery::kCheck) return check();
-  if (next == Recovery::kSetAside) context_.cache->set_aside_damaged(entry_);
-  if (next == Recovery::kSetAside || next == Recovery::kDownload) return download();
+  if (next == Recovery::kSetAside) context_.cache->set_aside_damaged(edit_);
+  if (next == Recovery::kSetAside || next == Recovery::kDownload) return download(false);
   Error why = entry_.manifest ? Error{ErrorCode::kIo,
                                       "the seeded path " + record.source() + " no longer exists",
                                       Cause::kNotFound}
                               : found.problem;
-  if (next == Recovery::kLeavePath && leave_path(why)) return;
+  if (next == Recovery::kLeavePath && paths_.leave(why)) return;
   if (entry_.manifest) return fail({Problem::Kind::kMissing, why.message}, why);
   if (record.is_seeded())
     why = {ErrorCode::kCorrupt, why.message + "; run `p2p seed` on " + record.source() + " again"};
@@ -521,7 +299,7 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   if (next == Recovery::kStop) return fail({}, context_.stopping_error());
   if (next == Recovery::kServeOn) return fail_and_serve_on(entry_.problem, why);
   must_check_ |= next == Recovery::kLeaveTarget;
-  if (next == Recovery::kLeaveTarget) return leave_target(why.message);
+  if (next == Recovery::kLeaveTarget) return only_copies_.leave(why.message);
   if (why.cause != Cause::kOutOfResources)
     net::log_warn(absl::StrCat(
         entry_.title(),
@@ -529,27 +307,27 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   if (next == Recovery::kSetAside) return set_aside();
   must_check_ |= next == Recovery::kWait && why.cause == Cause::kPermissionDenied;
   if (next == Recovery::kWait) return fail_unreadable(why);
-  if (leave_path(why)) return;
-  if (!is_hosted_with_data())
+  if (paths_.leave(why)) return;
+  if (!serves_data(swarm_))
     return proves_loss(why) ? fail(Problem::of(why), why) : fail_unreadable(why);
   stage_.begin(Step::kServing);  // its intact chunks
-  entry_.problem = Problem::of(why);
+  edit_.set_problem(Problem::of(why));
   consumers_.fail(why, awaits_result);
 }
 
 void Transfer::set_aside() {
   context_.counters.damaged_copies += entry_.problem.kind != Problem::Kind::kDamaged;
   const auto repair = [this](const Found& left) {
-    entry_.has_damaged = left.has_damaged;
-    entry_.partial_bytes = left.partial_bytes;
-    entry_.problem = {};
-    entry_.is_complete() || consumers_.any() ? download() : unhost();
+    edit_.set_damaged(left.has_damaged);
+    edit_.set_stored(left.partial_bytes);
+    edit_.set_problem({});
+    entry_.is_complete() || consumers_.any() ? download(false) : unhost();
   };
   const auto reopen = [this, repair] {
     unhost();
     context_.cache->reopen(entry_, net::guarded(stage_.begin(Step::kChecking), repair));
   };
-  if (!is_kept() || entry_.record.is_blob()) return reopen();
+  if (!context_.is_kept(entry_.record) || entry_.record.is_blob()) return reopen();
   // Data that is set aside may be evicted for its own repair, and this may have the last intact
   // chunks. So on a full disk it stays where it is.
   const auto reopened = std::make_shared<Status>();
@@ -569,7 +347,7 @@ void Transfer::set_aside() {
         if (reopened->error().code != ErrorCode::kDiskFull) return reopen();
         const Error full =
             reopened->error().prefixed("the stored copy is corrupt, and its repair needs space: ");
-        if (!is_hosted_with_data()) return fail({Problem::Kind::kDamaged, full.message}, full);
+        if (!serves_data(swarm_)) return fail({Problem::Kind::kDamaged, full.message}, full);
         is_suspect_ = false;
         fail_and_serve_on({Problem::Kind::kDamaged, full.message}, full);
       }));
@@ -617,7 +395,7 @@ std::function<void(const Error&)> Transfer::watch_damage() {
   is_suspect_ = false;
   return damage_watch_.emplace(context_.loop).sender<Error>([this](const Error& why) {
     if (entry_.record.is_seeded()) {  // the user's own files are never repaired
-      if (why.code == ErrorCode::kCorrupt) entry_.problem = Problem::of(why);
+      if (why.code == ErrorCode::kCorrupt) edit_.set_problem(Problem::of(why));
       return;
     }
     net::log_warn(
@@ -639,30 +417,28 @@ void Transfer::handle_damage() {
 
 // Prepares the download of an entry that was complete. False: this transfer is destroyed instead.
 bool Transfer::begin_repair() {
-  EntryRecord& record = entry_.record;
-  if (record.is_blob() && !is_kept() && !consumers_.any()) {
+  const EntryRecord& record = entry_.record;
+  if (record.is_blob() && !context_.is_kept(entry_.record) && !consumers_.any()) {
     net::log_warn(absl::StrCat("dropping ", entry_.title(), "; its next request fetches it again"));
     std::function<void()>{remove_}();
     return false;
   }
   net::log_info("repairing " + entry_.title());
-  record.state = State::kWanted;
-  entry_.is_repairing = true;
-  ++entry_.repairs;
+  edit_.begin_repair();
   // The peers of the first download may be long gone. But no link opens a closed content.
   for (const auto& consumer : consumers_.all())
     if (const auto* const link = std::get_if<Link>(&consumer->request.source);
         link != nullptr && (record.has_link_secret || !link->secret))
-      adopt(consumer->request);
-  if (!consumers_.selection().whole) add_detached({});
-  save();
+      choice_.adopt(consumer->request);
+  if (!consumers_.selection().whole) consumers_.add(detached(context_, record, {}));
+  edit_.save();
   return true;
 }
 
 // ---- downloads ----
 
 void Transfer::download(bool is_new) {
-  EntryRecord& record = entry_.record;
+  const EntryRecord& record = entry_.record;
   if (context_.is_stopping()) return fail({}, context_.stopping_error());
   if (!context_.is_daemon && !record.is_blob() && !entry_.manifest &&
       !context_.network.can_find_peers(record))
@@ -681,14 +457,12 @@ void Transfer::download(bool is_new) {
   const auto is_mount = [](const Consumer& each) { return each.request.demand != Demand::kNow; };
   const bool trusts = !is_suspect_ && (consumers_.have().size() > 0 || consumers_.any(is_mount));
   const Resume resume = is_new ? Resume::kNothing : trusts ? Resume::kTrust : Resume::kVerify;
-  const auto keepers = consumers_.all(&Consumer::wants_only_copy);
-  const auto keeper =
-      keepers.empty() || needs_store() || entry_.is_repairing ? nullptr : keepers.front();
-  keeper ? record.move_to_target("") : record.move_to_store();
+  const auto keeper = only_copies_.next_keeper();
+  edit_.begin_download(keeper != nullptr);
   stage_.begin(Step::kFetching);
-  has_untried_addresses_ = false;
+  choice_.on_download();
   download_ = std::make_unique<Download>(
-      context_, *storage_, entry_, consumers_, keeper, *std::move(blob), resume,
+      context_, *storage_, edit_, consumers_, keeper, *std::move(blob), resume,
       context_.cache ? watch_damage() : nullptr, [this](const Download::Outcome& outcome) {
         if (download_->blob()) context_.counters.origin_bytes += download_->blob()->origin_bytes();
         if (outcome.kind == Ending::kComplete || outcome.kind == Ending::kPart)
@@ -703,13 +477,7 @@ void Transfer::download(bool is_new) {
 void Transfer::restart() {
   unhost();
   context_.loop.post(net::guarded(stage_.begin(Step::kLooking),
-                                  [this] { consumers_.any() ? download() : unhost(); }));
-}
-
-void Transfer::limit_reads(std::uint64_t bytes) {
-  if (entry_.read_bytes <= bytes) return;
-  entry_.read_bytes = bytes;
-  context_.loop.post(net::guarded(stage_.turn(), [this] { download_->steer(); }));
+                                  [this] { consumers_.any() ? download(false) : unhost(); }));
 }
 
 bool Transfer::evict_chunks() {
@@ -721,7 +489,7 @@ bool Transfer::evict_chunks() {
   net::log_debug(absl::StrCat("evicting ", chunks.count(), " chunks of ", entry_.title()));
   consumers_.remove_chunks(chunks);
   restart();
-  context_.cache->evict_chunks(entry_, chunks,
+  context_.cache->evict_chunks(edit_, chunks,
                                context_.network.wait_until_closed(entry_.record.content));
   return true;
 }
@@ -739,12 +507,8 @@ void Transfer::on_downloaded(bool is_part) {
     return update();
   }
   if (download_->blob() && context_.cache)
-    blob_attempts_.on_complete(*download_->blob(), entry_, *context_.cache);
-  entry_.former_target.clear();
-  if (download_->keeper()) {
-    entry_.record.move_to_target(done.path);
-    entry_.record.state = State::kComplete;
-  }
+    blob_attempts_.on_complete(*download_->blob(), edit_, *context_.cache);
+  edit_.on_downloaded(download_->keeper() ? done.path : "");
   seal();
 }
 
@@ -768,7 +532,7 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     // Resumed chunks may be the cause, and are discarded by now.
     if (!context_.is_stopping() && consumers_.any(awaits_result) &&
         (outcome.has_resumed || blob_attempts_.may_retry(*blob, entry_.record.name, why)))
-      return download();
+      return download(false);
   } else if (recovery(After::kDownloadFailed) == Recovery::kLook) {
     ++repairs_;
     net::log_warn(absl::StrCat("retrying ", entry_.title(), " after a store error: ", why.message));
@@ -795,10 +559,11 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     }
     return look();
   }
-  entry_.record.is_transient |= download_->keeper() && entry_.record.spare_paths.empty() &&
-                                (download_->has_opened_target() || entry_.partial_bytes == 0);
+  if (download_->keeper() && entry_.record.spare_paths.empty() &&
+      (download_->has_opened_target() || entry_.partial_bytes == 0))
+    edit_.set_transient(true);
   fail(is_fault ? Problem::of(why) : Problem(), why);
-  if (return_to_target()) return;
+  if (only_copies_.return_to_target()) return;
   if (next == Recovery::kRemove) std::function<void()>{remove_}();
 }
 
@@ -823,7 +588,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
         keeper->warn("the agent cannot serve this copy to other hosts: " + why.message);
         keeper->complete(entry_.record.target()->path);
       }
-      return leave_target(why.message);
+      return only_copies_.leave(why.message);
     }
     repairs_ += next == Recovery::kCheck && why.code == ErrorCode::kIo;
     if (next == Recovery::kCheck) return check();
@@ -834,20 +599,15 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
     fail(Problem::of(why), why);
     return next == Recovery::kLook ? look() : void();
   }
-  if (context_.cache) entry_.record.verified_at = context_.cache->clock().seconds(net::Loop::now());
-  entry_.record.state = State::kComplete;
-  entry_.record.detached_parts.clear();
-  entry_.is_repairing = false;
-  entry_.ids = nullptr;
+  edit_.seal(context_.store_time().value_or(0));
   if (context_.on_sealed) context_.on_sealed(entry_.record);
-  entry_.problem = {};
-  if (context_.cache) context_.cache->remove_damaged(entry_);
+  if (context_.cache) context_.cache->remove_damaged(edit_);
   if (context_.cache)
     context_.cache->index(entry_,
                           download_ && download_->blob() ? download_->blob()->ids() : nullptr);
   // A swarm never offers a chunk again that it once found changed.
-  if (*sealed && (is_suspect_ || !is_hosted_with_data() || !swarm_->session().swarm().complete())) {
-    save();
+  if (*sealed && (is_suspect_ || !serves_data(swarm_) || !swarm_->session().swarm().complete())) {
+    edit_.save();
     return context_.is_stopping() ? fail({}, context_.stopping_error()) : serve(*std::move(sealed));
   }
   stage_.begin(Step::kServing);
@@ -857,8 +617,8 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
 
 // Consumers from number `until` on arrived after the files were last examined.
 void Transfer::complete_consumers(std::uint64_t until) {
-  if (consumers_.any(awaits_result)) touch();
-  save(net::guarded(stage_.turn(), [this, until](const Status& saved) {
+  if (consumers_.any(awaits_result)) edit_.touch(context_.store_time());
+  edit_.save(net::guarded(stage_.turn(), [this, until](const Status& saved) {
     const auto is_due = [until](const Consumer& each) {
       return each.is_waiting() && each.number < until;
     };
@@ -873,25 +633,25 @@ void Transfer::complete_consumers(std::uint64_t until) {
     // Seeded paths from several folders do not form one tree that could be copied.
     for (const auto& [name, place] : entry_.record.parts())
       if (name != place) path.clear();
-    const bool moves = entry_.record.target() != nullptr && needs_store();
+    const bool moves = entry_.record.target() != nullptr && only_copies_.needs_store();
     for (const auto& consumer : consumers_.all(is_due)) {
       if (moves && !(download_ && download_->keeper() == consumer)) continue;
       consumers_.open(*consumer);
       consumer->complete(path);
     }
     if (moves && consumers_.any(awaits_result))
-      return leave_target("a pin or a replica needs it in the store");
+      return only_copies_.leave("a pin or a replica needs it in the store");
     update();
   }));
 }
 
 void Transfer::serve(std::shared_ptr<const FileSet> files) {
-  if (swarm_ == nullptr || download_ || is_hosted_with_data()) {  // else look() has hosted it
+  if (swarm_ == nullptr || download_ || serves_data(swarm_)) {  // else look() has hosted it
     unhost();
     host();
   }
-  entry_.problem = {};
-  if (context_.cache) context_.cache->remove_damaged(entry_);  // left by a crash
+  edit_.set_problem({});
+  if (context_.cache) context_.cache->remove_damaged(edit_);  // left by a crash
   const Layout layout = entry_.manifest->layout();
   const bool is_cached = context_.cache && !entry_.record.is_seeded();
   VerifiedChunks::Config config{
@@ -922,8 +682,7 @@ void Transfer::host() {
   handlers.on_source_failed = [this](const Error& why) {
     if (!entry_.record.is_seeded()) return;  // see watch_damage()
     net::log_warn(why.message);
-    if (why.code == ErrorCode::kCorrupt)
-      entry_.problem = Problem::of(why);  // other errors may pass
+    if (why.code == ErrorCode::kCorrupt) edit_.set_problem(Problem::of(why));  // others may pass
   };
   handlers.on_fetcher_gone = std::bind_front(context_.on_fetcher_gone, entry_.record.content);
   handlers.on_banned = [this] {
@@ -932,10 +691,6 @@ void Transfer::host() {
   swarm_ = &node::host_offer(context_.network.node(),
                              context_.network.session_config(entry_.record), std::move(handlers));
   swarm_->session().set_limits(consumers_.limits());
-}
-
-bool Transfer::is_hosted_with_data() const {
-  return swarm_ != nullptr && swarm_->session().running();
 }
 
 // Ends the current step. Consumers notice nothing, and their reads wait.
@@ -948,14 +703,16 @@ void Transfer::unhost() {
   seeded_chunks_.reset();
   if (!download_ && swarm_ != nullptr) context_.network.node().drop(swarm_->id());
   download_.reset();
-  if (entry_.record.target() != nullptr && !entry_.is_complete()) entry_.record.move_to_store();
+  edit_.end_download();
+  is_saved_complete_ &= entry_.is_complete();
   swarm_ = nullptr;
 }
 
 void Transfer::fail(Problem problem, const Error& why) {
   unhost();
-  entry_.problem = std::move(problem);
+  edit_.set_problem(std::move(problem));
   repairs_ = 0;
+  paths_.reset();
   blob_attempts_.reset();
   consumers_.fail(why);
   update();
@@ -963,88 +720,14 @@ void Transfer::fail(Problem problem, const Error& why) {
 
 void Transfer::fail_and_serve_on(Problem problem, const Error& why) {
   stage_.begin(Step::kServing);
-  entry_.problem = std::move(problem);
+  edit_.set_problem(std::move(problem));
   consumers_.fail_reads(why);
   consumers_.fail(why, awaits_result);
 }
 
 void Transfer::fail_unreadable(const Error& why) {
   fail({Problem::Kind::kUnreadable, why.message}, why);
-  entry_.is_unreadable = true;
-}
-
-// ---- reports ----
-
-bool Transfer::is_needed_by_peers() const {
-  return (stage_.is(Step::kServing) || stage_.is(Step::kServingPart)) &&
-         swarm_->session().swarm().has_incomplete_neighbour();
-}
-
-// Looking does not count: at the start all entries do that, and a new fetch may need their space.
-bool Transfer::is_in_use() const {
-  return consumers_.any() || is_replica() || stage_.is(Step::kChecking) ||
-         stage_.is(Step::kFetching) || stage_.is(Step::kSealing) ||
-         (stage_.is(Step::kServing) && is_needed_by_peers());
-}
-
-std::optional<FetchSample> Transfer::sample() const {
-  if (stage_.is(Step::kChecking) || stage_.is(Step::kSealing))
-    return FetchSample{.is_local_work = true};
-  const auto wants_data = [](const Consumer& each) {
-    return each.request.demand != Demand::kManifest;
-  };
-  if (!stage_.is(Step::kFetching) || !download_ || swarm_ == nullptr || !consumers_.any(wants_data))
-    return std::nullopt;
-  return download_->sample();
-}
-
-bool Transfer::is_writing() const { return download_ && download_->sample().is_writing; }
-
-std::vector<Digest> Transfer::file_keys() const {
-  std::vector<Digest> keys;
-  if (const FileIds ids = download_ && download_->blob() ? download_->blob()->ids() : nullptr) {
-    for (const FileId& id : *ids) keys.push_back(id.key);
-  } else if (const auto index = context_.cache && entry_.is_complete()
-                                    ? context_.cache->files().index_of(entry_.record.content)
-                                    : nullptr) {
-    for (const IndexedFile& file : *index) keys.push_back(file.key);
-  }
-  return keys;
-}
-
-Activity Transfer::activity() const {
-  if (stage_.is(Step::kChecking)) return Activity::kChecking;
-  if (stage_.is(Step::kFetching) || stage_.is(Step::kSealing))
-    return swarm_ != nullptr ? Activity::kFetching : Activity::kChecking;
-  return swarm_ != nullptr ? Activity::kServing : Activity::kIdle;
-}
-
-ContentReport Transfer::report() const {
-  ContentReport report{entry_.record, activity(), entry_.problem.text, entry_.problem.kind};
-  report.manifest = entry_.manifest;
-  report.repairs = entry_.repairs;
-  report.is_repairing = entry_.is_repairing;
-  report.is_problem_over =
-      !entry_.is_complete() && !is_kept() && !entry_.is_unknown && !entry_.is_unreadable;
-  report.counted_bytes = entry_.counted_bytes();
-  report.partial_bytes = entry_.partial_bytes;
-  if (context_.cache)
-    report.idle_seconds =
-        context_.cache->clock().idle_seconds(entry_.record.used_at, net::Loop::now());
-  report.in_use = is_in_use() || stage_.is(Step::kLooking);
-  report.is_replica =
-      is_replica() || consumers_.any([](const Consumer& each) { return each.request.is_replica; });
-  if (swarm_ != nullptr) report.peers = swarm_->session().neighbours();
-  if (entry_.is_complete())
-    report.bytes_verified = entry_.record.bytes;
-  else if (consumers_.have().size() > 0)  // else partial_bytes is an estimate
-    report.bytes_verified = std::min(entry_.partial_bytes, entry_.record.bytes);
-  if (download_) {
-    const FetchProgress progress = download_->progress();
-    report.bytes_older = progress.bytes_older;
-    if (report.activity == Activity::kFetching) report.rate = progress.rate;
-  }
-  return report;
+  edit_.mark_unreadable();
 }
 
 }  // namespace p2p::engine

@@ -18,9 +18,10 @@
 #include "engine/context.h"
 #include "engine/download/blob_attempts.h"
 #include "engine/download/download.h"
+#include "engine/places.h"
 #include "engine/recovery.h"
 #include "engine/seeded_chunks.h"
-#include "engine/storage.h"
+#include "engine/swarm_choice.h"
 #include "net/inbox.h"
 #include "net/lifetime.h"
 
@@ -57,31 +58,24 @@ class Stage {
   std::shared_ptr<const void> turn_ = std::make_shared<char>();
 };
 
-class Transfer {
+class Transfer final : private Steps {
  public:
   // `remove` destroys the transfer, once nothing of it is worth keeping.
   Transfer(Context& context, std::shared_ptr<Storage> storage, const ContentId& id, EntryKind kind,
            std::function<void()> remove);
   ~Transfer();
 
-  CacheEntry& entry() { return entry_; }
   const CacheEntry& entry() const { return entry_; }
+  EntryEditor& edit() { return edit_; }
   Consumers& consumers() { return consumers_; }
+  const Consumers& consumers() const { return consumers_; }
+  SeededPaths& paths() { return paths_; }
   Step step() const { return stage_.step(); }
   // Null while it is not hosted.
   node::HostedSwarm* swarm() const { return swarm_; }
-  bool is_needed_by_peers() const;
-  bool is_in_use() const;
+  // Null without a download. One that has ended goes on serving.
+  const Download* last_download() const { return download_.get(); }
   bool is_replica() const { return context_.replicas.contains(entry_.record.content); }
-  // Somebody has asked to keep it in the store.
-  bool is_kept() const { return entry_.record.is_pinned() || is_replica(); }
-  Activity activity() const;
-  ContentReport report() const;
-  // Nothing unless data is being fetched, checked or sealed.
-  std::optional<FetchSample> sample() const;
-  bool is_writing() const;
-  // Returns a key for each entry of a blob's manifest, or nothing while the keys are unknown.
-  std::vector<Digest> file_keys() const;
 
   // `is_new`: the storage is known to have nothing of the content.
   void attach(const std::shared_ptr<Consumer>& consumer, bool is_new = false);
@@ -92,8 +86,6 @@ class Transfer {
   // Evicts the less recently used half of Consumers::evictable(). False if
   // there are none.
   bool evict_chunks();
-  // Gives back space that is reserved for on-demand reads, down to this size of the entry.
-  void limit_reads(std::uint64_t bytes);
   // Notices files that were changed or deleted since they were verified, as a new request does.
   void check_files();
   // Rehashes a served content, and repairs it from peers.
@@ -102,34 +94,16 @@ class Transfer {
   void on_suspected();
   // Stops serving a `--copy none` target if the error proves that it is gone or has changed.
   void on_target_failed(const Error& why);
-  // Serves the first spare path in place of the present path or stored data. False without one.
-  bool use_spare_path();
-  // The same if the seeded path cannot be read. Unless it is lost, it stays as the last spare.
-  bool fail_over(const Error& why);
-  // Undoes a failed replacement of a seeded path by a download, since the path may come back.
-  void return_to_path();
-  void touch();
-  void save(OnDone done = nullptr);
   void tick();
   // Fails the handles, and ends downloads. A complete content is served on.
   void stop();
 
  private:
-  bool adopt(const Request& request);
-  bool needs_other_addresses() const;
-  bool may_change_swarm() const;
-  void follow_requests();
-  void add_detached(PartPatterns part);
   void update();
-  void record_intent();
-  void remove_if_disposable();
-  bool leave_path(const Error& why);
-  bool needs_store() const;
-  void leave_target(const std::string& why);
-  bool return_to_target();
+  void remove_if_disposable() override;
 
   Situation situation(Situation::Event event, const Error& why) const;
-  void look();
+  void look() override;
   void on_looked(Found found);
   void check();
   void on_checked(Result<std::vector<FileStamp>> outcome);
@@ -138,7 +112,7 @@ class Transfer {
   std::function<void(const Error&)> watch_damage();
   void handle_damage();
   bool begin_repair();
-  void download(bool is_new = false);
+  void download(bool is_new) override;
   void restart();
   void on_downloaded(bool is_part);
   void on_download_failed(const Download::Outcome& outcome);
@@ -147,8 +121,7 @@ class Transfer {
   void complete_consumers(std::uint64_t until);
 
   void host();
-  bool is_hosted_with_data() const;
-  void unhost();
+  void unhost() override;
   void fail(Problem problem, const Error& why);
   void fail_and_serve_on(Problem problem, const Error& why);
   void fail_unreadable(const Error& why);
@@ -157,15 +130,18 @@ class Transfer {
   const std::shared_ptr<Storage> storage_;
   const std::function<void()> remove_;
   net::Lifetime lifetime_;
-  CacheEntry entry_;
+  EntryEditor edit_;
+  const CacheEntry& entry_ = edit_.entry();
   Consumers consumers_;
+  SwarmChoice choice_{context_, *this};
+  SeededPaths paths_{{context_, *this, *this, choice_}};
+  OnlyCopies only_copies_{{context_, *this, *this, choice_}};
   Stage stage_;
-  std::unique_ptr<Download> download_;  // after a download it goes on serving
+  std::unique_ptr<Download> download_;
   node::HostedSwarm* swarm_ = nullptr;  // owned by the node
   std::stop_source stop_check_;
   // A read has failed. Readers wait until the data is hashed and offered to them anew.
   bool is_suspect_ = false;
-  bool has_untried_addresses_ = false;           // added to the record since the download began
   bool must_check_ = false;                      // look() may miss unreadable or corrupt files
   bool is_saved_complete_ = false;               // the record on the disk says so
   bool is_only_for_replicas_ = false;            // all consumers since it last had none

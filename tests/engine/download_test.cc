@@ -42,13 +42,14 @@ struct OneDownload {
         network(loop, {.listen = any_port()}),
         cache(std::make_shared<GatedCache>(loop, engine::Catalog::open(store).value(), false)),
         context{.loop = loop, .network = network, .cache = cache},
+        edit(link.content, {}, std::bind_front(&engine::Storage::save, cache)),
         consumers(
             entry, [] {}, [this] { loop.post(lifetime.guard([this] { download->update(); })); }),
         request{link} {
     REQUIRE(network.start(false).has_value());
-    entry.record.content = link.content;
-    entry.record.seeders = link.seeders;
-    engine::set_access(entry.record, link, network);
+    engine::EntryRecord record{.seeders = link.seeders};
+    engine::set_access(record, link, network);
+    edit.set_access(record);
   }
   // Offers a version that differs in one byte of chunk 1.
   std::shared_ptr<MemoryContent> offer_older(const Content& content) {
@@ -61,7 +62,7 @@ struct OneDownload {
     const auto consumer = std::make_shared<engine::Consumer>(loop, request, std::move(events));
     handle = consumer->make_handle();
     consumers.add(consumer);
-    download.emplace(context, *cache, entry, consumers, nullptr, std::move(blob),
+    download.emplace(context, *cache, edit, consumers, nullptr, std::move(blob),
                      engine::Resume::kVerify, nullptr, [this](const Download::Outcome& ended) {
                        CHECK_FALSE(outcome.has_value());
                        outcome = ended;
@@ -80,7 +81,8 @@ struct OneDownload {
   engine::Network network;
   std::shared_ptr<GatedCache> cache;
   engine::Context context;
-  engine::CacheEntry entry;
+  engine::EntryEditor edit;
+  const engine::CacheEntry& entry = edit.entry();
   engine::Consumers consumers;
   engine::Request request;
   std::unique_ptr<engine::BlobFetch> blob;
@@ -134,7 +136,7 @@ TEST_CASE("a download that was refused is not given up while its store is opened
   OneDownload host(loop, link, content.folder / "store");
   std::promise<void> may_open;
   host.cache->gate = may_open.get_future().share();
-  host.entry.manifest = content.manifest;
+  host.edit.set_manifest(content.manifest, false);
   int ticks_since_refusal = 0;
   host.start({.on_progress = [&](const engine::FetchProgress&) {
     ticks_since_refusal += std::ranges::any_of(host.download->swarm().announcers(),
@@ -215,7 +217,9 @@ TEST_CASE("a resumed blob is checked against its SHA-256, and discarded on a mis
   }
   const Sha256 digest = sha256_of(content.bytes);
   const origin::Listing listing{.objects = {{"", {kChunk}, digest}}};
-  host.entry.record.kind = engine::StoredBlob{digest};
+  engine::Left blob{host.entry.record};
+  blob.record.kind = engine::StoredBlob{digest};
+  host.edit.load(blob, false, 0);
   host.blob = std::make_unique<engine::BlobFetch>(
       host.context, engine::BlobConfig{std::make_shared<const origin::Listing>(listing), manifest},
       host.entry);

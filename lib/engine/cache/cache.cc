@@ -3,12 +3,17 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "engine/background_jobs.h"
+#include "engine/context.h"
 #include "net/log.h"
 #include "storage/walk.h"
 
 namespace p2p::engine {
 
 constexpr std::uint64_t kMaxClockBytes = 64;
+
+std::optional<std::int64_t> Context::store_time() const {
+  return cache ? std::optional(cache->clock().seconds(net::Loop::now())) : std::nullopt;
+}
 
 Cache::Cache(net::Loop& loop, Catalog catalog, bool keeps_records)
     : loop_(loop),
@@ -152,16 +157,19 @@ void Cache::reopen(const CacheEntry& entry, std::function<void(Found)> done) {
   look(entry.record, std::move(done));
 }
 
-void Cache::set_aside_damaged(CacheEntry& entry) {
-  entry.has_damaged = true;
+void Cache::set_aside_damaged(EntryEditor& edit) {
+  const CacheEntry& entry = edit.entry();
+  edit.set_damaged(true);
   forget_files(entry);
   change([id = entry.record.content](const Catalog& catalog) {
     return catalog.set_aside_damaged(id);
   });
 }
 
-void Cache::remove_damaged(CacheEntry& entry) {
-  if (!std::exchange(entry.has_damaged, false)) return;
+void Cache::remove_damaged(EntryEditor& edit) {
+  const CacheEntry& entry = edit.entry();
+  if (!entry.has_damaged) return;
+  edit.set_damaged(false);
   change(
       [id = entry.record.content](const Catalog& catalog) { return catalog.remove_damaged(id); });
   empty_removed(entry.record.stored_bytes());
@@ -217,10 +225,11 @@ void Cache::empty_removed(std::uint64_t bytes) {
       [] {});
 }
 
-void Cache::evict_chunks(CacheEntry& entry, const Bitfield& chunks,
+void Cache::evict_chunks(EntryEditor& edit, const Bitfield& chunks,
                          std::function<void()> wait_until_closed) {
+  const CacheEntry& entry = edit.entry();
   const std::uint64_t bytes = bytes_of_chunks(entry.manifest->layout(), chunks);
-  entry.partial_bytes -= std::min(bytes, entry.partial_bytes);
+  edit.set_stored(entry.partial_bytes - std::min(bytes, entry.partial_bytes));
   removals_->begin(bytes);
   threads_->remove(
       [manifest = entry.manifest, id = entry.record.content, path = data_of(entry.record), chunks,

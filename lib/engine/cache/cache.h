@@ -12,7 +12,7 @@
 
 #include "base/time.h"
 #include "engine/cache/file_ledger.h"
-#include "engine/storage.h"
+#include "engine/entry_editor.h"
 #include "net/disk_thread.h"
 #include "net/lifetime.h"
 #include "net/loop.h"
@@ -133,13 +133,13 @@ class Cache : public Storage {
 
   // Takes damaged data out of service: by Catalog::reopen() if possible, else by setting it aside.
   void reopen(const CacheEntry& entry, std::function<void(Found)> done);
-  void set_aside_damaged(CacheEntry& entry);
-  void remove_damaged(CacheEntry& entry);
+  void set_aside_damaged(EntryEditor& edit);
+  void remove_damaged(EntryEditor& edit);
   void remove_data(const CacheEntry& entry);
   void remove(const CacheEntry& entry, OnDone done);
   bool is_removing(const ContentId& id) const { return removing_.contains(id); }
   // Frees chunks of a partial entry. `wait_until_closed` blocks while its store is still open.
-  void evict_chunks(CacheEntry& entry, const Bitfield& chunks,
+  void evict_chunks(EntryEditor& edit, const Bitfield& chunks,
                     std::function<void()> wait_until_closed);
 
   // Enters the sealed files in the ledger; see Catalog::update_index().

@@ -8,6 +8,7 @@
 #include "engine/cache/cache.h"
 #include "engine/cache/older.h"
 #include "engine/contents.h"
+#include "engine/transfer_queries.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -34,6 +35,20 @@ Version version_of(const EntryRecord& record) {
 std::uint64_t evictable_bytes(Transfer& transfer) {
   const std::uint64_t chunks = transfer.consumers().evictable().size();
   return chunks == 0 ? 0 : chunks * transfer.entry().manifest->chunk_bytes;
+}
+
+// Takes back space that is reserved for on-demand reads, down to this size of the entry.
+void limit_reads(Transfer& transfer, std::uint64_t bytes) {
+  if (transfer.entry().read_bytes <= bytes) return;
+  transfer.edit().set_reserved_for_reads(bytes);
+  transfer.consumers().notify_need();
+}
+
+// False if it has borrowed nothing.
+bool end_loans(EntryEditor& edit) {
+  if (edit.entry().borrowed.empty()) return false;
+  edit.set_borrowed({});
+  return true;
 }
 
 // A seeded path reserves space while it is copied into the store.
@@ -91,8 +106,7 @@ bool Evictor::needs_lower_reserve() {
         return record.predates_reserve && !record.is_seeded() && !record.is_pinned();
       }))
     return true;
-  for (const auto& [id, transfer] : contents_.all())
-    transfer->entry().is_dirty |= std::exchange(transfer->entry().record.predates_reserve, false);
+  for (const auto& [id, transfer] : contents_.all()) transfer->edit().end_lower_reserve();
   return false;
 }
 
@@ -157,7 +171,7 @@ void Evictor::find_links(std::function<void()> then) {
   const auto deliver =
       inbox_.sender<std::set<ContentId>>([this, then = std::move(then)](const auto& linked) {
         for (const auto& [id, transfer] : contents_.all())
-          transfer->entry().is_linked = linked.contains(id);
+          transfer->edit().set_linked(linked.contains(id));
         if (then) then();
       });
   thread_.post(
@@ -235,7 +249,7 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
     one.last_used = entry.record.last_used;
     one.touched = entry.touched;
     one.pinned = entry.record.is_pinned();
-    one.in_use = transfer->is_in_use() || is_growing(*transfer) || lent.contains(id);
+    one.in_use = is_in_use(*transfer) || is_growing(*transfer) || lent.contains(id);
     one.growing = view != View::kSizes && is_growing(*transfer);
     one.is_blob = entry.record.is_blob();
     all.push_back(one);
@@ -259,17 +273,18 @@ SpaceNeed Evictor::need_for(const CacheEntry& entry, std::uint64_t bytes) const 
   return need;
 }
 
-Status Evictor::reserve(CacheEntry& entry, std::uint64_t bytes) {
+Status Evictor::reserve(EntryEditor& edit, std::uint64_t bytes) {
+  const CacheEntry& entry = edit.entry();
   if (bytes <= entry.reserved_bytes && bytes > 0) return {};
   if (has_spare_disk(bytes) &&
       (limits_.max_bytes == 0 || contents_.stored_bytes() + bytes <= limits_.max_bytes)) {
-    entry.reserved_bytes = bytes;
+    edit.set_reserved(bytes);
     return {};
   }
   std::uint64_t spare = entry.has_damaged ? entry.record.stored_bytes() : 0;
   for (const auto& [id, transfer] : contents_.all()) {
     if (&transfer->entry() == &entry) continue;
-    transfer->limit_reads(0);  // its readers reserve again
+    limit_reads(*transfer, 0);  // its readers reserve again
     spare += evictable_bytes(*transfer);
   }
   SpaceNeed at_best = need_for(entry, bytes);
@@ -281,28 +296,28 @@ Status Evictor::reserve(CacheEntry& entry, std::uint64_t bytes) {
     if (const auto victims =
             free_space(kept(View::kDisk, &entry), retention(), need_for(entry, bytes))) {
       evict(*victims, " to free space for " + entry.record.name);
-      entry.reserved_bytes = bytes;
+      edit.set_reserved(bytes);
       keep_reserve();
       return {};
     }
-  } while (give_up_more(entry));
+  } while (give_up_more(edit));
   return no_space(entry, bytes);
 }
 
 // A damaged copy shares more with the content than an older version does, so it stays longer.
-bool Evictor::give_up_more(CacheEntry& entry) {
-  if (!std::exchange(entry.borrowed, {}).empty()) return true;
-  if (entry.has_damaged) {
-    cache_.remove_damaged(entry);
+bool Evictor::give_up_more(EntryEditor& edit) {
+  if (end_loans(edit)) return true;
+  if (edit.entry().has_damaged) {
+    cache_.remove_damaged(edit);
     return true;
   }
   bool was_lent = false;
-  for (const auto& [id, transfer] : contents_.all())
-    was_lent |= !std::exchange(transfer->entry().borrowed, {}).empty();
-  return was_lent || evict_chunks(&entry);
+  for (const auto& [id, transfer] : contents_.all()) was_lent |= end_loans(transfer->edit());
+  return was_lent || evict_chunks(&edit.entry());
 }
 
-Status Evictor::grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wanted) {
+Status Evictor::grow(EntryEditor& edit, std::uint64_t taken, std::uint64_t wanted) {
+  const CacheEntry& entry = edit.entry();
   const std::uint64_t chunk_bytes = entry.manifest->chunk_bytes;
   const std::uint64_t margin = read_margin(entry);
   const std::vector<Kept> others = kept(View::kDisk, &entry);
@@ -314,7 +329,7 @@ Status Evictor::grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wante
     const auto victims = free_space(others, retention(), need);
     if (!victims || (!victims->empty() && chunks * chunk_bytes > wanted)) continue;
     evict(*victims, " to free space for " + entry.record.name);
-    entry.read_bytes = std::max(entry.read_bytes, need.bytes);
+    edit.set_reserved_for_reads(std::max(entry.read_bytes, need.bytes));
     keep_reserve();
     return {};
   }
@@ -325,8 +340,8 @@ Status Evictor::grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wante
     const std::uint64_t unused = minus(other.read_bytes, other.partial_bytes);
     if (&other == &entry || unused == 0 || unused < 2 * std::uint64_t{other.manifest->chunk_bytes})
       continue;
-    transfer->limit_reads(other.partial_bytes + unused / 2);
-    return grow(entry, taken, wanted);
+    limit_reads(*transfer, other.partial_bytes + unused / 2);
+    return grow(edit, taken, wanted);
   }
   Error full = no_space(entry, taken + chunk_bytes);
   if (entry.record.is_pinned())
@@ -413,9 +428,10 @@ bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, boo
   if (!victims && deletes) {
     // They count as pending removals, so the copy waits until they are gone.
     for (const Kept& each : kept(View::kSizes))
-      if (!each.pinned && !each.in_use &&
-          std::exchange(contents_.get(each.content)->entry().is_linked, false))
+      if (!each.pinned && !each.in_use && contents_.get(each.content)->entry().is_linked) {
+        contents_.get(each.content)->edit().set_linked(false);
         evict({each.content}, " for an update of a hard-linked copy");
+      }
     return make_space_for_copy(device, bytes, false);
   }
   if (!victims) {
@@ -472,11 +488,12 @@ void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason
   for (const ContentId& id : ids) {
     net::log_info(
         absl::StrCat("evicting ", contents_.get(id)->entry().title(), " from the store", reason));
-    if (!contents_.get(id)->use_spare_path()) contents_.remove(id);
+    if (!contents_.get(id)->paths().use_spare_path()) contents_.remove(id);
   }
 }
 
-void Evictor::borrow_older(CacheEntry& entry) {
+void Evictor::borrow_older(EntryEditor& edit) {
+  const CacheEntry& entry = edit.entry();
   if (entry.record.bytes < kMinOlderBytes) return;
   std::vector<Version> complete;
   for (const auto& [id, transfer] : contents_.all())
@@ -484,7 +501,7 @@ void Evictor::borrow_older(CacheEntry& entry) {
         !other.record.is_seeded() && other.is_complete())
       complete.emplace_back(version_of(other.record)).resembles =
           other.manifest && !other.record.is_blob() && resembles(*entry.manifest, *other.manifest);
-  entry.borrowed = older_versions(version_of(entry.record), std::move(complete));
+  edit.set_borrowed(older_versions(version_of(entry.record), std::move(complete)));
 }
 
 std::vector<FileSource> Evictor::sources_for(const EntryRecord& record, bool with_targets) const {

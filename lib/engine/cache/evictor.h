@@ -14,7 +14,7 @@
 
 #include "engine/cache/disk_reserve.h"
 #include "engine/cache/retention.h"
-#include "engine/cache_entry.h"
+#include "engine/entry_editor.h"
 #include "engine/request.h"
 #include "net/disk_thread.h"
 #include "net/inbox.h"
@@ -79,10 +79,10 @@ class Evictor {
   std::uint64_t read_margin(const CacheEntry& entry) const;
 
   // Frees space for the entry to have `bytes` in all. Errors: kLimit, kDiskFull.
-  Status reserve(CacheEntry& entry, std::uint64_t bytes);
+  Status reserve(EntryEditor& edit, std::uint64_t bytes);
   // For on-demand reads: reserves about `wanted` bytes beyond `taken`, and at least one chunk.
   // Evicts only unused entries, and leaves some of the disk free.
-  Status grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wanted);
+  Status grow(EntryEditor& edit, std::uint64_t taken, std::uint64_t wanted);
   // Evicts chunks of the on-demand entry that has the most. False if none has any.
   bool evict_chunks(const CacheEntry* except = nullptr);
   // Frees space for one more entry. Errors: kLimit.
@@ -95,7 +95,7 @@ class Evictor {
   void evict_unused();
 
   // Guesses older versions of the entry. They stay in the cache while space permits.
-  void borrow_older(CacheEntry& entry);
+  void borrow_older(EntryEditor& edit);
   // Opens these on a worker thread. Null if there are none.
   OlderVersions older_versions_of(const CacheEntry& entry) const;
   // The entries whose files this one may share.
@@ -116,7 +116,7 @@ class Evictor {
   Shortage keep_reserve(std::uint64_t more_bytes = 0);
   void check_reserve();
   bool needs_lower_reserve();
-  bool give_up_more(CacheEntry& entry);
+  bool give_up_more(EntryEditor& edit);
   Error no_space(const CacheEntry& entry, std::uint64_t bytes) const;
   void evict(const std::vector<ContentId>& ids, const std::string& reason);
 

@@ -74,14 +74,15 @@ void FolderPins::on_checked(const ContentId& id, const std::string& owner,
                             const Sighting& sighting) {
   Transfer* const transfer = contents_.get(id);
   if (transfer == nullptr || sighting.volume.empty()) return;
-  EntryRecord& record = transfer->entry().record;
+  const EntryRecord& record = transfer->entry().record;
   if (!record.pins.contains(owner)) return;
   const auto seen = record.pin_volumes.find(owner);
   const bool was_seen = seen != record.pin_volumes.end();
   const bool is_same_volume = was_seen && seen->second == sighting.volume;
   if (sighting.has_release) {
-    record.pin_volumes[owner] = sighting.volume;
-    if (!is_same_volume) transfer->save();
+    if (is_same_volume) return;
+    transfer->edit().set_pin_volume(owner, sighting.volume);
+    transfer->edit().save();
   } else if (was_seen ? is_same_volume : sighting.has_folder) {
     net::log_info(absl::StrCat("unpinning ", transfer->entry().title(), ", since the ", owner,
                                " no longer has it"));

@@ -42,14 +42,14 @@ void Scrubber::tick(std::int64_t interval_seconds) {
   interval_seconds_ = interval_seconds;
   const Time now = net::Loop::now();
   if (interval_seconds == 0 || now < next_ || context_.is_stopping()) return;
-  const std::int64_t clock = context_.cache->clock().seconds(now);
+  const std::int64_t clock = *context_.store_time();
   // A time ahead of the clock, which loses its last minutes in a crash, has an unknown age.
   const auto is_due = [&](std::int64_t at) { return at <= clock - interval_seconds || at > clock; };
   const CacheEntry* oldest = nullptr;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
-    if (is_due(entry.record.verified_at) && !entry.record.is_seeded() && transfer->is_kept() &&
-        transfer->step() == Step::kServing &&
+    if (is_due(entry.record.verified_at) && !entry.record.is_seeded() &&
+        context_.is_kept(entry.record) && transfer->step() == Step::kServing &&
         (oldest == nullptr || entry.record.verified_at < oldest->record.verified_at))
       oldest = &entry;
   }
@@ -76,8 +76,7 @@ void Scrubber::on_scrubbed(const ContentId& id, const Status& outcome) {
   }
   if (Transfer* const transfer = contents_.get(id);
       transfer != nullptr && !transfer->entry().record.is_seeded()) {
-    transfer->entry().record.verified_at = context_.cache->clock().seconds(net::Loop::now());
-    transfer->entry().is_dirty = true;
+    transfer->edit().mark_verified(*context_.store_time());
     if (!outcome) {
       net::log_warn("scrubbing " + transfer->entry().title() +
                     " failed: " + outcome.error().message);

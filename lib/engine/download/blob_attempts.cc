@@ -4,7 +4,6 @@
 #include <future>
 
 #include "absl/strings/str_cat.h"
-#include "crypto/digest.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "engine/stored_trees.h"
@@ -103,20 +102,15 @@ bool BlobAttempts::may_retry(const BlobFetch& failed, const std::string& name, c
   return true;
 }
 
-void BlobAttempts::on_complete(const BlobFetch& finished, CacheEntry& entry, Cache& cache) {
+void BlobAttempts::on_complete(const BlobFetch& finished, EntryEditor& edit, Cache& cache) {
   reset();
-  auto whole = std::make_shared<Manifest>(*entry.manifest);
-  whole->chunk_hashes = finished.proofs()->digests();
-  Bytes encoded = encode_manifest(*whole);
-  entry.manifest = std::move(whole);
-  entry.proofs = finished.proofs();
-  entry.record.blob()->manifest = content_id_of(encoded);
-  cache.change([id = entry.record.content, encoded = std::move(encoded),
-                proofs = entry.proofs](const Catalog& catalog) -> Status {
+  const ContentId id = edit.entry().record.content;
+  cache.change([id, encoded = edit.set_proofs(finished.proofs()),
+                proofs = finished.proofs()](const Catalog& catalog) -> Status {
     P2P_TRY(catalog.save_proofs(id, *proofs));
     return catalog.save_manifest(id, encoded);
   });
-  store_tree(cache, entry.record.content, finished.listing());
+  store_tree(cache, id, finished.listing());
 }
 
 }  // namespace p2p::engine

@@ -7,6 +7,7 @@
 #include "engine/consumers.h"
 #include "engine/context.h"
 #include "engine/download/blob_fetch.h"
+#include "engine/entry_editor.h"
 
 namespace p2p::engine {
 
@@ -21,7 +22,7 @@ class BlobAttempts {
   // `failed` had the wrong digest. Excludes a signer, unless that cannot help.
   bool may_retry(const BlobFetch& failed, const std::string& name, const Error& why);
   // Gives the entry the hashes and proofs of a finished download, and saves them.
-  void on_complete(const BlobFetch& finished, CacheEntry& entry, Cache& cache);
+  void on_complete(const BlobFetch& finished, EntryEditor& edit, Cache& cache);
   void reset() { *this = {}; }
 
  private:

@@ -52,7 +52,7 @@ Checkpointer::Checkpointer(Context& context, std::filesystem::path where, OpenSt
       on_damage_(std::move(on_damage)),
       on_end_(std::move(on_end)) {}
 
-void Checkpointer::share(CacheEntry& entry, SharingJob job, std::function<void()> done) {
+void Checkpointer::share(EntryEditor& edit, SharingJob job, std::function<void()> done) {
   auto wait = context_.network.wait_until_closed(job.content);
   const auto token =
       std::make_shared<std::shared_ptr<const void>>(context_.network.store_token(job.content));
@@ -71,13 +71,13 @@ void Checkpointer::share(CacheEntry& entry, SharingJob job, std::function<void()
         *found = share_files(job, stop);
         token->reset();
       },
-      [this, found, links, &entry, done = std::move(done)] {
+      [this, found, links, &edit, &entry = edit.entry(), done = std::move(done)] {
         state_ = State::kNew;
         shared_ = *found;
         if (!shared_ || !links) return done();
         std::uint64_t bytes = 0;
         for (const IndexedFile& file : shared_->index) bytes += file.bytes;
-        entry.partial_bytes = std::max(entry.partial_bytes, bytes);
+        edit.set_stored(std::max(entry.partial_bytes, bytes));
         // A repair also keeps the links that it has.
         const auto index = std::make_shared<FileIndex>(shared_->index);
         const auto before = context_.cache->files().index_of(entry.record.content);

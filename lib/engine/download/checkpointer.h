@@ -10,7 +10,7 @@
 #include <stop_token>
 
 #include "engine/context.h"
-#include "engine/storage.h"
+#include "engine/entry_editor.h"
 #include "net/events.h"
 #include "net/lifetime.h"
 #include "storage/shared_files.h"
@@ -42,7 +42,7 @@ class Checkpointer {
   State state() const { return state_; }
   bool is_closed() const { return state_ >= State::kClosing; }
   // Links the files that other entries of the cache have, and counts them as stored.
-  void share(CacheEntry& entry, SharingJob job, std::function<void()> done);
+  void share(EntryEditor& edit, SharingJob job, std::function<void()> done);
   // Null if nothing is shared.
   const std::shared_ptr<const SharedFiles>& shared() const { return shared_; }
 

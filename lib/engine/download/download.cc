@@ -86,21 +86,21 @@ Bytes known_manifest(const CacheEntry& entry, const Consumers& consumers, const 
 
 }  // namespace
 
-Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
+Download::Download(Context& context, const Storage& storage, EntryEditor& edit,
                    Consumers& consumers, std::shared_ptr<Consumer> keeper,
                    std::unique_ptr<BlobFetch> blob, Resume resume, Checkpointer::OnDamage on_damage,
                    OnEnd on_end)
     : context_(context),
-      entry_(entry),
+      edit_(edit),
       consumers_(consumers),
       keeper_(std::move(keeper)),
       evictor_(keeper_ ? nullptr : context.evictor),
       on_end_(std::move(on_end)),
       blob_(std::move(blob)),
-      disk_(context, storage.data_of(entry.record),
-            keeper_ ? opener_of(*keeper_) : storage.opener(entry, resume), std::move(on_damage),
+      disk_(context, storage.data_of(entry_.record),
+            keeper_ ? opener_of(*keeper_) : storage.opener(entry_, resume), std::move(on_damage),
             [this](const Status& status) { end(status); }),
-      reservation_(context, evictor_, entry, consumers,
+      reservation_(context, evictor_, edit, consumers,
                    [this](Consumer& consumer, const Error& why) { give_up(consumer, why); }),
       stalls_(context.network.config().stall_timeout, net::Loop::now()),
       meter_(net::Loop::now()),
@@ -108,13 +108,13 @@ Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
       first_late_consumer_(consumers.next_number()),
       has_unfinished_(consumers.any(&Consumer::wants_files)) {
   node::Node& node = context.network.node();
-  node::SessionConfig session = context.network.session_config(entry.record);
+  node::SessionConfig session = context.network.session_config(entry_.record);
   if (blob_) session.may_read_origin = blob_->has_origin();
   session.schedule.prefers_order = blob_ != nullptr;
   session.book.ramps = !blob_ && !consumers.any(is_impatient);
   swarm_ = &node.host(std::move(session), session_handlers());
-  node.announce(*swarm_, context.network.owners_of(entry.record));
-  for (const HostPort& seeder : entry.record.seeders)
+  node.announce(*swarm_, context.network.owners_of(entry_.record));
+  for (const HostPort& seeder : entry_.record.seeders)
     context.loop.resolve(seeder, lifetime_.guard([this](Result<std::vector<Endpoint>> found) {
       if (found && !disk_.is_closed()) swarm_->session().add_candidates(*found, true);
     }));
@@ -123,7 +123,7 @@ Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
     search_older(older_from_->request.older, OldSearch::Need::kRequired);
   }
   tick_timer_.arm(net::Loop::now() + kProgressInterval);
-  if (Bytes manifest = known_manifest(entry, consumers, blob_.get()); !manifest.empty()) {
+  if (Bytes manifest = known_manifest(entry_, consumers, blob_.get()); !manifest.empty()) {
     swarm_->session().set_manifest_known();
     on_manifest(std::move(manifest));
   }
@@ -133,8 +133,8 @@ Download::~Download() {
   lifetime_.end();
   end(Error{ErrorCode::kInterrupted, "cancelled: the content is no longer needed"});
   if (blob_) disk_.revoke_offers();
-  if (has_opened_target()) entry_.partial_bytes = 0;  // they are at its target
-  entry_.borrowed.clear();
+  if (has_opened_target()) edit_.set_stored(0);  // they are at its target
+  edit_.set_borrowed({});
   context_.network.node().drop(swarm_->id());
 }
 
@@ -178,24 +178,19 @@ void Download::on_manifest(Bytes encoded) {
   if (!decoded)
     return end(Error{ErrorCode::kMalformed,
                      "the content has an invalid manifest: " + decoded.error().message});
-  EntryRecord& record = entry_.record;
+  const EntryRecord& record = entry_.record;
   // A new entry may find the manifest of one that is still being removed.
   const bool is_saved = blob_ || (entry_.manifest && !record.name.empty());
-  entry_.manifest = std::make_shared<const Manifest>(*std::move(decoded));
+  // Until the record is saved, a restart finds its name and size in the manifest.
+  edit_.set_manifest(std::make_shared<const Manifest>(*std::move(decoded)), !is_saved);
   phase_ = Phase::kOpening;
   meter_.on_manifest(*entry_.manifest);
   if (meter_.layout().total_bytes > peer::kMaxRampBytes) swarm_->session().end_ramp();
   reservation_.on_manifest();
-  if (!is_saved) {
-    record.name = entry_.manifest->name;
-    record.bytes = meter_.layout().total_bytes;
-  }
-  if (!is_saved && context_.cache) {
-    entry_.is_dirty = true;  // until it is saved, a restart finds both in the manifest
+  if (!is_saved && context_.cache)
     context_.cache->change([id = record.content, encoded](const Catalog& catalog) {
       return catalog.save_manifest(id, encoded);
     });
-  }
   disk_.set_encoded_manifest(std::move(encoded));
   // The search reads the older versions whole. That does not pay for a part, and would stall a
   // mount.
@@ -203,13 +198,13 @@ void Download::on_manifest(Bytes encoded) {
     return !each.is_guest() && (each.request.demand != Demand::kNow || !each.request.is_whole());
   };
   if (context_.evictor != nullptr && !older_ && !blob_ && !consumers_.any(is_no_plain_fetch))
-    context_.evictor->borrow_older(entry_);
+    context_.evictor->borrow_older(edit_);
   if (evictor_ != nullptr &&
       (blob_ ? has_unfinished_ && blob_->is_resumable() : !consumers_.any(is_no_plain_fetch)))
     share_files();
   if (keeper_ && blob_ && blob_->is_resumable()) hash_held_files();
   if (blob_ && context_.cache && disk_.state() != DiskState::kSharing)
-    context_.cache->remove_damaged(entry_);
+    context_.cache->remove_damaged(edit_);
   update();
   consumers_.notify_change();
 }
@@ -225,8 +220,8 @@ void Download::share_files() {
   if (job.sources.empty() || !job.manifest || job.manifest->layout() != meter_.layout() ||
       job.manifest->entries != entry_.manifest->entries)
     return;
-  disk_.share(entry_, std::move(job), [this] {
-    if (blob_) context_.cache->remove_damaged(entry_);
+  disk_.share(edit_, std::move(job), [this] {
+    if (blob_) context_.cache->remove_damaged(edit_);
     update();
     consumers_.notify_change();
   });
@@ -237,7 +232,7 @@ void Download::share_files() {
 void Download::hash_held_files() {
   const auto* const source = std::get_if<BlobSource>(&keeper_->request.source);
   if (source == nullptr || !source->held) return;
-  disk_.share(entry_,
+  disk_.share(edit_,
               {entry_.record.content, disk_.path(), entry_.manifest, source->held,
                context_.evictor->sources_for(entry_.record, true), nullptr, false},
               [this] {
@@ -310,7 +305,7 @@ void Download::on_store_open() {
 
 void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse) {
   node::SwarmSession& session = swarm_->session();
-  if (!reuse) entry_.borrowed.clear();
+  if (!reuse) edit_.set_borrowed({});
   if (!reuse && disk_.shared() && !keeper_)
     reuse = disk_.shared()->plan(*entry_.manifest, disk_.store());
   const auto io =
@@ -348,7 +343,7 @@ void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> re
 
 void Download::on_chunk(ChunkIndex chunk) {
   if (!consumers_.have().test(chunk)) {
-    entry_.partial_bytes += meter_.layout().length_of(chunk);
+    edit_.set_stored(entry_.partial_bytes + meter_.layout().length_of(chunk));
     consumers_.add_chunk(chunk);
     const Selection& selection = reservation_.selection();
     const bool slides = !selection.whole && selected_.size() == 0 && selection.chunks.size() > 0;
@@ -621,8 +616,7 @@ void Download::finish() {
         consumer->warn(entry_.record.name + ": " + warning);
     consumers_.set_checked();
     // The holder of a replica has no listing.
-    if (auto& stored = *entry_.record.blob(); stored.edition == 0)
-      stored.edition = swarm_->session().edition();
+    if (entry_.record.blob()->edition == 0) edit_.set_edition(swarm_->session().edition());
     commit();
   });
 }
@@ -651,7 +645,7 @@ void Download::end(const Status& status) {
     if (older_) older_->close();
     if (const auto* const io = swarm_->session().content(); io != nullptr && io->reuse)
       io->reuse->let_go();
-    entry_.borrowed.clear();
+    edit_.set_borrowed({});
     context_.loop.post(lifetime_.guard(notify));
   });
 }

@@ -41,7 +41,7 @@ class Download {
 
   // `blob` is null for the content of a link. `on_damage` may be null; see Checkpointer.
   // `keeper` is null, or the consumer whose target takes the place of the storage.
-  Download(Context& context, const Storage& storage, CacheEntry& entry, Consumers& consumers,
+  Download(Context& context, const Storage& storage, EntryEditor& edit, Consumers& consumers,
            std::shared_ptr<Consumer> keeper, std::unique_ptr<BlobFetch> blob, Resume resume,
            Checkpointer::OnDamage on_damage, OnEnd on_end);
   // Drops the swarm. A running commit still puts the content in place.
@@ -90,7 +90,8 @@ class Download {
   void end(const Status& status);
 
   Context& context_;
-  CacheEntry& entry_;
+  EntryEditor& edit_;
+  const CacheEntry& entry_ = edit_.entry();
   Consumers& consumers_;
   const std::shared_ptr<Consumer> keeper_;
   Evictor* const evictor_;  // null unless the data goes into a cache

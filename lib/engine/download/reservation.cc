@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "content/zeros.h"
-#include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 
 namespace p2p::engine {
@@ -17,22 +16,25 @@ bool lacks_space(const Consumer& consumer) { return consumer.wants_files() && !c
 
 }  // namespace
 
-Reservation::Reservation(Context& context, Evictor* evictor, CacheEntry& entry,
+Reservation::Reservation(Context& context, Evictor* evictor, EntryEditor& edit,
                          Consumers& consumers, Refuse refuse)
     : context_(context),
       evictor_(evictor),
-      entry_(entry),
+      edit_(edit),
       consumers_(consumers),
       refuse_(std::move(refuse)) {
   for (const auto& consumer : consumers.all()) consumer->has_space = false;
 }
 
-Reservation::~Reservation() { entry_.reserved_bytes = entry_.read_bytes = 0; }
+Reservation::~Reservation() {
+  edit_.set_reserved(0);
+  edit_.set_reserved_for_reads(0);
+}
 
 void Reservation::on_manifest() {
   layout_ = entry_.manifest->layout();
   zeros_ = zero_chunks(*entry_.manifest);
-  entry_.record.hole_bytes = bytes_of_chunks(layout_, zeros_);
+  edit_.set_holes(bytes_of_chunks(layout_, zeros_));
 }
 
 void Reservation::update() {
@@ -48,7 +50,7 @@ void Reservation::update() {
 }
 
 void Reservation::on_open() {
-  entry_.partial_bytes = stored_bytes_of(consumers_.have());
+  edit_.set_stored(stored_bytes_of(consumers_.have()));
   // The exact need of a part is known only now.
   for (const auto& consumer : consumers_.all())
     if (consumer->chunks) consumer->has_space = false;
@@ -61,24 +63,24 @@ void Reservation::admit() {
     consumer->has_space = true;
     if (evictor_ == nullptr) continue;
     const std::uint64_t bytes = bytes_for(consumers_.selection(&Consumer::has_space));
-    const Status reserved = evictor_->reserve(entry_, bytes);
+    const Status reserved = evictor_->reserve(edit_, bytes);
     if (reserved) continue;
     consumer->has_space = false;
     // A refused request leaves no pin, which would keep a mount from evicting chunks.
     const auto pins = [](const Consumer& each) { return each.request.pin; };
     if (consumer->has_pinned && consumers_.all(pins).size() == 1) {
-      entry_.record.pins.erase(kOperator);
-      context_.cache->save(entry_, nullptr);
+      edit_.unpin(kOperator);
+      edit_.save();
       refuse_(*consumer, reserved.error());
       continue;
     }
     // Readers of the same content may have filled the cache.
     const std::uint64_t spare = consumers_.evictable().size() * std::uint64_t{layout_.chunk_bytes};
-    const bool would_fit = spare > 0 && evictor_->reserve(entry_, bytes - std::min(bytes, spare));
+    const bool would_fit = spare > 0 && evictor_->reserve(edit_, bytes - std::min(bytes, spare));
     would_fit ? evict_chunks(reserved.error()) : refuse_(*consumer, reserved.error());
   }
   selection_ = consumers_.selection(&Consumer::is_admitted);
-  entry_.reserved_bytes = std::min(entry_.reserved_bytes, bytes_for(selection_));
+  edit_.set_reserved(std::min(entry_.reserved_bytes, bytes_for(selection_)));
 }
 
 // The size of the entry once the selection is stored.
@@ -116,7 +118,7 @@ std::size_t Reservation::fit(const Reader::Need& need) {
   const std::uint64_t bytes = std::uint64_t{wanted} * layout_.chunk_bytes;
   evictor_->measure(missing_bytes(selection_) + bytes + evictor_->read_margin(entry_),
                     lifetime_.guard([this, wanted, bytes, is_blocked = need.is_blocked] {
-                      const Status grown = evictor_->grow(entry_, bytes_for(selection_), bytes);
+                      const Status grown = evictor_->grow(edit_, bytes_for(selection_), bytes);
                       next_growth_ =
                           fitting(wanted) < wanted ? net::Loop::now() + kGrowthRetry : Time::min();
                       if (!grown && is_blocked && fitting(wanted) == 0)

@@ -7,6 +7,7 @@
 
 #include "engine/consumers.h"
 #include "engine/context.h"
+#include "engine/entry_editor.h"
 #include "net/lifetime.h"
 
 namespace p2p::engine {
@@ -15,7 +16,7 @@ class Reservation {
  public:
   using Refuse = std::function<void(Consumer&, const Error&)>;
 
-  Reservation(Context& context, Evictor* evictor, CacheEntry& entry, Consumers& consumers,
+  Reservation(Context& context, Evictor* evictor, EntryEditor& edit, Consumers& consumers,
               Refuse refuse);
   Reservation(const Reservation&) = delete;
   ~Reservation();
@@ -44,7 +45,8 @@ class Reservation {
 
   Context& context_;
   Evictor* const evictor_;
-  CacheEntry& entry_;
+  EntryEditor& edit_;
+  const CacheEntry& entry_ = edit_.entry();
   Consumers& consumers_;
   const Refuse refuse_;
   Selection selection_;

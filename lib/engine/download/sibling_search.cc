@@ -97,7 +97,7 @@ bool SiblingSearch::search_store(Wanted& wanted, bool may_wait) {
   for (const auto& [id, transfer] : context_.siblings->contents().all()) {
     const EntryRecord& other = transfer->entry().record;
     if (wanted.empty() || !other.is_blob() || transfer->swarm() == nullptr) continue;
-    ObjectTable table = table_of(*transfer, SIZE_MAX);
+    ObjectTable table = table_of(context_, *transfer, SIZE_MAX);
     FileSource rights;
     allow_sharing(rights, other, entry_.record, context_.network);
     std::erase_if(table.offsets, [&](const auto& each) {

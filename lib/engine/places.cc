@@ -1,0 +1,107 @@
+#include "engine/places.h"
+
+#include "absl/strings/str_cat.h"
+#include "engine/cache/cache.h"
+#include "engine/transfer.h"
+#include "net/log.h"
+#include "os/state_file.h"
+
+namespace p2p::engine {
+
+bool SeededPaths::use_spare_path(bool keeps_path) {
+  const CacheEntry& entry = transfer.entry();
+  if (entry.record.spare_paths.empty() || !context.cache) return false;
+  steps.unhost();
+  if (!entry.record.is_seeded()) context.cache->remove_data(entry);
+  transfer.edit().use_spare_path(keeps_path);
+  net::log_info(absl::StrCat("serving ", entry.title(), " from ", entry.record.source()));
+  transfer.edit().save();
+  steps.look();
+  return true;
+}
+
+void SeededPaths::return_to_path() {
+  if (transfer.step() == Step::kIdle && !transfer.entry().is_complete() &&
+      !context.is_kept(transfer.entry().record) && !transfer.consumers().any())
+    use_spare_path();
+}
+
+bool SeededPaths::fail_over(const Error& why) {
+  if (transfer.entry().record.spare_paths.empty() || why.cause == Cause::kOutOfResources)
+    return false;
+  // All paths may be unreadable.
+  return (proves_loss(why) || ++failovers_ <= kMaxRepairs) && use_spare_path(!proves_loss(why));
+}
+
+bool SeededPaths::leave(const Error& why) {
+  if (fail_over(why)) return true;
+  // A replica of a running `seed --copies` must let that command report the change.
+  const auto fetches = transfer.consumers().all([&](const Consumer& each) {
+    return each.is_waiting() && std::holds_alternative<Link>(each.request.source) &&
+           each.request.demand != Demand::kManifest &&
+           !(each.request.is_replica && transfer.entry().record.is_transient);
+  });
+  if (!context.is_daemon || fetches.empty()) return false;
+  steps.unhost();
+  transfer.edit().leave_place();
+  for (const auto& fetch : fetches) {
+    fetch->warn(why.message + "; fetching the content from peers");
+    choice.adopt(fetch->request);
+  }
+  transfer.edit().save();
+  steps.look();
+  return true;
+}
+
+bool OnlyCopies::needs_store() const {
+  return context.is_kept(transfer.entry().record) ||
+         transfer.consumers().any([](const Consumer& each) {
+           const Request& request = each.request;
+           const bool is_store_only = each.has_handle() && each.is_waiting() &&
+                                      request.demand == Demand::kNow && !request.accepts_only_copy;
+           return request.is_replica || request.detach || is_store_only;
+         });
+}
+
+std::shared_ptr<Consumer> OnlyCopies::next_keeper() const {
+  const auto all = transfer.consumers().all(&Consumer::wants_only_copy);
+  return all.empty() || needs_store() || transfer.entry().is_repairing ? nullptr : all.front();
+}
+
+void OnlyCopies::leave(const std::string& why) {
+  const EntryRecord& record = transfer.entry().record;
+  Consumers& consumers = transfer.consumers();
+  net::log_info(absl::StrCat("no longer serving ", record.title(), " from ", record.target()->path,
+                             ": ", why));
+  const Download* const download = transfer.last_download();
+  const auto keeper = download != nullptr ? download->keeper() : nullptr;
+  steps.unhost();
+  transfer.edit().leave_place();
+  const auto needs_data = [moves = needs_store()](const Consumer& each) {
+    // `p2p verify` must report the damage, and not hide it behind a second copy.
+    if (std::holds_alternative<StoredSource>(each.request.source) && !moves) return false;
+    return each.is_waiting() || !each.request.remote_target ||
+           !each.request.remote_target->is_only_copy();
+  };
+  // A command that was copying from it starts over, so that the store stays out of it.
+  consumers.fail({ErrorCode::kCorrupt, why},
+                 [&](const Consumer& each) { return !needs_data(each) && &each != keeper.get(); });
+  for (const auto& consumer : consumers.all(needs_data)) choice.adopt(consumer->request);
+  transfer.edit().set_transient(!consumers.any(needs_data) && record.spare_paths.empty());
+  transfer.edit().save();
+  consumers.any(needs_data) ? steps.download(false) : steps.remove_if_disposable();
+}
+
+bool OnlyCopies::return_to_target() {
+  const CacheEntry& entry = transfer.entry();
+  if (entry.former_target.empty() || context.is_kept(entry.record) || context.is_stopping())
+    return false;
+  context.cache->remove_data(entry);
+  transfer.edit().set_stored(0);
+  transfer.edit().on_downloaded(entry.former_target);
+  transfer.edit().save();
+  steps.look();
+  return true;
+}
+
+}  // namespace p2p::engine

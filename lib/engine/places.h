@@ -1,0 +1,63 @@
+// The rules for data outside the store: when a Transfer gives up such a place, and returns to it.
+#pragma once
+
+#include "engine/consumers.h"
+#include "engine/entry_editor.h"
+#include "engine/swarm_choice.h"
+
+namespace p2p::engine {
+
+// The steps of a Transfer that these rules may take.
+class Steps {
+ public:
+  virtual void unhost() = 0;
+  virtual void look() = 0;
+  virtual void download(bool is_new) = 0;
+  virtual void remove_if_disposable() = 0;
+
+ protected:
+  ~Steps() = default;
+};
+
+struct PlaceRules {
+  Context& context;
+  Transfer& transfer;
+  Steps& steps;
+  SwarmChoice& choice;
+};
+
+// Paths that a user has seeded. Their files are never changed.
+class SeededPaths : PlaceRules {
+ public:
+  explicit SeededPaths(const PlaceRules& rules) : PlaceRules(rules) {}
+
+  // Serves the first spare path in place of the present path or stored data. False without one.
+  bool use_spare_path(bool keeps_path = false);
+  // The same if the seeded path cannot be read. Unless it is lost, it stays as the last spare.
+  bool fail_over(const Error& why);
+  // The seeded path is gone or has changed. Returns whether another source takes its place: a spare
+  // path, or else peers, if a fetch waits.
+  bool leave(const Error& why);
+  // Undoes a failed replacement of a seeded path by a download, since the path may come back.
+  void return_to_path();
+  void reset() { failovers_ = 0; }
+
+ private:
+  unsigned failovers_ = 0;  // from paths that may be intact
+};
+
+// The targets of `--copy none`, which their users may delete at any time.
+class OnlyCopies : PlaceRules {
+ public:
+  explicit OnlyCopies(const PlaceRules& rules) : PlaceRules(rules) {}
+
+  bool needs_store() const;
+  // The consumer whose target the next download writes to. Null: the store.
+  std::shared_ptr<Consumer> next_keeper() const;
+  // Remaining requests download the content again. Without any, the entry is removed.
+  void leave(const std::string& why);
+  // After a move into the store has failed. If the target is damaged, it is left again.
+  bool return_to_target();
+};
+
+}  // namespace p2p::engine
