@@ -149,10 +149,11 @@ class CommandStore final : public DownloadStore {
     P2P_TRY(await_writes());
     return call({Op::kCheckpoint}, (Bitfield(verified) -= held_).to_wire());
   }
-  Status discard() override {
+  Status discard() override { return forget({}); }
+  Status forget(const Bitfield& chunks) override {
     staged_.close();
     (void)await_writes();
-    return call({Op::kDiscard});
+    return call({Op::kDiscard}, chunks.to_wire());
   }
 
   // The command ends now, so the agent reads the target itself. If it may not, sealing fails.

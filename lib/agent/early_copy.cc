@@ -133,6 +133,8 @@ class OnlyCopy {
     } else if (const auto verified = Bitfield::from_wire(data, layout_.chunk_count());
                verified && call.op == Op::kCheckpoint) {
       P2P_TRY(store_->checkpoint(*verified));
+    } else if (verified && call.op == Op::kDiscard && !data.empty()) {
+      P2P_TRY(store_->forget(*verified));
     } else if (call.op == Op::kCommit) {
       P2P_TRY(store_->commit());
       is_placed_ = true;

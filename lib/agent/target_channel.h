@@ -34,7 +34,7 @@ struct TargetCall {
     kRead,        // returns `bytes` of the chunk from `offset` on
     kCheckpoint,  // takes the verified chunks
     kCommit,
-    kDiscard,
+    kDiscard,  // may take the only chunks to forget; commands up to 0.4.0 discard all
   };
   // As the offset of kWrite: its return brings the descriptor of Store::open_staged(), if there is
   // one. Commands of version 0.3 ignore it.

@@ -37,15 +37,14 @@ bool ChunkProofs::vouch(ChunkIndex chunk, const Digest& digest) {
 }
 
 bool ChunkProofs::accept(ChunkIndex chunk, const Digest& digest, const ChunkProof& proof) {
-  return restore(chunk, {digest, proof, proof.signer == own_.id()});
+  return !refused_.contains(proof.signer) &&
+         restore(chunk, {digest, proof, proof.signer == own_.id()});
 }
 
 bool ChunkProofs::restore(ChunkIndex chunk, const ProvenChunk& proven) {
   const ChunkProof& proof = proven.proof;
-  if (refused_.contains(proof.signer) ||
-      !is_signed_by(proof.signer, signed_text(chunk, proven.digest).view(), proof.signature))
-    return false;
-  return keep(chunk, proven);
+  return is_signed_by(proof.signer, signed_text(chunk, proven.digest).view(), proof.signature) &&
+         keep(chunk, proven);
 }
 
 bool ChunkProofs::keep(ChunkIndex chunk, const ProvenChunk& proven) {

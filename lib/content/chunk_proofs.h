@@ -46,7 +46,7 @@ class ChunkProofs {
   // A chunk with this hash has come in with this proof. False: the signer vouches for another, or
   // is refused.
   bool accept(ChunkIndex chunk, const Digest& digest, const ChunkProof& proof);
-  // Like accept(), for a chunk that an earlier run stored.
+  // Like accept(), for a chunk that an earlier run stored. Its signer may be a refused one.
   bool restore(ChunkIndex chunk, const ProvenChunk& proven);
   // Like restore(), for a proof that was checked already.
   bool keep(ChunkIndex chunk, const ProvenChunk& proven);

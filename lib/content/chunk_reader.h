@@ -30,6 +30,20 @@ class ChunkReader {
   }
 };
 
+// Reads from any offset of the content.
+inline Status read_run(const Layout& layout, const ChunkReader& reader, std::uint64_t offset,
+                       MutableBytes out) {
+  while (!out.empty()) {
+    const auto chunk = static_cast<ChunkIndex>(offset / layout.chunk_bytes);
+    const auto within = static_cast<std::uint32_t>(offset % layout.chunk_bytes);
+    const auto part = std::min<std::size_t>(out.size(), layout.length_of(chunk) - within);
+    P2P_TRY(reader.read(chunk, within, out.first(part)));
+    offset += part;
+    out = out.subspan(part);
+  }
+  return {};
+}
+
 class ChunkWriter {
  public:
   virtual ~ChunkWriter() = default;

@@ -65,19 +65,6 @@ Outline::Outline(std::vector<Segment> in_order) : groups(std::move(in_order)) {
   }
 }
 
-Status read_run(const Layout& layout, const ChunkReader& reader, std::uint64_t offset,
-                MutableBytes out) {
-  while (!out.empty()) {
-    const auto chunk = static_cast<ChunkIndex>(offset / layout.chunk_bytes);
-    const auto within = static_cast<std::uint32_t>(offset % layout.chunk_bytes);
-    const auto part = std::min<std::size_t>(out.size(), layout.length_of(chunk) - within);
-    P2P_TRY(reader.read(chunk, within, out.first(part)));
-    offset += part;
-    out = out.subspan(part);
-  }
-  return {};
-}
-
 Status walk_groups(const Layout& layout, const ChunkReader& reader, const HashJob& job,
                    const EachGroup& each, Unreadable unreadable) {
   const std::uint64_t strips = (layout.total_bytes + kStripBytes - 1) / kStripBytes;

@@ -529,9 +529,10 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     if (!blob->awaits_check())
       consumers_.fail(
           why, [](const Consumer& each) { return each.reader() && each.reader()->was_read(); });
-    // Resumed chunks may be the cause, and are discarded by now.
+    // Resumed chunks may be the cause, and the wrong ones are discarded by now.
     if (!context_.is_stopping() && consumers_.any(awaits_result) &&
-        (outcome.has_resumed || blob_attempts_.may_retry(*blob, entry_.record.name, why)))
+        ((outcome.has_resumed && !outcome.keeps_data) ||
+         blob_attempts_.may_retry(*blob, entry_.record.name, why)))
       return download(false);
   } else if (recovery(After::kDownloadFailed) == Recovery::kLook) {
     ++repairs_;

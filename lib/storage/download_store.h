@@ -24,6 +24,7 @@ class DownloadStore : public ChunkReader, public ChunkWriter {
   virtual Status checkpoint(const Bitfield& verified) = 0;
   virtual Status commit() = 0;
   virtual Status discard() = 0;
+  virtual Status forget(const Bitfield& chunks) = 0;
 
   virtual bool contradicts_shared() const { return false; }
   virtual const UpdatePlan* update() const { return nullptr; }

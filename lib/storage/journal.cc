@@ -87,6 +87,13 @@ Status ProofJournal::write(ChunkIndex chunk, const ProvenChunk& proven) const {
   return write_all(file_.get(), bytes.data(), bytes.size(), offset_of(chunk), shown_);
 }
 
+Status ProofJournal::erase(const Bitfield& chunks) const {
+  const std::array<std::uint8_t, kProofRecordBytes> zeros{};
+  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1))
+    P2P_TRY(write_all(file_.get(), zeros.data(), zeros.size(), offset_of(i), shown_));
+  return {};
+}
+
 Status ProofJournal::sync() const { return sync_fd(file_.get(), shown_); }
 
 }  // namespace p2p

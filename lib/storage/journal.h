@@ -46,6 +46,7 @@ class ProofJournal {
   // Empty if the record is missing, damaged or unreadable.
   std::optional<ProvenChunk> read(ChunkIndex chunk) const;
   Status write(ChunkIndex chunk, const ProvenChunk& proven) const;
+  Status erase(const Bitfield& chunks) const;
   Status sync() const;
 
  private:

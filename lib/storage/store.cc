@@ -870,6 +870,10 @@ const UpdatePlan* Store::update() const { return impl_->update.get(); }
 const MountPoint& Store::mount() const { return impl_->mount; }
 Status Store::discard() { return impl_->parent ? impl_->partial.remove() : Status(); }
 
+Status Store::forget(const Bitfield& chunks) {
+  return impl_->proof_journal && impl_->proof_journal->erase(chunks) ? Status() : discard();
+}
+
 bool Store::contradicts_shared() const {
   const auto& shared = impl_->options.shared;
   for (std::size_t i = 0, file = 0; shared && i < shared->index.size(); ++i)

@@ -150,6 +150,8 @@ class Store final : public DownloadStore {
 
   // In place of commit(): what was written goes, and the target stays as it is. Blocking.
   Status discard() override;
+  // In place of commit(): the next open() of a blob does not resume these chunks. Blocking.
+  Status forget(const Bitfield& chunks) override;
 
   const std::filesystem::path& target() const override;
 

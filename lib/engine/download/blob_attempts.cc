@@ -24,15 +24,9 @@ ObjectPlaces places_at_former_target(const CacheEntry& entry, const origin::List
       std::async(std::launch::deferred, open));
   const auto source = std::make_shared<ObjectSource>(
       ObjectSource::Kind::kStore,
-      [files, chunk_bytes = entry.manifest->chunk_bytes](std::uint64_t offset, MutableBytes out,
-                                                         const std::stop_token&) -> Status {
-        if (!files->get()) return Error{};
-        for (std::size_t count = 0; !out.empty(); offset += count, out = out.subspan(count)) {
-          count = std::min(out.size(), chunk_bytes - offset % chunk_bytes);
-          P2P_TRY(
-              (*files->get())->read(offset / chunk_bytes, offset % chunk_bytes, out.first(count)));
-        }
-        return {};
+      [files, layout = entry.manifest->layout()](std::uint64_t offset, MutableBytes out,
+                                                 const std::stop_token&) -> Status {
+        return files->get() ? read_run(layout, **files->get(), offset, out) : Error{};
       });
   ObjectPlaces places;
   std::uint64_t end = 0;
@@ -74,6 +68,7 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   config.refused = refused_;
   config.borrows = borrows_;
   if (source.spooled) config.places = *source.spooled;
+  for (const std::string& path : reread_) config.places.erase(path);
   if (borrows_ && !entry.former_target.empty() && entry.manifest)
     config.places.merge(places_at_former_target(entry, *config.listing));
   config.resumes = source.resumes;
@@ -92,8 +87,23 @@ bool BlobAttempts::may_retry(const BlobFetch& failed, const std::string& name, c
         absl::StrCat(name, ": ", why.message, "; retrying without the files of other versions"));
     return true;
   }
-  const auto signers = failed.proofs()->signers();
-  if (signers.empty() || refused_.size() + 1 >= kMaxBlobAttempts) return false;
+  const Mismatch& wrong = *failed.mismatch();
+  std::map<SignerId, ChunkIndex> signers;
+  for (ChunkIndex i = 0; i < wrong.chunks.size(); ++i)
+    if (const auto proven = failed.proofs()->find(i);
+        wrong.chunks.test(i) && proven && !proven->is_own)
+      ++signers[proven->proof.signer];
+  if (signers.empty() || refused_.size() + 1 >= kMaxBlobAttempts) {
+    // The checksum of a single file is mostly one that the user has typed.
+    const origin::Listing& listing = failed.listing();
+    const std::size_t before = reread_.size();
+    reread_.insert(wrong.paths.begin(), wrong.paths.end());
+    if (!signers.empty() || wrong.paths.empty() || reread_.size() < before + wrong.paths.size() ||
+        !(listing.is_folder || (listing.bucket && !listing.objects.front().sha256)))
+      return false;
+    net::log_warn(absl::StrCat(name, ": ", why.message, "; reading it again"));
+    return true;
+  }
   refused_.insert(
       std::ranges::min_element(signers, {}, [](const auto& each) { return each.second; })->first);
   net::log_warn(absl::StrCat(name, ": ", why.message,

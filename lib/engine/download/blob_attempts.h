@@ -1,5 +1,6 @@
 // BlobAttempts: sets up the successive downloads of one blob. Peers sign the chunks that they read
-// from the origin, so after a wrong SHA-256 the next download leaves out the likeliest culprit.
+// from the origin, so after a wrong checksum the next download leaves out the likeliest culprit. It
+// needs only the chunks of the objects that were wrong.
 #pragma once
 
 #include <memory>
@@ -19,7 +20,7 @@ class BlobAttempts {
   // Null unless the entry is a blob. kCorrupt if no request says how to check it.
   Result<std::unique_ptr<BlobFetch>> next(Context& context, const CacheEntry& entry,
                                           const Consumers& consumers) const;
-  // `failed` had the wrong digest. Excludes a signer, unless that cannot help.
+  // `failed` had the wrong digest. False if another download cannot help.
   bool may_retry(const BlobFetch& failed, const std::string& name, const Error& why);
   // Gives the entry the hashes and proofs of a finished download, and saves them.
   void on_complete(const BlobFetch& finished, EntryEditor& edit, Cache& cache);
@@ -28,6 +29,7 @@ class BlobAttempts {
  private:
   RefusedSigners refused_;
   bool borrows_ = true;
+  std::set<std::string> reread_;  // objects that the origin has sent wrong once
 };
 
 }  // namespace p2p::engine

@@ -96,6 +96,7 @@ class BlobCheck::Run {
   std::size_t end_object;
   std::uint64_t end, position;
   Status outcome;
+  std::map<std::size_t, std::uint64_t> wrong;  // the ends of the objects that differ
   std::optional<Sha256> file_sha256;
   std::size_t unverified = 0;    // objects whose checksums could not be computed
   std::string first_unverified;  // the path of the first, and the reason
@@ -114,9 +115,10 @@ class BlobCheck::Run {
       const origin::Request request = listing.request_for(object);
       const origin::ListOptions options{kChecksumTimeout, stop};
       origin::Client& client = *config_->client;
-      P2P_ASSIGN(expected,
-                 tried_ ? listing.checksums->reconsider(client, request, object, *tried_, options)
-                        : listing.checksums->find(client, request, object, options));
+      auto found = tried_ ? listing.checksums->reconsider(client, request, object, *tried_, options)
+                          : listing.checksums->find(client, request, object, options);
+      if (!found) return listing.on_failed(object, found.error());
+      expected = *std::move(found);
       has_skipped_ |= expected.unproven.kind != Checksum::Kind::kNone;
       if (doubts_etags_ && expected.unproven.kind != Checksum::Kind::kNone)
         expected = {expected.unproven};
@@ -144,6 +146,7 @@ class BlobCheck::Run {
       position -= object.bytes();
       return;
     }
+    if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
     ++object_;
     const std::string name = object.path.empty() ? "the file" : object.path;
     if (expected_.obstacle != nullptr) {
@@ -231,6 +234,20 @@ void BlobCheck::step() {
 Status BlobCheck::outcome() const {
   for (const auto& run : runs_) P2P_TRY(run->outcome);
   return {};
+}
+
+Mismatch BlobCheck::mismatch() const {
+  const Layout& layout = config_->layout;
+  Mismatch all{{}, Bitfield(layout.chunk_count())};
+  for (const auto& run : runs_)
+    for (const auto& [number, end] : run->wrong) {
+      const origin::Object& object = config_->listing->objects[number];
+      all.paths.insert(object.path);
+      for (auto chunk = static_cast<ChunkIndex>((end - object.bytes()) / layout.chunk_bytes);
+           chunk < all.chunks.size() && layout.offset_of(chunk) < end; ++chunk)
+        all.chunks.set(chunk);
+    }
+  return all;
 }
 
 std::string BlobCheck::warning() const {

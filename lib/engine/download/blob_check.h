@@ -7,6 +7,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <stop_token>
 #include <vector>
 
@@ -19,6 +20,12 @@
 #include "storage/shared_files.h"
 
 namespace p2p::engine {
+
+// The objects that differ from their digests or checksums.
+struct Mismatch {
+  std::set<std::string> paths;
+  Bitfield chunks;  // that have any of their bytes
+};
 
 class BlobCheck {
  public:
@@ -44,6 +51,7 @@ class BlobCheck {
 
   // These are valid after `done`. kCorrupt names the first object that differs.
   Status outcome() const;
+  Mismatch mismatch() const;
   // For the user, if the origin's checksum of an object could not be verified. Else empty.
   std::string warning() const;
   // The SHA-256 of a single file, if it was hashed.

@@ -185,7 +185,7 @@ bool BlobFetch::is_resumable() const {
   const bool is_outdated =
       !config_.listing->is_folder && failure_ && failure_->code == ErrorCode::kCorrupt &&
       std::ranges::none_of(config_.listing->objects, &origin::Object::has_digest);
-  return config_.resumes && !is_mismatch() && !is_outdated;
+  return config_.resumes && !(mismatch_ && mismatch_->chunks.all()) && !is_outdated;
 }
 
 void BlobFetch::stop() {
@@ -202,15 +202,16 @@ FileIds BlobFetch::ids() const {
 
 void BlobFetch::check(bool contradicts_shared, std::function<void(const Status&)> done) {
   stop();
-  is_mismatch_ = contradicts_shared;
-  if (is_mismatch_)
+  if (contradicts_shared) {
+    mismatch_ = {{}, Bitfield(layout_.chunk_count(), true)};
     return done(Error{ErrorCode::kCorrupt, "the download differs from a file that the store has"});
+  }
   // Version 0.2 cannot tell two versions of an object with one ETag apart.
   check_->finish(session_->has_met_undated_peer() && !proofs_->signers().empty(),
                  [this, done = std::move(done)](const Status& read) {
                    if (!read) return done(read);
                    digest_ = check_->sha256();
-                   is_mismatch_ = !check_->outcome();
+                   if (!check_->outcome()) mismatch_ = check_->mismatch();
                    done(check_->outcome());
                  });
 }

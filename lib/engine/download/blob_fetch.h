@@ -69,9 +69,10 @@ class BlobFetch {
   std::string warning() const { return check_->warning(); }
 
   // check() found another digest than the expected one.
-  bool is_mismatch() const { return is_mismatch_; }
+  bool is_mismatch() const { return mismatch_.has_value(); }
+  const std::optional<Mismatch>& mismatch() const { return mismatch_; }
   bool awaits_check() const { return config_.awaits_check; }
-  // Whether a later download can use the chunks stored so far.
+  // Whether a later download can use the chunks stored so far, but for those of mismatch().
   bool is_resumable() const;
 
   bool has_origin() const { return config_.origin != nullptr; }
@@ -122,7 +123,8 @@ class BlobFetch {
   const std::shared_ptr<ObjectSources> sources_ = std::make_shared<ObjectSources>();
   std::optional<SiblingSearch> search_;
   std::unique_ptr<OriginReader> reader_;
-  bool turn_ = false, is_waiting_ = false, is_mismatch_ = false;
+  bool turn_ = false, is_waiting_ = false;
+  std::optional<Mismatch> mismatch_;
   std::uint64_t read_bytes_ = 0;
   std::optional<Error> failure_;
   std::optional<Sha256> digest_;

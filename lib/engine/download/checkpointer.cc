@@ -199,15 +199,16 @@ void Checkpointer::run(net::Loop::Job kind, std::function<void()> job, std::func
       lifetime_.guard([this, done = std::move(done), running = context_.network.disk_job_token()] {
         --jobs_;
         if (!is_closed()) return done();
-        if (jobs_ == 0) close(false, std::move(on_closed_));
+        if (jobs_ == 0) close(nullptr, std::move(on_closed_));
       }));
 }
 
-void Checkpointer::close(bool discards, std::function<void()> on_closed) {
+void Checkpointer::close(std::function<Status(DownloadStore&)> clean_up,
+                         std::function<void()> on_closed) {
   stop_opening_.request_stop();
-  if (discards && store_)
+  if (clean_up && store_)
     run(
-        net::Loop::Job::kShort, [store = store_] { (void)store->discard(); }, nullptr);
+        net::Loop::Job::kShort, [store = store_, clean_up] { (void)clean_up(*store); }, nullptr);
   state_ = jobs_ == 0 ? State::kClosed : State::kClosing;
   if (jobs_ == 0) return on_closed();
   on_closed_ = std::move(on_closed);

@@ -74,8 +74,8 @@ class Checkpointer {
 
   // `job` must own all that it uses. `done` is skipped after close().
   void run(net::Loop::Job kind, std::function<void()> job, std::function<void()> done);
-  // `on_closed` follows the last job, or comes within the call.
-  void close(bool discards, std::function<void()> on_closed);
+  // `on_closed` follows the last job, or comes within the call. `clean_up` may be null.
+  void close(std::function<Status(DownloadStore&)> clean_up, std::function<void()> on_closed);
 
  private:
   class Writer;

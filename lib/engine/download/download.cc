@@ -640,7 +640,12 @@ void Download::end(const Status& status) {
     }
     OnEnd{on_end_}(outcome);
   };
-  disk_.close(blob_ && !status && !keeps_data(), [this, notify] {
+  std::function<Status(DownloadStore&)> clean_up;
+  if (blob_ && !status && !keeps_data())
+    clean_up = &DownloadStore::discard;
+  else if (blob_ && blob_->is_mismatch())
+    clean_up = [wrong = blob_->mismatch()->chunks](auto& store) { return store.forget(wrong); };
+  disk_.close(std::move(clean_up), [this, notify] {
     // The content may be served for long, and needs the older versions no more.
     if (older_) older_->close();
     if (const auto* const io = swarm_->session().content(); io != nullptr && io->reuse)
