@@ -56,7 +56,9 @@ void DetachedUrls::open(const std::string& line) {
   auto request = saved_request(line);
   if (!request) return on_failed(line, request.error());
   request->detach = request->reads = false;
-  std::get<engine::UrlSource>(request->source).is_retry = fetches_.at(line).has_changed;
+  auto& url = std::get<engine::UrlSource>(request->source);
+  url.is_retry = true;  // of whichever attempt has had this key
+  url.retry_key = fetches_.at(line).retry_key;
   request->is_background = true;
   engine::Events events;
   events.on_open = [this, line] { on_open(line); };
@@ -81,10 +83,10 @@ void DetachedUrls::on_open(const std::string& line) {
 void DetachedUrls::on_failed(const std::string& line, const Error& why) {
   Fetch& fetch = fetches_.at(line);
   fetch.handle.reset();
+  if (why.cause == Cause::kListingOutdated && !engine_.stopping()) return open(line);
   for (const OnAccepted& done : std::exchange(fetch.waiting, {})) done(why);
   if (engine_.stopping()) return;
-  fetch.has_changed = why.cause == Cause::kSourceChanged;
-  if (fetch.is_saved && (why.code == ErrorCode::kUnreachable || fetch.has_changed))
+  if (fetch.is_saved && (why.code == ErrorCode::kUnreachable || why.cause == Cause::kSourceChanged))
     return retry_timer_.arm(net::Loop::now() + kDetachedRetryPause);
   if (!fetches_.extract(line).mapped().is_saved) return;
   net::log_warn("a detached fetch failed: " + why.message);

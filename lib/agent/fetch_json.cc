@@ -28,8 +28,8 @@ Result<engine::Source> source_of(const FetchRequest& fetch) {
     credentials->set(*fetch.aws);
     caller->credentials = credentials;
   }
-  return engine::Source(
-      engine::UrlSource{origin::without_sas(*fetch.url), sha256, caller, fetch.is_retry});
+  return engine::Source(engine::UrlSource{origin::without_sas(*fetch.url), sha256, caller,
+                                          fetch.is_retry, fetch.retry_key});
 }
 
 }  // namespace
@@ -49,6 +49,7 @@ FetchRequest FetchRequest::of(const engine::Request& request, const std::vector<
       fetch.caller = caller;
     const auto bucket = origin::parse_bucket_url(url->url);
     fetch.is_retry = url->is_retry;
+    fetch.retry_key = url->retry_key;
     fetch.gs_or_az = bucket && bucket->store != origin::Store::kS3;
     // A detached request is written to disk.
     if (!request.detach) fetch.default_login = caller.default_login;

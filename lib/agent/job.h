@@ -13,7 +13,7 @@ namespace p2p::agent {
 // False if the agent is too old for Request::limits, and ignores them.
 bool takes_limits(const Client& client);
 
-// Each attempt keeps the files of the one before.
+// For an agent of 0.4.0, which does not count the attempts of each object.
 inline constexpr unsigned kMaxListingAttempts = 5;
 
 struct Job {
@@ -29,6 +29,7 @@ struct Job {
   // While a URL is retried: the job as it was at its first failure.
   std::shared_ptr<const Job> first_attempt = nullptr;
   unsigned retries = 0;
+  std::uint64_t retry_key = engine::new_retry_key();
 
   std::vector<HostPort> members() const;
   // Leaves the work to this process, and logs the reason.
@@ -38,6 +39,8 @@ struct Job {
   // After a failure before any output: prepares another attempt, without the agent or after a
   // pause, or returns the error to report. Blocks.
   Status retry(const Error& failure);
+  // The request of a command that goes on with next_listing().
+  engine::Request first_listing() const;
   // After this many attempts: the request to send to the same engine at once, if an object of a
   // bucket has changed.
   std::optional<engine::Request> next_listing(const Error& failure, unsigned attempts) const;

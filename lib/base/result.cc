@@ -21,6 +21,7 @@ constexpr std::pair<Cause, std::string_view> kCauseNames[] = {
     {Cause::kCertificate, "certificate"},
     {Cause::kServerBusy, "server_busy"},
     {Cause::kSourceChanged, "source_changed"},
+    {Cause::kListingOutdated, "listing_outdated"},
 };
 
 }  // namespace

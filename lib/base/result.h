@@ -46,6 +46,7 @@ enum class Cause {
   kCertificate,
   kServerBusy,
   kSourceChanged,
+  kListingOutdated,  // the same, but the engine expects a retry; see UrlSource::retry_key
 };
 
 // The name in JSON (docs/json.md). It is empty for kUnknown, and an unknown name parses as that.

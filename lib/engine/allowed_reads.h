@@ -1,7 +1,8 @@
 // AllowedReads: the objects that an origin has just let a caller read. It is never saved.
 // Thread-safe.
 //
-// Order of calls: begin() before the first request to the origin, then add() if all were allowed.
+// Order of calls: begin() before the first request to the origin, then add() for those that were
+// allowed.
 #pragma once
 
 #include <algorithm>

@@ -3,76 +3,134 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cstdlib>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "content/name_pattern.h"
 #include "engine/url_blob.h"
+#include "origin/document.h"
 #include "origin/object_checksums.h"
+#include "os/on_threads.h"
 #include "os/rooted.h"
 
 namespace p2p::engine {
 namespace {
 
+// Thread-safe.
 class ObjectSpool {
  public:
-  ObjectSpool(origin::Client& client, const origin::Listing& listing, std::filesystem::path folder)
-      : client_(client), listing_(listing), folder_(std::move(folder)) {
+  ObjectSpool(origin::Client& client, const origin::Listing& listing, const SpoolOptions& options)
+      : client_(client), listing_(listing), options_(options) {
     // Not every file system has O_TMPFILE.
-    std::string name = folder_ / ".p2p-spool-XXXXXX";
+    std::string name = options.folder / ".p2p-spool-XXXXXX";
     *file_ = Fd(mkostemp(name.data(), O_CLOEXEC));
     if (*file_) unlink(name.c_str());
   }
 
-  bool has_space(std::uint64_t bytes) const { return bytes <= kMaxSpooledBytes - size_; }
+  bool has_space(std::uint64_t bytes) const { return size_ + bytes <= kMaxSpooledBytes; }
 
   // Gives `object` the version that it has read.
-  Result<ObjectPlace> add(origin::Object& object, const std::stop_token& stop) {
+  Result<ObjectPlace> add(origin::Object& object) {
+    const origin::Request request = listing_.request_for({object.path});
+    if (!has_space(object.bytes())) {  // but it may have vanished
+      P2P_TRY(origin::get_first_byte(client_, request, {}, options_.stop));
+      return Error{ErrorCode::kLimit};
+    }
     std::optional<origin::Answer> first;
+    std::uint64_t start = 0, bytes = 0;
     origin::ReadHooks hooks;
-    hooks.on_answer = [&](const origin::Answer& answer) {
-      if (!first) first = answer;
-      return Status();
+    hooks.on_answer = [&](const origin::Answer& answer) -> Status {
+      if (first) return {};
+      first = answer;
+      if (!answer.file_bytes || !has_space(*answer.file_bytes)) return Error{ErrorCode::kLimit};
+      start = size_.fetch_add(*answer.file_bytes);
+      return {};
     };
-    std::uint64_t bytes = 0;
     const auto append = [&](ByteView more) -> Status {
-      if (!has_space(bytes + more.size())) return Error{ErrorCode::kLimit};
-      const auto offset = static_cast<off_t>(size_ + std::exchange(bytes, bytes + more.size()));
-      return write_all(file_->get(), more.data(), more.size(), offset, folder_);
+      if (bytes + more.size() > *first->file_bytes) return Error{};
+      P2P_TRY(options_.on_received(more.size()));
+      const auto offset = static_cast<off_t>(start + std::exchange(bytes, bytes + more.size()));
+      return write_all(file_->get(), more.data(), more.size(), offset, options_.folder);
     };
     origin::FileState state{.lacks_digest = true};
-    P2P_TRY(origin::read_file(client_, listing_.request_for({object.path}), state, 0, append, stop,
-                              {}, std::move(hooks)));
+    P2P_TRY(
+        origin::read_file(client_, request, state, 0, append, options_.stop, {}, std::move(hooks)));
     if (!first) return Error{};
     origin::Object read = origin::object_of(listing_, object.path, *first);
     if (read.state.bytes != bytes || read.path != object.path) return Error{};
     if (listing_.checksums) P2P_TRY(listing_.checksums->on_response(read, *first));
     object = std::move(read);
-    return ObjectPlace{source_, std::exchange(size_, size_ + bytes)};
+    return ObjectPlace{source_, start};
   }
 
  private:
   origin::Client& client_;
   const origin::Listing& listing_;
-  const std::filesystem::path folder_;
+  const SpoolOptions& options_;
   const std::shared_ptr<Fd> file_ = std::make_shared<Fd>();
   const std::shared_ptr<ObjectSource> source_ = std::make_shared<ObjectSource>(
       ObjectSource::Kind::kSpool,
-      [file = file_, folder = folder_](std::uint64_t offset, MutableBytes out,
-                                       const std::stop_token&) {
+      [file = file_, folder = options_.folder](std::uint64_t offset, MutableBytes out,
+                                               const std::stop_token&) {
         return read_all(file->get(), out.data(), out.size(), static_cast<off_t>(offset), folder);
       });
-  std::uint64_t size_ = 0;
+  std::atomic<std::uint64_t> size_ = 0;
 };
 
-std::string warning_of(const std::map<std::string, const char*>& changes) {
+// One object in the listings of all attempts. Null where it is not listed.
+struct Versions {
+  const origin::Object *first = nullptr, *last = nullptr;
+  origin::Object* now = nullptr;
+  bool is_fetched = false;  // the target lacks it
+  bool is_stale = false, is_read = false, is_missing = false;
+
+  bool differs_from(const origin::Object* earlier) const {
+    if (now == nullptr) return earlier != nullptr;
+    if (now->has_digest()) return false;
+    return earlier == nullptr
+               ? now->bytes() > 0
+               : earlier->state.etag != now->state.etag || earlier->modified != now->modified;
+  }
+  bool has_changed() const { return is_stale || differs_from(last); }
+};
+using VersionsByPath = std::map<std::string, Versions>;
+
+// A change spoils the chunks at both ends of its object, and moves the borders of all others. So
+// the download would need parts of its neighbours again, and these may change too by then.
+std::vector<Versions*> next_to_read(VersionsByPath& all, std::uint64_t chunk_bytes) {
+  std::set<Versions*> found;
+  const auto scan = [&](auto each, auto end) {
+    for (std::uint64_t distance = 2 * chunk_bytes; each != end; ++each) {
+      Versions& one = each->second;
+      if (one.has_changed()) distance = 0;
+      if (one.now == nullptr || !(one.is_fetched || one.has_changed())) continue;
+      const std::uint64_t bytes = one.now->bytes();
+      if (one.has_changed() || (distance < 2 * chunk_bytes && bytes > 0 && bytes <= chunk_bytes))
+        if (!one.is_read) found.insert(&one);
+      if (!one.has_changed()) distance += bytes;
+    }
+  };
+  scan(all.begin(), all.end());
+  scan(all.rbegin(), all.rend());
+  std::vector<Versions*> next(found.begin(), found.end());
+  std::ranges::sort(next, {}, [](const Versions* one) {
+    return std::pair(!one->has_changed(), one->now->bytes());
+  });
+  return next;
+}
+
+std::string warning_of(const VersionsByPath& all) {
   std::vector<std::string> names;
-  for (const auto& [path, how] : changes)
-    if (names.size() < kMaxNamedChanges) names.push_back(path + how);
-  if (changes.size() > names.size())
-    names.push_back(absl::StrCat("and ", changes.size() - names.size(), " more"));
+  std::size_t count = 0;
+  for (const auto& [path, one] : all)
+    if ((one.is_missing || one.differs_from(one.first)) && ++count <= kMaxNamedChanges)
+      names.push_back(path + (one.is_missing         ? " (listed, but not found)"
+                              : one.now == nullptr   ? " (deleted)"
+                              : one.first == nullptr ? " (new)"
+                                                     : ""));
+  if (count == 0) return "";
+  if (count > names.size()) names.push_back(absl::StrCat("and ", count - names.size(), " more"));
   return "these objects changed after the listing, so their files may not belong with the "
          "others: " +
          absl::StrJoin(names, ", ");
@@ -80,54 +138,79 @@ std::string warning_of(const std::map<std::string, const char*>& changes) {
 
 }  // namespace
 
-Result<ObjectChanges> spool_changes(origin::Client& client, origin::Listing& listing,
-                                    const origin::Listing& first,
-                                    const std::filesystem::path& folder,
-                                    const std::stop_token& stop) {
-  std::map<std::string_view, const origin::Object*> before;
-  for (const origin::Object& object : first.objects)
-    if (!object.path.ends_with('/')) before[object.path] = &object;
-  std::map<std::string, const char*> named;
-  std::vector<origin::Object*> changed;
-  for (origin::Object& object : listing.objects) {
-    const auto old = before.extract(object.path);
-    if (object.path.ends_with('/') || object.has_digest() ||
-        (old && old.mapped()->state.etag == object.state.etag &&
-         old.mapped()->modified == object.modified) ||
-        (!old && object.bytes() == 0))
-      continue;
-    named[object.path] = old ? "" : " (new)";
-    changed.push_back(&object);
-  }
-  for (const auto& [path, object] : before) named[std::string(path)] = " (deleted)";
+bool count_failure(Attempts& attempts, Error& why) {
+  attempts.stale = attempts.fetched->stale_paths();
+  // A download that several commands share reports to the listing of one.
+  if (attempts.stale.empty()) attempts.stale.emplace();
+  std::size_t count = 0;
+  for (const std::string& path : attempts.stale)
+    if (++attempts.failures[path] >= kMaxObjectAttempts && ++count <= kMaxNamedChanges &&
+        !path.empty())
+      absl::StrAppend(&why.message, count == 1 ? ". To leave out what keeps changing, pass" : "",
+                      " --except ", exclude_argument(local_path(path)));
+  return count == 0;
+}
 
-  std::ranges::stable_sort(changed, {}, &origin::Object::bytes);
-  ObjectSpool spool(client, listing, folder);
-  ObjectChanges changes;
-  std::size_t unread = 0;
-  for (origin::Object* const object : changed) {
-    const bool fits =
-        changes.spooled.size() < kMaxSpooledObjects && spool.has_space(object->bytes());
-    const auto place = fits ? spool.add(*object, stop) : Error{};
-    if (place) {
-      changes.spooled[object->path] = *place;
-    } else if (place.error().cause == Cause::kNotFound && listing.is_folder) {
-      named[object->path] = " (deleted)";
-      object->state.bytes.reset();
-    } else if (stop.stop_requested() || place.error().code == ErrorCode::kUnreachable) {
-      return place.error();
-    } else if (++unread <= kMaxNamedChanges && listing.is_folder) {
-      absl::StrAppend(&changes.advice,
-                      unread == 1 ? ". To leave out what keeps changing, pass" : "", " --except ",
-                      exclude_argument(local_path(object->path)));
-    }
+Result<std::string> spool_changes(origin::Client& client, origin::Listing& listing,
+                                  Attempts& attempts, const SpoolOptions& options) {
+  VersionsByPath all;
+  std::uint64_t fetched_bytes = 0;
+  for (const origin::Object& object : attempts.first->objects) all[object.path].first = &object;
+  for (const origin::Object& object : attempts.last->objects) all[object.path].last = &object;
+  for (const origin::Object& object : attempts.fetched->objects) {
+    all[object.path].is_fetched = true;
+    fetched_bytes += object.bytes();
   }
+  for (origin::Object& object : listing.objects) {
+    Versions& one = all[object.path];
+    one.now = &object;
+    one.is_stale = attempts.stale.contains(object.path) && !object.has_digest();
+    if (one.is_stale || one.last == nullptr) attempts.spooled.erase(object.path);
+    one.is_read = attempts.spooled.contains(object.path);
+    if (one.is_read) object = *one.last;
+  }
+  std::erase_if(all, [](const auto& each) { return each.first.ends_with('/'); });
+
+  ObjectSpool spool(client, listing, options);
+  std::mutex mutex;
+  Status outcome, missing;
+  const auto read = [&](Versions& one) {
+    one.is_read = true;
+    if (!one.has_changed() && !spool.has_space(one.now->bytes())) return true;
+    const auto place = spool.add(*one.now);
+    const std::lock_guard lock(mutex);
+    if (place) {
+      attempts.spooled[one.now->path] = *place;
+    } else if (place.error().cause == Cause::kNotFound && listing.is_folder) {
+      missing = place.error();
+      one.is_missing = true;
+      std::exchange(one.now, nullptr)->state.bytes.reset();
+    } else if (options.stop.stop_requested() || place.error().code == ErrorCode::kUnreachable) {
+      outcome = place.error();
+    }
+    return outcome.has_value();
+  };
+  // A neighbour may turn out to have changed too.
+  for (std::vector<Versions*> round;
+       !(round = next_to_read(all, blob_chunk_bytes(fetched_bytes))).empty();) {
+    std::atomic<std::size_t> next = 0;
+    on_threads(options.connections, round.size(), [&] {
+      for (std::size_t i = next++; i < round.size(); i = next++)
+        if (!read(*round[i])) next = round.size();
+    });
+    P2P_TRY(outcome);
+  }
+  // A server that finds none of its objects says nothing about any of them.
+  if (std::ranges::none_of(listing.objects,
+                           [](const auto& each) { return each.state.bytes.value_or(0) > 0; }))
+    P2P_TRY(missing);
+  for (const auto& [path, one] : all)
+    if (listing.checksums && one.now != nullptr && !one.has_changed())
+      listing.checksums->inherit(*attempts.last->checksums, *one.now);
+  const std::string warning = warning_of(all);
   std::erase_if(listing.objects, [](const origin::Object& each) { return !each.state.bytes; });
-  if (!named.empty())
-    changes.warning = listing.is_folder
-                          ? warning_of(named)
-                          : listing.name + " changed while it was read; fetching its new version";
-  return changes;
+  if (listing.is_folder || warning.empty()) return warning;
+  return listing.name + " changed while it was read; fetching its new version";
 }
 
 }  // namespace p2p::engine

@@ -1,4 +1,7 @@
-// A retried download first reads the bucket's objects that changed during the previous attempt.
+// The attempts to fetch from a bucket whose objects change. An attempt reads all objects but those
+// that have changed since its listing, and fails. The next one lists again, and first reads what
+// the download would still need into a spool, each object by one request and in whichever version
+// it has then. A spooled object is not read again, so the attempts end while producers go on.
 #pragma once
 
 #include <filesystem>
@@ -9,24 +12,37 @@
 
 namespace p2p::engine {
 
-// Beyond these, the smallest objects are spooled, and the others are read as they are listed.
-inline constexpr std::size_t kMaxSpooledObjects = 1000;
+// For each attempt. Beyond it, the smallest objects are spooled, and the others are read as listed.
 inline constexpr std::uint64_t kMaxSpooledBytes = std::uint64_t{256} * 1024 * 1024;
+// A fetch fails once one object has changed during this many attempts.
+inline constexpr unsigned kMaxObjectAttempts = 5;
 // A warning only counts further objects.
 inline constexpr std::size_t kMaxNamedChanges = 100;
 
-struct ObjectChanges {
-  std::string warning;  // empty if nothing has changed
-  std::string advice;   // ends the message, should this attempt fail too
-  ObjectPlaces spooled;
+// What the attempts of one command pass on.
+struct Attempts {
+  // `fetched` has those objects of `last` that the target lacked.
+  std::shared_ptr<const origin::Listing> first, last, fetched;
+  ContentId content = {};  // of `fetched`
+  std::set<std::string> stale = {};
+  std::map<std::string, unsigned> failures = {};  // by object
+  ObjectPlaces spooled = {};
+  std::vector<Digest> allowed = {};  // the sorted keys of objects that the caller may read
 };
 
-// Finds the objects that differ from the `first` listing. They may well change again before the
-// download gets to them, so it reads each by one request into a nameless file in `folder`, and
-// puts that version into `listing`. Blocks.
-Result<ObjectChanges> spool_changes(origin::Client& client, origin::Listing& listing,
-                                    const origin::Listing& first,
-                                    const std::filesystem::path& folder,
-                                    const std::stop_token& stop);
+// Counts a failure with Cause::kSourceChanged. If it is final, this returns false and adds advice.
+bool count_failure(Attempts& attempts, Error& why);
+
+struct SpoolOptions {
+  std::filesystem::path folder;  // gets a nameless file
+  unsigned connections = 1;
+  std::function<Status(std::size_t bytes)> on_received = [](std::size_t) { return Status(); };
+  std::stop_token stop = {};
+};
+
+// Prepares the next attempt: puts the spooled versions into its `listing`, and removes objects
+// that have vanished. Returns a warning, unless all objects are those of the first listing. Blocks.
+Result<std::string> spool_changes(origin::Client& client, origin::Listing& listing,
+                                  Attempts& attempts, const SpoolOptions& options);
 
 }  // namespace p2p::engine

@@ -34,8 +34,13 @@ struct UrlSource {
   std::string url;
   std::optional<Sha256> sha256 = std::nullopt;
   std::shared_ptr<const origin::Caller> caller = nullptr;  // null: no credentials or settings
-  bool is_retry = false;  // the same request has just failed with Cause::kSourceChanged
+  bool is_retry = false;  // the same request has just failed since an object has changed
+  // A random number of a command that retries for as long as it gets Cause::kListingOutdated. Its
+  // attempts then build on each other. Or 0.
+  std::uint64_t retry_key = 0;
 };
+
+inline std::uint64_t new_retry_key() { return get_u64(Secret::random().view().data()) | 1; }
 
 // A name or an id, as `p2p list` shows it.
 struct StoredSource {

@@ -240,14 +240,6 @@ FileIds ids_of(const BlobSource& blob) {
   return std::make_shared<std::vector<FileId>>(1, FileId::of_digest(blob.digest));
 }
 
-Error as_change(const origin::Listing& listing, const Error& failure) {
-  if (!listing.has_access_by_object || failure.cause != Cause::kNotFound) return failure;
-  return {ErrorCode::kCorrupt,
-          "a listed object is gone: " + failure.message +
-              ". If it stays in the listing, leave it out with --except",
-          Cause::kSourceChanged};
-}
-
 std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob) {
   if (blob.listing) return blob.listing;
   origin::Listing listing{blob.origin};

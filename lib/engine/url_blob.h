@@ -39,9 +39,6 @@ Checksum digest_of(const origin::Object& object);
 // Null if only the chunk hashes of a peer can identify the files.
 FileIds ids_of(const BlobSource& blob);
 
-// Makes an object that has vanished from a bucket's listing a Cause::kSourceChanged.
-Error as_change(const origin::Listing& listing, const Error& failure);
-
 // The listing by which a download reads and checks the blob.
 std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob);
 

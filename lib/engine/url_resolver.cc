@@ -12,7 +12,6 @@
 #include "engine/background_jobs.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
-#include "engine/changed_objects.h"
 #include "engine/download/origin_reader.h"
 #include "engine/network.h"
 #include "engine/notes.h"
@@ -34,7 +33,7 @@ namespace {
 constexpr Duration kWaitReportInterval = std::chrono::seconds(1);
 constexpr Duration kListingRetryPause = std::chrono::seconds(1);
 constexpr Duration kNextAttemptTime = std::chrono::minutes(1);
-constexpr unsigned kMaxAccessChecks = 32;  // at once
+constexpr unsigned kMaxResolverConnections = 32;  // of one request
 
 // On the disk that gets the file, since /var/tmp may be small.
 std::filesystem::path spool_folder(const Context& context, const Request& request) {
@@ -166,9 +165,8 @@ class UrlResolver::Resolution {
   void start() {
     consumer_->on_close = [this] { stop_.request_stop(); };
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
-    if (const auto found = resolver_.outdated_.find(selection_);
-        found != resolver_.outdated_.end() && source_.is_retry)
-      outdated_ = found->second;
+    if (auto earlier = source_.is_retry ? resolver_.outdated_.extract(key_) : Earlier())
+      *attempts_ = std::move(earlier.mapped());
     // Only the server can say that a file is public. Until it has, credentials must not fill a
     // public entry.
     const bool is_public = has_digest_on_web() && !has_credentials();
@@ -181,6 +179,8 @@ class UrlResolver::Resolution {
   }
 
  private:
+  using Earlier = decltype(outdated_)::node_type;
+
   bool has_digest_on_web() const {
     return source_.sha256 && origin::scheme_of(source_.url) == origin::Scheme::kWeb;
   }
@@ -266,7 +266,7 @@ class UrlResolver::Resolution {
     for (const std::string& warning : UnmatchedPatterns(found.unmatched).warnings(source_.url))
       consumer_->warn(warning);
     listing_ = std::make_shared<origin::Listing>(std::move(found.listing));
-    if (outdated_.first_listing) return spool_changed_objects();
+    if (attempts_->first) return spool_changed_objects();
     if (listing_->is_folder || listing_->objects.front().state.bytes) return make_blob();
     if (!source_.sha256 || listing_->needs_credentials) return spool();
     ask_peers([this](std::optional<std::uint64_t> bytes) {
@@ -277,28 +277,52 @@ class UrlResolver::Resolution {
 
   void spool_changed_objects() {
     activity_ = "reading the changed objects of ";
-    jobs_.run<ObjectChanges>(
-        [client = context_.origins, listing = listing_, first = outdated_.first_listing,
-         folder = spool_folder(context_, request_), stop = stop_.get_token()] {
-          return spool_changes(*client, *listing, *first, folder, stop);
+    jobs_.run<std::string>(
+        [client = context_.origins, listing = listing_, attempts = attempts_,
+         options = SpoolOptions{spool_folder(context_, request_), connections(), throttle(),
+                                stop_.get_token()}] {
+          return spool_changes(*client, *listing, *attempts, options);
         },
-        [this](Result<ObjectChanges> changes) {
-          if (!changes) return end(changes.error());
-          changes_ = *std::move(changes);
-          if (!changes_.warning.empty()) consumer_->warn(changes_.warning);
+        [this](const Result<std::string>& warning) {
+          if (!warning) return end(warning.error());
+          if (!warning->empty()) consumer_->warn(*warning);
           make_blob();
         });
   }
 
   void prepare_next_attempt(const BlobSource& blob) {
+    if (!attempts_->first) attempts_->first = blob.listing;
+    if (!is_delta_) attempts_->last = blob.listing;
+    attempts_->fetched = blob.listing;
     consumer_->on_source_changed = resolver_.lifetime_.guard(
-        [&resolver = resolver_, &consumer = *consumer_, selection = selection_,
-         advice = changes_.advice,
-         first = outdated_.first_listing ? outdated_.first_listing : blob.listing](Error& why) {
-          resolver.outdated_[selection] = {first, consumer.content};
+        [&resolver = resolver_, &consumer = *consumer_, key = key_, own = attempts_](Error& why) {
+          if (!count_failure(*own, why)) return;
+          // Without a retry key, another command may get this, and must read for itself.
+          Attempts& next = resolver.outdated_[key] =
+              key.second != 0 ? *own : Attempts{own->first, own->first, own->first,
+                                                {},         own->stale, own->failures};
+          next.content = consumer.content;
           resolver.outdated_timer_.arm(net::Loop::now() + kNextAttemptTime);
-          why.message += advice;
+          if (key.second != 0) why.cause = Cause::kListingOutdated;
         });
+  }
+
+  unsigned connections() const {
+    return static_cast<unsigned>(
+        net::lower_limit(std::min(kMaxResolverConnections, context_.origin_host->connections),
+                         request_.limits.origin_connections));
+  }
+
+  // The result counts received bytes, and waits for the download limits.
+  std::function<Status(std::size_t)> throttle() const {
+    const auto bandwidth =
+        std::make_shared<net::Bandwidth>(context_.network.node().transport().bandwidth());
+    bandwidth->set_limits(request_.limits, net::Loop::now());
+    return [throttle = std::make_shared<net::BlockingThrottle>(bandwidth),
+            stop = stop_.get_token()](std::size_t bytes) {
+      return throttle->receive(bytes, stop) ? Status()
+                                            : Error{ErrorCode::kInterrupted, "interrupted"};
+    };
   }
 
   // Chunks need the length, and only the end of the body tells it.
@@ -306,13 +330,10 @@ class UrlResolver::Resolution {
     const std::filesystem::path folder = spool_folder(context_, request_);
     const std::uint64_t limit =
         context_.evictor != nullptr ? context_.evictor->limits().max_bytes : 0;
-    const auto bandwidth =
-        std::make_shared<net::Bandwidth>(context_.network.node().transport().bandwidth());
-    bandwidth->set_limits(request_.limits, net::Loop::now());
     jobs_.run<bool>(
         [client = context_.origins, listing = listing_, folder, limit, spooled = spooled_,
-         name = display_name(source_.url), stop = stop_.get_token(), bandwidth]() -> Result<bool> {
-          net::BlockingThrottle throttle(bandwidth);
+         name = display_name(source_.url), stop = stop_.get_token(),
+         wait = throttle()]() -> Result<bool> {
           const auto on_received = [&](std::size_t bytes) -> Status {
             const std::uint64_t total = *spooled += bytes;
             if (!has_spool_space(folder, total - bytes, total, limit))
@@ -320,8 +341,7 @@ class UrlResolver::Resolution {
                   ErrorCode::kDiskFull,
                   absl::StrCat("no space for ", name, ": the server sent no Content-Length, and ",
                                "it has at least ", format_bytes(total))};
-            return throttle.receive(bytes, stop) ? Status()
-                                                 : Error{ErrorCode::kInterrupted, "interrupted"};
+            return wait(bytes);
           };
           P2P_TRY(origin::spool_file(*client, *listing, folder, on_received, stop));
           return true;
@@ -337,11 +357,10 @@ class UrlResolver::Resolution {
 
   void on_blob(BlobSource blob) {
     if (is_delta_) blob.name += kChangedFiles;
-    if (!is_delta_ && origin::scheme_of(source_.url) == origin::Scheme::kBucket)
-      prepare_next_attempt(blob);
+    if (blob.listing->bucket) prepare_next_attempt(blob);
     // The run after a failure may leave out the object that has caused it.
     if (blob.folder) blob.selection = selection_of(source_, {request_.part.only, {}});
-    if (!changes_.spooled.empty()) blob.spooled = std::make_shared<ObjectPlaces>(changes_.spooled);
+    blob.spooled = {attempts_, &attempts_->spooled};
     BlobSource dated = blob;
     const std::string why_alone = apply_trust(blob);
     if (const Transfer* const same = stored(blob);
@@ -427,7 +446,8 @@ class UrlResolver::Resolution {
     std::vector<std::size_t> objects;
     for (ChunkIndex i = 0; blob.listing->has_access_by_object && i < held.size(); ++i)
       if (const origin::Object& object = blob.listing->objects[i];
-          !held.test(i) && object.bytes() > 0 && !changes_.spooled.contains(object.path))
+          !held.test(i) && object.bytes() > 0 && !attempts_->spooled.contains(object.path) &&
+          !std::ranges::binary_search(attempts_->allowed, (*blob.ids)[i].key))
         objects.push_back(i);
     // The download itself checks each object then. An agent may go on with the credentials of a
     // later caller.
@@ -437,32 +457,32 @@ class UrlResolver::Resolution {
       });
     if (objects.empty() || request_.demand == Demand::kManifest) return end(blob);
     activity_ = "checking access to the objects of ";
-    const auto most =
-        net::lower_limit(context_.origin_host->connections, request_.limits.origin_connections);
     jobs_.run<BlobSource>(
         [client = context_.origins, blob = std::move(blob), objects, options = waiting_options(),
-         allowed = resolver_.allowed_,
-         connections = std::min(kMaxAccessChecks,
-                                static_cast<unsigned>(most))]() mutable -> Result<BlobSource> {
+         allowed = resolver_.allowed_, attempts = attempts_,
+         connections = connections()]() mutable -> Result<BlobSource> {
           // Only a bucket reports its refusals, and has keys that name the object's location.
           const auto& bucket = blob.listing->bucket;
           const Digest caller = bucket ? bucket->identity() : Digest();
           const auto now = AllowedReads::Clock::now();
-          std::vector<Digest> keys;
+          const auto key_of = [&](std::size_t i) { return bucket ? (*blob.ids)[i].key : Digest(); };
           std::erase_if(objects, [&](std::size_t i) {
-            const Digest& key = (*blob.ids)[i].key;
-            if (!bucket || key == Digest()) return false;
-            if (allowed->has(caller, key, now)) return true;
-            keys.push_back(key);
-            return false;
+            if (key_of(i) == Digest() || !allowed->has(caller, key_of(i), now)) return false;
+            attempts->allowed.push_back(key_of(i));
+            return true;
           });
-          if (objects.empty()) return blob;
-          const std::uint64_t check = allowed->begin(caller, now);
-          if (const Status checked = origin::check_object_access(*client, *blob.listing, objects,
-                                                                 connections, options);
-              !checked)
-            return as_change(*blob.listing, checked.error());
+          const std::uint64_t check = objects.empty() ? 0 : allowed->begin(caller, now);
+          const Status checked =
+              origin::check_object_access(*client, *blob.listing, objects, connections, options);
+          std::vector<Digest> keys;
+          if (checked || checked.error().cause == Cause::kSourceChanged)
+            for (const auto stale = blob.listing->stale_paths(); const std::size_t i : objects)
+              if (key_of(i) != Digest() && !stale.contains(blob.listing->objects[i].path))
+                keys.push_back(key_of(i));
           allowed->add(check, keys);
+          attempts->allowed.insert(attempts->allowed.end(), keys.begin(), keys.end());
+          std::ranges::sort(attempts->allowed);
+          P2P_TRY(checked);
           return blob;
         },
         [this](const Result<BlobSource>& allowed) {
@@ -503,7 +523,7 @@ class UrlResolver::Resolution {
   void end(const Result<BlobSource>& blob) {
     const auto consumer = consumer_;
     Context& context = context_;
-    const ContentId earlier = outdated_.content;
+    const ContentId earlier = attempts_->content;
     const auto done = std::exchange(done_, nullptr);
     consumer->on_close = nullptr;
     resolver_.pending_.remove_if([this](const Resolution& each) { return &each == this; });
@@ -520,10 +540,10 @@ class UrlResolver::Resolution {
   const std::shared_ptr<Consumer> consumer_;
   const Request& request_;
   const UrlSource source_;
-  const std::uint64_t selection_ = selection_of(source_, request_.part);
+  const std::pair<std::uint64_t, std::uint64_t> key_{selection_of(source_, request_.part),
+                                                     source_.retry_key};
   std::function<void()> done_;
-  Outdated outdated_;  // without a listing, unless this is a further attempt
-  ObjectChanges changes_;
+  const std::shared_ptr<Attempts> attempts_ = std::make_shared<Attempts>();
   std::shared_ptr<origin::Listing> listing_;
   std::optional<UrlListing> recalled_;  // stands in for a hub that is down
   std::vector<std::string> unmatched_;  // see ObjectList

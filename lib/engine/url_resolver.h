@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "engine/allowed_reads.h"
+#include "engine/changed_objects.h"
 #include "engine/contents.h"
 #include "engine/request.h"
 #include "net/disk_thread.h"
@@ -48,12 +49,8 @@ class UrlResolver {
   Contents& contents_;
   Notes& notes_;
   const std::shared_ptr<AllowedReads> allowed_ = std::make_shared<AllowedReads>();
-  // By selection: downloads that have just failed since an object has changed.
-  struct Outdated {
-    std::shared_ptr<const origin::Listing> first_listing;
-    ContentId content;
-  };
-  std::map<std::uint64_t, Outdated> outdated_;
+  // By selection and retry key: downloads that have just failed since an object has changed.
+  std::map<std::pair<std::uint64_t, std::uint64_t>, Attempts> outdated_;
   net::Timer outdated_timer_{context_.loop, [this] { outdated_.clear(); }};
   net::Lifetime lifetime_;
   net::DiskThread threads_{kThreads};

@@ -73,7 +73,9 @@ class Lister {
     const auto file = std::find_if(objects.begin(), objects.end(),
                                    [](const Object& each) { return !each.path.ends_with('/'); });
     if (options_.checks_access && file != objects.end())
-      P2P_TRY(get(get_first_byte, bucket_.request(url_.key + file->path)));
+      if (const auto read = get(get_first_byte, bucket_.request(url_.key + file->path));
+          !read && read.error().cause != Cause::kNotFound)
+        return read.error();
     return objects;
   }
 

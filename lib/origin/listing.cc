@@ -78,6 +78,19 @@ Request Listing::request_for(const Object& object) const {
   return one;
 }
 
+Error Listing::on_failed(const Object& object, Error why) const {
+  if (has_access_by_object && why.cause == Cause::kNotFound)
+    why = {ErrorCode::kCorrupt, "a listed object is gone: " + why.message, Cause::kSourceChanged};
+  const std::lock_guard lock(stale->mutex);
+  if (why.cause == Cause::kSourceChanged) stale->paths.insert(object.path);
+  return why;
+}
+
+std::set<std::string> Listing::stale_paths() const {
+  const std::lock_guard lock(stale->mutex);
+  return stale->paths;
+}
+
 Status check_object_access(Client& client, const Listing& listing,
                            const std::vector<std::size_t>& objects, unsigned connections,
                            const ListOptions& options) {
@@ -87,11 +100,13 @@ Status check_object_access(Client& client, const Listing& listing,
   Status outcome;
   const auto check = [&] {
     for (std::size_t i = next++; i < count; i = next++) {
-      Status allowed = check_one_object(client, listing, listing.objects[objects[i]], options);
+      const Object& object = listing.objects[objects[i]];
+      const Status allowed = check_one_object(client, listing, object, options);
       if (allowed) continue;
-      next = count;
+      const Error why = listing.on_failed(object, allowed.error());
+      if (why.cause != Cause::kSourceChanged) next = count;
       const std::lock_guard lock(mutex);
-      if (outcome) outcome = std::move(allowed);
+      if (outcome || outcome.error().cause == Cause::kSourceChanged) outcome = why;
     }
   };
   on_threads(connections, count, check);

@@ -4,7 +4,9 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <optional>
+#include <set>
 #include <stop_token>
 #include <string>
 #include <vector>
@@ -48,6 +50,12 @@ struct HubTree {
 // About 30,000 files. A longer list is not kept.
 inline constexpr std::size_t kMaxHubTreeBytes = std::size_t{4} * 1024 * 1024;
 
+// The paths of the objects whose listed version has turned out to be gone.
+struct StaleObjects {
+  std::mutex mutex;
+  std::set<std::string> paths;
+};
+
 struct Listing {
   Request request;  // for the single file; or for the folder, with a URL that ends in '/'
   // Names the file or folder in the same way for all callers, whatever their credentials.
@@ -65,9 +73,14 @@ struct Listing {
   std::shared_ptr<const HubTree> tree =
       nullptr;                               // null unless the hub has just listed public files
   std::shared_ptr<Bucket> bucket = nullptr;  // null unless the origin is an object store
+  std::shared_ptr<StaleObjects> stale = std::make_shared<StaleObjects>();
 
   // With an ETag, the object's request is for that version only.
   Request request_for(const Object& object) const;
+  // Call it when that request has failed. If the object has changed or vanished, it becomes stale,
+  // and the error gets Cause::kSourceChanged. Thread-safe.
+  Error on_failed(const Object& object, Error why) const;
+  std::set<std::string> stale_paths() const;
 };
 
 // The object at `path` as a listing of its store would state it, from a successful response to its
@@ -106,7 +119,7 @@ Result<Listing> list_hub(Client& client, const std::string& url, const Caller& c
 
 // An object store may let a caller list objects that it may not read.
 // Asks the origin whether the caller may read these objects, and for their checksums, over this
-// many connections. Blocks.
+// many connections. A changed object is reported only if all others may be read. Blocks.
 Status check_object_access(Client& client, const Listing& listing,
                            const std::vector<std::size_t>& objects, unsigned connections,
                            const ListOptions& options);

@@ -206,6 +206,12 @@ std::optional<ObjectChecksums::Expected> ObjectChecksums::known(const Object& ob
   return known_[object.path].expected;
 }
 
+void ObjectChecksums::inherit(ObjectChecksums& earlier, const Object& object) {
+  const std::scoped_lock lock(mutex_, earlier.mutex_);
+  if (const auto found = earlier.known_.find(object.path); found != earlier.known_.end())
+    known_.insert(*found);
+}
+
 Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Request& request,
                                                         const Object& object,
                                                         const ListOptions& options) {

@@ -50,6 +50,8 @@ class ObjectChecksums {
   // Blocks, unless a response has settled it. kCorrupt if the object was replaced or deleted.
   Result<Expected> find(Client& client, const Request& request, const Object& object,
                         const ListOptions& options);
+  // Takes over what `earlier` knows of this version of an object.
+  void inherit(ObjectChecksums& earlier, const Object& object);
   // The next way to compute the checksum, after a mismatch with a tentative one. Blocks.
   Result<Expected> reconsider(Client& client, const Request& request, const Object& object,
                               Expected tried, const ListOptions& options);

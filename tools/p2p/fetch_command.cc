@@ -143,7 +143,7 @@ class FetchRun {
 
   Status run() {
     P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
-    open(job_.request);
+    open(job_.first_listing());
     on_interrupt(loop_, [this] {
       is_interrupted_ = true;
       if (stream_) return end(Error{ErrorCode::kInterrupted, "interrupted"});

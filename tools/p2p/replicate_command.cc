@@ -53,7 +53,7 @@ std::string with_patterns(std::string name, const PartPatterns& part) {
 class UrlRead {
  public:
   UrlRead(const Job& job, const ReadContext& context) : job_(job), context_(context) {
-    open(job.request);
+    open(job.first_listing());
   }
   void interrupt() { handle_->interrupt(); }
 

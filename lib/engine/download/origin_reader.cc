@@ -11,7 +11,6 @@
 
 #include "base/units.h"
 #include "crypto/digest.h"
-#include "engine/url_blob.h"
 #include "net/chunk_buffer.h"
 #include "net/log.h"
 #include "origin/object_checksums.h"
@@ -205,7 +204,7 @@ bool OriginReader::Connection::can_recover(const Error& failure) {
     job_->keeps_redirects &= has_advanced;
     return true;
   }
-  if (const Error why = as_change(*config_.listing, failure);
+  if (const Error why = config_.listing->on_failed(object(), failure);
       config_.listing->bucket && why.cause == Cause::kSourceChanged) {
     job_->on_changed(lease_.range.object, why);
     return true;
