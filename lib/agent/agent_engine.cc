@@ -50,6 +50,8 @@ FetchRequest request_for(const Client& client, const engine::Request& request,
   if (!client.knows("fetch", "compare")) fetch.compare = false;
   if (!client.knows("fetch", "default_login")) fetch.default_login.clear();
   fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
+  if (std::error_code ignored; fetch.only_copy && fetch.compare && client.knows("fetch", "output"))
+    fetch.output = std::filesystem::absolute(request.target->output.value_or("."), ignored);
   if (fetch.caller && fetch.caller->headers.empty() &&
       origin::scheme_of(*fetch.url) == origin::Scheme::kWeb && !client.knows("fetch", "caller"))
     fetch.caller.reset();

@@ -68,6 +68,7 @@ struct FetchRequest {
   std::optional<std::vector<Layout>> older;
   bool compare = false, only_copy = false, is_retry = false;
   std::uint64_t retry_key = 0;
+  std::string output;  // absolute; of an only copy that is compared
   // Released commands take any event that they do not know for the last one.
   bool tell_waiting = false, tell_open = false, tell_queued = false;
   std::optional<bool> store_only;  // it has no target, and does not read; not said before 0.3
@@ -76,7 +77,7 @@ struct FetchRequest {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
              compare, only_copy, tell_waiting, tell_open);
     P2P_KEYS(kHint, tell_queued, store_only);
-    P2P_KEYS(kSparse, is_retry, retry_key);
+    P2P_KEYS(kSparse, is_retry, retry_key, output);
     option_fields(f, r.options);
   }
   static void option_fields(auto& f, engine::Request& r) {

@@ -1,5 +1,8 @@
 #include "agent/fetch_service.h"
 
+#include <sys/socket.h>
+#include <unistd.h>
+
 #include <map>
 #include <nlohmann/json.hpp>
 
@@ -24,6 +27,13 @@ namespace {
 constexpr Duration kOlderReadTimeout = std::chrono::seconds(10);
 constexpr std::size_t kMaxInlineManifestBytes = 4096;
 constexpr Duration kAdmissionInterval = std::chrono::seconds(1);
+
+bool may_change_store(const Fd& client) {
+  ucred user{};
+  socklen_t bytes = sizeof user;
+  return getsockopt(client.get(), SOL_SOCKET, SO_PEERCRED, &user, &bytes) == 0 &&
+         (user.uid == 0 || user.uid == geteuid());
+}
 
 class FetchSession;
 // By their tokens, which are random: a token opens one content to the client that requested it.
@@ -69,6 +79,7 @@ class FetchSession : public Session {
         id ? send("done", {.id = *id}) : tell_(id.error());
       }));
     compares_ = is_url && fetch.compare;
+    if (!admit_) request_.only_copy_at = fetch.output;
     if (fetch.older) older_layouts_ = *fetch.older;
     // A released command does not say whether it has a target.
     request_.accepts_only_copy = !fetch.store_only.value_or(!admit_ && !fetch.options.reads);
@@ -104,6 +115,7 @@ class FetchSession : public Session {
   void on_supply_channel(Fd socket) {
     if (handle_ || !send_greeting(socket, {})) return;
     if (compares_) {
+      request_.is_trusted = may_change_store(socket);
       request_.compare = [channel = std::make_shared<Fd>(std::move(socket))](
                              const ObjectList& objects, const std::stop_token& stop) {
         return request_comparison(*channel, objects, stop);

@@ -17,6 +17,7 @@
 #include "net/bandwidth.h"
 #include "origin/client.h"
 #include "storage/old_contents.h"
+#include "storage/shared_files.h"
 #include "storage/store.h"
 
 namespace p2p::origin {
@@ -76,6 +77,7 @@ struct BlobSource {
   // For an only copy: the ids of the objects that its target has already, and empty ones for the
   // others. May be null.
   FileIds held = nullptr;
+  std::shared_ptr<const FileSource> held_files = nullptr;  // those that no entry has; may be null
   // The objects that were read with the listing, by path. May be null.
   std::shared_ptr<const std::map<std::string, ObjectPlace>> spooled = nullptr;
 
@@ -156,6 +158,10 @@ struct Request {
 
   // With a cache: gets the chunks as they arrive.
   std::shared_ptr<RemoteTarget> remote_target = nullptr;
+  // Target::output of an only copy that is compared, if the command has said it.
+  std::filesystem::path only_copy_at = {};
+  // The caller could change the cache's files anyway, so `compare` is evidence for peers too.
+  bool is_trusted = false;
   // The caller only copies or checks the data, so the target of a `--copy none` will do for it.
   bool accepts_only_copy = false;
 

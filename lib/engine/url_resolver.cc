@@ -61,19 +61,21 @@ std::uint64_t selection_of(const UrlSource& source, const PartPatterns& part) {
 
 struct Comparison {
   Bitfield held;           // the objects that the target has
-  bool is_cached = false;  // the cache has all of those too
+  bool is_cached = false;  // the cache has all of those too, or `held_files` has the others
+  std::shared_ptr<const FileSource> held_files = nullptr;
 };
 
-bool have_objects(const std::vector<FileSource>& sources, const FileIds& ids,
-                  const Bitfield& which) {
-  if (sources.empty()) return which.none();
-  std::set<Digest> missing;
-  for (ChunkIndex i = which.next_set(0); i < which.size(); i = which.next_set(i + 1))
-    missing.insert((*ids)[i].key);
+// Those of `which` that no source has.
+Bitfield missing_in(const std::vector<FileSource>& sources, const FileIds& ids, Bitfield which) {
+  std::multimap<Digest, ChunkIndex> missing;
+  for (ChunkIndex i = which.next_set(0); i < which.size() && !sources.empty();
+       i = which.next_set(i + 1))
+    missing.emplace((*ids)[i].key, i);
   for (const FileSource& source : sources)
     for (std::size_t i = 0; i < source.index->size() && !missing.empty(); ++i)
-      if (const Digest& key = (*source.index)[i].key; source.offers(key)) missing.erase(key);
-  return missing.empty();
+      if (const Digest& key = (*source.index)[i].key; source.offers(key))
+        while (const auto found = missing.extract(key)) which.reset(found.mapped());
+  return which;
 }
 
 std::shared_ptr<const Manifest> manifest_of(const BlobSource& blob) {
@@ -391,11 +393,18 @@ class UrlResolver::Resolution {
       return resolver_.contents_.sources_for(wanted, consumer_->wants_only_copy());
     };
     const std::vector<FileSource> sources = find_sources();
+    const bool serves_target = consumer_->wants_only_copy() && !blob.is_alone &&
+                               !(stored(blob) != nullptr && stored(blob)->entry().is_complete());
     jobs_.run<Comparison>(
         [compare = request_.compare, objects = ObjectList{manifest_of(blob), blob.ids, unmatched_},
+         output = serves_target ? request_.only_copy_at : "", is_trusted = request_.is_trusted,
          sources, stop = stop_.get_token()]() -> Result<Comparison> {
           P2P_ASSIGN(const Bitfield held, compare(objects, stop));
-          return Comparison{held, have_objects(sources, objects.ids, held)};
+          const Bitfield missing = missing_in(sources, objects.ids, held);
+          if (missing.none() || !output.is_absolute()) return Comparison{held, missing.none()};
+          const auto files = source_of_target(intended_place(output, *objects.manifest), objects,
+                                              missing, is_trusted, stop);
+          return Comparison{held, files != nullptr, files};
         },
         [this, blob, find_sources, count = sources.size()](Result<Comparison> found) {
           if (!found) return end(found.error());
@@ -414,6 +423,7 @@ class UrlResolver::Resolution {
            i = found.held.next_clear(i + 1))
         (*held)[i] = {};
       blob.held = held;
+      blob.held_files = found.held_files;
     }
     // An only copy that is this version already need not be read to update itself.
     if (is_complete ? stored(blob)->entry().record.in_store() || found.held.none()

@@ -35,6 +35,23 @@ std::vector<ChecksumHasher> hashers_for(const Checksum& checksum, std::uint64_t 
   return hashers;
 }
 
+ReadAt reader_of(const Opened& file) {
+  return [&file](std::uint64_t at, MutableBytes out) {
+    return try_read_all(file.fd.get(), out.data(), out.size(), static_cast<off_t>(at)) == 0;
+  };
+}
+
+bool hash_bytes(std::uint64_t bytes, const ReadAt& read, std::vector<ChecksumHasher>& hashers,
+                const std::stop_token& stop) {
+  Bytes block;
+  for (std::uint64_t at = 0; at < bytes && !hashers.empty(); at += block.size()) {
+    block.resize(std::min(bytes - at, kMebibyte));
+    if (stop.stop_requested() || !read(at, block)) return false;
+    for (ChecksumHasher& hasher : hashers) hasher.update(block);
+  }
+  return true;
+}
+
 }  // namespace
 
 std::uint64_t stamp_hash(const FileStamp& stamp) {
@@ -71,26 +88,20 @@ Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject) {
 
 bool hash_file(const Opened& file, std::vector<ChecksumHasher>& hashers,
                const std::stop_token& stop) {
-  if (!file.fd) return false;
-  const auto bytes = static_cast<std::uint64_t>(file.status.st_size);
-  Bytes block;
-  for (std::uint64_t at = 0; at < bytes && !hashers.empty(); at += block.size()) {
-    block.resize(std::min(bytes - at, kMebibyte));
-    if (stop.stop_requested() ||
-        try_read_all(file.fd.get(), block.data(), block.size(), static_cast<off_t>(at)) != 0)
-      return false;
-    for (ChecksumHasher& hasher : hashers) hasher.update(block);
-  }
-  return true;
+  return file.fd && hash_bytes(stamp_of(file.status).size_bytes, reader_of(file), hashers, stop);
 }
 
 bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop) {
-  if (!file.fd || !id.checksum.is_hash() || file.status.st_mtime < id.modified) return false;
-  std::vector<ChecksumHasher> hashers =
-      hashers_for(id.checksum, static_cast<std::uint64_t>(file.status.st_size));
-  return hash_file(file, hashers, stop) && std::ranges::any_of(hashers, [&](ChecksumHasher& each) {
-           return each.finish() == id.checksum.value;
-         });
+  return file.fd && file.status.st_mtime >= id.modified &&
+         has_checksum(stamp_of(file.status).size_bytes, reader_of(file), id.checksum, stop);
+}
+
+bool has_checksum(std::uint64_t bytes, const ReadAt& read, const Checksum& checksum,
+                  const std::stop_token& stop) {
+  if (!checksum.is_hash()) return false;
+  std::vector<ChecksumHasher> hashers = hashers_for(checksum, bytes);
+  return hash_bytes(bytes, read, hashers, stop) &&
+         std::ranges::any_of(hashers, [&](auto& each) { return each.finish() == checksum.value; });
 }
 
 }  // namespace p2p

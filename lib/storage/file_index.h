@@ -38,5 +38,8 @@ bool hash_file(const Opened& file, std::vector<ChecksumHasher>& hashers,
 // Whether the file has the id's hash; a CRC never counts. For a multipart ETag, it tries the part
 // sizes of common tools. Blocks.
 bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop);
+using ReadAt = std::function<bool(std::uint64_t offset, MutableBytes out)>;
+bool has_checksum(std::uint64_t bytes, const ReadAt& read, const Checksum& checksum,
+                  const std::stop_token& stop);
 
 }  // namespace p2p

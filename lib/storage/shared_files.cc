@@ -8,6 +8,8 @@
 #include <set>
 #include <unordered_map>
 
+#include "content/hash_chunks.h"
+#include "content/verified_chunks.h"
 #include "content/zeros.h"
 #include "crypto/digest.h"
 #include "os/on_threads.h"
@@ -351,6 +353,57 @@ std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std:
   auto shared = FileSharer(job, stop).run();
   if (!shared || std::ranges::none_of(shared->index, &IndexedFile::stamp)) return nullptr;
   return std::make_shared<const SharedFiles>(*std::move(shared));
+}
+
+std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
+                                                   const ObjectList& objects, const Bitfield& which,
+                                                   bool trusts_versions,
+                                                   const std::stop_token& stop) {
+  const auto manifest = std::make_shared<Manifest>(*objects.manifest);
+  const auto index = std::make_shared<FileIndex>();
+  std::vector<std::pair<std::size_t, FileId>> unproven;
+  manifest->entries.clear();
+  for (ChunkIndex i = which.next_set(0); i < which.size(); i = which.next_set(i + 1)) {
+    const FileId& id = (*objects.ids)[i];
+    if (!trusts_versions || !FileId::is_of_version(id.key))
+      unproven.emplace_back(index->size(), id);
+    manifest->entries.push_back(objects.manifest->entries[i]);
+    index->push_back({.key = id.key});
+  }
+  // One small file tells whether the ETags are hashes at all.
+  const std::vector<Entry>& entries = manifest->entries;
+  std::ranges::sort(unproven, {}, [&](const auto& each) {
+    return std::pair(each.second.checksum.is_hash(), entries[each.first].size_bytes);
+  });
+  if (!unproven.empty() &&
+      !has_checksum(try_open_following(AT_FDCWD, stored_path(entries[unproven[0].first], target)),
+                    unproven[0].second, stop))
+    return nullptr;
+
+  const Layout layout = manifest->layout();
+  std::vector<Digest>& hashes = manifest->chunk_hashes = std::vector<Digest>(layout.chunk_count());
+  auto files = FileSet::open(manifest, target, FileSet::Mode::kRead);
+  if (!files ||
+      !hash_readable_chunks(layout, **files, Bitfield(layout.chunk_count(), true), {.stop = stop},
+                            [&](ChunkIndex i, const Digest& hash) { hashes[i] = hash; }))
+    return nullptr;
+  // The checksums must be those of the very bytes that were hashed.
+  const VerifiedChunks verified(
+      {layout, [&](ChunkIndex i) { return hashes[i]; }, *std::move(files)});
+  const std::vector<std::uint64_t> starts = entry_starts(*manifest);
+  std::atomic<std::size_t> next = 0, proven = 0;
+  on_threads(0, unproven.size(), [&] {
+    for (std::size_t i = next++; i < unproven.size(); i = next++, ++proven) {
+      const std::size_t entry = unproven[i].first;
+      const auto read = [&](std::uint64_t at, MutableBytes out) {
+        return read_run(layout, verified, starts[entry] + at, out).has_value();
+      };
+      if (!has_checksum(entries[entry].size_bytes, read, unproven[i].second.checksum, stop))
+        return void(next = unproven.size());
+    }
+  });
+  if (proven < unproven.size()) return nullptr;
+  return std::make_shared<FileSource>(FileSource{target, manifest, index, true, true});
 }
 
 Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolder& partial,

@@ -57,6 +57,13 @@ struct SharingJob {
 // file once, and verifies it against the chunk hashes of its source. Blocks.
 std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop);
 
+// Hashes these files of a URL's target, so that share_files() finds them. Null unless each matches
+// its object's hash. With `trusts_versions`, only a file whose key is a digest has to. Blocks.
+std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
+                                                   const ObjectList& objects, const Bitfield& which,
+                                                   bool trusts_versions,
+                                                   const std::stop_token& stop);
+
 class PartialFolder;
 
 // Moves the files of the job's partial source into the data of `partial`, even incomplete ones.

@@ -228,13 +228,15 @@ void Download::share_files() {
 }
 
 // The target is then served as the whole new version. Its command's word is not enough for that, so
-// the hashes are those of the entries that have the same objects.
+// the hashes are those of the entries that have the same objects, or of source_of_target().
 void Download::hash_held_files() {
   const auto* const source = std::get_if<BlobSource>(&keeper_->request.source);
   if (source == nullptr || !source->held) return;
+  std::vector<FileSource> sources = context_.evictor->sources_for(entry_.record, true);
+  if (source->held_files) sources.push_back(*source->held_files);
   disk_.share(edit_,
               {entry_.record.content, disk_.path(), entry_.manifest, source->held,
-               context_.evictor->sources_for(entry_.record, true), nullptr, false},
+               std::move(sources), nullptr, false},
               [this] {
                 update();
                 consumers_.notify_change();
