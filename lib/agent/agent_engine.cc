@@ -13,7 +13,7 @@
 #include "agent/target_writer.h"
 #include "base/json.h"
 #include "crypto/digest.h"
-#include "engine/background_jobs.h"
+#include "net/jobs.h"
 #include "net/line_server.h"
 #include "net/log.h"
 #include "origin/url.h"
@@ -136,10 +136,10 @@ class RemoteHandle final : public CachedHandle {
       return {};
     }
     if (!request_.older) return send();
-    jobs_.run<std::vector<OldSource>>(request_.older, checked([this](auto sources) -> Status {
-                                        P2P_ASSIGN(older_, std::move(sources));
-                                        return send();
-                                      }));
+    run_job(loop_, request_.older, jobs_.guard(checked([this](auto sources) -> Status {
+      P2P_ASSIGN(older_, std::move(sources));
+      return send();
+    })));
     return {};
   }
 
@@ -214,20 +214,20 @@ class RemoteHandle final : public CachedHandle {
 
   // If a channel is refused, the request has failed, and its own connection says why.
   void connect(const char* op, Status (RemoteHandle::*then)(OpenChannel)) {
-    jobs_.run<OpenChannel>(
-        [client = client_, op, token = token_] { return open_channel(client, op, token); },
-        checked([this, then](Result<OpenChannel> channel) {
+    run_job(
+        loop_, [client = client_, op, token = token_] { return open_channel(client, op, token); },
+        jobs_.guard(checked([this, then](Result<OpenChannel> channel) {
           if (channel) return (this->*then)(*std::move(channel));
           channel_timer_.arm(net::Loop::now() + kChannelCheck);
           return Status();
-        }));
+        })));
   }
 
   Status on_supply_channel(OpenChannel channel) {
     if (request_.compare) {
       // The socket stays open until an error is reported, or the agent's error would come first.
       const auto socket = std::make_shared<Fd>(std::move(channel.socket));
-      engine::run_job(
+      net::run_job(
           loop_, ".", net::Loop::Job::kSearch,
           [socket, request = request_, stop = stop_.get_token()] {
             return serve_comparison(*socket, request, stop);
@@ -331,7 +331,7 @@ class RemoteHandle final : public CachedHandle {
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};
   std::optional<CredentialRelay> relay_;
   std::stop_source stop_;
-  engine::BackgroundJobs jobs_{loop_};
+  net::Lifetime jobs_;
 };
 
 }  // namespace

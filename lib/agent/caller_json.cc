@@ -36,25 +36,26 @@ void RelayedCredentials::set(origin::Credentials credentials) {
 
 CredentialRelay::CredentialRelay(net::Loop& loop, std::shared_ptr<origin::CredentialSource> source,
                                  OnChange on_change)
-    : source_(std::move(source)),
+    : loop_(loop),
+      source_(std::move(source)),
       on_change_(std::move(on_change)),
-      timer_(loop, [this] { poll(); }),
-      jobs_(loop) {
+      timer_(loop, [this] { poll(); }) {
   poll();
 }
 
 void CredentialRelay::poll() {
   const auto rejected = std::exchange(rejected_, std::nullopt);
-  jobs_.run<origin::Credentials>(
+  run_job(
+      loop_,
       [source = source_, rejected, stop = stop_.get_token()] {
         if (rejected) source->on_expired(*rejected);
         return source->get(stop);
       },
-      [this, rejected, report = on_change_](const Result<origin::Credentials>& now) {
+      jobs_.guard([this, rejected, report = on_change_](const Result<origin::Credentials>& now) {
         timer_.arm(net::Loop::now() + kCredentialCheck);
         // After a failed renewal the last credentials may still work.
         if (now ? std::exchange(last_, *now) != *now || rejected : !last_) report(now);
-      });
+      }));
 }
 
 }  // namespace p2p::agent

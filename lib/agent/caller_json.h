@@ -7,7 +7,7 @@
 #include <mutex>
 
 #include "base/json_fields.h"
-#include "engine/background_jobs.h"
+#include "net/jobs.h"
 #include "origin/caller.h"
 
 namespace p2p::origin {
@@ -68,12 +68,13 @@ class CredentialRelay {
  private:
   void poll();
 
+  net::Loop& loop_;
   const std::shared_ptr<origin::CredentialSource> source_;
   const OnChange on_change_;
   std::optional<origin::Credentials> last_, rejected_;
   net::Timer timer_;
   std::stop_source stop_;
-  engine::BackgroundJobs jobs_;
+  net::Lifetime jobs_;
 };
 
 }  // namespace p2p::agent

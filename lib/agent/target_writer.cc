@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "base/units.h"
-#include "engine/background_jobs.h"
 #include "net/disk_thread.h"
 #include "net/inbox.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "os/disk_space.h"
 #include "os/state_file.h"
@@ -150,7 +150,8 @@ class TargetWriter final : public engine::ProxyHandle {
 
   void compare_target(const std::shared_ptr<const Manifest>& manifest) {
     const auto is_tight = std::make_shared<bool>();
-    jobs_.run<std::shared_ptr<Store>>(
+    run_job(
+        loop_,
         [job = CopyOut{content_, manifest, *request_.target, request_.part}, is_tight,
          source = source_, may_skip = may_skip_store(),
          stop = stop_.get_token()]() -> Result<std::shared_ptr<Store>> {
@@ -165,14 +166,14 @@ class TargetWriter final : public engine::ProxyHandle {
                                          stop);
           return store;
         },
-        [this, manifest, is_tight](Result<std::shared_ptr<Store>> store) {
+        jobs_.guard([this, manifest, is_tight](Result<std::shared_ptr<Store>> store) {
           has_failed_at_target_ = !store;
           if (!store) return check(store.error());
           store_ = *std::move(store);
           // The target is missing, so whatever is there after the download has appeared since.
           if (!store_) request_.target->placement.deletes = false;
           check(*is_tight ? skip_store() : store_ ? fetch_missing(manifest) : fetch());
-        });
+        }));
   }
 
   Status fetch_missing(const std::shared_ptr<const Manifest>& manifest) {
@@ -288,12 +289,14 @@ class TargetWriter final : public engine::ProxyHandle {
     job.store = std::exchange(early_.store ? early_.store : store_, nullptr);
     job.written = std::exchange(early_.written, {});
     is_copying_ = true;
-    jobs_.run<engine::FetchProgress>(
+    run_job(
+        loop_,
         [job, done = fetched, stop = stop_.get_token()]() mutable -> Result<engine::FetchProgress> {
           P2P_TRY(copy_out(job, stop, done));
           return done;
         },
-        [this](Result<engine::FetchProgress> done) { check(on_copied(std::move(done))); });
+        jobs_.guard(
+            [this](Result<engine::FetchProgress> done) { check(on_copied(std::move(done))); }));
     return {};
   }
 
@@ -346,7 +349,7 @@ class TargetWriter final : public engine::ProxyHandle {
   std::stop_source stop_, stop_early_;
   net::Inbox inbox_{loop_};
   net::DiskThread early_thread_;
-  engine::BackgroundJobs jobs_{loop_};
+  net::Lifetime jobs_;
 };
 
 }  // namespace

@@ -9,7 +9,6 @@
 #include "content/part.h"
 #include "content/unmatched_patterns.h"
 #include "engine/access.h"
-#include "engine/background_jobs.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/download/origin_reader.h"
@@ -183,6 +182,9 @@ class UrlResolver::Resolution {
  private:
   using Earlier = decltype(outdated_)::node_type;
 
+  void run(auto job, auto then) {
+    run_job(resolver_.threads_, std::move(job), lifetime_.guard(std::move(then)));
+  }
   bool has_digest_on_web() const {
     return source_.sha256 && origin::scheme_of(source_.url) == origin::Scheme::kWeb;
   }
@@ -207,7 +209,7 @@ class UrlResolver::Resolution {
 
   // The hub is still asked, since the repository may have become private.
   void recall() {
-    jobs_.run<std::optional<UrlListing>>(
+    run(
         [client = context_.origins, source = source_, part = request_.part,
          entries = PublicEntries(*context_.cache,
                                  resolver_.contents_)]() -> Result<std::optional<UrlListing>> {
@@ -227,12 +229,11 @@ class UrlResolver::Resolution {
     if (!may_wait) options.timeout = {};
     options.checks_access = !request_.compare;
     options.on_refused = std::bind_front(&AllowedReads::forget, resolver_.allowed_);
-    jobs_.run<UrlListing>([client = context_.origins, source = source_, part = request_.part,
-                           options] { return list_url(*client, source, part, options); },
-                          [this, may_wait](Result<UrlListing> found) {
-                            found ? on_listed(*std::move(found))
-                                  : on_server_failed(found.error(), may_wait);
-                          });
+    run([client = context_.origins, source = source_, part = request_.part,
+         options] { return list_url(*client, source, part, options); },
+        [this, may_wait](Result<UrlListing> found) {
+          found ? on_listed(*std::move(found)) : on_server_failed(found.error(), may_wait);
+        });
   }
 
   // An agent fails at once, since the command may have another way to the server.
@@ -279,7 +280,7 @@ class UrlResolver::Resolution {
 
   void spool_changed_objects() {
     activity_ = "reading the changed objects of ";
-    jobs_.run<std::string>(
+    run(
         [client = context_.origins, listing = listing_, attempts = attempts_,
          options = SpoolOptions{spool_folder(context_, request_), connections(), throttle(),
                                 stop_.get_token()}] {
@@ -332,7 +333,7 @@ class UrlResolver::Resolution {
     const std::filesystem::path folder = spool_folder(context_, request_);
     const std::uint64_t limit =
         context_.evictor != nullptr ? context_.evictor->limits().max_bytes : 0;
-    jobs_.run<bool>(
+    run(
         [client = context_.origins, listing = listing_, folder, limit, spooled = spooled_,
          name = display_name(source_.url), stop = stop_.get_token(),
          wait = throttle()]() -> Result<bool> {
@@ -352,8 +353,7 @@ class UrlResolver::Resolution {
   }
 
   void make_blob() {
-    jobs_.run<BlobSource>(
-        [source = source_, listing = listing_] { return blob_of(source, std::move(*listing)); },
+    run([source = source_, listing = listing_] { return blob_of(source, std::move(*listing)); },
         [this](Result<BlobSource> blob) { blob ? on_blob(*std::move(blob)) : end(blob); });
   }
 
@@ -395,7 +395,7 @@ class UrlResolver::Resolution {
     const std::vector<FileSource> sources = find_sources();
     const bool serves_target = consumer_->wants_only_copy() && !blob.is_alone &&
                                !(stored(blob) != nullptr && stored(blob)->entry().is_complete());
-    jobs_.run<Comparison>(
+    run(
         [compare = request_.compare, objects = ObjectList{manifest_of(blob), blob.ids, unmatched_},
          output = serves_target ? request_.only_copy_at : "", is_trusted = request_.is_trusted,
          sources, stop = stop_.get_token()]() -> Result<Comparison> {
@@ -438,8 +438,7 @@ class UrlResolver::Resolution {
     if (std::ranges::any_of(listing_->objects, &origin::Object::bytes)) return make_blob();
     const auto manifest = manifest_of(blob);
     consumer_->content = blob_id(blob.digest, blob.kind());
-    jobs_.run<FetchProgress>(
-        std::bind_front(update_without_data, manifest, consumer_->content, request_.target),
+    run(std::bind_front(update_without_data, manifest, consumer_->content, request_.target),
         [this, blob, manifest](const Result<FetchProgress>& done) {
           if (!done) return end(done.error());
           consumer_->open({}, manifest, [] {});
@@ -467,7 +466,7 @@ class UrlResolver::Resolution {
       });
     if (objects.empty() || request_.demand == Demand::kManifest) return end(blob);
     activity_ = "checking access to the objects of ";
-    jobs_.run<BlobSource>(
+    run(
         [client = context_.origins, blob = std::move(blob), objects, options = waiting_options(),
          allowed = resolver_.allowed_, attempts = attempts_,
          connections = connections()]() mutable -> Result<BlobSource> {
@@ -568,9 +567,6 @@ class UrlResolver::Resolution {
   const std::stop_callback<std::function<void()>> on_engine_stop_{context_.stop.get_token(),
                                                                   [this] { stop_.request_stop(); }};
   net::Timer report_timer_{context_.loop, [this] { report_wait(); }};
-  BackgroundJobs jobs_{[this](std::function<void()> job, const std::function<void()>& done) {
-    resolver_.threads_.post(std::move(job), [&loop = context_.loop, done] { loop.post(done); });
-  }};
   net::Lifetime lifetime_;
 };
 

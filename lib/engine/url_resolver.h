@@ -11,7 +11,7 @@
 #include "engine/changed_objects.h"
 #include "engine/contents.h"
 #include "engine/request.h"
-#include "net/disk_thread.h"
+#include "net/jobs.h"
 #include "origin/listing.h"
 
 namespace p2p::engine {
@@ -53,7 +53,7 @@ class UrlResolver {
   std::map<std::pair<std::uint64_t, std::uint64_t>, Attempts> outdated_;
   net::Timer outdated_timer_{context_.loop, [this] { outdated_.clear(); }};
   net::Lifetime lifetime_;
-  net::DiskThread threads_{kThreads};
+  net::JobThreads threads_{context_.loop, kThreads};
   std::list<Resolution> pending_;
 };
 

@@ -5,8 +5,8 @@
 #include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
 #include "base/units.h"
-#include "engine/background_jobs.h"
 #include "engine/cache/entry_record.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "os/remove_tree.h"
 #include "os/state_file.h"
@@ -71,7 +71,7 @@ void warn_not_removed(const ContentId& id, const Error& why) {
 
 }  // namespace
 
-Deployment::Deployment(net::Loop& loop, FolderThread& thread, ReleasesFolder folder,
+Deployment::Deployment(net::Loop& loop, net::JobThreads& thread, ReleasesFolder folder,
                        Backend backend, DeployOptions options, DeployEvents events)
     : loop_(loop),
       thread_(thread),
@@ -106,15 +106,15 @@ void Deployment::roll_back(const ContentId& bad) {
 // Takes the folder's lock first. `job` may be null. Any error ends the deployment.
 Status Deployment::on_disk(std::function<Status(ReleasesFolder&)> job,
                            std::function<Status()> then) {
-  const auto status = std::make_shared<Status>();
   auto locked_job = [job = std::move(job), folder = folder_, lock = lock_]() mutable -> Status {
     if (!*lock) {
       P2P_ASSIGN(*lock, folder.lock());
     }
     return job ? job(folder) : Status();
   };
-  const auto next = [this, status, then] { fail_unless(*status ? then() : *status); };
-  thread_.post([status, locked_job]() mutable { *status = locked_job(); }, lifetime_.guard(next));
+  run_job(thread_, locked_job, lifetime_.guard([this, then](const Status& status) {
+    fail_unless(status ? then() : status);
+  }));
   return {};
 }
 
@@ -174,22 +174,22 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
 
 Status Deployment::verify(std::function<Status(const Status&)> then) {
   if (!folder_.has(id_)) return then({});
-  engine::run_job(loop_, folder_.path(), net::Loop::Job::kLong,
-                  std::bind_front(check_release, folder_, id_),
-                  lifetime_.guard([this, then = std::move(then)](const auto& checked) {
-                    if (!checked && checked.error().cause == Cause::kOutOfResources)
-                      return finish(checked.error());
-                    if (!checked || !*checked)
-                      return fail_unless(then(checked ? Status() : checked.error()));
-                    const std::string change =
-                        "was modified after its installation, at or after " + (*checked)->string();
-                    is_only_rewritten_ = options_.restores;
-                    if (options_.restores)
-                      return fail_unless(then(Error{ErrorCode::kCorrupt, "it " + change}));
-                    net::log_warn(absl::StrCat("release ", id_.short_hex(), " ", change,
-                                               "; the changes are kept"));
-                    fail_unless(then({}));
-                  }));
+  net::run_job(loop_, folder_.path(), net::Loop::Job::kLong,
+               std::bind_front(check_release, folder_, id_),
+               lifetime_.guard([this, then = std::move(then)](const auto& checked) {
+                 if (!checked && checked.error().cause == Cause::kOutOfResources)
+                   return finish(checked.error());
+                 if (!checked || !*checked)
+                   return fail_unless(then(checked ? Status() : checked.error()));
+                 const std::string change =
+                     "was modified after its installation, at or after " + (*checked)->string();
+                 is_only_rewritten_ = options_.restores;
+                 if (options_.restores)
+                   return fail_unless(then(Error{ErrorCode::kCorrupt, "it " + change}));
+                 net::log_warn(absl::StrCat("release ", id_.short_hex(), " ", change,
+                                            "; the changes are kept"));
+                 fail_unless(then({}));
+               }));
   return {};
 }
 

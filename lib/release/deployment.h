@@ -17,11 +17,16 @@
 
 #include "agent/agent_engine.h"
 #include "net/lifetime.h"
+#include "os/child_process.h"
 #include "release/backend.h"
 #include "release/releases_folder.h"
 #include "release/shell_command.h"
 
 namespace p2p::release {
+
+// One thread runs the syncs and waits of a ReleasesFolder in order, so the jobs of a cancelled
+// deployment end before those of the next one begin. At the end they get this long.
+inline constexpr Duration kFolderJobsTimeout = kChildGracePeriod + net::kLastJobsTime;
 
 struct DeployOptions {
   std::size_t keep = 3;  // including the current release
@@ -64,7 +69,7 @@ struct DeployEvents {
 
 class Deployment {
  public:
-  Deployment(net::Loop& loop, FolderThread& thread, ReleasesFolder folder, Backend backend,
+  Deployment(net::Loop& loop, net::JobThreads& thread, ReleasesFolder folder, Backend backend,
              DeployOptions options, DeployEvents events);
   ~Deployment();
 
@@ -112,7 +117,7 @@ class Deployment {
   void list(const std::function<void(const std::vector<engine::ListedContent>&)>& done);
 
   net::Loop& loop_;
-  FolderThread& thread_;
+  net::JobThreads& thread_;
   ReleasesFolder folder_;
   Backend backend_;
   DeployOptions options_;

@@ -87,7 +87,7 @@ class Follower {
   net::Loop& loop_;
   FollowedFolder folder_;
   FollowerConfig config_;
-  FolderThread thread_{loop_};
+  net::JobThreads thread_{loop_, 1, kFolderJobsTimeout};
   std::optional<VerifiedRecord> newest_;
   HostRollout rollout_;
   net::ServiceHealth lookup_health_;

@@ -20,7 +20,7 @@ std::optional<Release> find_content(const ReleaseList& list, const ContentId& id
 
 }  // namespace
 
-ReleaseSeeder::ReleaseSeeder(net::Loop& loop, FolderThread& thread, ReleasesFolder folder,
+ReleaseSeeder::ReleaseSeeder(net::Loop& loop, net::JobThreads& thread, ReleasesFolder folder,
                              Backend backend, NameLink link)
     : loop_(loop),
       thread_(thread),

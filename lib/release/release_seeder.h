@@ -10,8 +10,8 @@
 #include <optional>
 
 #include "base/backoff.h"
+#include "net/jobs.h"
 #include "release/backend.h"
-#include "release/folder_thread.h"
 #include "release/records.h"
 #include "release/releases_folder.h"
 
@@ -19,7 +19,7 @@ namespace p2p::release {
 
 class ReleaseSeeder {
  public:
-  ReleaseSeeder(net::Loop& loop, FolderThread& thread, ReleasesFolder folder, Backend backend,
+  ReleaseSeeder(net::Loop& loop, net::JobThreads& thread, ReleasesFolder folder, Backend backend,
                 NameLink link);
 
   // Opens and closes handles to match the folder. `newest` is the name's newest record.
@@ -45,7 +45,7 @@ class ReleaseSeeder {
   void on_failed(Entry& entry, const Error& why);
 
   net::Loop& loop_;
-  FolderThread& thread_;
+  net::JobThreads& thread_;
   ReleasesFolder folder_;
   Backend backend_;
   NameLink link_;

@@ -23,7 +23,7 @@ constexpr int kReadsPerPoll = 64;
 
 }  // namespace
 
-ShellCommand::ShellCommand(net::Loop& loop, FolderThread& thread, CommandOptions options,
+ShellCommand::ShellCommand(net::Loop& loop, net::JobThreads& thread, CommandOptions options,
                            std::function<void(const CommandResult&)> on_end)
     : thread_(thread),
       options_(std::move(options)),

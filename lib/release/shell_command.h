@@ -1,5 +1,5 @@
 // ShellCommand: one run of a user's command by sh, with a timeout. Destroying it ends the command,
-// and later jobs of the FolderThread wait for that.
+// and later jobs of the folder's thread wait for that.
 #pragma once
 
 #include <functional>
@@ -7,8 +7,9 @@
 #include <optional>
 #include <string>
 
+#include "net/jobs.h"
+#include "os/child_process.h"
 #include "os/rooted.h"
-#include "release/folder_thread.h"
 
 namespace p2p::release {
 
@@ -33,7 +34,7 @@ struct CommandResult {
 class ShellCommand {
  public:
   // `on_end` never runs within a call, and may destroy this object.
-  ShellCommand(net::Loop& loop, FolderThread& thread, CommandOptions options,
+  ShellCommand(net::Loop& loop, net::JobThreads& thread, CommandOptions options,
                std::function<void(const CommandResult&)> on_end);
   ~ShellCommand();
 
@@ -44,7 +45,7 @@ class ShellCommand {
   void read_output();
   void release();
 
-  FolderThread& thread_;
+  net::JobThreads& thread_;
   CommandOptions options_;
   std::function<void(const CommandResult&)> on_end_;
   std::shared_ptr<ChildProcess> child_;

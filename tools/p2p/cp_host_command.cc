@@ -15,11 +15,11 @@
 #include "copy/rsync_patterns.h"
 #include "copy/target_choice.h"
 #include "copy/tunnel.h"
-#include "engine/background_jobs.h"
 #include "engine/kept_hashes.h"
 #include "engine/network.h"
 #include "net/address.h"
 #include "net/encrypted_stream.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "node/node.h"
@@ -163,7 +163,7 @@ class CopyHost {
       total_ = total;
     };
     const auto use = job.rehash ? engine::KeptHashes::kReplace : engine::KeptHashes::kUse;
-    engine::run_job(
+    net::run_job(
         loop_, path, net::Loop::Job::kLong,
         [=]() -> Result<Scan> {
           // A glob names symlinks too, which rsync keeps and scp follows.

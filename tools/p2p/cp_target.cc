@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "engine/background_jobs.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "tools/p2p/update_preview.h"
 
@@ -32,7 +32,7 @@ bool CopyTarget::interrupt() {
 }
 
 void CopyTarget::attempt() {
-  engine::run_job(
+  net::run_job(
       loop_, copy::expand_home(job_.path, home_), net::Loop::Job::kShort,
       [job = job_, home = home_] { return copy::choose_target(job, home); },
       [this](const Result<copy::TargetChoice>& choice) {
@@ -53,7 +53,7 @@ void CopyTarget::compare(const copy::TargetChoice& choice) {
   // Without patterns, a chunk that does not match proves a difference.
   const bool may_download = job_.dry_run || job_.lists || !job_.part.empty();
   const auto difference = std::make_shared<std::optional<Error>>();
-  engine::run_job(
+  net::run_job(
       loop_, *choice.target.output, net::Loop::Job::kLong,
       [=, overwrites = job_.overwrite,
        job = Job{request_for(choice.target)}]() -> Result<std::shared_ptr<UpdatePlan>> {

@@ -182,7 +182,7 @@ class DeployRun {
   release::ReleasesFolder folder_;
   FetchLine line_;
   net::Loop loop_;
-  release::FolderThread thread_{loop_};
+  net::JobThreads thread_{loop_, 1, release::kFolderJobsTimeout};
   BackendEngines engines_{loop_, options_};
   std::unique_ptr<engine::Handle> fetched_;
   std::optional<release::Deployment> deployment_;

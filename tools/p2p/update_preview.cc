@@ -7,8 +7,8 @@
 #include "absl/strings/str_format.h"
 #include "agent/fetch_json.h"
 #include "base/counted.h"
-#include "engine/background_jobs.h"
 #include "engine/checksum_comparison.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "origin/url.h"
@@ -48,7 +48,7 @@ Status decide_by_reading(const std::shared_ptr<UpdatePlan>& plan, Job job,
     if (handle.manifest()->entries != plan->manifest().entries)
       return end(Error{ErrorCode::kCorrupt, "the source has changed; run the command again"});
     const FetchedChunks chunks(handle.bytes(), plan->manifest().layout());
-    engine::run_job(
+    net::run_job(
         loop, ".", net::Loop::Job::kLong, [plan, chunks] { return plan->decide(chunks); }, end);
   });
 }

@@ -2,8 +2,8 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "engine/background_jobs.h"
 #include "engine/context.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "storage/walk.h"
 

@@ -4,8 +4,8 @@
 #include <sys/statvfs.h>
 
 #include "absl/strings/str_cat.h"
-#include "engine/background_jobs.h"
 #include "engine/contents.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "os/mounts.h"
 #include "os/state_file.h"

@@ -9,9 +9,9 @@
 #include "base/units.h"
 #include "content/name_pattern.h"
 #include "crypto/checksum.h"
-#include "engine/background_jobs.h"
 #include "engine/download/chunk_prefetcher.h"
 #include "engine/url_blob.h"
+#include "net/jobs.h"
 #include "origin/bucket.h"
 #include "origin/object_checksums.h"
 
