@@ -17,6 +17,7 @@ add_library(p2p_origin STATIC
   hub_listing.cc
   listing.cc
   metadata_service.cc
+  open_bucket.cc
   read_file.cc
   retry.cc
   s3_bucket.cc

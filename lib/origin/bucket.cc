@@ -7,12 +7,9 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "origin/azure.h"
 #include "origin/document.h"
-#include "origin/google.h"
 #include "origin/object_checksums.h"
 #include "origin/retry.h"
-#include "origin/s3_bucket.h"
 
 namespace p2p::origin {
 namespace {
@@ -232,15 +229,6 @@ Error Bucket::error_for(const Request& request, const Answer& answer, std::strin
       refusal.is_expiry || refusal.code == "InvalidToken" || answer.status == 409;
   return {is_refused ? ErrorCode::kRefused : error_code_for_status(answer.status), message,
           cause_of_status(answer.status)};
-}
-
-Result<std::shared_ptr<Bucket>> open_bucket(const BucketUrl& url, Caller caller) {
-  if (!caller.endpoint.empty() || url.store != Store::kS3) {
-    P2P_ASSIGN(caller.endpoint, normalize_endpoint(caller.endpoint, "the store's endpoint"));
-  }
-  if (url.store == Store::kS3) return open_s3_bucket(url, std::move(caller));
-  return url.store == Store::kGoogle ? open_google_bucket(url, caller)
-                                     : open_azure_container(url, caller);
 }
 
 Object object_of(const Listing& listing, std::string path, const Answer& answer) {
