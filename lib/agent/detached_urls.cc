@@ -27,8 +27,7 @@ Result<engine::Request> saved_request(const std::string& line) {
 
 DetachedUrls::DetachedUrls(engine::LocalEngine& engine)
     : engine_(engine),
-      file_(engine.loop(), engine.cache().catalog()->folder() / kDetachedFile,
-            kMaxDetachedUrlBytes) {
+      file_(engine.loop(), engine.store_folder() / kDetachedFile, kMaxDetachedUrlBytes) {
   file_.load([this](std::string_view text) {
     for (const absl::string_view line : absl::StrSplit(std::string(text), '\n', absl::SkipEmpty()))
       fetches_[std::string(line)].is_saved = true;

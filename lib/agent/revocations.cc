@@ -24,8 +24,7 @@ constexpr Duration kRevocationPoll = std::chrono::milliseconds(20);
 }  // namespace
 
 Revocations::Revocations(engine::LocalEngine& engine, bool has_grant_port) : engine_(engine) {
-  file_.emplace(engine.loop(), engine.cache().catalog()->folder() / kRevokedFile,
-                kMaxRevokedFileBytes);
+  file_.emplace(engine.loop(), engine.store_folder() / kRevokedFile, kMaxRevokedFileBytes);
   file_->load([this](std::string_view text) { return decode_revoked(text, saved_); },
               [this] { on_loaded(); });
   if (file_->readable()) on_loaded();

@@ -88,7 +88,7 @@ std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& 
 StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent)
     : loop_(loop),
       agent_(agent),
-      file_(loop, agent.cache().catalog()->folder() / "names", kMaxNamesBytes),
+      file_(loop, agent.store_folder() / "names", kMaxNamesBytes),
       timer_(loop, [this] { end_questions(); }) {
   file_.load(std::bind_front(&StoreBlobs::restore, this), [this] { save(); });
 }

@@ -8,8 +8,9 @@
 #include "agent/service_status.h"
 #include "base/redact.h"
 #include "crypto/digest.h"
-#include "engine/cache/cache.h"
+#include "engine/cache/store_suspects.h"
 #include "engine/network.h"
+#include "engine/seeder.h"
 
 namespace p2p::agent {
 namespace {
@@ -56,7 +57,7 @@ Status on_status(LocalEngine& engine, const StatusRequest& request, const Tell& 
   const engine::NetworkConfig& config = engine.network().config();
   AgentStatus status{.services = service_rows(engine.network().node()),
                      .zone = config.zone,
-                     .store = engine.cache().catalog()->folder(),
+                     .store = engine.store_folder(),
                      .key_file_problem = redact_secrets(engine.network().key_file_problem()),
                      .pid = getpid(),
                      .stopping = engine.stopping(),

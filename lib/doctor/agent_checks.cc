@@ -12,7 +12,6 @@
 #include "doctor/fetch_verdicts.h"
 #include "doctor/host_probes.h"
 #include "doctor/network_probes.h"
-#include "engine/cache/cache.h"
 #include "engine/network.h"
 
 namespace p2p::doctor {
@@ -75,7 +74,7 @@ FetchMeter::FetchMeter(engine::LocalEngine& engine, const std::vector<ContentId>
 }
 
 HostTraffic FetchMeter::traffic_so_far() const {
-  net::Bandwidth& bandwidth = *engine_.network().node().transport().bandwidth();
+  net::Bandwidth& bandwidth = *engine_.network().bandwidth();
   return {to_seconds(net::Loop::now() - began_), engine_.network().config().limits,
           bandwidth.down.taken(), bandwidth.up.taken(), engine_.network().node().payload().sent};
 }
@@ -159,7 +158,7 @@ Result<NetworkSetup> setup_of(const LocalEngine& engine, const DoctorRequest& re
     setup.join = config.gossip->join;
     setup.own_member = engine.network().link_of({}).members.front();
   }
-  setup.listen = engine.network().node().transport().local();
+  setup.listen = engine.network().local();
   setup.is_agent = true;
   setup.advertised = config.advertised;
   setup.timeout = timeout_of(request);
@@ -257,7 +256,7 @@ void check_disk(const LocalEngine& engine, const DoctorRequest& request, const a
   facts->evictable_bytes =
       std::min(facts->evictable_bytes, engine.stored_bytes() - facts->fixed_bytes);
   const std::optional<std::uint64_t> bytes = request.bytes;
-  const std::filesystem::path folder = engine.cache().catalog()->folder();
+  const std::filesystem::path folder = engine.store_folder();
   engine.loop().work(
       folder, net::Loop::Job::kShort,
       [facts, folder, limits] {

@@ -3,11 +3,11 @@ add_library(p2p_engine STATIC
   access.cc
   cache/cache.cc
   cache/catalog.cc
-  cache/disk_reserve.cc
   cache/entry_record.cc
   cache/evictor.cc
   cache/file_ledger.cc
   cache/folder_pins.cc
+  cache/limits.cc
   cache/older.cc
   cache/retention.cc
   cache/scrubber.cc

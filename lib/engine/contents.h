@@ -38,6 +38,15 @@ class Contents {
 
   // Null if there is none.
   Transfer* get(const ContentId& id) const;
+  // Returns T() for an unknown id.
+  template <typename T>
+  T query(const ContentId& id, auto of_transfer) const {
+    Transfer* const transfer = get(id);
+    return transfer != nullptr ? T(std::invoke(of_transfer, *transfer)) : T();
+  }
+  const CacheEntry* entry(const ContentId& id) const {
+    return get(id) != nullptr ? &get(id)->entry() : nullptr;
+  }
   const std::map<ContentId, std::unique_ptr<Transfer>>& all() const { return transfers_; }
   // By what `p2p list` and a tracker's page show: a name, a seeded path, or a prefix of the content
   // id (in hex, or as in a link) or of the swarm id. kUsage unless exactly one content matches.

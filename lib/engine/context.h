@@ -9,18 +9,12 @@
 #include <stop_token>
 
 #include "engine/report.h"
+#include "engine/seed.h"
 #include "net/loop.h"
 #include "origin/client.h"
 #include "storage/suspects.h"
 
-namespace p2p::node {
-struct Fetcher;
-}  // namespace p2p::node
-
 namespace p2p::engine {
-
-// A peer that lacked chunks of a served content has all that it wants, or has left.
-using OnFetcherGone = std::function<void(const ContentId&, const node::Fetcher&, bool complete)>;
 
 class Cache;
 class Evictor;
@@ -58,7 +52,6 @@ struct Context {
   std::function<void(const EntryRecord&)> on_sealed = nullptr;
   OnSuspects on_suspects = report_suspects;  // for worker threads
   std::shared_ptr<OriginHost> origin_host = nullptr;
-  std::shared_ptr<std::atomic<unsigned>> forwarded_files = nullptr;  // see OriginHost
   // The owners for which the cluster keeps a content on this host; see LocalEngine::keep().
   std::multimap<ContentId, std::string> replicas = {};
   Siblings* siblings = nullptr;

@@ -86,6 +86,7 @@ struct PinChange {
   std::string owner = {};  // empty: the operator
   std::uint64_t release = 0;
 };
+using OnDone = std::function<void(const Status&)>;
 using OnChanged = std::function<void(const Result<Changed>&)>;
 
 // Callbacks run on the loop, never within the call, and not after the engine is destroyed.

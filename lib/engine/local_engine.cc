@@ -10,10 +10,13 @@
 #include "crypto/digest.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
+#include "engine/cache/folder_pins.h"
+#include "engine/cache/scrubber.h"
+#include "engine/cache/store_suspects.h"
 #include "engine/network.h"
-#include "engine/notes.h"
+#include "engine/seeder.h"
 #include "engine/siblings.h"
-#include "engine/storage.h"
 #include "engine/transfer_queries.h"
 #include "engine/url_blob.h"
 #include "engine/url_resolver.h"
@@ -95,60 +98,62 @@ ListedContent listed(const ContentReport& report, Access access) {
 LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
     : config_(std::move(config)),
       network_(std::make_unique<Network>(loop, config_.network)),
-      context_{loop, *network_, config_.origins, config_.is_daemon},
-      contents_(context_),
-      seeder_(context_, contents_),
-      folder_pins_(loop, contents_,
-                   [this](const ContentId& id, const std::string& owner) {
-                     set_pinned(id, {false, owner}, nullptr);
-                   }),
-      notes_(std::make_unique<Notes>(context_, contents_)),
-      siblings_(std::make_unique<Siblings>(context_, contents_, *notes_)),
-      urls_(std::make_unique<UrlResolver>(context_, contents_, *notes_)),
+      context_(new Context{loop, *network_, config_.origins, config_.is_daemon}),
+      contents_(std::make_unique<Contents>(*context_)),
+      seeder_(std::make_unique<Seeder>(*context_, *contents_)),
+      folder_pins_(
+          std::make_unique<FolderPins>(loop, *contents_,
+                                       [this](const ContentId& id, const std::string& owner) {
+                                         set_pinned(id, {false, owner}, nullptr);
+                                       })),
+      notes_(std::make_unique<Notes>(*context_, *contents_)),
+      siblings_(std::make_unique<Siblings>(*context_, *contents_, *notes_)),
+      urls_(std::make_unique<UrlResolver>(*context_, *contents_, *notes_)),
       tick_timer_(loop, [this] { tick(); }),
       drain_timer_(loop, [this] { drain(); }) {
-  context_.siblings = siblings_.get();
-  context_.origin_host =
+  context_->siblings = siblings_.get();
+  context_->origin_host =
       std::make_shared<OriginHost>(OriginHost{config_.origins, config_.network.origin_connections});
-  context_.on_fetcher_gone = lifetime_.guard([this](const auto&... arguments) {
+  context_->on_fetcher_gone = lifetime_.guard([this](const auto&... arguments) {
     for (const auto& [seeding, watcher] : fetcher_watchers_) watcher(arguments...);
   });
-  context_.forwarded_files = context_.origin_host->forwarded;
 }
 
 LocalEngine::~LocalEngine() {
-  context_.stop.request_stop();
-  for (const auto& [id, transfer] : contents_.all()) transfer->edit().flush();
+  context_->stop.request_stop();
+  for (const auto& [id, transfer] : contents_->all()) transfer->edit().flush();
 }
 
 Status LocalEngine::start() {
   if (config_.cache) {
     P2P_ASSIGN(Catalog catalog, Catalog::open(*config_.cache));
-    context_.cache = std::make_shared<Cache>(context_.loop, std::move(catalog), config_.is_daemon);
-    context_.evictor = &evictor_.emplace(context_.loop, contents_, *context_.cache, config_.limits,
-                                         config_.reclaim);
-    scrubber_.emplace(context_, contents_);
-    suspects_.emplace(context_, contents_);
+    context_->cache =
+        std::make_shared<Cache>(context_->loop, std::move(catalog), config_.is_daemon);
+    evictor_ = std::make_unique<Evictor>(context_->loop, *contents_, *context_->cache,
+                                         config_.limits, config_.reclaim);
+    context_->evictor = evictor_.get();
+    scrubber_ = std::make_unique<Scrubber>(*context_, *contents_);
+    suspects_ = std::make_unique<StoreSuspects>(*context_, *contents_);
   }
-  context_.on_sealed = [this](const EntryRecord& record) {
+  context_->on_sealed = [this](const EntryRecord& record) {
     if (record.is_pinned() && record.is_blob() && record.blob()->kind == BlobKind::kUrl)
-      remove_other_versions(contents_, record.blob()->digest, true);
+      remove_other_versions(*contents_, record.blob()->digest, true);
     // An update has replaced the version that was served from there.
     if (record.target() != nullptr)
-      for (const auto& [id, transfer] : contents_.all())
+      for (const auto& [id, transfer] : contents_->all())
         if (const TargetCopy* const other = transfer->entry().record.target();
             other != nullptr && id != record.content && other->path == record.target()->path)
           transfer->check_files();
     if (record.is_blob() && record.blob()->selection != 0) siblings_->update_offers();
   };
   P2P_TRY(network_->start(config_.is_daemon));
-  network_->on_new_keys([this](const Keyring&) { contents_.on_keys_changed(); });
+  network_->on_new_keys([this](const Keyring&) { contents_->on_keys_changed(); });
   // Agents, mounts and seeders. A fetch and a follower report on their trackers themselves.
   if (config_.cache || config_.network.answers_announces)
     network_->node().monitor_trackers(config_.network.trackers, config_.network.cluster_keys);
-  if (config_.cache) P2P_TRY(contents_.load());
+  if (config_.cache) P2P_TRY(contents_->load());
   if (evictor_) evictor_->start();
-  if (evictor_) folder_pins_.check();
+  if (evictor_) folder_pins_->check();
   tick_timer_.arm(net::Loop::now() + kTickInterval);
   return {};
 }
@@ -157,7 +162,7 @@ Status LocalEngine::start() {
 
 std::unique_ptr<Handle> LocalEngine::open(Request request, Events events) {
   const auto consumer =
-      std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events));
+      std::make_shared<Consumer>(context_->loop, std::move(request), std::move(events));
   std::unique_ptr<Handle> handle = consumer->make_handle();
   resolve(consumer);
   return handle;
@@ -179,7 +184,7 @@ void LocalEngine::read(Request request, OnReader done) {
   });
   request.reads = true;
   const auto consumer =
-      std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events));
+      std::make_shared<Consumer>(context_->loop, std::move(request), std::move(events));
   pending->consumer = consumer.get();
   resolve(consumer);
 }
@@ -191,13 +196,13 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
     return urls_->resolve(consumer, [this, consumer] { attach(consumer); });
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr) return attach(consumer);
-  Transfer* const known = contents_.get(link->content);
+  Transfer* const known = contents_->get(link->content);
   if (known != nullptr && !request.local_copy) known->paths().return_to_path();
   // The lost manifest of a seeded path can be made again from the path.
   if (known != nullptr && known->entry().record.is_seeded() && !known->entry().is_unknown &&
       !known->entry().manifest && known->entry().record.parts().empty()) {
     const EntryRecord& record = known->entry().record;
-    return seeder_.seed(
+    return seeder_->seed(
         {{record.source()}, *link, record.trackers, std::nullopt, record.name, record.tree()},
         [this, consumer](const Result<Link>&) { attach(consumer); });
   }
@@ -210,8 +215,8 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
       {request.local_copy->path}, *link, request.trackers, std::nullopt, request.local_copy->name};
   copy.is_transient = true;
   copy.manifest = request.local_copy->manifest;
-  seeder_.seed(copy, [this, consumer](const Result<Link>& seeded) {
-    if (!seeded && !context_.cache) return consumer->fail(seeded.error());
+  seeder_->seed(copy, [this, consumer](const Result<Link>& seeded) {
+    if (!seeded && !context_->cache) return consumer->fail(seeded.error());
     if (!seeded) net::log_warn(seeded.error().message + "; fetching the content from peers");
     attach(consumer);
   });
@@ -226,7 +231,7 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
   if (const auto* const blob = std::get_if<BlobSource>(&request.source))
     return blob_id(blob->digest, blob->kind());
   if (const auto* const stored = std::get_if<StoredSource>(&request.source)) {
-    P2P_ASSIGN(const ContentId id, contents_.find(stored->text));
+    P2P_ASSIGN(const ContentId id, contents_->find(stored->text));
     P2P_ASSIGN(const Transfer* const transfer, existing(id));
     const CacheEntry& entry = transfer->entry();
     if (entry.record.is_blob() && !entry.is_complete() && transfer->step() == Step::kIdle)
@@ -245,50 +250,50 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   Request& request = consumer->request;
   if (auto* const url = std::get_if<BlobSource>(&request.source);
       url != nullptr && !url->resumes && !stopping())
-    request.pin |= begin_new_version(contents_, url->digest);
-  P2P_CHECK(!request.target || !context_.cache);
-  if (stopping()) return context_.stopping_error();
+    request.pin |= begin_new_version(*contents_, url->digest);
+  P2P_CHECK(!request.target || !context_->cache);
+  if (stopping()) return context_->stopping_error();
   P2P_ASSIGN(const ContentId id, content_of(request));
   const auto* const blob = std::get_if<BlobSource>(&request.source);
   if (blob != nullptr)
-    P2P_TRY(check_blob_size(*blob, consumer->wants_only_copy() ? nullptr : context_.evictor));
+    P2P_TRY(check_blob_size(*blob, consumer->wants_only_copy() ? nullptr : context_->evictor));
   notes_->end_question(id);
-  context_.close_tap(id);
-  P2P_ASSIGN(Transfer * transfer, contents_.entry_for(id, request));
+  context_->close_tap(id);
+  P2P_ASSIGN(Transfer * transfer, contents_->entry_for(id, request));
   if (transfer != nullptr && request.target) {
     if (transfer->consumers().any())
       return Error{ErrorCode::kExists, transfer->entry().title() + " is in use at another path",
                    Cause::kInUse};
-    contents_.remove(id);
+    contents_->remove(id);
     transfer = nullptr;
   }
   bool is_added = transfer == nullptr;
   if (is_added) {
     if (evictor_)
       P2P_TRY(evictor_->admit(blob != nullptr));
-    else if (contents_.all().size() >= kMaxContents)
+    else if (contents_->all().size() >= kMaxContents)
       return Error{ErrorCode::kLimit,
                    absl::StrCat("one process can serve at most ", kMaxContents, " contents")};
     using Made = Result<std::shared_ptr<Storage>>;
     P2P_ASSIGN(auto storage,
-               context_.cache ? Made(context_.cache) : in_place_storage(context_.loop, request));
+               context_->cache ? Made(context_->cache) : in_place_storage(context_->loop, request));
     transfer =
-        &contents_.add(id, std::move(storage),
-                       blob != nullptr ? StoredBlob{blob->digest, blob->kind()} : EntryKind());
+        &contents_->add(id, std::move(storage),
+                        blob != nullptr ? StoredBlob{blob->digest, blob->kind()} : EntryKind());
     transfer->edit().set_transient(true);  // until a request stores data in a cache
-    if (blob != nullptr && context_.cache && !consumer->wants_only_copy())
-      is_added = !contents_.take_over_files(transfer->edit(), request);
+    if (blob != nullptr && context_->cache && !consumer->wants_only_copy())
+      is_added = !contents_->take_over_files(transfer->edit(), request);
   }
   // Otherwise the other hosts that use this link could not fetch from here.
   if (const auto* const link = std::get_if<Link>(&request.source);
       link != nullptr && !link->secret && config_.is_daemon &&
       request.demand != Demand::kManifest && transfer->entry().is_complete() &&
       access_of(transfer->entry().record, *network_) == Access::kLink)
-    contents_.change_access(*transfer, *link);
+    contents_->change_access(*transfer, *link);
   if (request.detach) return detach(*transfer, consumer);
   transfer->attach(consumer,
-                   is_added && (!context_.cache || (blob != nullptr && config_.is_daemon &&
-                                                    !context_.cache->is_removing(id))));
+                   is_added && (!context_->cache || (blob != nullptr && config_.is_daemon &&
+                                                     !context_->cache->is_removing(id))));
   return {};
 }
 
@@ -301,7 +306,7 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
   record.detached_parts.push_back(request.part);
   if (encode_record(record).size() > kMaxDetachedPatternBytes) {
     if (transfer.entry().record.is_transient && !transfer.consumers().any())
-      contents_.remove(transfer.entry().record.content);
+      contents_->remove(transfer.entry().record.content);
     return Error{
         ErrorCode::kLimit,
         absl::StrCat("the patterns of detached fetches of one content exceed ",
@@ -324,7 +329,8 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
     if (other->request.detach && other->request.part == request.part &&
         secret_of(other->request) == secret_of(request))
       other->complete({});
-  transfer.attach(std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events)));
+  transfer.attach(
+      std::make_shared<Consumer>(context_->loop, std::move(request), std::move(events)));
   transfer.edit().save([consumer](const Status& saved) {
     saved ? consumer->complete({}) : consumer->fail(saved.error());
   });
@@ -334,7 +340,7 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
 // ---- the cache ----
 
 Result<Transfer*> LocalEngine::existing(const ContentId& id) const {
-  Transfer* const transfer = contents_.get(id);
+  Transfer* const transfer = contents_->get(id);
   if (transfer == nullptr)
     return Error{ErrorCode::kUsage, "the agent no longer has content " + id.hex(),
                  Cause::kNotFound};
@@ -348,21 +354,21 @@ Result<Transfer*> LocalEngine::existing(const ContentId& id) const {
 
 void LocalEngine::refuse(OnDone done, Error why) {
   if (!done) return;
-  context_.loop.post(
+  context_->loop.post(
       lifetime_.guard([done = std::move(done), why = std::move(why)] { done(why); }));
 }
 
 std::vector<ContentReport> LocalEngine::report() const {
   const std::set<ContentId> borrowed = evictor_ ? evictor_->borrowed() : std::set<ContentId>();
   std::vector<ContentReport> reports;
-  for (const auto& [id, transfer] : contents_.all())
-    reports.emplace_back(report_of(context_, *transfer)).in_use |= borrowed.contains(id);
+  for (const auto& [id, transfer] : contents_->all())
+    reports.emplace_back(report_of(*context_, *transfer)).in_use |= borrowed.contains(id);
   return reports;
 }
 
 LocalEngine::Totals LocalEngine::totals() const {
-  Totals totals{contents_.all().size()};
-  for (const auto& [id, transfer] : contents_.all()) {
+  Totals totals{contents_->all().size()};
+  for (const auto& [id, transfer] : contents_->all()) {
     totals.complete +=
         transfer->entry().is_complete() && transfer->entry().problem.kind == Problem::Kind::kNone;
     totals.fetching += activity_of(*transfer) == Activity::kFetching;
@@ -370,37 +376,72 @@ LocalEngine::Totals LocalEngine::totals() const {
   return totals;
 }
 
-const CacheEntry* LocalEngine::entry(const ContentId& id) const {
-  return query<const CacheEntry*>(id, [](const Transfer& known) { return &known.entry(); });
+bool LocalEngine::stopping() const { return context_->is_stopping(); }
+
+Result<ContentId> LocalEngine::find(const std::string& text) const { return contents_->find(text); }
+
+Result<std::vector<ContentId>> LocalEngine::find_all(const std::string& text) const {
+  return contents_->find_all(text);
+}
+
+std::uint64_t LocalEngine::stored_bytes() const { return contents_->stored_bytes(); }
+
+const Counters& LocalEngine::counters() const { return context_->counters; }
+
+Step LocalEngine::step(const ContentId& id) const {
+  return contents_->query<Step>(id, &Transfer::step);
+}
+
+Cache& LocalEngine::cache() const { return *context_->cache; }
+
+StoreSuspects& LocalEngine::suspects() { return *suspects_; }
+
+const CacheLimits& LocalEngine::limits() const { return evictor_->limits(); }
+
+StoreSpace LocalEngine::space() const { return evictor_->space(); }
+
+void LocalEngine::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes,
+                                      std::function<void(bool)> done) {
+  evictor_->measure(0, [=, this] { done(evictor_->make_space_for_copy(device, bytes, deletes)); });
+}
+
+net::Loop& LocalEngine::loop() const { return context_->loop; }
+
+std::shared_ptr<std::atomic<unsigned>> LocalEngine::forwarded_files() const {
+  return context_->origin_host->forwarded;
 }
 
 std::optional<ContentReport> LocalEngine::report(const ContentId& id) const {
-  return query<std::optional<ContentReport>>(id, std::bind_front(report_of, std::cref(context_)));
+  return contents_->query<std::optional<ContentReport>>(
+      id, std::bind_front(report_of, std::cref(*context_)));
 }
 
 std::optional<FetchSample> LocalEngine::sample(const ContentId& id) const {
-  return query<std::optional<FetchSample>>(id, sample_of);
+  return contents_->query<std::optional<FetchSample>>(id, sample_of);
 }
 
 bool LocalEngine::is_writing(const ContentId& id) const {
-  const auto* const download = query<const Download*>(id, &Transfer::last_download);
+  const auto* const download = contents_->query<const Download*>(id, &Transfer::last_download);
   return download != nullptr && download->sample().is_writing;
 }
 
-void LocalEngine::check_files(const ContentId& id) { query<void>(id, &Transfer::check_files); }
+void LocalEngine::check_files(const ContentId& id) {
+  contents_->query<void>(id, &Transfer::check_files);
+}
 
 bool LocalEngine::is_needed_by_peers() const {
   return std::ranges::any_of(
-      contents_.all(), [](const auto& each) { return engine::is_needed_by_peers(*each.second); });
+      contents_->all(), [](const auto& each) { return engine::is_needed_by_peers(*each.second); });
 }
 
 void LocalEngine::list(OnListed done) {
-  seeder_.check_paths([this, done = std::move(done)] {
+  seeder_->check_paths([this, done = std::move(done)] {
     std::vector<ListedContent> rows;
     for (const ContentReport& each : report()) {
       const ContentId& id = each.record.content;
-      rows.push_back(
-          listed(each, entry(id)->is_unknown ? Access::kNone : access_of(each.record, *network_)));
+      rows.push_back(listed(each, contents_->entry(id)->is_unknown
+                                      ? Access::kNone
+                                      : access_of(each.record, *network_)));
       rows.back().owners = owners(id);
     }
     done(std::move(rows));
@@ -419,7 +460,7 @@ void LocalEngine::change_all(const std::string& content, OnChanged done,
   const auto outcome =
       std::make_shared<Outcome>(Outcome{ids->size(), Changed{ids->front().hex(), ""}});
   for (const ContentId& id : *ids)
-    if (const CacheEntry& each = *entry(id); each.record.is_pinned() && !each.is_unknown)
+    if (const CacheEntry& each = *contents_->entry(id); each.record.is_pinned() && !each.is_unknown)
       outcome->result->pinned_title = each.title();
   const OnDone on_one = lifetime_.guard([outcome, done = std::move(done)](const Status& changed) {
     if (!changed && outcome->result) outcome->result = changed.error();
@@ -429,7 +470,7 @@ void LocalEngine::change_all(const std::string& content, OnChanged done,
   for (const ContentId& id : *ids) {
     const std::vector<std::string> before = owners(id);
     change(id, on_one);
-    for (const std::string& owner : entry(id) != nullptr ? owners(id) : before)
+    for (const std::string& owner : contents_->entry(id) != nullptr ? owners(id) : before)
       all_owners.insert(owner);
   }
   outcome->result->owners.assign(all_owners.begin(), all_owners.end());
@@ -483,10 +524,10 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
   if (change.pinned) {
     edit.set_pin_volume(owner, "");
     edit.pin(owner, change.release);
-    folder_pins_.check(id, owner);
+    folder_pins_->check(id, owner);
   }
   edit.save(lifetime_.guard([this, id, owner, before, done = std::move(done)](const Status& saved) {
-    if (Transfer* const same = contents_.get(id); same != nullptr && !saved) {
+    if (Transfer* const same = contents_->get(id); same != nullptr && !saved) {
       same->edit().unpin(owner);
       for (const auto& [earlier, release] : before) same->edit().pin(earlier, release);
     }
@@ -495,23 +536,24 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
 }
 
 std::shared_ptr<void> LocalEngine::keep(const ContentId& id, const std::string& owner) {
-  return {this, [this, kept = context_.replicas.emplace(id, owner)](void*) {
-            context_.replicas.erase(kept);
+  return {this, [this, kept = context_->replicas.emplace(id, owner)](void*) {
+            context_->replicas.erase(kept);
           }};
 }
 
 std::vector<std::string> LocalEngine::owners(const ContentId& id) const {
-  std::vector<std::string> all =
-      entry(id) != nullptr ? owners_of(entry(id)->record) : std::vector<std::string>();
+  std::vector<std::string> all = contents_->entry(id) != nullptr
+                                     ? owners_of(contents_->entry(id)->record)
+                                     : std::vector<std::string>();
   std::set<std::string> replicas;
-  for (auto [each, end] = context_.replicas.equal_range(id); each != end; ++each)
+  for (auto [each, end] = context_->replicas.equal_range(id); each != end; ++each)
     replicas.insert("replica for " + each->second);
   all.insert(all.end(), replicas.begin(), replicas.end());
   return all;
 }
 
 std::vector<std::string> LocalEngine::purge(const ContentId& id) {
-  Transfer* const transfer = contents_.get(id);
+  Transfer* const transfer = contents_->get(id);
   if (transfer == nullptr) return {};
   const EntryRecord& record = transfer->entry().record;
   std::vector<std::string> keepers = owners(id);
@@ -519,7 +561,7 @@ std::vector<std::string> LocalEngine::purge(const ContentId& id) {
   if (transfer->consumers().any()) keepers.emplace_back("a running read, fetch or mount");
   if (keepers.empty()) {
     net::log_info("purging " + transfer->entry().title() + " from the store");
-    contents_.remove(id);
+    contents_->remove(id);
   } else if (!record.is_transient) {
     net::log_warn(absl::StrCat(transfer->entry().title(), " is purged, but stays for now for ",
                                absl::StrJoin(keepers, "; ")));
@@ -530,13 +572,13 @@ std::vector<std::string> LocalEngine::purge(const ContentId& id) {
 }
 
 Status LocalEngine::check_removable(const ContentId& id) const {
-  Transfer* const transfer = contents_.get(id);
+  Transfer* const transfer = contents_->get(id);
   if (transfer == nullptr) return existing(id).error();
   const auto uses_data = [](const Consumer& each) {
     return each.is_complete() ||
            (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
   };
-  if (report_of(context_, *transfer).is_replica)
+  if (report_of(*context_, *transfer).is_replica)
     return Error{
         ErrorCode::kUsage,
         absl::StrCat("this host keeps ", transfer->entry().title(),
@@ -556,15 +598,15 @@ Status LocalEngine::check_removable(const ContentId& id) const {
 void LocalEngine::remove(const ContentId& id, OnDone done) {
   if (const Status allowed = check_removable(id); !allowed)
     return refuse(std::move(done), allowed.error());
-  contents_.remove(id, std::move(done));
+  contents_->remove(id, std::move(done));
 }
 
 void LocalEngine::remove_unused(std::function<void(std::uint64_t)> done) {
-  folder_pins_.check([this, done = std::move(done)] {
-    const std::uint64_t before = contents_.stored_bytes();
+  folder_pins_->check([this, done = std::move(done)] {
+    const std::uint64_t before = contents_->stored_bytes();
     evictor_->evict_unused();
-    context_.cache->change(
-        nullptr, [done, bytes = before - contents_.stored_bytes()](const Status&) { done(bytes); });
+    context_->cache->change(nullptr, [done, bytes = before - contents_->stored_bytes()](
+                                         const Status&) { done(bytes); });
   });
 }
 
@@ -576,28 +618,28 @@ void LocalEngine::set_limits(const CacheLimits& limits) {
 void LocalEngine::tick() {
   ++ticks_;
   network_->tick();
-  seeder_.tick();
-  for (const auto& [id, transfer] : contents_.all()) transfer->tick();
+  seeder_->tick();
+  for (const auto& [id, transfer] : contents_->all()) transfer->tick();
   siblings_->update_offers();
   if (suspects_) suspects_->tick();
   if (scrubber_) scrubber_->tick(limits().scrub_seconds);
   if (evictor_ && ticks_ % kTicksPerTidy == 0) tidy();
-  if (evictor_ && ticks_ % kTicksPerClockSave == 0) context_.cache->save_clock();
+  if (evictor_ && ticks_ % kTicksPerClockSave == 0) context_->cache->save_clock();
   tick_timer_.arm(net::Loop::now() + kTickInterval);
 }
 
 void LocalEngine::tidy() {
   evictor_->enforce_limits();
   std::vector<ContentId> unreadable;
-  for (const auto& [id, transfer] : contents_.all()) {
+  for (const auto& [id, transfer] : contents_->all()) {
     if (transfer->entry().is_unreadable) unreadable.push_back(id);
     transfer->edit().flush();
     if (transfer->entry().record.target() != nullptr && ticks_ % kTicksPerTargetCheck == 0)
       transfer->check_files();
   }
-  for (const ContentId& id : unreadable) static_cast<void>(contents_.reread(id));
-  seeder_.check_paths(nullptr);
-  folder_pins_.check();
+  for (const ContentId& id : unreadable) static_cast<void>(contents_->reread(id));
+  seeder_->check_paths(nullptr);
+  folder_pins_->check();
 }
 
 // ---- stopping ----
@@ -605,9 +647,9 @@ void LocalEngine::tidy() {
 void LocalEngine::stop(Duration drain, std::function<void()> done) {
   on_stopped_ = std::move(done);
   drain_by_ = net::Loop::now() + drain;
-  if (context_.stop.request_stop())
-    for (const auto& [id, transfer] : contents_.all()) transfer->stop();
-  context_.loop.post(lifetime_.guard([this] { this->drain(); }));
+  if (context_->stop.request_stop())
+    for (const auto& [id, transfer] : contents_->all()) transfer->stop();
+  context_->loop.post(lifetime_.guard([this] { this->drain(); }));
 }
 
 void LocalEngine::drain() {
@@ -624,7 +666,7 @@ void LocalEngine::drain() {
                             ? node.quiet() || waited >= node::kGoodbye
                             : node.has_said_all() || waited >= kShortGoodbye;
   const bool has_disk_jobs =
-      network_->has_disk_jobs() || std::ranges::any_of(contents_.all(), [](const auto& each) {
+      network_->has_disk_jobs() || std::ranges::any_of(contents_->all(), [](const auto& each) {
         return each.second->step() == Step::kFetching;
       });
   if (!has_left || (has_disk_jobs && waited < kDiskJobsTimeout))

@@ -8,19 +8,24 @@
 #include <optional>
 #include <vector>
 
-#include "engine/cache/evictor.h"
-#include "engine/cache/folder_pins.h"
-#include "engine/cache/scrubber.h"
-#include "engine/cache/store_suspects.h"
-#include "engine/contents.h"
+#include "engine/cache/limits.h"
 #include "engine/engine.h"
+#include "engine/fetch_sample.h"
 #include "engine/network_config.h"
-#include "engine/seeder.h"
+#include "engine/reader.h"
+#include "engine/report.h"
 
 namespace p2p::engine {
 
+class Cache;
+class Consumer;
+class Contents;
+class Evictor;
+class Network;
 class Notes;
-class UrlResolver;
+class Seeder;
+class StoreSuspects;
+class Transfer;
 
 // Bounds the record of one cache entry.
 inline constexpr std::size_t kMaxDetachedPatternBytes = 32 * 1024;
@@ -56,7 +61,7 @@ class LocalEngine : public Engine {
   void read(Request request, OnReader done);
   // A second call replaces the first one's arguments.
   void stop(Duration drain, std::function<void()> done) override;
-  bool stopping() const { return context_.is_stopping(); }
+  bool stopping() const;
 
   std::unique_ptr<SeedHandle> seed(SeedRequest request, SeedEvents events) override;
   void list(OnListed done) override;
@@ -74,24 +79,22 @@ class LocalEngine : public Engine {
   std::vector<std::string> owners(const ContentId& id) const;
 
   // See Contents.
-  Result<ContentId> find(const std::string& text) const { return contents_.find(text); }
-  Result<std::vector<ContentId>> find_all(const std::string& text) const {
-    return contents_.find_all(text);
-  }
-  std::uint64_t stored_bytes() const { return contents_.stored_bytes(); }
+  Result<ContentId> find(const std::string& text) const;
+  Result<std::vector<ContentId>> find_all(const std::string& text) const;
+  std::uint64_t stored_bytes() const;
   std::vector<ContentReport> report() const;
   // Much cheaper than report(), since each command asks for it.
   struct Totals {
     std::size_t contents = 0, complete = 0, fetching = 0;
   };
   Totals totals() const;
-  const Counters& counters() const { return context_.counters; }
+  const Counters& counters() const;
   bool is_needed_by_peers() const;
 
   // These accept an unknown id.
   std::optional<ContentReport> report(const ContentId& id) const;
   Result<Link> link_of(const ContentId& id) const;
-  Step step(const ContentId& id) const { return query<Step>(id, &Transfer::step); }
+  Step step(const ContentId& id) const;
   bool is_writing(const ContentId& id) const;
   // Nothing unless data is being fetched, checked or sealed.
   std::optional<FetchSample> sample(const ContentId& id) const;
@@ -99,35 +102,27 @@ class LocalEngine : public Engine {
   void check_files(const ContentId& id);
 
   // These need a cache.
-  Cache& cache() const { return *context_.cache; }
-  StoreSuspects& suspects() { return *suspects_; }
-  const CacheLimits& limits() const { return evictor_->limits(); }
-  StoreSpace space() const { return evictor_->space(); }
+  const std::filesystem::path& store_folder() const { return *config_.cache; }
+  Cache& cache() const;
+  StoreSuspects& suspects();
+  const CacheLimits& limits() const;
+  StoreSpace space() const;
   void set_limits(const CacheLimits& limits);
   void remove_unused(std::function<void(std::uint64_t bytes)> done);
   void make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes,
-                           std::function<void(bool)> done) {
-    evictor_->measure(0,
-                      [=, this] { done(evictor_->make_space_for_copy(device, bytes, deletes)); });
-  }
+                           std::function<void(bool)> done);
 
-  net::Loop& loop() const { return context_.loop; }
+  net::Loop& loop() const;
   const EngineConfig& config() const { return config_; }
-  const auto& forwarded_files() const { return context_.forwarded_files; }
+  // See OriginHost.
+  std::shared_ptr<std::atomic<unsigned>> forwarded_files() const;
   Network& network() const { return *network_; }
-  Seeder& seeder() { return seeder_; }
+  Seeder& seeder() { return *seeder_; }
   Notes& notes() { return *notes_; }
 
  private:
   class LocalSeed;
 
-  const CacheEntry* entry(const ContentId& id) const;  // null for an unknown id
-  // Returns T() for an unknown id.
-  template <typename T, typename Query>
-  T query(const ContentId& id, Query of_transfer) const {
-    Transfer* const transfer = contents_.get(id);
-    return transfer != nullptr ? T(std::invoke(of_transfer, *transfer)) : T();
-  }
   void resolve(const std::shared_ptr<Consumer>& consumer);
   void attach(const std::shared_ptr<Consumer>& consumer);
   Status try_attach(const std::shared_ptr<Consumer>& consumer);
@@ -144,16 +139,16 @@ class LocalEngine : public Engine {
 
   const EngineConfig config_;
   const std::unique_ptr<Network> network_;
-  Context context_;
-  Contents contents_;
-  std::optional<Evictor> evictor_;
-  std::optional<Scrubber> scrubber_;
-  std::optional<StoreSuspects> suspects_;
-  Seeder seeder_;
-  FolderPins folder_pins_;
+  const std::unique_ptr<struct Context> context_;
+  const std::unique_ptr<Contents> contents_;
+  std::unique_ptr<Evictor> evictor_;  // these three are null without a cache
+  std::unique_ptr<class Scrubber> scrubber_;
+  std::unique_ptr<StoreSuspects> suspects_;
+  const std::unique_ptr<Seeder> seeder_;
+  const std::unique_ptr<class FolderPins> folder_pins_;
   const std::unique_ptr<Notes> notes_;
-  const std::unique_ptr<Siblings> siblings_;
-  const std::unique_ptr<UrlResolver> urls_;
+  const std::unique_ptr<class Siblings> siblings_;
+  const std::unique_ptr<class UrlResolver> urls_;
   std::map<const LocalSeed*, OnFetcherGone> fetcher_watchers_;
   net::Timer tick_timer_, drain_timer_;
   std::uint64_t ticks_ = 0;

@@ -22,6 +22,8 @@ class Network {
 
   const NetworkConfig& config() const { return config_; }
   node::Node& node() const { return *node_; }
+  Endpoint local() const { return node_->transport().local(); }
+  std::shared_ptr<net::Bandwidth> bandwidth() const { return node_->transport().bandwidth(); }
   std::vector<HostPort> addresses() const;
   void set_cluster_keys(const Keyring& keys);
   void on_new_keys(std::function<void(const Keyring&)> handler) {

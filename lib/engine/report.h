@@ -11,6 +11,17 @@
 
 namespace p2p::engine {
 
+// Of a content; see transfer.h.
+enum class Step {
+  kIdle,
+  kLooking,   // for stored data
+  kChecking,  // hashes the stored data
+  kFetching,
+  kSealing,  // records that the data is complete
+  kServing,
+  kServingPart,  // the selected chunks are stored, and no others are fetched
+};
+
 enum class Activity { kIdle, kChecking, kFetching, kServing };
 inline constexpr Activity kActivities[] = {Activity::kIdle, Activity::kChecking,
                                            Activity::kFetching, Activity::kServing};

@@ -6,7 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "engine/local_engine.h"
-#include "engine/network.h"
+#include "engine/seeder.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -55,7 +55,7 @@ class LocalEngine::LocalSeed : public SeedHandle {
 
  private:
   node::HostedSwarm* swarm() const {
-    return engine_.query<node::HostedSwarm*>(content_, &Transfer::swarm);
+    return engine_.contents_->query<node::HostedSwarm*>(content_, &Transfer::swarm);
   }
 
   // The result may be called on any thread.
@@ -81,7 +81,7 @@ class LocalEngine::LocalSeed : public SeedHandle {
       next(link,
            link && is_transient ? engine.open({StoredSource{link->content.hex()}}, held) : nullptr);
     };
-    engine_.seeder_.seed(
+    engine_.seeder_->seed(
         request_, done,
         {posted(events_.on_hashing), posted(events_.on_refused), posted(events_.on_warning)});
   }
@@ -109,7 +109,7 @@ class LocalEngine::LocalSeed : public SeedHandle {
     engine_.fetcher_watchers_[this] = [this](const ContentId& id, const auto&... arguments) {
       if (id == content_ && events_.on_fetcher_gone) posted(events_.on_fetcher_gone)(arguments...);
     };
-    const CacheEntry* const entry = engine_.entry(content_);
+    const CacheEntry* const entry = engine_.contents_->entry(content_);
     if (engine_.config_.is_daemon)
       return report(Seeded{own, entry != nullptr && !entry->record.is_seeded()});
     timer_.arm(net::Loop::now() + kAnnounceCheckInterval);

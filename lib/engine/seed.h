@@ -19,6 +19,9 @@ struct Scan;
 
 namespace p2p::engine {
 
+// A peer that lacked chunks of a served content has all that it wants, or has left.
+using OnFetcherGone = std::function<void(const ContentId&, const node::Fetcher&, bool complete)>;
+
 struct SeedRequest {
   std::vector<std::filesystem::path> paths;  // several become one folder; absolute for an agent
   std::optional<Link> link = std::nullopt;   // to become one more seeder of this link

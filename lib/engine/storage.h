@@ -12,13 +12,11 @@
 
 #include "engine/cache/catalog.h"
 #include "engine/cache_entry.h"
-#include "engine/request.h"
+#include "engine/engine.h"
 #include "net/loop.h"
 #include "storage/store.h"
 
 namespace p2p::engine {
-
-using OnDone = std::function<void(const Status&)>;
 
 // How a download treats the data that earlier ones have left.
 enum class Resume {

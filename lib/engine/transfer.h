@@ -29,16 +29,6 @@ namespace p2p::engine {
 
 // Most steps end on another thread, and meanwhile the content may be removed, seeded or stopped. So
 // their callbacks are guarded by the Stage's turn.
-enum class Step {
-  kIdle,
-  kLooking,   // for stored data
-  kChecking,  // hashes the stored data
-  kFetching,
-  kSealing,  // records that the data is complete
-  kServing,
-  kServingPart,  // the selected chunks are stored, and no others are fetched
-};
-
 class Stage {
  public:
   // Expires when another step begins, and with the content.

@@ -318,8 +318,7 @@ class UrlResolver::Resolution {
 
   // The result counts received bytes, and waits for the download limits.
   std::function<Status(std::size_t)> throttle() const {
-    const auto bandwidth =
-        std::make_shared<net::Bandwidth>(context_.network.node().transport().bandwidth());
+    const auto bandwidth = std::make_shared<net::Bandwidth>(context_.network.bandwidth());
     bandwidth->set_limits(request_.limits, net::Loop::now());
     return [throttle = std::make_shared<net::BlockingThrottle>(bandwidth),
             stop = stop_.get_token()](std::size_t bytes) {

@@ -289,7 +289,7 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
     service->registries_.push_back(registry.name);
     service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
   }
-  config.limits = {agent.network().node().transport().bandwidth(), agent.forwarded_files()};
+  config.limits = {agent.network().bandwidth(), agent.forwarded_files()};
   P2P_ASSIGN(service->mirror_,
              Mirror::start(loop, images.blobs(), agent.config().origins, std::move(config)));
   images.set_mirror(service->mirror_->source());

@@ -92,8 +92,8 @@ Hello hello_of(const engine::LocalEngine& agent, const HolderConfig& config) {
   const HostLabel label{host_name(), network.addresses().front().to_string(),
                         network.config().zone};
   Hasher hasher = Hasher::derive("p2p 1 replica host");
-  hasher.update(bytes_of(absl::StrCat(label.name, "\n", label.address, "\n",
-                                      agent.cache().catalog()->folder().string())));
+  hasher.update(
+      bytes_of(absl::StrCat(label.name, "\n", label.address, "\n", agent.store_folder().string())));
   return {PeerId{hasher.finish().bytes},
           random_seed(),
           label,
@@ -378,7 +378,7 @@ AgentReplicas::AgentReplicas(engine::LocalEngine& agent, agent::Control& control
   control.serve(agent::HostsRequest::kOp, hosts_service(agent));
   const engine::Network& network = agent.network();
   if (network.config().gossip)
-    network.node().owner_service()->keep_state(agent.cache().catalog()->folder() / "control");
+    network.node().owner_service()->keep_state(agent.store_folder() / "control");
   if (!network.config().cluster_keys.empty()) {
     if (network.config().gossip) planner_.emplace(network.node(), config_.operators);
     control.serve<agent::DrainRequest>(

@@ -9,6 +9,7 @@
 #include "crypto/digest.h"
 #include "engine/access.h"
 #include "engine/notes.h"
+#include "engine/seeder.h"
 #include "engine/url_blob.h"
 
 namespace p2p::replica {

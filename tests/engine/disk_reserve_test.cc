@@ -1,10 +1,9 @@
-#include "engine/cache/disk_reserve.h"
-
 #include <catch2/catch.hpp>
 
 #include "absl/strings/str_cat.h"
 #include "base/random.h"
 #include "base/units.h"
+#include "engine/cache/limits.h"
 
 using p2p::engine::DiskReserve;
 

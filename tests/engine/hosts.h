@@ -14,6 +14,7 @@
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
 #include "engine/network.h"
+#include "engine/seeder.h"
 #include "net/log.h"
 #include "storage/scan.h"
 #include "tests/engine/reads.h"

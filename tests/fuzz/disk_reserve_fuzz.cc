@@ -4,7 +4,7 @@
 #include <string>
 
 #include "base/check.h"
-#include "engine/cache/disk_reserve.h"
+#include "engine/cache/limits.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const auto reserve = p2p::engine::DiskReserve::parse(std::string(data, data + size));

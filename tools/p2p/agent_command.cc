@@ -355,9 +355,8 @@ void AgentDaemon::stop() {
 
 std::string AgentDaemon::summary() const {
   return absl::StrCat(counted(engine_->report().size(), "content", "contents"), " in ",
-                      store_.string(), ", listening on ",
-                      engine_->network().node().transport().local().to_string(), " for peers and ",
-                      socket_.string(), " for this host");
+                      store_.string(), ", listening on ", engine_->network().local().to_string(),
+                      " for peers and ", socket_.string(), " for this host");
 }
 
 Result<int> run_agent(const AgentDaemonOptions& options) {

@@ -144,7 +144,7 @@ class CopyHost {
     return start_engine(0, up_limit, std::move(network));
   }
 
-  std::uint16_t port() const { return engine_->network().node().transport().local().port; }
+  std::uint16_t port() const { return engine_->network().local().port; }
 
   // ---- the source ----
 

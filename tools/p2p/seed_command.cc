@@ -127,7 +127,7 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
   auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
   P2P_TRY(local->start());
   if (!state) return local;
-  if (any_port && state->port == 0) state->port = local->network().node().transport().local().port;
+  if (any_port && state->port == 0) state->port = local->network().local().port;
   if (Status saved = save_seed_state(request.link->content, *state); !saved)
     net::log_warn("cannot save the seed's state, so the link will change next time: " +
                   saved.error().message);

@@ -11,7 +11,6 @@
 
 namespace p2p::engine {
 
-inline constexpr std::int64_t kDefaultScrubSeconds = std::int64_t{30} * 24 * 3600;
 // 80 TiB in 30 days.
 inline constexpr double kScrubBytesPerSecond = 32 * 1024 * 1024;
 

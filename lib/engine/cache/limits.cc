@@ -1,4 +1,4 @@
-#include "engine/cache/disk_reserve.h"
+#include "engine/cache/limits.h"
 
 #include <algorithm>
 
