@@ -1,5 +1,6 @@
 #include "storage/differences.h"
 
+#include <array>
 #include <map>
 #include <string_view>
 
@@ -112,17 +113,8 @@ class Comparison {
 }  // namespace
 
 const char* kind_text(Entry::Kind kind) {
-  switch (kind) {
-    case Entry::Kind::kFile:
-      return "file";
-    case Entry::Kind::kExecutable:
-      return "executable";
-    case Entry::Kind::kEmptyFolder:
-      return "folder";
-    case Entry::Kind::kSymlink:
-      return "link";
-  }
-  return "";
+  constexpr std::array kTexts = {"file", "executable", "folder", "link"};
+  return kTexts.at(static_cast<std::size_t>(kind));
 }
 
 std::vector<std::string> list_differences(const Manifest& expected, const Part& part,

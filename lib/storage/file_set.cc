@@ -42,6 +42,13 @@ FileStamp cached_stamp(const Fd& file) {
           status.stx_ino, nanoseconds({status.stx_ctime.tv_sec, status.stx_ctime.tv_nsec})};
 }
 
+// Nothing: it has no name any more, or cannot be looked at.
+std::optional<FileStamp> stamp_of_open(const Fd& fd) {
+  struct stat status {};
+  if (fstat(fd.get(), &status) != 0 || status.st_nlink == 0) return std::nullopt;
+  return stamp_of(status);
+}
+
 // A writer can set the modification time back, but not the change time.
 bool is_untouched(const FileStamp& now, const FileStamp& before) {
   return now == before && now.ctime_ns == before.ctime_ns;
@@ -62,9 +69,8 @@ class HashedChunks {
   // Null: it is not here, or not any more.
   std::shared_ptr<const Bytes> find(const void* set, ChunkIndex chunk) {
     const std::lock_guard lock(mutex_);
-    const auto found =
-        std::find_if(latest_first_.begin(), latest_first_.end(),
-                     [&](const Kept& one) { return one.set == set && one.chunk == chunk; });
+    const auto found = std::ranges::find_if(
+        latest_first_, [&](const Kept& one) { return one.set == set && one.chunk == chunk; });
     if (found == latest_first_.end()) return nullptr;
     latest_first_.splice(latest_first_.begin(), latest_first_, found);
     return found->bytes;
@@ -173,7 +179,7 @@ struct FileSet::Impl {
   bool is_shared(std::size_t file) const { return !shared.empty() && shared[file]; }
   Status unshare(std::size_t file, bool keeps_bytes);
   Result<bool> needs_write(const Span& span, const std::uint8_t* bytes);
-  Status write(const Span& span, const Fd& fd, const std::uint8_t* bytes);
+  Status write(const Span& span, const std::uint8_t* bytes);
   bool is_single() const { return manifest->root == Manifest::Root::kFile; }
   std::string path_of(std::size_t file) const {
     if (is_single()) return name;
@@ -189,14 +195,12 @@ struct FileSet::Impl {
 
   Result<std::shared_ptr<const Fd>> folder() const;
   Result<std::shared_ptr<const Fd>> descriptor(std::size_t file, bool create) const;
-  Result<Fd> open_file(std::size_t file, bool create) const;
   Opened try_open(int folder, std::size_t file, bool create) const;
   Looker looker(const Fd& folder) const {
     return {folder.get(), is_single() ? root.parent_path() : root};
   }
   Result<struct stat> stat_file(int folder, Looker& looker, std::size_t file) const;
   std::vector<Span> spans(std::uint64_t offset, std::size_t bytes) const;
-  std::optional<FileStamp> stamp_of_open(const Fd& fd) const;
   Result<std::pair<std::shared_ptr<const Fd>, FileStamp>> look(std::size_t file) const;
   Error changed(std::size_t file, const char* how) const;
   Error waits(std::size_t file, const char* how) const;
@@ -257,14 +261,18 @@ Result<struct stat> FileSet::Impl::stat_file(int folder, Looker& looker, std::si
   return *status;
 }
 
-Result<Fd> FileSet::Impl::open_file(std::size_t file, bool create) const {
+Result<std::shared_ptr<const Fd>> FileSet::Impl::descriptor(std::size_t file, bool create) const {
+  std::shared_lock lock(replace_mutex, std::defer_lock);
+  if (!shared.empty()) lock.lock();
+  if (auto found = open.find(file)) return found;
+  // Meanwhile others open theirs, or the same.
   P2P_ASSIGN(const auto above, folder());
   Opened opened = try_open(above->get(), file, create);
   if (opened.error_number == ENOENT && create && path_of(file).find('/') != std::string::npos) {
     P2P_TRY(make_folders_beneath(above->get(), path_of(file), false, root));
     opened = try_open(above->get(), file, create);
   }
-  if (opened.fd) return std::move(opened.fd);
+  if (opened.fd) return open.keep(file, std::make_shared<const Fd>(std::move(opened.fd)));
   // The folder may be another by now.
   if (!held_folder) open.close(kFolder);
   if (!stamps.empty() && is_missing_or_other(opened.error_number))
@@ -276,22 +284,11 @@ Result<Fd> FileSet::Impl::open_file(std::size_t file, bool create) const {
   return open_error(shown_path(file), opened.error_number);
 }
 
-Result<std::shared_ptr<const Fd>> FileSet::Impl::descriptor(std::size_t file, bool create) const {
-  std::shared_lock lock(replace_mutex, std::defer_lock);
-  if (!shared.empty()) lock.lock();
-  if (auto found = open.find(file)) return found;
-  // Meanwhile others open theirs, or the same.
-  P2P_ASSIGN(Fd fd, open_file(file, create));
-  return open.keep(file, std::make_shared<const Fd>(std::move(fd)));
-}
-
 std::vector<Span> FileSet::Impl::spans(std::uint64_t offset, std::size_t bytes) const {
   std::vector<Span> found;
   // The last file that starts at or before the offset; empty files start where the next one does
   // and are skipped.
-  auto at =
-      std::upper_bound(files.begin(), files.end(), offset,
-                       [](std::uint64_t value, const File& file) { return value < file.start; });
+  const auto at = std::ranges::upper_bound(files, offset, {}, &File::start);
   for (auto index = static_cast<std::size_t>(at - files.begin()) - 1; bytes > 0; ++index) {
     const File& file = files[index];
     if (offset >= file.start + file.size) continue;
@@ -303,13 +300,6 @@ std::vector<Span> FileSet::Impl::spans(std::uint64_t offset, std::size_t bytes) 
     bytes -= length;
   }
   return found;
-}
-
-// Nothing: it has no name any more, or cannot be looked at.
-std::optional<FileStamp> FileSet::Impl::stamp_of_open(const Fd& fd) const {
-  struct stat status {};
-  if (fstat(fd.get(), &status) != 0 || status.st_nlink == 0) return std::nullopt;
-  return stamp_of(status);
 }
 
 // The file that has the name now: what we hold open may have been replaced or removed, or be of a
@@ -477,8 +467,7 @@ void FileSet::release_folder() {
   if (!impl_->held_folder) return;
   impl_->folder_path = path_of_descriptor(impl_->held_folder->get()).value_or("");
   if (impl_->folder_path.empty()) return;
-  impl_->open.keep(kFolder, std::move(impl_->held_folder));
-  impl_->held_folder = nullptr;
+  impl_->open.keep(kFolder, std::exchange(impl_->held_folder, nullptr));
 }
 
 void FileSet::keep_no_descriptors() { impl_->open.keep_none(); }
@@ -507,7 +496,7 @@ bool FileSet::is_hole(ChunkIndex chunk) const {
   if (impl_->files[first.file].size - first.offset < length) return false;
   const auto fd = impl_->descriptor(first.file, false);
   if (!fd || !is_hole_at((*fd)->get(), first.offset, length)) return false;
-  return impl_->stamps.empty() || impl_->stamp_of_open(**fd) == impl_->stamps[first.file];
+  return impl_->stamps.empty() || stamp_of_open(**fd) == impl_->stamps[first.file];
 }
 
 Status FileSet::keep_shared(std::string spare) {
@@ -569,22 +558,29 @@ Result<bool> FileSet::Impl::needs_write(const Span& span, const std::uint8_t* by
 }
 
 // Null stands for zeros. A write to a file that was truncated would hide the loss in a hole.
-Status FileSet::Impl::write(const Span& span, const Fd& fd, const std::uint8_t* bytes) {
-  const std::lock_guard lock(writing[span.file % writing.size()]);
+Status FileSet::Impl::write(const Span& span, const std::uint8_t* bytes) {
+  P2P_ASSIGN(const bool is_needed, needs_write(span, bytes));
+  if (!is_needed) return {};
+  P2P_ASSIGN(const auto fd, descriptor(span.file, true));
+  std::unique_lock lock(writing[span.file % writing.size()]);
   std::optional<FileStamp>& written = files[span.file].written;
-  const FileStamp before = written ? cached_stamp(fd) : FileStamp();
+  const FileStamp before = written ? cached_stamp(*fd) : FileStamp();
   if (before.inode != 0 && before.size_bytes < written->size_bytes)
     return changed_during_fetch(shown_path(span.file));
   const int failure = bytes != nullptr
-                          ? try_write_sparse(fd.get(), {bytes, span.bytes}, span.offset)
-                          : try_write_zeros(fd.get(), span.offset, span.bytes);
-  const FileStamp after = cached_stamp(fd);
+                          ? try_write_sparse(fd->get(), {bytes, span.bytes}, span.offset)
+                          : try_write_zeros(fd->get(), span.offset, span.bytes);
+  const FileStamp after = cached_stamp(*fd);
   // After another program's write the stamp stays outdated, for check_written_stamps().
   if (!written || is_untouched(before, *written)) written = after;
   if (failure != 0) return system_error("write", shown_path(span.file), failure);
   // A truncation that had to wait for this write.
   if (after.inode != 0 && after.size_bytes < std::max(before.size_bytes, span.offset + span.bytes))
     return changed_during_fetch(shown_path(span.file));
+  lock.unlock();
+  // Without a WAIT flag it leaves write errors for the next sync to report.
+  if (bytes != nullptr && (written_bytes += span.bytes) % kWritebackBytes < span.bytes)
+    sync_file_range(fd->get(), 0, 0, SYNC_FILE_RANGE_WRITE);
   return {};
 }
 
@@ -610,16 +606,8 @@ Status FileSet::check_written_stamps() const {
 Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
   P2P_CHECK(impl_->mode == Mode::kWrite && bytes.size() == impl_->layout.length_of(chunk));
   const std::uint8_t* from = bytes.data();
-  for (const Span& span : impl_->spans(impl_->layout.offset_of(chunk), bytes.size())) {
-    const ByteView part(std::exchange(from, from + span.bytes), span.bytes);
-    P2P_ASSIGN(const bool is_needed, impl_->needs_write(span, part.data()));
-    if (!is_needed) continue;
-    P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
-    P2P_TRY(impl_->write(span, *fd, part.data()));
-    // Without a WAIT flag it leaves write errors for the next sync to report.
-    if ((impl_->written_bytes += span.bytes) % kWritebackBytes < span.bytes)
-      sync_file_range(fd->get(), 0, 0, SYNC_FILE_RANGE_WRITE);
-  }
+  for (const Span& span : impl_->spans(impl_->layout.offset_of(chunk), bytes.size()))
+    P2P_TRY(impl_->write(span, std::exchange(from, from + span.bytes)));
   return {};
 }
 
@@ -651,12 +639,7 @@ Status FileSet::write_zeros(const Bitfield& chunks) {
     const ChunkIndex end = chunks.next_clear(first);
     const std::uint64_t from = layout.offset_of(first);
     const std::uint64_t to = layout.offset_of(end - 1) + layout.length_of(end - 1);
-    for (const Span& span : impl_->spans(from, to - from)) {
-      P2P_ASSIGN(const bool is_needed, impl_->needs_write(span, nullptr));
-      if (!is_needed) continue;
-      P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
-      P2P_TRY(impl_->write(span, *fd, nullptr));
-    }
+    for (const Span& span : impl_->spans(from, to - from)) P2P_TRY(impl_->write(span, nullptr));
     first = chunks.next_set(end);
   }
   return {};

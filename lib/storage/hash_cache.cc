@@ -70,8 +70,7 @@ std::optional<HashRecord> HashCache::load(const Digest& key) const {
   const auto bytes = read(file_of(key));
   if (!bytes) return std::nullopt;
   auto record = decode_hash_record(*bytes, key);
-  if (!record) return std::nullopt;
-  return *std::move(record);
+  return record ? std::optional(*std::move(record)) : std::nullopt;
 }
 
 Status HashCache::save(const Digest& key, const HashRecord& record) const {

@@ -110,11 +110,10 @@ Result<HashRecord> decode_hash_record(ByteView bytes, const Digest& key) {
   const std::uint8_t* at = body.data() + kStampsAt;
   std::uint64_t total = 0;
   for (std::uint64_t i = 0; i < files; ++i, at += kStampBytes) {
-    FileStamp stamp;
-    stamp.size_bytes = get_u64(at);
-    stamp.mtime_ns = static_cast<std::int64_t>(get_u64(at + 8));
-    stamp.ctime_ns = static_cast<std::int64_t>(get_u64(at + 16));
-    stamp.inode = get_u64(at + 24);
+    const FileStamp stamp{.size_bytes = get_u64(at),
+                          .mtime_ns = static_cast<std::int64_t>(get_u64(at + 8)),
+                          .inode = get_u64(at + 24),
+                          .ctime_ns = static_cast<std::int64_t>(get_u64(at + 16))};
     if (stamp.size_bytes > kMaxContentBytes - total)
       return malformed("exceeds the maximum content size");
     total += stamp.size_bytes;

@@ -37,17 +37,14 @@ Result<OldSource> OldContents::source_at(const std::filesystem::path& path) {
 }
 
 void OldContents::sort(std::vector<Entry>& entries) {
-  std::sort(entries.begin(), entries.end(), [](const Entry& a, const Entry& b) {
-    return std::tuple(a.hash, a.source + 0u, a.offset) <
-           std::tuple(b.hash, b.source + 0u, b.offset);
+  std::ranges::sort(entries, {}, [](const Entry& each) {
+    return std::tuple(each.hash, each.source + 0u, each.offset);
   });
 }
 
 std::vector<OldContents::Entry>::const_iterator OldContents::find(const std::vector<Entry>& entries,
                                                                   const Segment& segment) {
-  auto found =
-      std::lower_bound(entries.begin(), entries.end(), segment.hash,
-                       [](const Entry& entry, std::uint64_t hash) { return entry.hash < hash; });
+  auto found = std::ranges::lower_bound(entries, segment.hash, {}, &Entry::hash);
   while (found != entries.end() && found->hash == segment.hash && found->bytes != segment.bytes)
     ++found;
   return found != entries.end() && found->hash == segment.hash ? found : entries.end();
@@ -72,9 +69,7 @@ Status OldContents::index_segments(const HashJob& job, Unreadable unreadable) {
   std::vector<Entry> left;
   for (const Entry& group : groups_)
     if (!group.found) left.push_back(group);
-  std::sort(left.begin(), left.end(), [](const Entry& a, const Entry& b) {
-    return std::tuple(a.source + 0u, a.offset) < std::tuple(b.source + 0u, b.offset);
-  });
+  std::ranges::sort(left, {}, [](const Entry& of) { return std::pair(of.source + 0u, of.offset); });
   std::mutex mutex;  // guards segments_ and failed
   Status failed;
   std::atomic<std::size_t> next = 0;

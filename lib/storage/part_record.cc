@@ -119,11 +119,9 @@ std::optional<PartRecord> PartRecord::find(const Fd& folder, const std::string& 
 std::optional<PartRecord> PartRecord::find(const std::filesystem::path& target) {
   const std::string name = target.filename().string();
   const std::filesystem::path parent = target.has_parent_path() ? target.parent_path() : ".";
-  for (const std::filesystem::path& place : {parent, target}) {
-    const Fd folder = open_folder(place);
-    if (!folder) continue;
-    if (auto record = find(folder, name)) return record;
-  }
+  for (const std::filesystem::path& place : {parent, target})
+    if (const Fd folder = open_folder(place))
+      if (auto record = find(folder, name)) return record;
   return std::nullopt;
 }
 

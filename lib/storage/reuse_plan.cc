@@ -67,9 +67,8 @@ ReusePlan::ReusePlan(Layout layout, std::shared_ptr<const OldContents> old,
 }
 
 std::size_t ReusePlan::Source::first_known(std::uint64_t offset) const {
-  const auto found = std::partition_point(known.begin(), known.end(), [&](const Known& one) {
-    return one.offset + one.bytes <= offset;
-  });
+  const auto found = std::ranges::upper_bound(
+      known, offset, {}, [](const Known& one) { return one.offset + one.bytes; });
   return static_cast<std::size_t>(found - known.begin());
 }
 
@@ -183,7 +182,7 @@ Result<Bitfield> ReusePlan::compose(const Manifest& manifest, const Bitfield& ha
       if (good && failed) composed.set(chunk);
     }
   });
-  if (!failed) return std::move(failed).error();
+  P2P_TRY(failed);
   if (job.stop.stop_requested())
     return Error{ErrorCode::kInterrupted, "interrupted while reading an older version"};
   return composed;
@@ -255,9 +254,7 @@ void ReuseSearch::add_detail(std::size_t first_group, const std::vector<Segment>
 
 std::shared_ptr<const ReusePlan> ReuseSearch::plan(const Layout& layout) {
   for (const ReusePlan::Known& known : std::exchange(known_segments_, {})) append(known_, known);
-  std::sort(known_.begin(), known_.end(), [](const ReusePlan::Known& a, const ReusePlan::Known& b) {
-    return a.offset < b.offset;
-  });
+  std::ranges::sort(known_, {}, &ReusePlan::Known::offset);
   std::vector<ReusePlan::Known> joined;
   for (const ReusePlan::Known& known : known_) append(joined, known);
   known_ = {};

@@ -81,14 +81,10 @@ HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
 // Fills in what is known; the chunks that are left.
 Bitfield take_known(Manifest& manifest, const HashRecord& known,
                     const std::vector<FileStamp>& stamps) {
-  const Layout layout = manifest.layout();
-  Bitfield left(layout.chunk_count(), true);
-  const Bitfield same = unchanged_chunks(known, layout, stamps);
-  for (ChunkIndex i = same.next_set(0); i < same.size(); i = same.next_set(i + 1)) {
+  const Bitfield same = unchanged_chunks(known, manifest.layout(), stamps);
+  for (ChunkIndex i = same.next_set(0); i < same.size(); i = same.next_set(i + 1))
     manifest.chunk_hashes[i] = known.chunk_hashes[i];
-    left.reset(i);
-  }
-  return left;
+  return Bitfield(same.size(), true) -= same;
 }
 
 Bitfield contradicted_chunks(const HashRecord& known, const Manifest& hashed,
@@ -191,8 +187,7 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
 
 Result<Listing> list_path(const fs::path& path, const TreeOptions& tree) {
   P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false, tree}));
-  const ScanOptions defaults;
-  P2P_TRY(prepare(walked.manifest, path.string(), defaults));
+  P2P_TRY(prepare(walked.manifest, path.string(), {}));
   auto manifest = std::make_shared<const Manifest>(std::move(walked.manifest));
   P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, read_mode(tree)));
   return Listing{std::move(manifest), std::move(files)};

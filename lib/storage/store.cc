@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <sys/syscall.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
@@ -71,16 +70,9 @@ std::set<std::string, std::less<>> top_names(const Manifest& manifest) {
   return names;
 }
 
-int rename_with(int from, const char* old_name, int to, const char* new_name, unsigned flags) {
-  return static_cast<int>(syscall(SYS_renameat2, from, old_name, to, new_name, flags));
-}
-
 std::size_t checksum_of(ByteView bytes) { return absl::Hash<std::string_view>()(text_of(bytes)); }
 
-bool has_holes(const struct stat& status) {
-  constexpr off_t kBlockBytes = 512;  // of st_blocks
-  return status.st_blocks * kBlockBytes < status.st_size;
-}
+bool has_holes(const struct stat& status) { return status.st_blocks * S_BLKSIZE < status.st_size; }
 
 // A plain fetch into a volume, and an update by version 0.2, stage under the real names.
 void rename_staged(const Manifest& manifest, const Manifest& staged, const Fd& data) {
@@ -206,20 +198,18 @@ Status Store::Impl::check_names() const {
 // Opens what there is of the data, and tells whether there is any.
 Result<bool> Store::Impl::open_data() {
   const int folder = partial.fd().get();
-  Fd root;
   bool found;
   if (is_folder()) {
     found = mkdirat(folder, PartialFolder::kData, 0777) != 0;
     if (found && errno != EEXIST) return system_error("create", partial.data_path(), errno);
     P2P_ASSIGN(data, open_beneath(folder, PartialFolder::kData, O_RDONLY | O_DIRECTORY, 0,
                                   partial.path()));
-    P2P_ASSIGN(root, duplicate(data, partial.data_path()));
   } else {
     const Opened file = try_open_beneath(folder, PartialFolder::kData, O_RDONLY, 0);
     found = file.error_number != ENOENT;
     if (found && !file.fd) return open_error(partial.data_path(), file.error_number);
-    P2P_ASSIGN(root, duplicate(partial.fd(), partial.path()));
   }
+  P2P_ASSIGN(Fd root, duplicate(staged_root(), shown_staged_root()));
   files = FileSet::open_at(staged_manifest, std::move(root), PartialFolder::kData,
                            partial.data_path(), FileSet::Mode::kWrite);
   return found;
@@ -281,10 +271,8 @@ Status Store::Impl::find_resumed(const std::vector<Digest>& carried) {
     if (resumed.test(i)) continue;
     if (trusted.test(i) && found.any.test(i))
       (options.trusts_journal ? resumed : unsure).set(i);
-    else if (unsynced)
-      continue;  // fetched again
-    else if (trusted.test(i) || found.any.test(i))
-      unsure.set(i);
+    else if (!unsynced && (trusted.test(i) || found.any.test(i)))
+      unsure.set(i);  // after a failed sync it is fetched again
   }
   P2P_ASSIGN(const Bitfield good,
              check_readable_chunks(*manifest, *files, unsure, options.resume_job));
@@ -294,9 +282,8 @@ Status Store::Impl::find_resumed(const std::vector<Digest>& carried) {
 
 Status Store::Impl::adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found) {
   for (ChunkIndex i = 0; i < hashes.size(); ++i) {
-    const Digest& hash = hashes[i];
-    if (hash == Digest() || !found.whole.test(i)) continue;
-    if (proof_journal && options.proofs->vouch(i, hash))
+    if (hashes[i] == Digest() || !found.whole.test(i)) continue;
+    if (proof_journal && options.proofs->vouch(i, hashes[i]))
       P2P_TRY(proof_journal->write(i, *options.proofs->find(i)));
     resumed.set(i);
   }
@@ -305,8 +292,7 @@ Status Store::Impl::adopt(const std::vector<Digest>& hashes, const FileSet::OnDi
 
 // Returns `suspicion` unless the chunks are intact. Without a lock, a fetch on another host may
 // even have replaced the folder, so the data is opened by its path.
-Status Store::Impl::verify_staged(const Bitfield& written, const Error& suspicion) {
-  Bitfield chunks = written;
+Status Store::Impl::verify_staged(Bitfield chunks, const Error& suspicion) {
   if ((chunks -= zeros).none()) return {};
   const auto staged = FileSet::open(staged_manifest, partial.data_path(), FileSet::Mode::kRead);
   if (!staged) return suspicion;
@@ -379,9 +365,9 @@ Status Store::Impl::sync_data(const Bitfield* chunks) {
 }
 
 Status Store::Impl::try_sync_data(const Bitfield* chunks) const {
-  if (is_folder() && chunks != nullptr && chunks_in_few_files(*manifest, *chunks) == *chunks)
-    return files->sync(*chunks);
   if (is_folder()) {
+    if (chunks != nullptr && chunks_in_few_files(*manifest, *chunks) == *chunks)
+      return files->sync(*chunks);
     // One call for the file system, however many thousand files have been written.
     P2P_TRY(sync_file_system(partial.fd().get(), partial.path()));
     return syncfs_tells_errors() ? Status() : files->check_written();
@@ -441,8 +427,7 @@ std::vector<bool> Store::Impl::chosen_entries() const {
 }
 
 StagedTree Store::Impl::staged_tree() {
-  return {*staged_manifest, (is_folder() ? data : partial.fd()).get(),
-          is_folder() ? partial.data_path() : partial.path(), restore_job};
+  return {*staged_manifest, staged_root().get(), shown_staged_root(), restore_job};
 }
 
 Status Store::Impl::finish_entries(const std::vector<bool>& staged, const Bitfield& written) {
@@ -485,15 +470,8 @@ Status Store::Impl::finish_entries(const std::vector<bool>& staged, const Bitfie
 }
 
 // Completes each file that an update replaces with the chunks that its old version has.
-Status Store::Impl::stage_update() {
-  struct Reader : ChunkReader {
-    Impl& impl;
-    explicit Reader(Impl& of) : impl(of) {}
-    Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
-      return impl.read(chunk, offset, out);
-    }
-  };
-  P2P_TRY(update->decide(Reader(*this)));
+Status Store::Impl::stage_update(const Store& store) {
+  P2P_TRY(update->decide(store));
   std::vector<bool> staged = entries_to_stage(*update);
   for (std::size_t i = 0; restores() && i < staged.size(); ++i)
     if (update->first_name(i) != i) staged[i] = false;  // it becomes a hard link
@@ -528,15 +506,15 @@ Status Store::Impl::restore_staged() {
       .finish(true);
 }
 
-Status Store::Impl::finish_staging() {
+Status Store::Impl::finish_staging(const Store& store) {
   if (!is_finished) {
     const Part chosen{chosen_entries()};
-    P2P_TRY(update ? stage_update() : finish_entries(chosen.chosen, chosen.chunks(*manifest)));
+    P2P_TRY(update ? stage_update(store) : finish_entries(chosen.chosen, chosen.chunks(*manifest)));
     if (part && !update) P2P_TRY(note_ends());
   }
   if (update || restores()) {
     // Files that are read-only or hard-linked cannot be opened for writing.
-    P2P_ASSIGN(Fd root, duplicate(is_folder() ? data : partial.fd(), partial.path()));
+    P2P_ASSIGN(Fd root, duplicate(staged_root(), partial.path()));
     const std::unique_lock lock(files_mutex);
     files = FileSet::open_at(staged_manifest, std::move(root), PartialFolder::kData,
                              partial.data_path(), FileSet::Mode::kRead);
@@ -655,23 +633,12 @@ Status Store::Impl::free_space_for_update() {
   return sync_file_system(parent.get(), target);  // some file systems free blocks lazily
 }
 
-Status Store::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) {
-  if (zeros.test(chunk)) {
-    std::ranges::fill(out, 0);
-    return {};
-  }
-  const std::shared_lock lock(files_mutex);
-  return (present_files && update->present().test(chunk) ? present_files : files)
-      ->read(chunk, offset, out);
-}
-
 Status Store::Impl::check_target() const {
   if (adds || update) return {};
   if (is_volume) return check_empty(parent, PartialFolder::name_for(target_name), target);
-  const auto standing =
-      look_at_target(parent.get(), target_name, target, manifest->root, options.overwrite);
-  if (!standing) return standing.error();
-  return *standing == Standing::kVolume ? Status(appeared(target)) : Status();
+  P2P_ASSIGN(const Standing standing,
+             look_at_target(parent.get(), target_name, target, manifest->root, options.overwrite));
+  return standing == Standing::kVolume ? Status(appeared(target)) : Status();
 }
 
 // One after another: a volume's own folder stays. Who looks at it meanwhile sees a part; after a
@@ -716,12 +683,11 @@ Status Store::Impl::move_into_place() {
   P2P_TRY(check_target());
   const int from = partial.fd().get();
   const char* name = target_name.c_str();
-  if (rename_with(from, PartialFolder::kData, parent.get(), name, RENAME_NOREPLACE) == 0) return {};
+  if (renameat2(from, PartialFolder::kData, parent.get(), name, RENAME_NOREPLACE) == 0) return {};
   if (errno == EEXIST) {
     if (!options.overwrite) return appeared(target);
     P2P_TRY(partial.note_replacing());
-    if (rename_with(from, PartialFolder::kData, parent.get(), name, RENAME_EXCHANGE) == 0)
-      return {};
+    if (renameat2(from, PartialFolder::kData, parent.get(), name, RENAME_EXCHANGE) == 0) return {};
   }
   // A file system without these flags.
   if (errno == EINVAL || errno == ENOSYS || errno == EOPNOTSUPP) return move_by_steps();
@@ -774,12 +740,11 @@ Status Store::Impl::place() {
   // for what was fetched.
   const fs::path beside = record_folder();
   P2P_ASSIGN(const FileStatus old, stat_at(parent.get(), target_name, beside));
-  const bool is_free = !old;
   if (!adds)
-    P2P_TRY(part && is_free ? record.save(parent, target_name, beside)
-                            : PartRecord::remove(parent, target_name, beside));
+    P2P_TRY(part && !old ? record.save(parent, target_name, beside)
+                         : PartRecord::remove(parent, target_name, beside));
   P2P_TRY(move_into_place());
-  if (!adds && part && !is_free) P2P_TRY(record.save(parent, target_name, beside));
+  if (!adds && part && old) P2P_TRY(record.save(parent, target_name, beside));
   if (options.placement.updates || options.placement.url_copy)
     if (auto now = at_target->take_stamps(part ? &part->chosen : nullptr))
       P2P_TRY(record_placed(stamps, *now));
@@ -857,8 +822,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (!locked) P2P_TRY(locked.error().code == ErrorCode::kDiskFull ? lock() : locked);
   if (Status ready = impl->prepare(); !ready) {
     // Nothing is left of a fetch that never began; what went wrong is said already.
-    if (impl->partial.is_new()) [[maybe_unused]]
-      const Status removed = impl->partial.remove();
+    if (impl->partial.is_new()) (void)impl->partial.remove();
     return std::move(ready).error();
   }
   return std::unique_ptr<Store>(new Store(std::move(impl)));
@@ -912,7 +876,13 @@ Status Store::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
 }
 
 Status Store::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
-  return impl_->read(chunk, offset, out);
+  if (impl_->zeros.test(chunk)) {
+    std::ranges::fill(out, 0);
+    return {};
+  }
+  const std::shared_lock lock(impl_->files_mutex);
+  const bool is_present = impl_->present_files && impl_->update->present().test(chunk);
+  return (is_present ? impl_->present_files : impl_->files)->read(chunk, offset, out);
 }
 
 Fd Store::open_staged() const {
@@ -973,7 +943,7 @@ Status Store::evict(const Bitfield& chunks) {
 Status Store::commit() {
   if (!impl_->parent) return {};  // all is done
   if (!impl_->placed) {
-    P2P_TRY(impl_->unless_removed(impl_->finish_staging()));
+    P2P_TRY(impl_->unless_removed(impl_->finish_staging(*this)));
     P2P_TRY(impl_->unless_removed(impl_->update ? impl_->place_update() : impl_->place()));
   }
   P2P_TRY(sync_fd(impl_->parent.get(), impl_->record_folder()));

@@ -3,6 +3,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <array>
 #include <cerrno>
 
 #include "absl/strings/str_cat.h"
@@ -17,19 +19,8 @@ namespace {
 // The file system has no such thing, or not between these two places or for this user; another way
 // may do.
 bool is_unsupported(int error_number) {
-  switch (error_number) {
-    case EOPNOTSUPP:
-    case ENOSYS:
-    case ENOTTY:
-    case EINVAL:
-    case EXDEV:
-    case EPERM:
-    case EACCES:
-    case EMLINK:
-      return true;
-    default:
-      return false;
-  }
+  constexpr std::array kErrors = {EOPNOTSUPP, ENOSYS, ENOTTY, EINVAL, EXDEV, EPERM, EACCES, EMLINK};
+  return std::ranges::count(kErrors, error_number) > 0;
 }
 
 }  // namespace
@@ -92,8 +83,7 @@ class Store::Impl::Copier {
   // Hashes the new files and not the source, which a repair may have replaced by now.
   Status verify(const Bitfield& chunks) const {
     const Manifest& manifest = *impl_.manifest;
-    P2P_ASSIGN(Fd root, duplicate(impl_.is_folder() ? impl_.data : impl_.partial.fd(),
-                                  impl_.partial.path()));
+    P2P_ASSIGN(Fd root, duplicate(impl_.staged_root(), impl_.partial.path()));
     const auto files = FileSet::open_at(impl_.manifest, std::move(root), PartialFolder::kData,
                                         source_, FileSet::Mode::kRead);
     Status outcome;
@@ -112,8 +102,8 @@ class Store::Impl::Copier {
     const bool folder = impl_.is_folder();
     const std::string name = folder ? entry.path : source_.filename().string();
     const std::string target = folder ? entry.path : PartialFolder::kData;
-    const int root = folder ? impl_.data.get() : impl_.partial.fd().get();
-    const fs::path shown = folder ? impl_.partial.data_path() : impl_.partial.path();
+    const int root = impl_.staged_root().get();
+    const fs::path shown = impl_.shown_staged_root();
     const Opened file = try_open_beneath(from_.get(), name, O_RDONLY, 0);
     if (file.error_number == EACCES)
       return Error{ErrorCode::kUsage, "permission denied: cannot open " + (source_ / name).string(),

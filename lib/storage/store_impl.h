@@ -51,7 +51,7 @@ struct Store::Impl {
   Status free_space_for_update();
   Status record_placed(const std::vector<FileStamp>& verified,
                        const std::vector<FileStamp>& now) const;
-  Status stage_update();
+  Status stage_update(const Store& store);
   bool has_outdated_part_record() const;
   Status place_update();
   Status open_target_folders(const Fd& root, std::vector<ContentFolder> folders);
@@ -83,8 +83,9 @@ struct Store::Impl {
   std::optional<ProofJournal> proof_journal;  // with options.proofs, until the data is in place
 
   bool is_folder() const { return manifest->root == Manifest::Root::kFolder; }
+  const Fd& staged_root() const { return is_folder() ? data : partial.fd(); }
+  fs::path shown_staged_root() const { return is_folder() ? partial.data_path() : partial.path(); }
 
-  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out);
   Status prepare();
   Status check_target() const;
   Status check_names() const;
@@ -93,7 +94,7 @@ struct Store::Impl {
   std::uint64_t missing_bytes(Bitfield stored) const;
   Status adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found);
   Result<std::vector<Digest>> take_earlier_files();
-  Status verify_staged(const Bitfield& written, const Error& suspicion);
+  Status verify_staged(Bitfield chunks, const Error& suspicion);
   Digest hash_of(ChunkIndex chunk) const;
   Status remove_strays() const;
   Status unless_removed(Status outcome) const;
@@ -107,7 +108,7 @@ struct Store::Impl {
   StagedTree staged_tree();
   Status finish_entries(const std::vector<bool>& staged, const Bitfield& written);
   Status restore_staged();
-  Status finish_staging();
+  Status finish_staging(const Store& store);
   Status finish_file(int root, Looker& looker, const Entry& entry);
   Status repair_file(int root, const Entry& entry);
   Status finish_link(int root, const Entry& entry) const;

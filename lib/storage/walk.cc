@@ -152,10 +152,6 @@ std::optional<WalkReport::Topic> left_out_kind(const std::string& name, mode_t m
   return std::nullopt;
 }
 
-std::size_t depth_of(std::string_view path) {
-  return static_cast<std::size_t>(std::count(path.begin(), path.end(), '/'));
-}
-
 // By the text alone: other symlinks on the way are not resolved.
 bool leaves_content(const Entry& link) {
   const fs::path reached = (fs::path(link.path).parent_path() / link.target).lexically_normal();
@@ -222,8 +218,7 @@ class Walk {
 
   Status finish(Walked& walked) {
     P2P_TRY(report_.verdict(walked.root));
-    std::sort(entries_.begin(), entries_.end(),
-              [](const Entry& a, const Entry& b) { return a.path < b.path; });
+    std::ranges::sort(entries_, {}, &Entry::path);
     Manifest& manifest = walked.manifest;
     manifest.entries = std::move(entries_);
     if (options_.tree.archive)
@@ -259,8 +254,7 @@ class Walk {
   // symlink meanwhile leads nowhere. check_path bounds the depth.
   Status add_folder(int parent, const std::string& name, const std::string& path,
                     const struct stat& status, const fs::path& shown) {
-    if (options_.tree.dereference &&
-        std::find(ancestors_.begin(), ancestors_.end(), id_of(status)) != ancestors_.end())
+    if (options_.tree.dereference && std::ranges::count(ancestors_, id_of(status)) > 0)
       return refuse(
           {ErrorCode::kIo, absl::StrCat("cannot seed ", shown.string(),
                                         ": a symlink loop leads back to a parent folder")},
@@ -354,7 +348,8 @@ class Walk {
     note_backslash(manifest.name);
     for (const Entry& entry : manifest.entries) {
       note_backslash(entry.path);
-      if (depth_of(entry.path) == kMaxPathDepth) report_.note(WalkReport::kDeep, entry.path);
+      if (std::cmp_equal(std::ranges::count(entry.path, '/'), kMaxPathDepth))
+        report_.note(WalkReport::kDeep, entry.path);
     }
   }
 
@@ -397,10 +392,9 @@ Status set_name(Manifest& manifest, const fs::path& path, const WalkOptions& opt
   manifest.name = options.name.empty() ? path.filename().string() : options.name;
   const Status sound = check_name(manifest.name);
   if (sound) return {};
-  if (options.name.empty())
-    return Error{bad_name(path, sound.error()).code,
-                 bad_name(path, sound.error()).message + "; pass another name with --name"};
-  return Error{ErrorCode::kUsage, "--name: " + sound.error().message};
+  if (!options.name.empty()) return Error{ErrorCode::kUsage, "--name: " + sound.error().message};
+  const Error why = bad_name(path, sound.error());
+  return Error{why.code, why.message + "; pass another name with --name"};
 }
 
 // What a path is called by who gave it: `latest.iso` keeps that name, wherever it leads.
@@ -414,11 +408,7 @@ fs::path common_folder(const std::vector<fs::path>& paths) {
   fs::path common = paths.front().parent_path();
   for (const fs::path& path : paths) {
     const fs::path folder = path.parent_path();
-    fs::path shared;
-    for (auto a = common.begin(), b = folder.begin();
-         a != common.end() && b != folder.end() && *a == *b; ++a, ++b)
-      shared /= *a;
-    common = shared;
+    while (std::ranges::mismatch(common, folder).in1 != common.end()) common = common.parent_path();
   }
   return common;
 }
