@@ -22,10 +22,8 @@ constexpr char kSigningAlgorithm[] = "AWS4-HMAC-SHA256";
 
 std::string canonical_query(const std::string& query) {
   std::vector<std::pair<std::string, std::string>> parameters;
-  for (const absl::string_view each : absl::StrSplit(query, '&', absl::SkipEmpty())) {
-    std::pair<std::string, std::string> parameter = absl::StrSplit(each, absl::MaxSplits('=', 1));
-    parameters.push_back(std::move(parameter));
-  }
+  for (const absl::string_view each : absl::StrSplit(query, '&', absl::SkipEmpty()))
+    parameters.push_back(absl::StrSplit(each, absl::MaxSplits('=', 1)));
   std::sort(parameters.begin(), parameters.end());
   return absl::StrJoin(parameters, "&", absl::PairFormatter("="));
 }

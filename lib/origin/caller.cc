@@ -172,12 +172,6 @@ void add_netrc_login(const std::string& url, Caller& caller) {
     caller.default_login = authorization("");
 }
 
-Status add_web_settings(const std::string& url, bool is_anonymous, Caller& caller) {
-  if (!is_anonymous && !has_header_named(caller.headers, "Authorization"))
-    add_netrc_login(url, caller);
-  return load_default_certificates(url, caller);
-}
-
 // A login by browser expires. The hub's client renews it in its last day.
 bool is_hub_login_due(const std::string& token, const std::filesystem::path& token_file) {
   const auto text = read_optional_settings(token_file.parent_path() / "stored_tokens");
@@ -205,8 +199,8 @@ Status add_hub_settings(bool is_anonymous, Caller& caller) {
   P2P_TRY(load_default_certificates(caller.endpoint, caller));
   const std::string disabled =
       absl::AsciiStrToLower(first_variable({"HF_HUB_DISABLE_IMPLICIT_TOKEN"}));
-  if (is_anonymous || has_header_named(caller.headers, "Authorization") || disabled == "1" ||
-      disabled == "on" || disabled == "yes" || disabled == "true")
+  if (is_anonymous || disabled == "1" || disabled == "on" || disabled == "yes" ||
+      disabled == "true")
     return {};
   std::string token = first_variable({"HF_TOKEN", "HUGGING_FACE_HUB_TOKEN"}), place = "HF_TOKEN";
   if (trim_spaces(token).empty()) {
@@ -305,19 +299,20 @@ Digest identity_of(const Caller& caller, const Credentials& keys) {
 Result<Caller> caller_for(const std::string& url, const CallerOptions& options) {
   Caller caller;
   P2P_ASSIGN(caller.headers, headers_of_options(options.headers));
+  const bool is_anonymous =
+      options.is_anonymous || has_header_named(caller.headers, "Authorization");
   // The URL is checked first, so that a typing error does not run a credential process.
   if (scheme_of(url) == Scheme::kBucket) {
     P2P_ASSIGN(const BucketUrl parsed, parse_bucket_url(url));
-    const bool is_anonymous =
-        options.is_anonymous || has_header_named(caller.headers, "Authorization");
     P2P_TRY(parsed.store == Store::kS3       ? add_s3_settings(is_anonymous, caller)
             : parsed.store == Store::kGoogle ? add_google_settings(parsed, is_anonymous, caller)
                                              : add_azure_settings(parsed, is_anonymous, caller));
   } else if (scheme_of(url) == Scheme::kHub) {
     P2P_TRY(parse_hub_url(url));
-    P2P_TRY(add_hub_settings(options.is_anonymous, caller));
+    P2P_TRY(add_hub_settings(is_anonymous, caller));
   } else {
-    P2P_TRY(add_web_settings(url, options.is_anonymous, caller));
+    if (!is_anonymous) add_netrc_login(url, caller);
+    P2P_TRY(load_default_certificates(url, caller));
   }
   return caller;
 }

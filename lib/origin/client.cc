@@ -44,36 +44,47 @@ constexpr auto kMultiQuickExit = static_cast<CURLMoption>(CURLOPTTYPE_LONG + 21)
 // OPENSSL_INIT_NO_ATEXIT.
 constexpr std::uint64_t kOpenSslNoAtExit = 0x80000;
 
+template <typename Pointer>
+Pointer find_function(OptionalLibrary& library, const char* name) {
+  Pointer function = nullptr;
+  library.find(function, name);
+  return function;
+}
+
+#define P2P_CURL_FUNCTION(name) \
+  decltype(&curl_##name) name = find_function<decltype(name)>(library, "curl_" #name)
+
 // The functions of libcurl, as its header declares them.
 struct Curl {
-  decltype(&curl_global_init) global_init;
-  decltype(&curl_easy_init) easy_init;
-  decltype(&curl_easy_reset) easy_reset;
-  decltype(&curl_easy_cleanup) easy_cleanup;
-  decltype(&curl_easy_setopt) easy_setopt;
-  decltype(&curl_easy_getinfo) easy_getinfo;
-  decltype(&curl_easy_pause) easy_pause;
-  decltype(&curl_easy_strerror) easy_strerror;
-  decltype(&curl_multi_init) multi_init;
-  decltype(&curl_multi_cleanup) multi_cleanup;
-  decltype(&curl_multi_setopt) multi_setopt;
-  decltype(&curl_multi_add_handle) multi_add_handle;
-  decltype(&curl_multi_remove_handle) multi_remove_handle;
-  decltype(&curl_multi_perform) multi_perform;
-  decltype(&curl_multi_poll) multi_poll;
-  decltype(&curl_multi_wakeup) multi_wakeup;
-  decltype(&curl_multi_info_read) multi_info_read;
-  decltype(&curl_slist_append) slist_append;
-  decltype(&curl_slist_free_all) slist_free_all;
-  decltype(&curl_url) url;
-  decltype(&curl_url_cleanup) url_cleanup;
-  decltype(&curl_url_get) url_get;
-  decltype(&curl_url_set) url_set;
-  decltype(&curl_free) free;
+  OptionalLibrary library;
+  P2P_CURL_FUNCTION(global_init);
+  P2P_CURL_FUNCTION(easy_init);
+  P2P_CURL_FUNCTION(easy_reset);
+  P2P_CURL_FUNCTION(easy_cleanup);
+  P2P_CURL_FUNCTION(easy_setopt);
+  P2P_CURL_FUNCTION(easy_getinfo);
+  P2P_CURL_FUNCTION(easy_pause);
+  P2P_CURL_FUNCTION(easy_strerror);
+  P2P_CURL_FUNCTION(multi_init);
+  P2P_CURL_FUNCTION(multi_cleanup);
+  P2P_CURL_FUNCTION(multi_setopt);
+  P2P_CURL_FUNCTION(multi_add_handle);
+  P2P_CURL_FUNCTION(multi_remove_handle);
+  P2P_CURL_FUNCTION(multi_perform);
+  P2P_CURL_FUNCTION(multi_poll);
+  P2P_CURL_FUNCTION(multi_wakeup);
+  P2P_CURL_FUNCTION(multi_info_read);
+  P2P_CURL_FUNCTION(slist_append);
+  P2P_CURL_FUNCTION(slist_free_all);
+  P2P_CURL_FUNCTION(url);
+  P2P_CURL_FUNCTION(url_cleanup);
+  P2P_CURL_FUNCTION(url_get);
+  P2P_CURL_FUNCTION(url_set);
+  P2P_CURL_FUNCTION(free);
 };
 
 Result<Curl> open_curl(const std::vector<std::string>& names) {
-  OptionalLibrary library(names);
+  const OptionalLibrary library(names);
   if (!library)
     return Error{ErrorCode::kUsage,
                  absl::StrCat("reading from HTTP servers needs libcurl, and this host has no ",
@@ -81,34 +92,10 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
                               "; install the package libcurl4 (Debian, Ubuntu) or libcurl"),
                  Cause::kUnsupported};
 
-  Curl curl{};
-  library.find(curl.global_init, "curl_global_init");
-  library.find(curl.easy_init, "curl_easy_init");
-  library.find(curl.easy_reset, "curl_easy_reset");
-  library.find(curl.easy_cleanup, "curl_easy_cleanup");
-  library.find(curl.easy_setopt, "curl_easy_setopt");
-  library.find(curl.easy_getinfo, "curl_easy_getinfo");
-  library.find(curl.easy_pause, "curl_easy_pause");
-  library.find(curl.easy_strerror, "curl_easy_strerror");
-  library.find(curl.multi_init, "curl_multi_init");
-  library.find(curl.multi_cleanup, "curl_multi_cleanup");
-  library.find(curl.multi_setopt, "curl_multi_setopt");
-  library.find(curl.multi_add_handle, "curl_multi_add_handle");
-  library.find(curl.multi_remove_handle, "curl_multi_remove_handle");
-  library.find(curl.multi_perform, "curl_multi_perform");
-  library.find(curl.multi_poll, "curl_multi_poll");
-  library.find(curl.multi_wakeup, "curl_multi_wakeup");
-  library.find(curl.multi_info_read, "curl_multi_info_read");
-  library.find(curl.slist_append, "curl_slist_append");
-  library.find(curl.slist_free_all, "curl_slist_free_all");
-  library.find(curl.url, "curl_url");
-  library.find(curl.url_cleanup, "curl_url_cleanup");
-  library.find(curl.url_get, "curl_url_get");
-  library.find(curl.url_set, "curl_url_set");
-  library.find(curl.free, "curl_free");
-  if (!library.missing().empty())
+  Curl curl{library};
+  if (!curl.library.missing().empty())
     return Error{ErrorCode::kUsage,
-                 absl::StrCat("this host's libcurl is too old: it lacks ", library.missing(),
+                 absl::StrCat("this host's libcurl is too old: it lacks ", curl.library.missing(),
                               "; install version 7.68 or later"),
                  Cause::kUnsupported};
 
@@ -118,7 +105,7 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
   // By default libcurl's OpenSSL frees its state in exit(), while detached threads may still use it
   // or be about to free their own part. Only its first initialization can turn that off.
   int (*init_openssl)(std::uint64_t, const void*) = nullptr;
-  library.find(init_openssl, "OPENSSL_init_crypto");
+  curl.library.find(init_openssl, "OPENSSL_init_crypto");
   if (init_openssl != nullptr) init_openssl(kOpenSslNoAtExit, nullptr);
   if (curl.global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
     return Error{ErrorCode::kIo, "cannot initialize libcurl"};
@@ -195,8 +182,7 @@ struct Session {
 
 bool is_redirect(const Answer& answer) {
   constexpr std::array kRedirects = {301, 302, 303, 307, 308};
-  return std::find(kRedirects.begin(), kRedirects.end(), answer.status) != kRedirects.end() &&
-         !answer.header("location").empty();
+  return std::ranges::count(kRedirects, answer.status) > 0 && !answer.header("location").empty();
 }
 
 bool is_challenge_of_other_registry(const Answer& answer) {
@@ -613,14 +599,14 @@ Cause Client::Exchange::connection_cause(CURLcode code) const {
 
 Error Client::Exchange::error_of(CURLcode code) const {
   std::string detail = detail_.data();
+  const auto says = [&](const char* text) { return absl::StrContains(detail, text); };
   // A quoted URL may have secrets. libcurl has no code of its own for an invalid proxy URL.
-  const bool has_url =
-      detail.find_first_of("@?") != detail.npos || absl::StrContains(detail, "://");
-  const bool is_bad_proxy = has_url && absl::StrContains(detail, "proxy");
+  const bool has_url = detail.find_first_of("@?") != detail.npos || says("://");
+  const bool is_bad_proxy = has_url && says("proxy");
   if (has_url)
     detail = is_bad_proxy ? "cannot use the proxy set in http_proxy, https_proxy or all_proxy" : "";
   if (detail.empty()) detail = curl_.easy_strerror(code);
-  if (code == CURLE_SSL_CONNECT_ERROR && absl::StrContains(detail, "wrong version number"))
+  if (code == CURLE_SSL_CONNECT_ERROR && says("wrong version number"))
     return {ErrorCode::kUnreachable, "the server does not use TLS on this port; try http://",
             Cause::kUnsupported};
   switch (code) {
@@ -639,15 +625,12 @@ Error Client::Exchange::error_of(CURLcode code) const {
       return {ErrorCode::kIo, detail, Cause::kProxy};
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_ISSUER_ERROR:
-      if (absl::StrContains(detail, "has expired") || absl::StrContains(detail, "not yet valid"))
-        return {ErrorCode::kRefused,
-                absl::StrCat("certificate verification failed (", detail,
-                             "); renew the server's certificate, or check this host's clock"),
-                Cause::kCertificate};
       return {ErrorCode::kRefused,
-              absl::StrCat("certificate verification failed (", detail,
-                           "); install the package ca-certificates, or set SSL_CERT_FILE to the "
-                           "issuer's certificate (for S3, also AWS_CA_BUNDLE)"),
+              "certificate verification failed (" + detail +
+                  (says("has expired") || says("not yet valid")
+                       ? "); renew the server's certificate, or check this host's clock"
+                       : "); install the package ca-certificates, or set SSL_CERT_FILE to the "
+                         "issuer's certificate (for S3, also AWS_CA_BUNDLE)"),
               Cause::kCertificate};
     case CURLE_SSL_CACERT_BADFILE:
       if (session_->certificates)

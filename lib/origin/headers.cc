@@ -81,17 +81,12 @@ std::optional<ContentRange> parse_content_range(std::string_view value) {
 
 std::optional<Duration> parse_retry_after(std::string_view value, std::int64_t now) {
   value = trimmed(value);
-  std::int64_t seconds = 0;
-  if (!value.empty() && std::all_of(value.begin(), value.end(), absl::ascii_isdigit)) {
-    const auto number = parse_number(value);
-    seconds = static_cast<std::int64_t>(
-        std::min<std::uint64_t>(number.value_or(UINT64_MAX), kLongestRetryAfter));
-  } else {
-    const auto date = parse_date(value);
-    if (!date) return std::nullopt;
-    seconds = std::clamp<std::int64_t>(*date - now, 0, kLongestRetryAfter);
-  }
-  return std::chrono::seconds(seconds);
+  if (!value.empty() && std::ranges::all_of(value, absl::ascii_isdigit))
+    return std::chrono::seconds(
+        std::min<std::uint64_t>(parse_number(value).value_or(UINT64_MAX), kLongestRetryAfter));
+  const auto date = parse_date(value);
+  if (!date) return std::nullopt;
+  return std::chrono::seconds(std::clamp<std::int64_t>(*date - now, 0, kLongestRetryAfter));
 }
 
 std::optional<Duration> parse_rate_limit(std::string_view value) {

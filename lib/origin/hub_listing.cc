@@ -115,15 +115,15 @@ class HubLister {
     Listing listing{.name = name(), .is_folder = true};
     bool exists = false;
     for (Object& entry : entries) {
-      if (!url_.is_folder && entry.path == url_.path) {
+      const bool is_file = !url_.is_folder && entry.path == url_.path;
+      if (!is_file && !entry.path.starts_with(folder())) continue;
+      exists = true;
+      if (is_file) {
         entry.path.clear();
         listing.objects = {std::move(entry)};
         listing.is_folder = false;
-        exists = true;
         break;
       }
-      if (!entry.path.starts_with(folder())) continue;
-      exists = true;
       P2P_TRY(select(std::move(entry), listing.objects));
     }
     if (!exists)
@@ -198,9 +198,7 @@ class HubLister {
   Result<bool> check_access(Listing& listing) const {
     const bool has_credentials = !caller_.headers.empty();
     if (listing.objects.empty()) return has_credentials;
-    const Object& largest = *std::max_element(
-        listing.objects.begin(), listing.objects.end(),
-        [](const Object& left, const Object& right) { return left.bytes() < right.bytes(); });
+    const Object& largest = *std::ranges::max_element(listing.objects, {}, &Object::bytes);
     const Request request = listing.request_for(largest);
     const auto is_granted = [](const Answer& answer) {
       return answer.status == 200 || answer.status == 206;
@@ -372,8 +370,7 @@ Result<std::vector<Object>> parse_hub_entries(const std::string& json) {
 }
 
 std::string next_page_query(std::string_view link) {
-  for (const absl::string_view each :
-       absl::StrSplit(absl::string_view(link.data(), link.size()), '<')) {
+  for (const absl::string_view each : absl::StrSplit(std::string(link), '<')) {
     const std::pair<std::string, std::string> parts = absl::StrSplit(each, absl::MaxSplits('>', 1));
     const auto& [url, parameters] = parts;
     const std::vector<std::string> words = absl::StrSplit(

@@ -41,18 +41,12 @@ class Reading {
         on_bytes_(on_bytes),
         hooks_(hooks) {}
 
-  // One request. An error ends the reading; what may be over next time is trouble().
-  Status try_once(Client& client, const std::stop_token& stop);
-
-  bool is_done() const { return state_.bytes == position_ || request_.end_byte == position_; }
-  std::uint64_t position() const { return position_; }
-  const std::string& trouble() const { return trouble_; }
-  Cause cause() const { return cause_; }
-  std::optional<Duration> retry_after() const { return retry_after_; }
-  std::optional<Duration> quota_pause() const { return quota_pause_; }
-  bool needs_range() const { return needs_range_; }
+  Status run(Client& client, const RetryLimits& retries, const std::stop_token& stop);
 
  private:
+  // One request. An error ends the reading; what may be over next time is trouble_.
+  Status try_once(Client& client, const std::stop_token& stop);
+  bool is_done() const { return state_.bytes == position_ || request_.end_byte == position_; }
   Status on_answer(const Answer& answer);
   Status on_body(ByteView bytes);
   Status skip(ByteView bytes);
@@ -93,6 +87,45 @@ class Reading {
   Cause cause_ = Cause::kUnknown;  // of trouble_
   std::optional<Duration> retry_after_, quota_pause_;
 };
+
+Status Reading::run(Client& client, const RetryLimits& retries, const std::stop_token& stop) {
+  Random random(
+      static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
+  Backoff backoff(retries.first_pause, retries.longest_pause);
+  int fruitless = 0;
+  while (!is_done()) {
+    const std::uint64_t before = position_;
+    const bool had_range = needs_range_;
+    P2P_TRY(try_once(client, stop));
+    if (is_done()) break;
+    if (needs_range_ != had_range) continue;
+    if (position_ > before) {
+      fruitless = 0;
+      backoff.reset();
+      // Some servers and proxies cut after so many bytes, and answer the next request well.
+      if (position_ - before >= kWorthwhile) continue;
+    } else if (++fruitless >= retries.tries) {
+      return Error{
+          ErrorCode::kUnreachable,
+          absl::StrCat(trouble_, " (", fruitless, " consecutive attempts made no progress)"),
+          cause_};
+    }
+    const Duration asked = retry_after_.value_or(Duration(0));
+    if (asked > std::max(retries.longest_retry_after, quota_pause_.value_or(Duration(0))))
+      return Error{ErrorCode::kUnreachable,
+                   absl::StrCat(trouble_, ", and asks to retry after ", format_duration(asked),
+                                "; try again then"),
+                   Cause::kServerBusy};
+    if (quota_pause_ && hooks_.on_quota) hooks_.on_quota(asked);
+    if (fruitless > 0 && hooks_.on_retry) P2P_TRY(hooks_.on_retry(retry_after_));
+    if (fruitless > 0 && !quota_pause_ && hooks_.on_failed_attempt)
+      hooks_.on_failed_attempt({ErrorCode::kUnreachable, trouble_, cause_});
+    const Duration own = with_jitter(backoff.next(), random);
+    if (!pause_for(std::max(own, asked), stop))
+      return Error{ErrorCode::kInterrupted, "interrupted"};
+  }
+  return {};
+}
 
 Status Reading::try_once(Client& client, const std::stop_token& stop) {
   has_file_ = false;
@@ -185,19 +218,13 @@ Status Reading::on_answer(const Answer& answer) {
     trouble_ = says;
     return {};
   }
-  switch (answer.status) {
-    case 401:
-      return Error{ErrorCode::kRefused,
-                   says + " (credentials are missing or invalid)" + netrc_advice(request_)};
-    case 403:
-      return Error{ErrorCode::kRefused, says + " (access denied)" + netrc_advice(request_)};
-    case 404:
-    case 410:
-      return Error{ErrorCode::kUsage, says + " (not found)" + netrc_advice(request_),
-                   Cause::kNotFound};
-    default:
-      return Error{ErrorCode::kUsage, says + netrc_advice(request_)};
-  }
+  const char* const advice = netrc_advice(request_);
+  if (answer.status == 401)
+    return Error{ErrorCode::kRefused, says + " (credentials are missing or invalid)" + advice};
+  if (answer.status == 403) return Error{ErrorCode::kRefused, says + " (access denied)" + advice};
+  if (answer.status == 404 || answer.status == 410)
+    return Error{ErrorCode::kUsage, says + " (not found)" + advice, Cause::kNotFound};
+  return Error{ErrorCode::kUsage, says + advice};
 }
 
 Status Reading::on_body(ByteView bytes) {
@@ -278,43 +305,7 @@ Status read_file(Client& client, const Request& request, FileState& state, std::
             "cannot resume ", shown_url(request.url),
             ": it has no strong ETag, and may have changed. Fetch it again, or pass --sha256"),
         Cause::kSourceChanged};
-  Reading reading(request, state, first, on_bytes, hooks);
-  Random random(
-      static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
-  Backoff backoff(retries.first_pause, retries.longest_pause);
-  int fruitless = 0;
-  while (!reading.is_done()) {
-    const std::uint64_t before = reading.position();
-    const bool had_range = reading.needs_range();
-    P2P_TRY(reading.try_once(client, stop));
-    if (reading.is_done()) break;
-    if (reading.needs_range() != had_range) continue;
-    if (reading.position() > before) {
-      fruitless = 0;
-      backoff.reset();
-      // Some servers and proxies cut after so many bytes, and answer the next request well.
-      if (reading.position() - before >= kWorthwhile) continue;
-    } else if (++fruitless >= retries.tries) {
-      return Error{ErrorCode::kUnreachable,
-                   absl::StrCat(reading.trouble(), " (", fruitless,
-                                " consecutive attempts made no progress)"),
-                   reading.cause()};
-    }
-    const Duration asked = reading.retry_after().value_or(Duration(0));
-    if (asked > std::max(retries.longest_retry_after, reading.quota_pause().value_or(Duration(0))))
-      return Error{ErrorCode::kUnreachable,
-                   absl::StrCat(reading.trouble(), ", and asks to retry after ",
-                                format_duration(asked), "; try again then"),
-                   Cause::kServerBusy};
-    if (reading.quota_pause() && hooks.on_quota) hooks.on_quota(asked);
-    if (fruitless > 0 && hooks.on_retry) P2P_TRY(hooks.on_retry(reading.retry_after()));
-    if (fruitless > 0 && !reading.quota_pause() && hooks.on_failed_attempt)
-      hooks.on_failed_attempt({ErrorCode::kUnreachable, reading.trouble(), reading.cause()});
-    const Duration own = with_jitter(backoff.next(), random);
-    if (!pause_for(std::max(own, asked), stop))
-      return Error{ErrorCode::kInterrupted, "interrupted"};
-  }
-  return {};
+  return Reading(request, state, first, on_bytes, hooks).run(client, retries, stop);
 }
 
 Status spool_file(Client& client, Listing& listing, const std::filesystem::path& folder,

@@ -35,7 +35,14 @@ class S3Bucket : public Bucket {
         region_(caller.region) {}
 
   // The same for all regions and addressing styles.
-  std::string location(std::string_view key) const override;
+  std::string location(std::string_view key) const override {
+    // Bucket names are unique within a partition of AWS.
+    const std::string partition =
+        absl::StrCat("https://s3.", caller_.region.starts_with("us-gov-") ? "us-gov." : "",
+                     aws_domain(caller_.region));
+    return absl::StrCat(caller_.endpoint.empty() ? partition : caller_.endpoint, "/", url_.bucket,
+                        "/", encode_path(key));
+  }
   std::string page_query(const std::string& prefix, bool is_probe) const override {
     return absl::StrCat("list-type=2&encoding-type=url&prefix=", encode_component(prefix),
                         is_probe ? "&max-keys=1" : "");
@@ -46,7 +53,16 @@ class S3Bucket : public Bucket {
   }
 
  private:
-  Status sign(Request& request, const Credentials& credentials) override;
+  Status sign(Request& request, const Credentials& credentials) override {
+    SigningScope scope{.service = "s3"};
+    {
+      const std::lock_guard lock(mutex_);
+      scope.region = region_;
+      scope.time = std::time(nullptr) + clock_offset_;
+    }
+    request.url.replace(0, root_.size(), url_in(scope.region));
+    return caller_.credentials ? sign_request(request, credentials, scope) : Status();
+  }
   Refusal refusal_of(const Answer& answer, std::string_view body,
                      const Credentials& credentials) const override {
     auto fields = xml_fields(body);
@@ -55,104 +71,76 @@ class S3Bucket : public Bucket {
             is_expiry_code(code)};
   }
   std::optional<bool> adapt(const Request& sent, const Answer& answer,
-                            std::string_view body) override;
+                            std::string_view body) override {
+    const int status = answer.status;
+    const bool is_final = status == 400 || status == 401 || status == 403 || status == 404;
+    if (!is_final && status != 301 && status != 302 && status != 307) return false;
+    auto fields = xml_fields(body);
+    const std::string code = fields["Code"];
+    if (answer.redirected_to.empty() && status != 404) {
+      const std::string region(answer.header("x-amz-bucket-region"));
+      if (adopt_region(sent, region.empty() ? fields["Region"] : region)) return true;
+      if (is_final && adopt_time(sent, answer)) return true;
+      if (is_transient_aws_code(code)) return pause_for(RetryLimits().first_pause, {});
+    }
+    if (code == "IllegalLocationConstraintException") return false;
+    return std::nullopt;
+  }
 
   std::string url_in(const std::string& region) const {
     return s3_bucket_url(url_.bucket, caller_.endpoint, region, caller_.addressing_style);
   }
-  bool adopt_region(const Request& sent, const std::string& region);
-  bool adopt_time(const Request& sent, const Answer& answer);
-  std::string advice_for(const std::string& code, int status, const Credentials& credentials) const;
+  // Compares with what was sent, since a parallel request may have adopted the region already.
+  bool adopt_region(const Request& sent, const std::string& region) {
+    if (!is_aws_region(region)) return false;
+    const bool was_used =
+        sent.url.starts_with(url_in(region)) &&
+        (!caller_.credentials ||
+         absl::StrContains(sent_header(sent, "Authorization"), "/" + region + "/s3/"));
+    if (was_used) return false;
+    const std::lock_guard lock(mutex_);
+    region_ = region;
+    return true;
+  }
+  // By the Date header, because a response to HEAD has no error code.
+  bool adopt_time(const Request& sent, const Answer& answer) {
+    absl::Time ours, theirs;
+    if (!absl::ParseTime("%E4Y%m%dT%H%M%SZ", sent_header(sent, "x-amz-date"), &ours, nullptr) ||
+        !absl::ParseTime("%a, %d %b %E4Y %H:%M:%S GMT", std::string(answer.header("date")), &theirs,
+                         nullptr) ||
+        theirs == absl::InfiniteFuture() || theirs == absl::InfinitePast() ||
+        absl::AbsDuration(theirs - ours) <= absl::Seconds(kMaxClockSkewSeconds))
+      return false;
+    const std::lock_guard lock(mutex_);
+    clock_offset_ = absl::ToUnixSeconds(theirs) - std::time(nullptr);
+    return true;
+  }
+  std::string advice_for(const std::string& code, int status,
+                         const Credentials& credentials) const {
+    if (is_expiry_code(code)) return "renew the AWS credentials";
+    if (code == "RequestTimeTooSkewed") return "set this host's clock";
+    if (code == "InvalidObjectState") return "restore the object from its archive first";
+    // Servers differ in the code that they give to a malformed credential.
+    if (status == 400 || status == 401 || status == 403)
+      if (std::string advice = advice_on_credentials(credentials); !advice.empty()) return advice;
+    if (code == "InvalidAccessKeyId" || code == "InvalidToken" || code == "InvalidTokenId")
+      return "check the AWS credentials, AWS_SESSION_TOKEN for a temporary key, and "
+             "AWS_ENDPOINT_URL";
+    if (code == "SignatureDoesNotMatch") return "check the secret access key";
+    if (code == "NoSuchBucket") return "check the bucket's name, and AWS_ENDPOINT_URL";
+    if (status / 100 == 3 || code == "AuthorizationHeaderMalformed" ||
+        code == "IllegalLocationConstraintException")
+      return "set AWS_REGION to the bucket's region, and check AWS_ENDPOINT_URL";
+    if (status != 401 && status != 403 && (status != 400 || caller_.credentials)) return {};
+    return caller_.credentials
+               ? "the credentials need s3:GetObject, and s3:ListBucket for a prefix"
+               : "the request was not signed: set AWS_PROFILE, or AWS_ACCESS_KEY_ID and "
+                 "AWS_SECRET_ACCESS_KEY";
+  }
 
   std::string region_;
   std::int64_t clock_offset_ = 0;  // seconds that the server is ahead
 };
-
-std::string S3Bucket::location(std::string_view key) const {
-  // Bucket names are unique within a partition of AWS.
-  const std::string partition =
-      absl::StrCat("https://s3.", caller_.region.starts_with("us-gov-") ? "us-gov." : "",
-                   aws_domain(caller_.region));
-  return absl::StrCat(caller_.endpoint.empty() ? partition : caller_.endpoint, "/", url_.bucket,
-                      "/", encode_path(key));
-}
-
-Status S3Bucket::sign(Request& request, const Credentials& credentials) {
-  SigningScope scope{.service = "s3"};
-  {
-    const std::lock_guard lock(mutex_);
-    scope.region = region_;
-    scope.time = std::time(nullptr) + clock_offset_;
-  }
-  request.url.replace(0, root_.size(), url_in(scope.region));
-  return caller_.credentials ? sign_request(request, credentials, scope) : Status();
-}
-
-// Compares with what was sent, since a parallel request may have adopted the region already.
-bool S3Bucket::adopt_region(const Request& sent, const std::string& region) {
-  if (!is_aws_region(region)) return false;
-  const bool was_used =
-      sent.url.starts_with(url_in(region)) &&
-      (!caller_.credentials ||
-       absl::StrContains(sent_header(sent, "Authorization"), "/" + region + "/s3/"));
-  if (was_used) return false;
-  const std::lock_guard lock(mutex_);
-  region_ = region;
-  return true;
-}
-
-// By the Date header, because a response to HEAD has no error code.
-bool S3Bucket::adopt_time(const Request& sent, const Answer& answer) {
-  absl::Time ours, theirs;
-  if (!absl::ParseTime("%E4Y%m%dT%H%M%SZ", sent_header(sent, "x-amz-date"), &ours, nullptr) ||
-      !absl::ParseTime("%a, %d %b %E4Y %H:%M:%S GMT", std::string(answer.header("date")), &theirs,
-                       nullptr) ||
-      theirs == absl::InfiniteFuture() || theirs == absl::InfinitePast() ||
-      absl::AbsDuration(theirs - ours) <= absl::Seconds(kMaxClockSkewSeconds))
-    return false;
-  const std::lock_guard lock(mutex_);
-  clock_offset_ = absl::ToUnixSeconds(theirs) - std::time(nullptr);
-  return true;
-}
-
-std::optional<bool> S3Bucket::adapt(const Request& sent, const Answer& answer,
-                                    std::string_view body) {
-  const int status = answer.status;
-  const bool is_final = status == 400 || status == 401 || status == 403 || status == 404;
-  if (!is_final && status != 301 && status != 302 && status != 307) return false;
-  auto fields = xml_fields(body);
-  const std::string code = fields["Code"];
-  if (answer.redirected_to.empty() && status != 404) {
-    const std::string region(answer.header("x-amz-bucket-region"));
-    if (adopt_region(sent, region.empty() ? fields["Region"] : region)) return true;
-    if (is_final && adopt_time(sent, answer)) return true;
-    if (is_transient_aws_code(code)) return pause_for(RetryLimits().first_pause, {});
-  }
-  if (code == "IllegalLocationConstraintException") return false;
-  return std::nullopt;
-}
-
-std::string S3Bucket::advice_for(const std::string& code, int status,
-                                 const Credentials& credentials) const {
-  if (is_expiry_code(code)) return "renew the AWS credentials";
-  if (code == "RequestTimeTooSkewed") return "set this host's clock";
-  if (code == "InvalidObjectState") return "restore the object from its archive first";
-  // Servers differ in the code that they give to a malformed credential.
-  if (status == 400 || status == 401 || status == 403)
-    if (std::string advice = advice_on_credentials(credentials); !advice.empty()) return advice;
-  if (code == "InvalidAccessKeyId" || code == "InvalidToken" || code == "InvalidTokenId")
-    return "check the AWS credentials, AWS_SESSION_TOKEN for a temporary key, and AWS_ENDPOINT_URL";
-  if (code == "SignatureDoesNotMatch") return "check the secret access key";
-  if (code == "NoSuchBucket") return "check the bucket's name, and AWS_ENDPOINT_URL";
-  if (status / 100 == 3 || code == "AuthorizationHeaderMalformed" ||
-      code == "IllegalLocationConstraintException")
-    return "set AWS_REGION to the bucket's region, and check AWS_ENDPOINT_URL";
-  if (status != 401 && status != 403 && (status != 400 || caller_.credentials)) return {};
-  return caller_.credentials
-             ? "the credentials need s3:GetObject, and s3:ListBucket for a prefix"
-             : "the request was not signed: set AWS_PROFILE, or AWS_ACCESS_KEY_ID and "
-               "AWS_SECRET_ACCESS_KEY";
-}
 
 }  // namespace
 

@@ -142,16 +142,12 @@ Result<BucketUrl> parse_bucket_url(std::string_view url) {
       parsed.sas = url.substr(query + 1);
       url = url.substr(0, query);
     }
-    const auto take_segment = [&] {
-      std::string segment = take_front(url, url.find('/'));
-      take_front(url, 1);
-      return segment;
-    };
-    parsed.bucket = take_segment();
+    parsed.bucket = take_until(url, '/');
     const std::size_t at = parsed.bucket.find('@');
     if (is_azure) parsed.host = azure_blob_host(parsed.bucket.substr(at + 1));
     if (!parsed.host.empty())
-      parsed.bucket = at == url.npos ? take_segment() : parsed.bucket.substr(0, at);
+      parsed.bucket =
+          at == url.npos ? std::string(take_until(url, '/')) : parsed.bucket.substr(0, at);
     parsed.key = url;
   }
   const auto is_allowed = [&](unsigned char each) {

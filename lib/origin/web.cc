@@ -101,13 +101,10 @@ Result<Probe> probe_file(Client& client, const Request& request, bool has_digest
   return get;
 }
 
-std::string query_of(const std::string& url) {
-  return url.substr(std::min(url.find('?'), url.size()));
-}
-
 // As " AccessDenied (Request has expired)"; empty if the server gives no reason.
 std::string reason_of(const Request& request, const Probe& probe) {
-  std::vector<std::string> secrets = absl::StrSplit(query_of(request.url), absl::ByAnyChar("?&="));
+  const std::string query = request.url.substr(std::min(request.url.find('?'), request.url.size()));
+  std::vector<std::string> secrets = absl::StrSplit(query, absl::ByAnyChar("?&="));
   for (std::size_t i = secrets.size(); i-- > 0;)
     secrets.push_back(percent_decoded(secrets[i]).value_or(""));
   for (const auto& [name, value] : request.headers)
@@ -184,12 +181,9 @@ std::string selecting_headers(const Headers& headers, const Answer& file) {
 
 Request web_request(const std::string& url, const Caller& caller) {
   Request request{.url = url, .headers = caller.headers, .certificates = caller.certificates};
-  const auto is_login = [](const auto& header) {
-    return absl::EqualsIgnoreCase(header.first, "authorization");
-  };
   // A client of version 0.2.0 passes a login for a presigned URL too.
   request.uses_netrc = !caller.login.empty() && !is_presigned(url) &&
-                       std::ranges::none_of(request.headers, is_login);
+                       !has_header_named(request.headers, "Authorization");
   if (request.uses_netrc) request.headers.emplace_back("Authorization", caller.login);
   return request;
 }
