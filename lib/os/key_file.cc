@@ -44,12 +44,6 @@ Error no_key_file(const std::filesystem::path& path, const Error& why) {
                absl::StrCat(path.string(), " is not a key file from `p2p keygen`: ", why.message)};
 }
 
-std::vector<std::string> lines_of(std::string_view text) {
-  std::vector<std::string> lines;
-  while (!text.empty()) lines.emplace_back(take_until(text, '\n'));
-  return lines;
-}
-
 std::string text_of_lines(const std::vector<std::string>& lines) {
   std::string text;
   for (const std::string& line : lines) absl::StrAppend(&text, line, "\n");
@@ -60,14 +54,10 @@ std::string text_of_lines(const std::vector<std::string>& lines) {
 
 Result<Keyring> read_cluster_keys(const std::string& path) {
   if (path.empty()) return Keyring();
-  const auto keys = [&path]() -> Result<Keyring> {
-    P2P_ASSIGN(const std::string text, read_text(path));
-    Result<Keyring> ring = Keyring::parse(text);
-    if (!ring) return no_key_file(path, ring.error());
-    return ring;
-  }();
-  if (!keys) return keys.error().prefixed("--cluster-key: ");
-  return keys;
+  const auto text = read_text(path);
+  Result<Keyring> keys = text ? Keyring::parse(*text) : text.error();
+  if (keys) return keys;
+  return (text ? no_key_file(path, keys.error()) : text.error()).prefixed("--cluster-key: ");
 }
 
 Result<KeyFile> KeyFile::read(const std::filesystem::path& path) {
@@ -87,7 +77,7 @@ Result<KeyFile> KeyFile::read(const std::filesystem::path& path) {
 Result<KeyFile> KeyFile::parse(std::string_view text) {
   KeyFile file;
   P2P_ASSIGN(file.keys_, Keyring::parse(text));
-  file.lines_ = lines_of(text);
+  while (!text.empty()) file.lines_.emplace_back(take_until(text, '\n'));
   return file;
 }
 

@@ -83,6 +83,24 @@ int open_resolved(int folder, const std::string& path, int flags, mode_t mode) {
   }
 }
 
+// O_NONBLOCK: opening a FIFO must not wait for its other end. It means nothing for regular files.
+constexpr int kFileFlags = O_CLOEXEC | O_NONBLOCK | O_NOCTTY;
+
+// Takes the result of an open with these flags, and refuses a file of the wrong kind.
+Opened checked(int fd, int flags) {
+  Opened opened{Fd(fd)};
+  if (!opened.fd || fstat(fd, &opened.status) != 0) {
+    opened.error_number = errno;
+  } else if (const mode_t found = opened.status.st_mode;
+             (flags & O_DIRECTORY) ? !S_ISDIR(found) : !S_ISREG(found)) {
+    opened.error_number = S_ISDIR(found) ? EISDIR : ENXIO;
+  } else if ((flags & O_ACCMODE) != O_RDONLY && opened.status.st_nlink > 1) {
+    opened.error_number = EMLINK;
+  }
+  if (opened.error_number != 0) opened.fd = Fd();
+  return opened;
+}
+
 const char* advice(int error_number) {
   switch (error_number) {
     case ELOOP:
@@ -115,8 +133,6 @@ Error mount_point_error(const fs::path& path) {
   return Error{ErrorCode::kIo,
                path.string() + " is a mount point and was not removed; unmount it first"};
 }
-
-using Listing = std::unique_ptr<DIR, int (*)(DIR*)>;
 
 // Removes what is in trees: folders are emptied from below, each with its descriptor held. What
 // cannot be removed is left, and does not keep the rest.
@@ -176,11 +192,10 @@ Status remove_folder(int folder, const std::string& name, const fs::path& shown)
 
 // What the disk has more of when this name is gone: nothing where a file has others.
 std::uint64_t bytes_freed_with(int folder, const std::string& name) {
-  constexpr std::uint64_t kBlockBytes = 512;  // of st_blocks, whatever those of the disk have
   struct stat status {};
   if (fstatat(folder, name.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0) return 0;
   if (!S_ISREG(status.st_mode) || status.st_nlink > 1) return 0;
-  return static_cast<std::uint64_t>(status.st_blocks) * kBlockBytes;
+  return static_cast<std::uint64_t>(status.st_blocks) * S_BLKSIZE;
 }
 
 Status Remover::remove(int folder, const std::string& name, unsigned depth, const fs::path& shown) {
@@ -201,7 +216,7 @@ Status Remover::remove(int folder, const std::string& name, unsigned depth, cons
 
 Status Remover::empty(Fd folder, unsigned depth, const fs::path& shown) {
   const int fd = folder.get();
-  const Listing listing(fdopendir(fd), closedir);
+  const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(fd), closedir);
   if (!listing) return system_error("remove", shown, errno);
   folder.release();
   // Until a whole pass removes nothing: others have been moved here, and not every file system
@@ -246,30 +261,11 @@ Result<Fd> duplicate(const Fd& fd, const fs::path& shown) {
 }
 
 Opened try_open_beneath(int folder, const std::string& path, int flags, mode_t mode) {
-  Opened opened;
-  // O_NONBLOCK: opening a FIFO must not wait for its other end. It means nothing for regular files.
-  opened.fd = Fd(open_resolved(folder, path, flags | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, mode));
-  if (!opened.fd || fstat(opened.fd.get(), &opened.status) != 0) {
-    opened.error_number = errno;
-  } else if (const mode_t found = opened.status.st_mode;
-             (flags & O_DIRECTORY) ? !S_ISDIR(found) : !S_ISREG(found)) {
-    opened.error_number = S_ISDIR(found) ? EISDIR : ENXIO;
-  } else if ((flags & O_ACCMODE) != O_RDONLY && opened.status.st_nlink > 1) {
-    opened.error_number = EMLINK;
-  }
-  if (opened.error_number != 0) opened.fd = Fd();
-  return opened;
+  return checked(open_resolved(folder, path, flags | kFileFlags, mode), flags);
 }
 
 Opened try_open_following(int folder, const std::string& path) {
-  Opened opened;
-  opened.fd = Fd(openat(folder, path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY));
-  if (!opened.fd || fstat(opened.fd.get(), &opened.status) != 0)
-    opened.error_number = errno;
-  else if (!S_ISREG(opened.status.st_mode))
-    opened.error_number = S_ISDIR(opened.status.st_mode) ? EISDIR : ENXIO;
-  if (opened.error_number != 0) opened.fd = Fd();
-  return opened;
+  return checked(openat(folder, path.c_str(), O_RDONLY | kFileFlags), O_RDONLY);
 }
 
 Result<FileStatus> stat_at(int folder, const std::string& path, const fs::path& shown, int flags) {

@@ -45,7 +45,7 @@ class Manager {
 
   void tell(std::string message) {
     const std::lock_guard lock(mutex_);
-    if (waiting_.empty() && !is_full(send(message, MSG_DONTWAIT))) return;
+    if (waiting_.empty() && send(message, MSG_DONTWAIT) != EAGAIN) return;
     waiting_.push_back(std::move(message));
     if (waiting_.size() > 1) return;  // the thread runs
     try {
@@ -79,20 +79,14 @@ class Manager {
       if (errno != EINTR) return errno;
     }
   }
-  static bool is_full(int error_number) { return error_number == EAGAIN; }
 
   // Waits for space, however long that takes.
   void send_waiting() {
-    for (;;) {
-      std::string message;
-      {
-        const std::lock_guard lock(mutex_);
-        message = waiting_.front();
-      }
+    for (std::unique_lock lock(mutex_); !waiting_.empty(); waiting_.pop_front()) {
+      const std::string message = waiting_.front();
+      lock.unlock();
       send(message, 0);
-      const std::lock_guard lock(mutex_);
-      waiting_.pop_front();
-      if (waiting_.empty()) return;
+      lock.lock();
     }
   }
 
