@@ -177,9 +177,8 @@ std::vector<std::string_view> parent_folders(const Manifest& manifest, bool is_u
   // Entries are sorted, so those below one folder are adjacent.
   for (const Entry& entry : manifest.entries) {
     const std::string_view path = entry.path;
-    const auto shared = static_cast<std::size_t>(
-        std::mismatch(path.begin(), path.end(), previous.begin(), previous.end()).first -
-        path.begin());
+    const auto shared =
+        static_cast<std::size_t>(std::ranges::mismatch(path, previous).in1 - path.begin());
     for (std::size_t slash = path.find('/', shared); slash != std::string_view::npos;
          slash = path.find('/', slash + 1)) {
       folders.push_back(path.substr(0, slash));

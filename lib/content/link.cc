@@ -106,8 +106,7 @@ std::string Link::to_string() const {
 
 void add_addresses(std::vector<HostPort>& addresses, const std::vector<HostPort>& more) {
   for (const HostPort& address : more)
-    if (addresses.size() < kMaxLinkAddresses &&
-        std::find(addresses.begin(), addresses.end(), address) == addresses.end())
+    if (addresses.size() < kMaxLinkAddresses && std::ranges::count(addresses, address) == 0)
       addresses.push_back(address);
 }
 

@@ -43,11 +43,11 @@ Status check_fields(const Entry& entry) {
 // that follow it begin with: since the order is bytewise, every possible parent is among them
 // ("a", "a.b", "a/b": the parent need not be the neighbour). Their lengths differ, so that walking
 // them takes no longer than reading the path.
-Status check_order(std::string_view path, std::vector<std::string_view>& prefixes,
-                   const std::string* previous) {
-  if (previous != nullptr && path <= *previous)
-    return malformed(absl::StrCat(path == *previous ? "the path '" : "not sorted at the path '",
-                                  std::string(path), path == *previous ? "' occurs twice" : "'"));
+Status check_order(std::string_view path, std::vector<std::string_view>& prefixes) {
+  if (!prefixes.empty() && path == prefixes.back())
+    return malformed(absl::StrCat("the path '", std::string(path), "' occurs twice"));
+  if (!prefixes.empty() && path < prefixes.back())
+    return malformed(absl::StrCat("not sorted at the path '", std::string(path), "'"));
   while (!prefixes.empty() && !path.starts_with(prefixes.back())) prefixes.pop_back();
   for (const std::string_view prefix : prefixes)
     if (path[prefix.size()] == '/')
@@ -70,12 +70,10 @@ Status check_entries(const Manifest& manifest) {
     return check_fields(file);
   }
   std::vector<std::string_view> prefixes;
-  const std::string* previous = nullptr;
   for (const Entry& entry : manifest.entries) {
     P2P_TRY(of_manifest(check_path(entry.path)));
     P2P_TRY(check_fields(entry));
-    P2P_TRY(check_order(entry.path, prefixes, previous));
-    previous = &entry.path;
+    P2P_TRY(check_order(entry.path, prefixes));
   }
   return {};
 }
@@ -144,8 +142,7 @@ std::uint32_t version_of(const Manifest& manifest) {
     return text.find('\\') != std::string::npos;
   };
   const bool any = has_backslash(manifest.name) ||
-                   std::any_of(manifest.entries.begin(), manifest.entries.end(),
-                               [&](const Entry& entry) { return has_backslash(entry.path); });
+                   std::ranges::any_of(manifest.entries, has_backslash, &Entry::path);
   return any ? 2 : 1;
 }
 
@@ -170,8 +167,8 @@ std::pair<std::string, std::string> first_colliding_paths(const Manifest& manife
   // many times larger than itself.
   std::vector<std::size_t> order(keys.size());
   std::iota(order.begin(), order.end(), std::size_t{0});
-  std::stable_sort(order.begin(), order.end(),
-                   [&](std::size_t a, std::size_t b) { return comes_before(keys[a], keys[b]); });
+  std::ranges::stable_sort(
+      order, comes_before, [&](std::size_t i) -> auto& { return keys[i]; });
   for (std::size_t i = 1; i < order.size(); ++i) {
     const std::size_t a = order[i - 1];
     const std::size_t b = order[i];

@@ -148,9 +148,7 @@ bool NamePatterns::match_itself(std::string_view path, bool is_folder) const {
 bool NamePatterns::match_folder(std::string_view folder) {
   if (folder.empty()) return false;
   if (folder == last_folder_) return last_matched_;
-  const std::size_t slash = folder.rfind('/');
-  const bool matched = (slash != std::string_view::npos && match_folder(folder.substr(0, slash))) ||
-                       match_itself(folder, true);
+  const bool matched = match(folder, true);
   last_folder_ = folder;
   return last_matched_ = matched;
 }

@@ -101,16 +101,13 @@ Result<Part> choose_part(const Manifest& manifest, const PartPatterns& patterns)
 }
 
 Bitfield chunks_of_others(const Manifest& manifest, const Part& part) {
-  Part others = empty_part(manifest);
-  for (std::size_t i = 0; i < part.chosen.size(); ++i)
-    if (!part.chosen[i]) others.choose(manifest, i);
+  Part others{part.chosen};
+  others.chosen.flip();
   return others.chunks(manifest);
 }
 
 Bitfield whole_chunks(const Manifest& manifest, const Part& part) {
-  Bitfield whole = part.chunks(manifest);
-  whole -= chunks_of_others(manifest, part);
-  return whole;
+  return part.chunks(manifest) -= chunks_of_others(manifest, part);
 }
 
 Result<Digest> hash_ends(const Manifest& manifest, const Part& part, const ChunkReader& reader) {
@@ -132,11 +129,10 @@ Result<Digest> hash_ends(const Manifest& manifest, const Part& part, const Chunk
 
 std::vector<std::string> files_with_ends(const Manifest& manifest, const Part& part) {
   std::vector<std::string> files;
-  [[maybe_unused]] const Status done =
-      each_end(manifest, part, [&](const Entry& entry, ChunkIndex, std::uint32_t, std::uint32_t) {
-        if (files.empty() || files.back() != entry.path) files.push_back(entry.path);
-        return Status();
-      });
+  (void)each_end(manifest, part, [&](const Entry& entry, ChunkIndex, std::uint32_t, std::uint32_t) {
+    if (files.empty() || files.back() != entry.path) files.push_back(entry.path);
+    return Status();
+  });
   return files;
 }
 

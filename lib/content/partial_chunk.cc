@@ -5,9 +5,7 @@
 namespace p2p {
 
 const PartialChunk* find_partial(std::span<const PartialChunk> by_chunk, ChunkIndex chunk) {
-  const auto found = std::lower_bound(
-      by_chunk.begin(), by_chunk.end(), chunk,
-      [](const PartialChunk& partial, ChunkIndex index) { return partial.chunk < index; });
+  const auto found = std::ranges::lower_bound(by_chunk, chunk, {}, &PartialChunk::chunk);
   return found != by_chunk.end() && found->chunk == chunk ? &*found : nullptr;
 }
 

@@ -82,16 +82,12 @@ Status check_whole(std::string_view what, std::string_view text) {
   return {};
 }
 
-struct FreeDeleter {
-  void operator()(utf8proc_uint8_t* text) const { std::free(text); }
-};
-
 std::string map_unicode(const std::string& text, int options) {
   utf8proc_uint8_t* raw = nullptr;
   const utf8proc_ssize_t size = utf8proc_map(reinterpret_cast<const utf8proc_uint8_t*>(text.data()),
                                              static_cast<utf8proc_ssize_t>(text.size()), &raw,
                                              static_cast<utf8proc_option_t>(options));
-  const std::unique_ptr<utf8proc_uint8_t, FreeDeleter> owner(raw);
+  const std::unique_ptr<utf8proc_uint8_t, void (*)(void*)> owner(raw, std::free);
   P2P_CHECK(size >= 0);  // the text is valid UTF-8
   return std::string(reinterpret_cast<const char*>(raw), static_cast<std::size_t>(size));
 }
@@ -142,8 +138,7 @@ Status check_symlink_target(std::string_view target) {
 
 std::string collision_key(std::string_view path) {
   std::string text(path);
-  if (std::all_of(text.begin(), text.end(),
-                  [](char c) { return absl::ascii_isascii(static_cast<unsigned char>(c)); })) {
+  if (std::ranges::all_of(text, absl::ascii_isascii)) {
     absl::AsciiStrToLower(&text);
     return text;
   }

@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
+#include "base/text.h"
 #include "os/child_process.h"
 #include "os/rooted.h"
 
@@ -33,11 +33,9 @@ const std::vector<std::string> kMaster = {"-fN",
                                           "-oConnectTimeout=10"};
 
 std::string setting(const std::string& settings, const std::string& key) {
-  for (const absl::string_view line : absl::StrSplit(settings, '\n'))
-    if (const std::pair<std::string, std::string> pair =
-            absl::StrSplit(line, absl::MaxSplits(' ', 1));
-        pair.first == key)
-      return pair.second;
+  for (std::string_view rest = settings; !rest.empty();)
+    if (std::string_view line = take_until(rest, '\n'); take_until(line, ' ') == key)
+      return std::string(line);
   return "";
 }
 
