@@ -2,13 +2,13 @@
 
 #include <linux/rtnetlink.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <utility>
 
 #include "net/address.h"
+#include "os/rooted.h"
 
 namespace p2p::net {
 namespace {
@@ -17,54 +17,41 @@ namespace {
 constexpr Duration kSettleTime = std::chrono::milliseconds(300);
 static_assert(kSettleTime > kAddressCacheTime);
 
-int open_netlink() {
-  const int news = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
-  if (news < 0) return -1;
+Fd open_netlink() {
+  Fd news(socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE));
   sockaddr_nl where{};
   where.nl_family = AF_NETLINK;
   where.nl_groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR;
-  if (bind(news, reinterpret_cast<const sockaddr*>(&where), sizeof where) == 0) return news;
-  close(news);
-  return -1;
+  if (!news || bind(news.get(), reinterpret_cast<const sockaddr*>(&where), sizeof where) != 0)
+    return {};
+  return news;
 }
 
 }  // namespace
 
 struct AddressWatch::State {
   uv_poll_t poll;
-  int news = -1;
+  Fd news;
   AddressWatch* watch = nullptr;
 };
 
 AddressWatch::AddressWatch(Loop& loop, OnChange on_change)
     : on_change_(std::move(on_change)), known_(host_addresses()), timer_(loop, [this] { look(); }) {
-  const int news = open_netlink();
-  if (news < 0) return;
-  state_ = new State{};
-  state_->news = news;
-  state_->watch = this;
+  auto opened = std::make_unique<State>(State{{}, open_netlink(), this});
+  if (!opened->news || uv_poll_init(loop.raw(), &opened->poll, opened->news.get()) != 0) return;
+  state_ = opened.release();
   state_->poll.data = state_;
-  if (uv_poll_init(loop.raw(), &state_->poll, news) != 0) {
-    close(news);
-    delete std::exchange(state_, nullptr);
-    return;
-  }
   uv_poll_start(&state_->poll, UV_READABLE, [](uv_poll_t* handle, int, int) {
     const State& state = *static_cast<State*>(handle->data);
     // What it says does not matter: we look for ourselves.
     std::array<char, 8192> message;
-    while (recv(state.news, message.data(), message.size(), 0) > 0) continue;
+    while (recv(state.news.get(), message.data(), message.size(), 0) > 0) continue;
     state.watch->timer_.arm(Loop::now() + kSettleTime);
   });
 }
 
 AddressWatch::~AddressWatch() {
-  if (!state_) return;
-  uv_close(reinterpret_cast<uv_handle_t*>(&state_->poll), [](uv_handle_t* handle) {
-    auto* const state = static_cast<State*>(handle->data);
-    close(state->news);
-    delete state;
-  });
+  if (state_) close_and_delete(state_->poll, state_);
 }
 
 void AddressWatch::look() {

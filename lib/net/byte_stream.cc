@@ -26,8 +26,7 @@ ByteStream::ByteStream(Loop& loop, Fd socket, OnBytes on_bytes)
 
 ByteStream::~ByteStream() {
   state_->is_closed = true;
-  uv_close(reinterpret_cast<uv_handle_t*>(&state_->pipe),
-           [](uv_handle_t* handle) { delete static_cast<State*>(handle->data); });
+  close_and_delete(state_->pipe, state_);
 }
 
 void ByteStream::set_reading(bool is_reading) {
@@ -56,7 +55,7 @@ void ByteStream::write(std::string bytes, std::function<void()> on_written) {
   };
   auto* const write = new Write{{}, std::move(bytes), std::move(on_written)};
   write->request.data = write;
-  const uv_buf_t buffer = uv_buf_init(write->bytes.data(), unsigned(write->bytes.size()));
+  const uv_buf_t buffer = uv_buffer(bytes_of(write->bytes));
   const auto on_done = [](uv_write_t* request, int status) {
     const std::unique_ptr<Write> done(static_cast<Write*>(request->data));
     if (status == 0 && done->on_written && !static_cast<State*>(request->handle->data)->is_closed)
@@ -82,9 +81,6 @@ Acceptor::Acceptor(Loop& loop, Fd listener, std::function<void(Fd)> on_accepted)
   });
 }
 
-Acceptor::~Acceptor() {
-  uv_close(reinterpret_cast<uv_handle_t*>(&state_->poll),
-           [](uv_handle_t* handle) { delete static_cast<State*>(handle->data); });
-}
+Acceptor::~Acceptor() { close_and_delete(state_->poll, state_); }
 
 }  // namespace p2p::net

@@ -25,11 +25,9 @@ void Connection::expect_parallel() {
 
 std::size_t Connection::hand_over(ByteView data) {
   if (data.size() < ParallelHello::kBytes) return 0;
-  uv_os_fd_t socket;
   // Nothing follows a hello before it is answered.
-  if (data.size() == ParallelHello::kBytes && lane_.parallel_connections() &&
-      uv_fileno(reinterpret_cast<uv_handle_t*>(&socket_), &socket) == 0)
-    if (const int own = fcntl(socket, F_DUPFD_CLOEXEC, 0); own >= 0)
+  if (data.size() == ParallelHello::kBytes && lane_.parallel_connections())
+    if (const int own = fcntl(descriptor_of(socket_), F_DUPFD_CLOEXEC, 0); own >= 0)
       lane_.parallel_connections()->hand_over(ParallelHello::parse(data), own);
   close(Error{ErrorCode::kUnreachable, "it belongs to another connection"});
   return data.size();

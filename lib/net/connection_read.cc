@@ -100,7 +100,7 @@ void Connection::consumed(std::size_t weight) {
 uv_buf_t Connection::place_of_read() {
   const auto at = [this](std::uint8_t* to, std::size_t bytes) {
     if (down_.limits()) bytes = std::min(bytes, down_.slice());
-    return uv_buf_init(reinterpret_cast<char*>(to), static_cast<unsigned>(bytes));
+    return uv_buffer({to, bytes});
   };
   if (placed_)
     return at(placed_->start + placed_->have, placed_->whole - placed_->have + kLookAheadBytes);

@@ -209,12 +209,8 @@ void Connection::write_next(std::size_t payload_bytes) {
     last_link_was_slow = link_.is_slow() == true;
   std::array<uv_buf_t, 2> parts;
   unsigned count = 0;
-  const auto add = [&](std::uint8_t* bytes, std::size_t size) {
-    if (size > 0)
-      parts[count++] = uv_buf_init(reinterpret_cast<char*>(bytes), static_cast<unsigned>(size));
-  };
-  add(out_.data(), out_.size());
-  add(filled_.frame.data(), filled_.frame.size());
+  for (const ByteView part : {ByteView(out_), ByteView(filled_.frame)})
+    if (!part.empty()) parts[count++] = uv_buffer(part);
   auto* const stream = reinterpret_cast<uv_stream_t*>(&socket_);
   const int taken = uv_try_write(stream, parts.data(), count);
   if (taken < 0 && taken != UV_EAGAIN) return close(socket_error("cannot send to", remote_, taken));
@@ -245,9 +241,8 @@ void Connection::on_written(int status) {
   const bool measures = !filled_.frame.empty() || !watches_drain_;
   if (measures && pace_.on_written(out_.size() + filled_.frame.size(), now))
     limit_unsent(socket_, pace_.ahead_bytes());
-  uv_os_fd_t socket;
-  const bool held_back = !filled_.frame.empty() &&
-                         uv_fileno(reinterpret_cast<uv_handle_t*>(&socket_), &socket) == 0 &&
+  const int socket = descriptor_of(socket_);
+  const bool held_back = !filled_.frame.empty() && socket >= 0 &&
                          (path_.on_sent(socket, now) || lane_.paths_hold_back());
   if (filled_.ends) draining_.push_back({*filled_.ends, written_});
   if (!filled_.frame.empty()) report_sent();

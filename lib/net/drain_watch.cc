@@ -7,15 +7,15 @@
 #include <memory>
 #include <utility>
 
+#include "net/loop.h"
+
 namespace p2p::net {
 
 DrainWatch::DrainWatch(uv_loop_t& loop, std::function<void(std::uint64_t)> on_drained)
     : loop_(loop), on_drained_(std::move(on_drained)) {}
 
 DrainWatch::~DrainWatch() {
-  if (poll_ != nullptr)
-    uv_close(reinterpret_cast<uv_handle_t*>(poll_),
-             [](uv_handle_t* handle) { delete reinterpret_cast<uv_poll_t*>(handle); });
+  if (poll_ != nullptr) close_and_delete(*poll_, poll_);
   if (epoll_ >= 0) ::close(epoll_);
 }
 
@@ -33,8 +33,8 @@ bool DrainWatch::open() {
 }
 
 bool DrainWatch::watch(uv_tcp_t& socket, std::uint64_t id) {
-  uv_os_fd_t fd;
-  if (!open() || uv_fileno(reinterpret_cast<uv_handle_t*>(&socket), &fd) != 0) return false;
+  const int fd = descriptor_of(socket);
+  if (!open() || fd < 0) return false;
   epoll_event event{EPOLLOUT | EPOLLONESHOT, {.u64 = id}};
   return epoll_ctl(epoll_, EPOLL_CTL_MOD, fd, &event) == 0 ||
          epoll_ctl(epoll_, EPOLL_CTL_ADD, fd, &event) == 0;

@@ -275,13 +275,13 @@ void LineServer::send(LineClientId id, std::string_view line) {
     return state_->close(*client);
   // A queued write costs another turn of the loop. It also reports any error of this attempt.
   std::string rest = std::string(line) + "\n";
-  const uv_buf_t whole = uv_buf_init(rest.data(), static_cast<unsigned>(rest.size()));
+  const uv_buf_t whole = uv_buffer(bytes_of(rest));
   rest.erase(0, static_cast<std::size_t>(std::max(uv_try_write(stream, &whole, 1), 0)));
   if (rest.empty()) return;
   auto* const write = new Write{{}, std::move(rest), client};
   write->request.data = write;
   ++client->writes;
-  const uv_buf_t text = uv_buf_init(write->text.data(), static_cast<unsigned>(write->text.size()));
+  const uv_buf_t text = uv_buffer(bytes_of(write->text));
   const int status = uv_write(&write->request, stream, &text, 1, [](uv_write_t* request, int) {
     const std::unique_ptr<Write> done(static_cast<Write*>(request->data));
     --done->client->writes;
@@ -297,8 +297,7 @@ void LineServer::send(LineClientId id, std::string_view line) {
 }
 
 std::string LineServer::address_of(LineClientId id) const {
-  uv_os_fd_t fd = -1;
-  uv_fileno(reinterpret_cast<uv_handle_t*>(&state_->clients.at(id)->pipe), &fd);
+  const int fd = descriptor_of(state_->clients.at(id)->pipe);
   sockaddr_storage address{};
   socklen_t length = sizeof address;
   auto* const raw = reinterpret_cast<sockaddr*>(&address);
@@ -309,9 +308,7 @@ std::string LineServer::address_of(LineClientId id) const {
 
 Fd LineServer::take(LineClientId id) {
   const std::shared_ptr<Client> client = state_->clients.at(id);
-  uv_os_fd_t fd = -1;
-  uv_fileno(reinterpret_cast<uv_handle_t*>(&client->pipe), &fd);
-  Fd taken(fcntl(fd, F_DUPFD_CLOEXEC, 0));
+  Fd taken(fcntl(descriptor_of(client->pipe), F_DUPFD_CLOEXEC, 0));
   state_->close(*client);
   if (taken) fcntl(taken.get(), F_SETFL, 0);
   return taken;

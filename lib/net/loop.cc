@@ -206,10 +206,7 @@ Timer::Timer(Loop& loop, std::function<void()> on_due) : state_(new State{{}, st
   state_->timer.data = state_;
 }
 
-Timer::~Timer() {
-  uv_close(reinterpret_cast<uv_handle_t*>(&state_->timer),
-           [](uv_handle_t* handle) { delete static_cast<State*>(handle->data); });
-}
+Timer::~Timer() { close_and_delete(state_->timer, state_); }
 
 void Timer::arm(Time deadline) {
   // Shells arm after every message, mostly for the same time.

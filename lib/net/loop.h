@@ -30,6 +30,24 @@ inline constexpr std::chrono::seconds kLastJobsTime{5};
 // The text of a libuv error number, as a person reads it.
 std::string uv_text(int status);
 
+// The descriptor of a libuv handle, or -1.
+int descriptor_of(const auto& handle) {
+  uv_os_fd_t fd = -1;
+  uv_fileno(reinterpret_cast<const uv_handle_t*>(&handle), &fd);
+  return fd;
+}
+// libuv's type lacks const, but a write does not change the bytes.
+inline uv_buf_t uv_buffer(ByteView bytes) {
+  return {const_cast<char*>(text_of(bytes).data()), bytes.size()};
+}
+// Closes a handle, and deletes `owner`, which holds its memory, once libuv is done with it.
+template <typename Owner>
+void close_and_delete(auto& handle, Owner* owner) {
+  handle.data = owner;
+  uv_close(reinterpret_cast<uv_handle_t*>(&handle),
+           [](uv_handle_t* closed) { delete static_cast<Owner*>(closed->data); });
+}
+
 class Waker;
 
 class Loop {

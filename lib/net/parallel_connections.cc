@@ -96,8 +96,7 @@ void ParallelConnections::dial(unsigned count) {
           if (!all) return;
           if (result != 0) return all->drop(dialled);
           Bytes hello = all->key_.hello(all->hellos_++);
-          uv_buf_t bytes = uv_buf_init(reinterpret_cast<char*>(hello.data()),
-                                       static_cast<unsigned>(hello.size()));
+          uv_buf_t bytes = uv_buffer(hello);
           // The first bytes of a socket always have space.
           if (uv_try_write(stream(dialled.socket), &bytes, 1) != static_cast<int>(hello.size()))
             return all->drop(dialled);
@@ -117,8 +116,7 @@ void ParallelConnections::add(const ParallelHello& hello, int socket) {
     return;
   }
   numbers_.push_back(hello.number);
-  char welcome = static_cast<char>(kWelcome);
-  uv_buf_t bytes = uv_buf_init(&welcome, 1);
+  const uv_buf_t bytes = uv_buffer({&kWelcome, 1});
   if (uv_try_write(stream(parallel->socket), &bytes, 1) != 1) return drop(*parallel);
   use(*parallel);
   if (parallel->parallel_connections) start_reading(*parallel);
@@ -159,23 +157,21 @@ void ParallelConnections::send(ByteView messages, ByteView data) {
   std::copy(
       data.begin(), data.end(),
       parallel.out.begin() + static_cast<std::ptrdiff_t>(kFragmentHeadBytes + messages.size()));
-  uv_buf_t bytes = uv_buf_init(reinterpret_cast<char*>(parallel.out.data()),
-                               static_cast<unsigned>(parallel.out.size()));
+  uv_buf_t bytes = uv_buffer(parallel.out);
   parallel.write.data = &parallel;
   parallel.writing = true;
-  const int status = uv_write(
-      &parallel.write, stream(parallel.socket), &bytes, 1, [](uv_write_t* request, int result) {
-        auto& written = *static_cast<ParallelConnection*>(request->data);
-        written.writing = false;
-        ParallelConnections* const all = written.parallel_connections;
-        if (!all) return;
-        if (result != 0) return all->lose(result);
-        uv_os_fd_t fd;
-        if (uv_fileno(reinterpret_cast<uv_handle_t*>(&written.socket), &fd) == 0 &&
-            written.path.on_sent(fd, Loop::now()))
-          all->user_.on_held_back();
-        if (written.parallel_connections) all->user_.on_parallel_free();
-      });
+  const int status = uv_write(&parallel.write, stream(parallel.socket), &bytes, 1,
+                              [](uv_write_t* request, int result) {
+                                auto& written = *static_cast<ParallelConnection*>(request->data);
+                                written.writing = false;
+                                ParallelConnections* const all = written.parallel_connections;
+                                if (!all) return;
+                                if (result != 0) return all->lose(result);
+                                if (const int fd = descriptor_of(written.socket);
+                                    fd >= 0 && written.path.on_sent(fd, Loop::now()))
+                                  all->user_.on_held_back();
+                                if (written.parallel_connections) all->user_.on_parallel_free();
+                              });
   if (status != 0) {
     parallel.writing = false;
     lose(status);
@@ -195,13 +191,11 @@ void ParallelConnections::start_reading(ParallelConnection& parallel) {
       stream(parallel.socket),
       [](uv_handle_t* handle, std::size_t, uv_buf_t* buffer) {
         auto& read = *static_cast<ParallelConnection*>(handle->data);
+        ParallelConnections& all = *read.parallel_connections;
         // The answer to a hello is one byte.
-        const MutableBytes place =
-            read.parallel_connections->draining_ ? read.parallel_connections->lane_.read_buffer()
-            : read.used                          ? read.reader.place()
-                        : read.parallel_connections->lane_.read_buffer().first(1);
-        *buffer =
-            uv_buf_init(reinterpret_cast<char*>(place.data()), static_cast<unsigned>(place.size()));
+        *buffer = uv_buffer(all.draining_ ? all.lane_.read_buffer()
+                            : read.used   ? read.reader.place()
+                                          : all.lane_.read_buffer().first(1));
       },
       [](uv_stream_t* socket, ssize_t count, const uv_buf_t* buffer) {
         auto& read = *static_cast<ParallelConnection*>(socket->data);

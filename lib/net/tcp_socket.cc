@@ -5,15 +5,16 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "net/loop.h"
+
 namespace p2p::net {
 namespace {
 
 constexpr unsigned kKeepAliveSeconds = 60;
 
 std::size_t queued_bytes(uv_tcp_t& socket, unsigned long request) {
-  uv_os_fd_t fd;
   int bytes = 0;
-  if (uv_fileno(reinterpret_cast<uv_handle_t*>(&socket), &fd) == 0) ioctl(fd, request, &bytes);
+  ioctl(descriptor_of(socket), request, &bytes);
   return static_cast<std::size_t>(bytes);
 }
 
@@ -25,10 +26,8 @@ void set_up_tcp(uv_tcp_t& socket) {
 }
 
 void limit_unsent(uv_tcp_t& socket, std::size_t bytes) {
-  uv_os_fd_t fd;
-  if (uv_fileno(reinterpret_cast<uv_handle_t*>(&socket), &fd) != 0) return;
   const int most = static_cast<int>(bytes);
-  setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &most, sizeof most);
+  setsockopt(descriptor_of(socket), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &most, sizeof most);
 }
 
 std::size_t unsent_bytes(uv_tcp_t& socket) {
@@ -38,19 +37,15 @@ std::size_t unsent_bytes(uv_tcp_t& socket) {
 std::size_t unacknowledged_bytes(uv_tcp_t& socket) { return queued_bytes(socket, SIOCOUTQ); }
 
 Duration round_trip_of(uv_tcp_t& socket) {
-  uv_os_fd_t fd;
   tcp_info info{};
   socklen_t length = sizeof info;
-  if (uv_fileno(reinterpret_cast<uv_handle_t*>(&socket), &fd) == 0)
-    getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &length);
+  getsockopt(descriptor_of(socket), IPPROTO_TCP, TCP_INFO, &info, &length);
   return std::chrono::microseconds(info.tcpi_rtt);
 }
 
 void set_read_threshold(uv_tcp_t& socket, std::size_t bytes) {
-  uv_os_fd_t fd;
-  if (uv_fileno(reinterpret_cast<uv_handle_t*>(&socket), &fd) != 0) return;
   const int least = static_cast<int>(bytes);
-  setsockopt(fd, SOL_SOCKET, SO_RCVLOWAT, &least, sizeof least);
+  setsockopt(descriptor_of(socket), SOL_SOCKET, SO_RCVLOWAT, &least, sizeof least);
 }
 
 }  // namespace p2p::net

@@ -92,9 +92,7 @@ Transport::Transport(Loop& loop, TransportConfig config, std::function<void(cons
 Transport::~Transport() {
   for (auto& lane : lanes_) lane->stop();
   lanes_.clear();  // their threads push events until they are joined
-  if (listener_)
-    uv_close(reinterpret_cast<uv_handle_t*>(listener_),
-             [](uv_handle_t* handle) { delete reinterpret_cast<uv_tcp_t*>(handle); });
+  if (listener_) close_and_delete(*listener_, listener_);
 }
 
 Status Transport::listen(const Endpoint& where) {
@@ -108,14 +106,12 @@ Status Transport::listen(const Endpoint& where) {
                        [](uv_stream_t* stream, int result) {
                          static_cast<Transport*>(stream->data)->on_incoming(result);
                        });
-  uv_os_fd_t socket = -1;
-  if (config_.short_messages && status == 0 &&
-      uv_fileno(reinterpret_cast<uv_handle_t*>(listener_), &socket) == 0)
-    setsockopt(socket, IPPROTO_TCP, TCP_CONGESTION, kShortMessageCongestionControl.data(),
+  if (config_.short_messages && status == 0)
+    setsockopt(descriptor_of(*listener_), IPPROTO_TCP, TCP_CONGESTION,
+               kShortMessageCongestionControl.data(),
                kShortMessageCongestionControl.size());  // and so for all that are accepted
   if (status != 0) {
-    uv_close(reinterpret_cast<uv_handle_t*>(listener_),
-             [](uv_handle_t* handle) { delete reinterpret_cast<uv_tcp_t*>(handle); });
+    close_and_delete(*listener_, listener_);
     listener_ = nullptr;
     return Error{ErrorCode::kIo,
                  absl::StrCat("cannot listen on ", where.to_string(), ": ", uv_text(status),
@@ -145,19 +141,14 @@ void Transport::on_incoming(int status) {
   // The socket is accepted on this loop and moved to the lane's by its descriptor.
   auto* accepted = new uv_tcp_t;
   P2P_CHECK(uv_tcp_init(loop_.raw(), accepted) == 0);
-  const auto close_accepted = [accepted] {
-    uv_close(reinterpret_cast<uv_handle_t*>(accepted),
-             [](uv_handle_t* handle) { delete reinterpret_cast<uv_tcp_t*>(handle); });
-  };
-  uv_os_fd_t socket = -1;
   sockaddr_storage remote{};
   int length = sizeof remote;
   // Who has gone before we came to it has no address any more: it is not turned away by us.
   if (uv_accept(reinterpret_cast<uv_stream_t*>(listener_),
                 reinterpret_cast<uv_stream_t*>(accepted)) != 0 ||
-      uv_tcp_getpeername(accepted, reinterpret_cast<sockaddr*>(&remote), &length) != 0 ||
-      uv_fileno(reinterpret_cast<uv_handle_t*>(accepted), &socket) != 0)
-    return close_accepted();
+      uv_tcp_getpeername(accepted, reinterpret_cast<sockaddr*>(&remote), &length) != 0)
+    return close_and_delete(*accepted, accepted);
+  const int socket = descriptor_of(*accepted);
   const Endpoint from = endpoint_of(reinterpret_cast<const sockaddr*>(&remote));
   const bool has_room = sockets_ < max_sockets_;
   const bool admitted = has_room && admit(from.address);
@@ -167,7 +158,7 @@ void Transport::on_incoming(int status) {
     ::send(socket, busy.data(), busy.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
   }
   const int own = admitted ? fcntl(socket, F_DUPFD_CLOEXEC, 0) : -1;
-  close_accepted();
+  close_and_delete(*accepted, accepted);
   if (!has_room || (admitted && own < 0)) ++turned_away_.full;
   if (own < 0) return;
   const ConnectionId id = next_id_++;

@@ -40,8 +40,7 @@ UdpSocket::UdpSocket(Loop& loop, OnDatagram on_datagram, TrySend try_send) : sta
 
 UdpSocket::~UdpSocket() {
   // What waits is given back, cancelled, before the close callback.
-  uv_close(reinterpret_cast<uv_handle_t*>(&state_->udp),
-           [](uv_handle_t* handle) { delete static_cast<State*>(handle->data); });
+  close_and_delete(state_->udp, state_);
 }
 
 Status UdpSocket::bind(const Endpoint& where) {
@@ -51,8 +50,7 @@ Status UdpSocket::bind(const Endpoint& where) {
     status = uv_udp_recv_start(
         &state_->udp,
         [](uv_handle_t* handle, std::size_t, uv_buf_t* buffer) {
-          auto& bytes = static_cast<State*>(handle->data)->buffer;
-          *buffer = uv_buf_init(reinterpret_cast<char*>(bytes.data()), bytes.size());
+          *buffer = uv_buffer(static_cast<State*>(handle->data)->buffer);
         },
         [](uv_udp_t* handle, ssize_t size, const uv_buf_t*, const sockaddr* from, unsigned flags) {
           static_cast<State*>(handle->data)->receive(size, from, flags);
@@ -86,10 +84,7 @@ bool UdpSocket::send(const Endpoint& to, ByteView datagram) {
   P2P_CHECK(datagram.size() <= kMaxDatagramBytes && local_.port != 0);
   const sockaddr_storage storage = sockaddr_of(to);
   const auto* address = reinterpret_cast<const sockaddr*>(&storage);
-  // libuv's type lacks const; sending changes nothing.
-  const uv_buf_t buffer =
-      uv_buf_init(reinterpret_cast<char*>(const_cast<std::uint8_t*>(datagram.data())),
-                  static_cast<unsigned>(datagram.size()));
+  const uv_buf_t buffer = uv_buffer(datagram);
   // UV_EAGAIN also where others wait already: order is kept.
   const int status = state_->try_send(&state_->udp, &buffer, 1, address);
   if (status == UV_EAGAIN) return state_->queue(address, datagram);
@@ -105,8 +100,7 @@ bool UdpSocket::State::queue(const sockaddr* to, ByteView datagram) {
   auto waiting = std::make_unique<Waiting>();
   waiting->datagram.assign(datagram.begin(), datagram.end());
   waiting->request.data = waiting.get();
-  const uv_buf_t bytes = uv_buf_init(reinterpret_cast<char*>(waiting->datagram.data()),
-                                     static_cast<unsigned>(datagram.size()));
+  const uv_buf_t bytes = uv_buffer(waiting->datagram);
   const int status =
       uv_udp_send(&waiting->request, &udp, &bytes, 1, to, [](uv_udp_send_t* request, int result) {
         const std::unique_ptr<Waiting> done(static_cast<Waiting*>(request->data));

@@ -64,10 +64,7 @@ struct RedisConnection::Socket {
     auto owner = static_cast<Socket*>(socket)->owner.lock();
     return owner && owner->socket_ == socket ? owner : nullptr;
   }
-  void close() {
-    uv_close(reinterpret_cast<uv_handle_t*>(&tcp),
-             [](uv_handle_t* handle) { delete static_cast<Socket*>(handle->data); });
-  }
+  void close() { net::close_and_delete(tcp, this); }
 };
 
 std::string shown(const redisReply& reply) {
@@ -299,8 +296,7 @@ void RedisConnection::flush() {
   };
   auto* write = new Write{{}, std::exchange(out_, {})};
   write->request.data = write;
-  const uv_buf_t buffer =
-      uv_buf_init(write->bytes.data(), static_cast<unsigned>(write->bytes.size()));
+  const uv_buf_t buffer = net::uv_buffer(bytes_of(write->bytes));
   const int status =
       uv_write(&write->request, reinterpret_cast<uv_stream_t*>(&socket_->tcp), &buffer, 1,
                [](uv_write_t* request, int) {
