@@ -5,7 +5,6 @@
 #include <net/if.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <cstring>
@@ -15,6 +14,8 @@
 #include <set>
 #include <string>
 #include <utility>
+
+#include "os/rooted.h"
 
 namespace p2p::net {
 
@@ -54,17 +55,15 @@ sockaddr_storage sockaddr_of(const Endpoint& endpoint) {
 // Connecting a datagram socket looks up the route, and no more.
 std::optional<IpAddress> source_address(const Endpoint& target) {
   const sockaddr_storage remote = sockaddr_of(target);
-  const int probe = socket(remote.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  if (probe < 0) return std::nullopt;
-  std::optional<IpAddress> source;
+  const Fd probe(socket(remote.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0));
   sockaddr_storage local{};
   socklen_t size = sizeof local;
-  if (connect(probe, reinterpret_cast<const sockaddr*>(&remote),
+  if (probe &&
+      connect(probe.get(), reinterpret_cast<const sockaddr*>(&remote),
               remote.ss_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6)) == 0 &&
-      getsockname(probe, reinterpret_cast<sockaddr*>(&local), &size) == 0)
-    source = endpoint_of(reinterpret_cast<const sockaddr*>(&local)).address;
-  close(probe);
-  return source;
+      getsockname(probe.get(), reinterpret_cast<sockaddr*>(&local), &size) == 0)
+    return endpoint_of(reinterpret_cast<const sockaddr*>(&local)).address;
+  return std::nullopt;
 }
 
 namespace {
@@ -81,16 +80,14 @@ std::vector<IpAddress> routed_addresses() {
 
 // "bridge", "veth", "tun", or a network card's; empty where it is not known.
 std::string driver_of(const std::string& interface) {
-  const int any = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  if (any < 0) return "";
+  const Fd any(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
   ethtool_drvinfo driver{};
   driver.cmd = ETHTOOL_GDRVINFO;
   ifreq request{};
   interface.copy(request.ifr_name, sizeof request.ifr_name - 1);
   request.ifr_data = reinterpret_cast<char*>(&driver);
-  const bool known = ioctl(any, SIOCETHTOOL, &request) == 0;
-  close(any);
-  return known ? std::string(driver.driver, strnlen(driver.driver, sizeof driver.driver)) : "";
+  if (!any || ioctl(any.get(), SIOCETHTOOL, &request) != 0) return "";
+  return std::string(driver.driver, strnlen(driver.driver, sizeof driver.driver));
 }
 
 // A bridge with no port but those of containers (veth) and virtual machines (tun).
@@ -125,8 +122,7 @@ std::vector<IpAddress> best_addresses(std::vector<HostAddress> addresses) {
   std::vector<IpAddress> best;
   const bool any_good = !addresses.empty() && worth(addresses.front()) <= 1;
   for (const HostAddress& each : addresses)
-    if ((!any_good || worth(each) <= 1) &&
-        std::find(best.begin(), best.end(), each.address) == best.end())
+    if ((!any_good || worth(each) <= 1) && std::ranges::count(best, each.address) == 0)
       best.push_back(each.address);
   if (best.empty()) best.push_back(*IpAddress::parse("127.0.0.1"));
   return best;
@@ -134,9 +130,6 @@ std::vector<IpAddress> best_addresses(std::vector<HostAddress> addresses) {
 
 static std::vector<IpAddress> read_host_addresses() {
   const std::vector<IpAddress> routed = routed_addresses();
-  const auto is_routed = [&](const IpAddress& address) {
-    return std::find(routed.begin(), routed.end(), address) != routed.end();
-  };
   uv_interface_address_t* interfaces = nullptr;
   int count = 0;
   if (uv_interface_addresses(&interfaces, &count) != 0) return best_addresses({});
@@ -148,8 +141,9 @@ static std::vector<IpAddress> read_host_addresses() {
     const std::string name = label.substr(0, label.find(':'));  // "eth0:1" is one more of eth0
     const IpAddress address =
         endpoint_of(reinterpret_cast<const sockaddr*>(&interfaces[i].address)).address;
-    found.push_back({name, {address, is_routed(address)}});
-    if (is_routed(address)) ways_out.insert(name);
+    const bool is_routed = std::ranges::count(routed, address) > 0;
+    found.push_back({name, {address, is_routed}});
+    if (is_routed) ways_out.insert(name);
   }
   uv_free_interface_addresses(interfaces, count);
   std::map<std::string, bool> inner;  // by interface

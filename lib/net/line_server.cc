@@ -15,6 +15,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "net/descriptor_plan.h"
+#include "net/line_client.h"
 #include "net/plain_tcp.h"
 
 namespace p2p::net {
@@ -34,6 +35,7 @@ struct Client {
   bool closing = false;
   bool closed = false;
   void* state = nullptr;
+  std::shared_ptr<Client> self;  // holds the handle's memory until its close callback
 };
 
 struct Write {
@@ -46,15 +48,6 @@ Error socket_failure(const std::string& what, const std::filesystem::path& path,
   return Error{ErrorCode::kIo,
                absl::StrCat("cannot ", what, " ", path.string(), ": ", std::strerror(number)),
                cause_of_errno(number)};
-}
-
-// Does somebody answer there?
-bool is_served(const sockaddr_un& address) {
-  const int probe = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  const bool served = probe >= 0 && connect(probe, reinterpret_cast<const sockaddr*>(&address),
-                                            sizeof address) == 0;
-  if (probe >= 0) ::close(probe);
-  return served;
 }
 
 // A listening socket, or why there is none.
@@ -71,21 +64,18 @@ Result<int> open_socket(const std::filesystem::path& path) {
     if (!S_ISSOCK(found.st_mode))
       return Error{ErrorCode::kExists,
                    text + " already exists and is not a socket; choose another path"};
-    if (is_served(address))
+    if (connect_unix(path))
       return Error{ErrorCode::kExists, "another process is already listening on " + text,
                    Cause::kInUse};
     unlink(text.c_str());
   }
-  const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (fd < 0) return socket_failure("create the socket", path, errno);
+  Fd fd(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  if (!fd) return socket_failure("create the socket", path, errno);
   // Before it listens nobody can connect, so the mode is right from the first.
-  if (bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 ||
-      chmod(text.c_str(), 0660) != 0 || ::listen(fd, kBacklog) != 0) {
-    const int why = errno;
-    ::close(fd);
-    return socket_failure("listen on", path, why);
-  }
-  return fd;
+  if (bind(fd.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 ||
+      chmod(text.c_str(), 0660) != 0 || ::listen(fd.get(), kBacklog) != 0)
+    return socket_failure("listen on", path, errno);
+  return fd.release();
 }
 
 }  // namespace
@@ -201,15 +191,10 @@ void LineServer::State::on_read(Client& client, std::string_view text) {
 void LineServer::State::close(Client& client) {
   if (std::exchange(client.closed, true)) return;
   client.closing = true;
-  const std::shared_ptr<Client> held = clients.at(client.id);
-  clients.erase(client.id);
-  // The handle's memory goes with the callback's copy.
-  auto* const keep = new std::shared_ptr<Client>(held);
-  client.pipe.data = keep;
+  client.self = std::move(clients.extract(client.id).mapped());
   uv_close(reinterpret_cast<uv_handle_t*>(&client.pipe), [](uv_handle_t* handle) {
-    const std::unique_ptr<std::shared_ptr<Client>> last(
-        static_cast<std::shared_ptr<Client>*>(handle->data));
-    static_cast<State*>((*last)->state)->closed();
+    const auto last = std::move(static_cast<Client*>(handle->data)->self);
+    static_cast<State*>(last->state)->closed();
   });
   if (!gone) handlers.on_closed(client.id);
 }
