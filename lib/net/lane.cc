@@ -56,22 +56,9 @@ void Lane::close_all() {
   bandwidth_timer_.reset();
 }
 
-template <typename Task>
-void Lane::run(Task task) {
-  if (own_loop_)
-    loop_.post_batched(std::move(task));
-  else
-    task();
-}
-
-template <typename Command>
-void Lane::with(ConnectionId id, Command command) {
-  run([this, id, command = std::move(command)]() mutable {
-    const auto found = connections_.find(id);
-    if (found == connections_.end()) return;
-    const std::shared_ptr<Connection> connection = found->second;
-    if (!connection->closed()) command(*connection);
-  });
+std::shared_ptr<Connection> Lane::find_open(ConnectionId id) const {
+  const auto found = connections_.find(id);
+  return found == connections_.end() || found->second->closed() ? nullptr : found->second;
 }
 
 void Lane::add(std::shared_ptr<Connection> connection, Deadlines& handshakes) {
@@ -206,34 +193,6 @@ void Lane::dial(ConnectionId id, Endpoint remote, Secret psk) {
   });
 }
 
-void Lane::attach(ConnectionId id, std::shared_ptr<const ContentIo> io) {
-  with(id,
-       [io = std::move(io)](Connection& connection) mutable { connection.attach(std::move(io)); });
-}
-void Lane::send(ConnectionId id, WireMessage message) {
-  with(id, [message = std::move(message)](Connection& connection) { connection.send(message); });
-}
-void Lane::send_manifest_part(ConnectionId id, std::uint32_t offset) {
-  with(id, [offset](Connection& connection) { connection.send_manifest_part(offset); });
-}
-void Lane::send_outline_part(ConnectionId id, std::uint32_t offset,
-                             std::shared_ptr<const Bytes> encoded) {
-  with(id, [offset, encoded = std::move(encoded)](Connection& connection) {
-    connection.send_outline_part(offset, *encoded);
-  });
-}
-void Lane::drop_chunk(ConnectionId id, ChunkIndex chunk) {
-  with(id, [chunk](Connection& connection) { connection.drop_chunk(chunk); });
-}
-void Lane::send_chunk(ConnectionId id, ChunkIndex chunk) {
-  with(id, [chunk](Connection& connection) { connection.send_chunk(chunk); });
-}
-void Lane::stop_sending(ConnectionId id, ChunkIndex chunk) {
-  with(id, [chunk](Connection& connection) { connection.stop_sending(chunk); });
-}
-void Lane::close(ConnectionId id) {
-  with(id, [](Connection& connection) { connection.finish(); });
-}
 void Lane::add_parallel(ConnectionId id, const ParallelHello& hello, int socket) {
   run([this, id, hello, socket] {
     const auto found = connections_.find(id);
@@ -245,9 +204,6 @@ void Lane::add_parallel(ConnectionId id, const ParallelHello& hello, int socket)
     loop_.post(
         [connection = found->second, hello, socket] { connection->add_parallel(hello, socket); });
   });
-}
-void Lane::consumed(ConnectionId id, std::size_t weight) {
-  with(id, [weight](Connection& connection) { connection.consumed(weight); });
 }
 
 void Lane::forget(ConnectionId id) { connections_.erase(id); }

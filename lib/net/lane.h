@@ -67,21 +67,14 @@ class Lane {
   void apply_limits();
   void limit(ConnectionId id, std::shared_ptr<Bandwidth> bandwidth);
   void dial(ConnectionId id, Endpoint remote, Secret psk);
-  void attach(ConnectionId id, std::shared_ptr<const ContentIo> io);
-  void send(ConnectionId id, WireMessage message);
-  // Of the attached content. The part is made on the lane, so that a flood of requests is held
-  // against the connection's send queue.
-  void send_manifest_part(ConnectionId id, std::uint32_t offset);
-  void send_outline_part(ConnectionId id, std::uint32_t offset,
-                         std::shared_ptr<const Bytes> encoded);
-  void drop_chunk(ConnectionId id, ChunkIndex chunk);
-  void send_chunk(ConnectionId id, ChunkIndex chunk);
-  void stop_sending(ConnectionId id, ChunkIndex chunk);
-  void close(ConnectionId id);
+  // Runs `command` on the lane's thread with the connection, if it is still there.
+  void with(ConnectionId id, auto command) {
+    run([this, id, command = std::move(command)]() mutable {
+      if (const std::shared_ptr<Connection> connection = find_open(id)) command(*connection);
+    });
+  }
   // From another lane, which accepted it.
   void add_parallel(ConnectionId id, const ParallelHello& hello, int socket);
-  // The control thread has dealt with events of this weight.
-  void consumed(ConnectionId id, std::size_t weight);
 
   // For its connections, on the lane's thread. A connection that is closed knows its lane no more.
   Loop& loop() { return loop_; }
@@ -125,11 +118,8 @@ class Lane {
     Flow flow;
   };
 
-  template <typename Task>
-  void run(Task task);
-  // Runs `command` on the lane's thread with the connection, if it is still there.
-  template <typename Command>
-  void with(ConnectionId id, Command command);
+  void run(auto task) { own_loop_ ? loop_.post_batched(std::move(task)) : task(); }
+  std::shared_ptr<Connection> find_open(ConnectionId id) const;
   void add(std::shared_ptr<Connection> connection, Deadlines& handshakes);
   void make_room_for_handshake();
   void close_all();

@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "net/address.h"
+#include "net/connection.h"
 #include "net/descriptor_plan.h"
 #include "net/log.h"
 
@@ -173,20 +174,16 @@ bool Transport::admit(const IpAddress& address) {
   if (!is_limited(address)) return true;
   const Time now = Loop::now();
   const auto open = open_of_network_.find(address.network());
-  if (open != open_of_network_.end() && open->second >= connection_limit(address)) {
-    ++turned_away_.by_number;
-    if (excess_lines_.allow(address, now))
-      log_warn(turned_away_text(address, absl::StrCat("has ", open->second, " connections open"),
-                                config_.limits_flag));
-    return false;
-  }
-  if (handshakes_.allow(address, now)) return true;
-  ++turned_away_.by_rate;
-  if (excess_lines_.allow(address, now))
-    log_warn(turned_away_text(address,
-                              absl::StrCat("opens more than ", handshakes_.per_second(address),
-                                           " connections per second"),
-                              config_.limits_flag));
+  const bool has_too_many =
+      open != open_of_network_.end() && open->second >= connection_limit(address);
+  if (!has_too_many && handshakes_.allow(address, now)) return true;
+  ++(has_too_many ? turned_away_.by_number : turned_away_.by_rate);
+  if (!excess_lines_.allow(address, now)) return false;
+  const std::string does = has_too_many
+                               ? absl::StrCat("has ", open->second, " connections open")
+                               : absl::StrCat("opens more than ", handshakes_.per_second(address),
+                                              " connections per second");
+  log_warn(turned_away_text(address, does, config_.limits_flag));
   return false;
 }
 
@@ -223,7 +220,31 @@ void Transport::close_if_revoked(ConnectionId id, Established& connection) {
 
 void Transport::close(ConnectionId id) {
   redials_.erase(id);
-  lane_of(id).close(id);
+  lane_of(id).with(id, [](Connection& connection) { connection.finish(); });
+}
+
+void Transport::attach(ConnectionId id, std::shared_ptr<const ContentIo> io) {
+  lane_of(id).with(id, [io = std::move(io)](Connection& to) mutable { to.attach(std::move(io)); });
+}
+void Transport::send(ConnectionId id, WireMessage message) {
+  lane_of(id).with(id, [message = std::move(message)](Connection& to) { to.send(message); });
+}
+void Transport::send_manifest_part(ConnectionId id, std::uint32_t offset) {
+  lane_of(id).with(id, [offset](Connection& to) { to.send_manifest_part(offset); });
+}
+void Transport::send_outline_part(ConnectionId id, std::uint32_t offset,
+                                  std::shared_ptr<const Bytes> encoded) {
+  lane_of(id).with(id,
+                   [offset, encoded](Connection& to) { to.send_outline_part(offset, *encoded); });
+}
+void Transport::drop_chunk(ConnectionId id, ChunkIndex chunk) {
+  lane_of(id).with(id, [chunk](Connection& connection) { connection.drop_chunk(chunk); });
+}
+void Transport::send_chunk(ConnectionId id, ChunkIndex chunk) {
+  lane_of(id).with(id, [chunk](Connection& connection) { connection.send_chunk(chunk); });
+}
+void Transport::stop_sending(ConnectionId id, ChunkIndex chunk) {
+  lane_of(id).with(id, [chunk](Connection& connection) { connection.stop_sending(chunk); });
 }
 
 ConnectionId Transport::dial(const Endpoint& remote, const Secret& psk) {
@@ -308,7 +329,8 @@ bool Transport::note(Event& event) {
 void Transport::note_consumed(const Event& event) {
   const auto found = opened_.find(event.connection);
   if (found == opened_.end() || (found->second.unreported += event.weight) < kReportWeight) return;
-  lane_of(event.connection).consumed(event.connection, std::exchange(found->second.unreported, 0));
+  const std::size_t weight = std::exchange(found->second.unreported, 0);
+  lane_of(found->first).with(found->first, [weight](Connection& from) { from.consumed(weight); });
 }
 
 }  // namespace p2p::net

@@ -107,27 +107,22 @@ class Transport {
   ConnectionId dial(const Endpoint& remote, const Secret& psk);
   // Tries the secrets in order, until the other side accepts one. Opened tells which.
   ConnectionId dial_with_any(const Endpoint& remote, std::vector<Secret> psks);
-  void attach(ConnectionId id, std::shared_ptr<const ContentIo> io) {
-    lane_of(id).attach(id, std::move(io));
-  }
+  void attach(ConnectionId id, std::shared_ptr<const ContentIo> io);
   // The connection counts against `bandwidth`, a child of bandwidth(). Call it again after a change
   // of its limits.
   void limit(ConnectionId id, std::shared_ptr<Bandwidth> bandwidth) {
     lane_of(id).limit(id, std::move(bandwidth));
   }
-  void send(ConnectionId id, WireMessage message) { lane_of(id).send(id, std::move(message)); }
-  // Of what is attached; an answer for every request, an empty one past its end.
-  void send_manifest_part(ConnectionId id, std::uint32_t offset) {
-    lane_of(id).send_manifest_part(id, offset);
-  }
+  void send(ConnectionId id, WireMessage message);
+  // Of what is attached; an answer for every request, an empty one past its end. The part is
+  // made on the lane, so that a flood of requests is held against the connection's send queue.
+  void send_manifest_part(ConnectionId id, std::uint32_t offset);
   // The same of an outline.
   void send_outline_part(ConnectionId id, std::uint32_t offset,
-                         std::shared_ptr<const Bytes> encoded) {
-    lane_of(id).send_outline_part(id, offset, std::move(encoded));
-  }
-  void drop_chunk(ConnectionId id, ChunkIndex chunk) { lane_of(id).drop_chunk(id, chunk); }
-  void send_chunk(ConnectionId id, ChunkIndex chunk) { lane_of(id).send_chunk(id, chunk); }
-  void stop_sending(ConnectionId id, ChunkIndex chunk) { lane_of(id).stop_sending(id, chunk); }
+                         std::shared_ptr<const Bytes> encoded);
+  void drop_chunk(ConnectionId id, ChunkIndex chunk);
+  void send_chunk(ConnectionId id, ChunkIndex chunk);
+  void stop_sending(ConnectionId id, ChunkIndex chunk);
   // After what was sent before; answered by Closed.
   void close(ConnectionId id);
 
