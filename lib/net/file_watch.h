@@ -3,12 +3,13 @@
 // system, and costs a stat a second.
 #pragma once
 
+#include <array>
 #include <chrono>
 #include <filesystem>
 #include <functional>
-#include <memory>
 
 #include "base/time.h"
+#include "net/lifetime.h"
 #include "net/loop.h"
 
 namespace p2p::net {
@@ -24,18 +25,21 @@ class FileWatch {
   // it by rename spares its readers that.
   FileWatch(Loop& loop, std::filesystem::path path, std::function<void()> on_change,
             Duration period = kFileWatchPeriod);
-  ~FileWatch();
   FileWatch(const FileWatch&) = delete;
   FileWatch& operator=(const FileWatch&) = delete;
 
  private:
-  struct State;
+  // What differs once a file has changed. All zero: there is none, or none that we may see.
+  using Stamp = std::array<std::uint64_t, 7>;
+  static Stamp stamp_of(const std::filesystem::path& path);
   void look();
 
   Loop& loop_;
   const Duration period_;
   std::function<void()> on_change_;
-  std::shared_ptr<State> state_;  // shared with the look that is under way
+  const std::filesystem::path path_;
+  Stamp seen_;
+  Lifetime lifetime_;
   Timer timer_;
 };
 

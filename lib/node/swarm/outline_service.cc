@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "net/jobs.h"
 #include "net/log.h"
 
 namespace p2p::node {
@@ -56,25 +57,24 @@ void OutlineService::on_request(net::ConnectionId id, std::uint32_t offset) {
 }
 
 void OutlineService::make_outline() {
-  auto made = std::make_shared<std::optional<Result<Outline>>>();
-  loop_.work(
-      io_->reader->mount(), net::Loop::Job::kLong,
-      [io = io_, made, stop = stop_.get_token()] {
+  net::run_job(
+      loop_, io_->reader->mount(), net::Loop::Job::kLong,
+      [io = io_, stop = stop_.get_token()] {
         HashJob job;
         job.stop = stop;
-        *made = p2p::make_outline(io->layout, *io->reader, job);
+        return p2p::make_outline(io->layout, *io->reader, job);
       },
-      lifetime_.guard([this, made] {
+      lifetime_.guard([this](Result<Outline> made) {
         making_ = false;
-        if (**made) {
-          set_outline(std::make_shared<const Outline>(*std::move(**made)));
+        if (made) {
+          set_outline(std::make_shared<const Outline>(*std::move(made)));
         } else {
-          const bool never = (*made)->error().code == ErrorCode::kLimit;
+          const bool never = made.error().code == ErrorCode::kLimit;
           next_try_ = never ? kNever : net::Loop::now() + kRetryTime;
           net::log_warn(
               absl::StrCat("cannot build the segment index, so peers with an older version must "
                            "fetch everything: ",
-                           (*made)->error().message));
+                           made.error().message));
         }
         for (const auto& [id, offset] : std::exchange(waiting_, {})) on_request(id, offset);
       }));
@@ -106,16 +106,15 @@ void OutlineService::make_details() {
     const DetailJob next = details_.front();
     details_.pop_front();
     ++detail_jobs_;
-    auto made = std::make_shared<std::optional<Result<Bytes>>>();
-    loop_.work(
-        io_->reader->mount(), net::Loop::Job::kLong,
-        [io = io_, next, made] {
-          *made =
-              make_detail(*next.outline, next.run.first, next.run.second, io->layout, *io->reader);
+    net::run_job(
+        loop_, io_->reader->mount(), net::Loop::Job::kLong,
+        [io = io_, next] {
+          return make_detail(*next.outline, next.run.first, next.run.second, io->layout,
+                             *io->reader);
         },
-        lifetime_.guard([this, next, made] {
+        lifetime_.guard([this, next](Result<Bytes> made) {
           --detail_jobs_;
-          answer(next.id, next.run, **made ? *std::move(**made) : Bytes());
+          answer(next.id, next.run, made ? *std::move(made) : Bytes());
           make_details();
         }));
   }

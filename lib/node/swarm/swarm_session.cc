@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "net/message_part.h"
 
@@ -241,14 +242,13 @@ bool SwarmSession::drain_repeats() {
 }
 
 void SwarmSession::find_repeats() {
-  const auto list = std::make_shared<RepeatList>();
   const std::stop_token stop = stop_finding_.get_token();
-  loop_.work(
-      io_->reader->mount(), net::Loop::Job::kSearch,
-      [io = io_, list, stop] { *list = p2p::find_repeats(*io->manifest, *io->reader, stop); },
-      [this, list, stop] {
+  net::run_job(
+      loop_, io_->reader->mount(), net::Loop::Job::kSearch,
+      [io = io_, stop] { return p2p::find_repeats(*io->manifest, *io->reader, stop); },
+      [this, stop](RepeatList list) {
         if (stop.stop_requested()) return;
-        repeats_.on_found(std::move(*list));
+        repeats_.on_found(std::move(list));
         drain();
       });
 }
