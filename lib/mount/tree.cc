@@ -1,6 +1,7 @@
 #include "mount/tree.h"
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include "base/check.h"
@@ -13,8 +14,7 @@ Node node_of_folder(std::size_t folder) { return 2 * folder + 1; }
 
 // How much two paths have in common.
 std::size_t common_bytes(std::string_view a, std::string_view b) {
-  const auto [end, _] = std::mismatch(a.begin(), a.end(), b.begin(), b.end());
-  return static_cast<std::size_t>(end - a.begin());
+  return static_cast<std::size_t>(std::ranges::mismatch(a, b).in1 - a.begin());
 }
 
 // Does `path` stand before all that is in the folder `name`?
@@ -143,14 +143,9 @@ std::optional<Node> Tree::find(Node node, std::string_view name) const {
   const auto below = [&](std::uint32_t entry) { return path_of(entry).substr(folder->name_bytes); };
   // Of the folder's entries, the first that does not stand before what is looked for.
   const auto first = [&](auto is_before) {
-    std::uint32_t from = folder->first;
-    for (std::uint32_t left = folder->end - from; left > 0;) {
-      const std::uint32_t half = left / 2;
-      const bool goes_on = is_before(below(from + half));
-      if (goes_on) from += half + 1;
-      left = goes_on ? left - half - 1 : half;
-    }
-    return from;
+    const auto entries = std::views::iota(folder->first, folder->end);
+    const auto found = std::ranges::partition_point(entries, is_before, below);
+    return found == entries.end() ? folder->end : *found;
   };
   const std::uint32_t same = first([&](std::string_view path) { return path < name; });
   if (same != folder->end && below(same) == name) return node_of_entry(same);

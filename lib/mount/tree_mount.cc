@@ -47,32 +47,43 @@ constexpr int kSignalCheckMs = 100;
 constexpr std::uint64_t kBlockBytes = 512;  // of st_blocks
 constexpr std::size_t kMaxNameBytes = 255;
 
-// The functions of libfuse3, as its header declares them.
+// The functions of libfuse3, as its header declares them. Each is looked up in `library`.
 struct Fuse {
+  OptionalLibrary library;
+
+  template <typename Function>
+  Function* find(const char* name) {
+    Function* function = nullptr;
+    library.find(function, name);
+    return function;
+  }
+#define P2P_FUSE_FUNCTION(name) \
+  decltype(&fuse_##name) name = find<decltype(fuse_##name)>("fuse_" #name)
   // Newer headers have a macro of this name.
-  fuse_session* (*session_new)(fuse_args*, const fuse_lowlevel_ops*, std::size_t, void*);
-  decltype(&fuse_session_mount) session_mount;
-  decltype(&fuse_session_unmount) session_unmount;
-  decltype(&fuse_session_destroy) session_destroy;
-  decltype(&fuse_session_exit) session_exit;
-  decltype(&fuse_session_fd) session_fd;
-  decltype(&fuse_session_receive_buf) session_receive_buf;
-  decltype(&fuse_session_process_buf) session_process_buf;
-  decltype(&fuse_opt_free_args) opt_free_args;
-  decltype(&fuse_set_log_func) set_log_func;
-  decltype(&fuse_req_userdata) req_userdata;
-  decltype(&fuse_req_ctx) req_ctx;
-  decltype(&fuse_req_interrupt_func) req_interrupt_func;
-  decltype(&fuse_reply_err) reply_err;
-  decltype(&fuse_reply_buf) reply_buf;
-  decltype(&fuse_reply_entry) reply_entry;
-  decltype(&fuse_reply_attr) reply_attr;
-  decltype(&fuse_reply_open) reply_open;
-  decltype(&fuse_reply_readlink) reply_readlink;
-  decltype(&fuse_reply_statfs) reply_statfs;
-  decltype(&fuse_reply_xattr) reply_xattr;
-  decltype(&fuse_add_direntry) add_direntry;
-  decltype(&fuse_add_direntry_plus) add_direntry_plus;
+  using SessionNew = fuse_session*(fuse_args*, const fuse_lowlevel_ops*, std::size_t, void*);
+  SessionNew* session_new = find<SessionNew>("fuse_session_new");
+  P2P_FUSE_FUNCTION(session_mount);
+  P2P_FUSE_FUNCTION(session_unmount);
+  P2P_FUSE_FUNCTION(session_destroy);
+  P2P_FUSE_FUNCTION(session_exit);
+  P2P_FUSE_FUNCTION(session_fd);
+  P2P_FUSE_FUNCTION(session_receive_buf);
+  P2P_FUSE_FUNCTION(session_process_buf);
+  P2P_FUSE_FUNCTION(opt_free_args);
+  P2P_FUSE_FUNCTION(set_log_func);
+  P2P_FUSE_FUNCTION(req_userdata);
+  P2P_FUSE_FUNCTION(req_ctx);
+  P2P_FUSE_FUNCTION(req_interrupt_func);
+  P2P_FUSE_FUNCTION(reply_err);
+  P2P_FUSE_FUNCTION(reply_buf);
+  P2P_FUSE_FUNCTION(reply_entry);
+  P2P_FUSE_FUNCTION(reply_attr);
+  P2P_FUSE_FUNCTION(reply_open);
+  P2P_FUSE_FUNCTION(reply_readlink);
+  P2P_FUSE_FUNCTION(reply_statfs);
+  P2P_FUSE_FUNCTION(reply_xattr);
+  P2P_FUSE_FUNCTION(add_direntry);
+  P2P_FUSE_FUNCTION(add_direntry_plus);
 };
 
 Result<Fuse> open_fuse(const std::vector<std::string>& names) {
@@ -83,33 +94,10 @@ Result<Fuse> open_fuse(const std::vector<std::string>& names) {
                               absl::StrJoin(names, " and no "),
                               "; install the package fuse3 (RHEL: fuse3 and fuse3-libs)"),
                  Cause::kUnsupported};
-  Fuse fuse{};
-  library.find(fuse.session_new, "fuse_session_new");
-  library.find(fuse.session_mount, "fuse_session_mount");
-  library.find(fuse.session_unmount, "fuse_session_unmount");
-  library.find(fuse.session_destroy, "fuse_session_destroy");
-  library.find(fuse.session_exit, "fuse_session_exit");
-  library.find(fuse.session_fd, "fuse_session_fd");
-  library.find(fuse.session_receive_buf, "fuse_session_receive_buf");
-  library.find(fuse.session_process_buf, "fuse_session_process_buf");
-  library.find(fuse.opt_free_args, "fuse_opt_free_args");
-  library.find(fuse.set_log_func, "fuse_set_log_func");
-  library.find(fuse.req_userdata, "fuse_req_userdata");
-  library.find(fuse.req_ctx, "fuse_req_ctx");
-  library.find(fuse.req_interrupt_func, "fuse_req_interrupt_func");
-  library.find(fuse.reply_err, "fuse_reply_err");
-  library.find(fuse.reply_buf, "fuse_reply_buf");
-  library.find(fuse.reply_entry, "fuse_reply_entry");
-  library.find(fuse.reply_attr, "fuse_reply_attr");
-  library.find(fuse.reply_open, "fuse_reply_open");
-  library.find(fuse.reply_readlink, "fuse_reply_readlink");
-  library.find(fuse.reply_statfs, "fuse_reply_statfs");
-  library.find(fuse.reply_xattr, "fuse_reply_xattr");
-  library.find(fuse.add_direntry, "fuse_add_direntry");
-  library.find(fuse.add_direntry_plus, "fuse_add_direntry_plus");
-  if (!library.missing().empty())
+  const Fuse fuse{library};
+  if (!fuse.library.missing().empty())
     return Error{ErrorCode::kUsage,
-                 absl::StrCat("this host's libfuse3 is too old: it lacks ", library.missing(),
+                 absl::StrCat("this host's libfuse3 is too old: it lacks ", fuse.library.missing(),
                               "; install version 3.7 or later of the package fuse3"),
                  Cause::kUnsupported};
   return fuse;
@@ -138,27 +126,22 @@ Status check_device(const std::string& device) {
 }
 
 // What libfuse3 said last, which it would print to stderr.
-struct LatestRecords {
-  std::mutex mutex;
-  std::string text;  // guarded by mutex
+std::mutex fuse_log_mutex;
+std::string last_fuse_log;  // guarded by fuse_log_mutex
 
-  static LatestRecords& of_all() {
-    static LatestRecords words;
-    return words;
-  }
-  static void take(fuse_log_level, const char* format, va_list arguments) {
-    std::array<char, 512> line{};
-    std::vsnprintf(line.data(), line.size(), format, arguments);
-    LatestRecords& words = of_all();
-    const std::lock_guard lock(words.mutex);
-    words.text = line.data();
-    while (!words.text.empty() && words.text.back() == '\n') words.text.pop_back();
-  }
-  std::string get() {
-    const std::lock_guard lock(mutex);
-    return text;
-  }
-};
+void keep_fuse_log(fuse_log_level, const char* format, va_list arguments) {
+  std::array<char, 512> line{};
+  std::vsnprintf(line.data(), line.size(), format, arguments);
+  const std::lock_guard lock(fuse_log_mutex);
+  last_fuse_log = line.data();
+  while (last_fuse_log.ends_with('\n')) last_fuse_log.pop_back();
+}
+
+Error fuse_error(const std::string& what) {
+  const std::lock_guard lock(fuse_log_mutex);
+  return Error{ErrorCode::kIo,
+               absl::StrCat(what, last_fuse_log.empty() ? "" : ": ", last_fuse_log)};
+}
 
 // Reads that were asked for and have no answer yet. Whoever takes one out answers it.
 class OpenReads {
@@ -174,19 +157,12 @@ class OpenReads {
     reads_.emplace(++last_, One{request, thread});
     return last_;
   }
-  // Null: it was answered.
-  fuse_req_t take(ByteSource::Read read) {
-    const std::lock_guard lock(mutex_);
-    const auto found = reads_.find(read);
-    if (found == reads_.end()) return nullptr;
-    return erase(found);
-  }
   fuse_req_t take_any() {
     const std::lock_guard lock(mutex_);
     return reads_.empty() ? nullptr : erase(reads_.begin());
   }
-  // The same as take(), on a thread that nobody joins: the session must outlast what it does with
-  // the request, up to end_answer().
+  // Null: it was answered. The caller may be a thread that nobody joins, so the session must
+  // outlast what it does with the request, up to end_answer().
   fuse_req_t begin_answer(ByteSource::Read read) {
     const std::lock_guard lock(mutex_);
     const auto found = reads_.find(read);
@@ -350,14 +326,10 @@ void on_opendir(fuse_req_t request, fuse_ino_t, fuse_file_info* folder) {
   fuse().reply_open(request, folder);
 }
 
+template <bool kPlus>
 void on_readdir(fuse_req_t request, fuse_ino_t node, std::size_t size, off_t from,
                 fuse_file_info*) {
-  impl_of(request).list(request, node, size, static_cast<std::uint64_t>(from), false);
-}
-
-void on_readdirplus(fuse_req_t request, fuse_ino_t node, std::size_t size, off_t from,
-                    fuse_file_info*) {
-  impl_of(request).list(request, node, size, static_cast<std::uint64_t>(from), true);
+  impl_of(request).list(request, node, size, static_cast<std::uint64_t>(from), kPlus);
 }
 
 void on_read(fuse_req_t request, fuse_ino_t node, std::size_t size, off_t from, fuse_file_info*) {
@@ -401,24 +373,21 @@ void on_statfs(fuse_req_t request, fuse_ino_t) {
   fuse().reply_statfs(request, &status);
 }
 
-const fuse_lowlevel_ops& operations() {
-  static const fuse_lowlevel_ops all = [] {
-    fuse_lowlevel_ops made{};
-    made.init = on_init;
-    made.lookup = on_lookup;
-    made.getattr = on_getattr;
-    made.readlink = on_readlink;
-    made.open = on_open;
-    made.read = on_read;
-    made.opendir = on_opendir;
-    made.readdir = on_readdir;
-    made.readdirplus = on_readdirplus;
-    made.getxattr = on_getxattr;
-    made.listxattr = on_listxattr;
-    made.statfs = on_statfs;
-    return made;
-  }();
-  return all;
+fuse_lowlevel_ops operations() {
+  fuse_lowlevel_ops made{};
+  made.init = on_init;
+  made.lookup = on_lookup;
+  made.getattr = on_getattr;
+  made.readlink = on_readlink;
+  made.open = on_open;
+  made.read = on_read;
+  made.opendir = on_opendir;
+  made.readdir = on_readdir<false>;
+  made.readdirplus = on_readdir<true>;
+  made.getxattr = on_getxattr;
+  made.listxattr = on_listxattr;
+  made.statfs = on_statfs;
+  return made;
 }
 
 }  // namespace
@@ -529,16 +498,17 @@ void TreeMount::Impl::read(fuse_req_t request, Node node, std::uint64_t from, st
 
 void TreeMount::Impl::let_dying_go() {
   for (const ByteSource::Read id : reads->dying()) {
-    const fuse_req_t waiting = reads->take(id);
+    const fuse_req_t waiting = reads->begin_answer(id);
     if (waiting == nullptr) continue;
     fuse().reply_err(waiting, EINTR);
+    reads->end_answer();
     bytes.cancel(id);
   }
 }
 
 Status TreeMount::Impl::start(const std::filesystem::path& folder) {
   P2P_ASSIGN(const Fuse opened, open_fuse(options.libraries));
-  fuse(&opened).set_log_func(LatestRecords::take);
+  fuse(&opened).set_log_func(keep_fuse_log);
   // Only root may mount with suid.
   const char* const suid = shows_owners() && geteuid() == 0 ? "suid" : "nosuid";
   std::string flags =
@@ -547,15 +517,12 @@ Status TreeMount::Impl::start(const std::filesystem::path& folder) {
   std::string name = "p2p";
   std::array<char*, 3> words = {name.data(), flags.data(), nullptr};
   fuse_args arguments{2, words.data(), 0};
-  session = fuse().session_new(&arguments, &operations(), sizeof(fuse_lowlevel_ops), this);
+  static const fuse_lowlevel_ops kOperations = operations();
+  session = fuse().session_new(&arguments, &kOperations, sizeof kOperations, this);
   fuse().opt_free_args(&arguments);
-  const auto failed = [&](const std::string& what) {
-    const std::string why = LatestRecords::of_all().get();
-    return Error{ErrorCode::kIo, absl::StrCat(what, why.empty() ? "" : ": ", why)};
-  };
-  if (session == nullptr) return failed("cannot create a FUSE session");
+  if (session == nullptr) return fuse_error("cannot create a FUSE session");
   if (fuse().session_mount(session, folder.c_str()) != 0)
-    return failed(absl::StrCat("cannot mount at ", folder.string()));
+    return fuse_error(absl::StrCat("cannot mount at ", folder.string()));
   P2P_TRY(greet());
   return start_threads();
 }
@@ -621,8 +588,7 @@ TreeMount::Impl::~Impl() {
 
 Status TreeMount::check_host(const MountOptions& options) {
   P2P_TRY(open_fuse(options.libraries));
-  P2P_TRY(check_device(options.device));
-  return {};
+  return check_device(options.device);
 }
 
 TreeMount::TreeMount(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
