@@ -165,40 +165,30 @@ void RedisConnection::on_connected() {
       [](uv_stream_t* stream, ssize_t count, const uv_buf_t*) {
         if (const auto self = Socket::owner_of(stream->data)) self->on_read(count);
       });
-  // A server without a password says so, and what follows tells whether it lets us in.
-  const auto unused = std::make_shared<bool>(false);
-  const auto login = [this, unused](const std::vector<std::string_view>& command) {
-    const Login step = command[0] == "AUTH"   ? Login::kPassword
-                       : command[0] == "PING" ? Login::kLast
-                                              : Login::kDatabase;
-    call(command, [this, unused, step](const redisReply& reply) {
-      const bool refused = reply.type == REDIS_REPLY_ERROR;
-      if (refused && step == Login::kPassword && has_no_password(shown(reply))) {
-        *unused = true;
-        return;
-      }
-      if (!refused && step == Login::kLast && *unused) warn_of_open_store(address_);
-      on_login_reply(reply, step);
-    });
-  };
-  const std::string database = absl::StrCat(address_.database);
   if (!address_.user.empty())
-    login({"AUTH", address_.user, address_.password});
+    log_in({"AUTH", address_.user, address_.password}, Login::kPassword);
   else if (!address_.password.empty())
-    login({"AUTH", address_.password});
-  if (address_.database != 0) login({"SELECT", database});
-  login({"PING"});
+    log_in({"AUTH", address_.password}, Login::kPassword);
+  if (address_.database != 0) log_in({"SELECT", absl::StrCat(address_.database)}, Login::kDatabase);
+  log_in({"PING"}, Login::kLast);
   flush();
 }
 
-void RedisConnection::on_login_reply(const redisReply& reply, Login step) {
-  if (reply.type == REDIS_REPLY_ERROR) {
-    const std::string text = shown(reply);
-    return lose(error(ErrorCode::kRefused, refusal_of(text, address_, step == Login::kPassword)));
-  }
-  if (step != Login::kLast) return;
-  ready_ = true;
-  handlers_.on_ready();
+void RedisConnection::log_in(const std::vector<std::string_view>& command, Login step) {
+  call(command, [this, step](const redisReply& reply) {
+    if (reply.type == REDIS_REPLY_ERROR) {
+      const std::string text = shown(reply);
+      if (step != Login::kPassword || !has_no_password(text))
+        return lose(
+            error(ErrorCode::kRefused, refusal_of(text, address_, step == Login::kPassword)));
+      // A server without a password says so, and what follows tells whether it lets us in.
+      is_password_unused_ = true;
+    } else if (step == Login::kLast) {
+      if (is_password_unused_) warn_of_open_store(address_);
+      ready_ = true;
+      handlers_.on_ready();
+    }
+  });
 }
 
 void RedisConnection::on_read(std::ptrdiff_t count) {

@@ -64,7 +64,7 @@ class RedisConnection : public std::enable_shared_from_this<RedisConnection> {
   void on_connected();
   void on_unreachable(int status);
   void on_read(std::ptrdiff_t count);
-  void on_login_reply(const redisReply& reply, Login step);
+  void log_in(const std::vector<std::string_view>& command, Login step);
   // Up to the end of a reply. How many were taken; none: the connection is lost.
   std::size_t take_bytes(std::string_view bytes);
   std::size_t backlog_bytes() const;
@@ -85,6 +85,7 @@ class RedisConnection : public std::enable_shared_from_this<RedisConnection> {
   std::deque<OnReply> waiting_;
   bool message_due_ = false;  // a command is to be answered by messages
   bool ready_ = false;
+  bool is_password_unused_ = false;
   bool closed_ = false;
   bool has_overflowed_ = false;  // commands are dropped; timeout_ is about to end the connection
   net::Timer timeout_;

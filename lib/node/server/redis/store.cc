@@ -3,11 +3,11 @@
 #include <hiredis/hiredis.h>
 
 #include <algorithm>
-#include <charconv>
 #include <chrono>
 #include <cmath>
 
 #include "absl/strings/str_cat.h"
+#include "base/text.h"
 #include "net/log.h"
 
 namespace p2p::redis {
@@ -24,11 +24,6 @@ std::string_view view_of(const redisReply* reply) {
 
 bool is_array(const redisReply& reply, std::size_t elements) {
   return reply.type == REDIS_REPLY_ARRAY && reply.elements == elements;
-}
-
-bool read_number(std::string_view text, std::int64_t& number) {
-  const char* const end = text.data() + text.size();
-  return std::from_chars(text.data(), end, number) == std::from_chars_result{end, std::errc()};
 }
 
 // Nobody announces it again: it must not be lost.
@@ -93,12 +88,14 @@ void RedisStore::ask_time() {
 }
 
 void RedisStore::on_time(const redisReply& reply) {
-  std::int64_t seconds = 0, microseconds = 0;
+  const auto number_at = [&](std::size_t i) {
+    return is_array(reply, 2) ? parse_number<std::int64_t>(view_of(reply.element[i])).value_or(-1)
+                              : -1;
+  };
+  const std::int64_t seconds = number_at(0), microseconds = number_at(1);
   constexpr std::int64_t kLastSecond = tracker::kMaxStoreTimeMs / 1000 / 1000;  // the year 2255
   clock_.reset();
-  if (is_array(reply, 2) && read_number(view_of(reply.element[0]), seconds) &&
-      read_number(view_of(reply.element[1]), microseconds) && seconds >= 0 &&
-      seconds <= kLastSecond && microseconds >= 0 && microseconds < 1'000'000)
+  if (seconds >= 0 && seconds <= kLastSecond && microseconds >= 0 && microseconds < 1'000'000)
     clock_ = std::chrono::seconds(seconds) + std::chrono::microseconds(microseconds) -
              net::Loop::now().time_since_epoch();
   else
