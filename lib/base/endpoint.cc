@@ -15,12 +15,6 @@ namespace {
 constexpr std::size_t kMaxHostBytes = 253;  // RFC 1035, section 2.3.4
 constexpr std::array<std::uint8_t, 12> kMappedPrefix = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
 
-Error malformed(std::string_view what, std::string_view text) {
-  std::string message(what);
-  message.append(" '").append(text).append("'");
-  return Error{ErrorCode::kMalformed, std::move(message)};
-}
-
 // What is no HOST:PORT, and what to write instead. What stands behind a '#' may be a secret.
 Error no_host_port(std::string_view what, std::string_view text) {
   const std::string shown = absl::StrCat("'", std::string(text.substr(0, text.find('#'))), "'");
@@ -42,13 +36,6 @@ Error no_host_port(std::string_view what, std::string_view text) {
   return Error{ErrorCode::kMalformed, absl::StrCat(std::string(what), " ", shown)};
 }
 
-Result<std::uint16_t> parse_port(std::string_view text, std::string_view whole) {
-  const auto port = parse_number<std::uint16_t>(text);
-  if (!port || text.size() > 5)
-    return no_host_port("missing or invalid port (0 to 65535) in", whole);
-  return *port;
-}
-
 bool is_host_character(unsigned char c) {
   return absl::ascii_isalnum(c) || c == '-' || c == '.' || c == '_';
 }
@@ -60,7 +47,7 @@ Result<IpAddress> IpAddress::parse(std::string_view text) {
   std::array<std::uint8_t, 16> raw{};
   if (inet_pton(AF_INET, copy.c_str(), raw.data()) == 1) return from_bytes(ByteView(raw).first(4));
   if (inet_pton(AF_INET6, copy.c_str(), raw.data()) == 1) return from_bytes(raw);
-  return malformed("invalid IP address", text);
+  return Error{ErrorCode::kMalformed, "invalid IP address '" + copy + "'"};
 }
 
 Result<IpAddress> IpAddress::from_bytes(ByteView bytes) {
@@ -133,18 +120,21 @@ Result<HostPort> HostPort::parse(std::string_view text) {
   const std::size_t colon = text.rfind(':');
   if (colon == std::string_view::npos) return no_host_port("expected HOST:PORT, got", text);
   std::string_view host = text.substr(0, colon);
-  P2P_ASSIGN(const std::uint16_t port, parse_port(text.substr(colon + 1), text));
+  const std::string_view digits = text.substr(colon + 1);
+  const auto port = parse_number<std::uint16_t>(digits);
+  if (!port || digits.size() > 5)
+    return no_host_port("missing or invalid port (0 to 65535) in", text);
   const bool bracketed = host.size() >= 2 && host.front() == '[' && host.back() == ']';
   if (bracketed) host = host.substr(1, host.size() - 2);
   if (bracketed || host.find(':') != std::string_view::npos) {
     const auto address = IpAddress::parse(host);
     if (!address) return no_host_port("missing or invalid host in", text);
-    return HostPort{address->to_string(), port};
+    return HostPort{address->to_string(), *port};
   }
   if (host.empty() || host.size() > kMaxHostBytes ||
       !std::all_of(host.begin(), host.end(), is_host_character))
     return no_host_port("missing or invalid host in", text);
-  return HostPort{std::string(host), port};
+  return HostPort{std::string(host), *port};
 }
 
 std::string HostPort::to_string() const {

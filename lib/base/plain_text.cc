@@ -50,7 +50,6 @@ Result<std::string> in_utf8(std::string_view bytes) {
   if (bytes.starts_with("\xff\xfe")) return from_utf16(bytes, 0);
   if (bytes.starts_with("\xfe\xff")) return from_utf16(bytes, 1);
   const std::size_t zero = bytes.find('\0');
-  if (zero == bytes.npos) return std::string(bytes);
   // Without a mark, the first letter of ASCII tells.
   if (zero <= 1 && bytes.size() > 1 && bytes[1 - zero] != '\0') return from_utf16(bytes, 1 - zero);
   return std::string(bytes);

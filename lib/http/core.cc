@@ -174,14 +174,12 @@ void HttpCore::post(std::function<void()> task) {
     first = posted_.empty();
     posted_.push_back(std::move(task));
   }
-  if (!first) return;
-  const std::uint64_t one = 1;
-  [[maybe_unused]] const auto written = write(wake_, &one, sizeof one);  // fails when it is full
+  if (first) eventfd_write(wake_, 1);  // fails when it is full
 }
 
 void HttpCore::run_posted() {
-  std::uint64_t count;
-  [[maybe_unused]] const auto taken = read(wake_, &count, sizeof count);
+  eventfd_t count;
+  eventfd_read(wake_, &count);
   std::vector<std::function<void()>> tasks;
   {
     const std::lock_guard lock(mutex_);
@@ -393,15 +391,10 @@ void HttpCore::pull(Exchange& exchange) {
           },
           [this, id = exchange.id, mount = stream.mount, read] {
             post([this, id, mount, read] {
-              end_read(mount);
+              if (--reads_[mount] == 0) reads_.erase(mount);
               on_pulled(id, read->pulled, std::move(read->block));
             });
           });
-}
-
-void HttpCore::end_read(const MountPoint& mount) {
-  const auto reads = reads_.find(mount);
-  if (--reads->second == 0) reads_.erase(reads);
 }
 
 void HttpCore::on_wake(std::uint64_t id) {

@@ -65,7 +65,6 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
   void begin_answer(Exchange& exchange, const HttpHeaders& headers);
   void pull(Exchange& exchange);
   void on_pulled(std::uint64_t id, HttpPull pulled, Block block);
-  void end_read(const MountPoint& mount);
   void on_wake(std::uint64_t id);
   void pump(Exchange& exchange);
 

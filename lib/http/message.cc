@@ -34,13 +34,11 @@ bool names_tag(std::string_view list, std::string_view tag, bool weakly) {
   while (!list.empty()) {
     const bool weak = list.starts_with("W/\"");
     if (weak) list.remove_prefix(2);
-    std::size_t end = 0;
+    std::size_t end = 1;  // between tags, or no tag at all
     if (list.front() == '"') {
       end = list.find('"', 1);
       if (end == std::string_view::npos) return false;
       if (list.substr(0, ++end) == tag && (weakly || !weak)) return true;
-    } else {
-      end = 1;  // between tags, or no tag at all
     }
     list.remove_prefix(end);
   }
@@ -58,8 +56,6 @@ std::string named_host(std::string_view header) {
   return one_spelling(without_port(without_blanks(header)));
 }
 
-std::string own_name() { return one_spelling(host_name()); }
-
 }  // namespace
 
 std::string_view HttpRequest::header(std::string_view name) const {
@@ -69,8 +65,7 @@ std::string_view HttpRequest::header(std::string_view name) const {
 }
 
 bool HttpRequest::has(std::string_view name) const {
-  return std::any_of(headers.begin(), headers.end(),
-                     [&](const auto& header) { return header.first == name; });
+  return std::ranges::any_of(headers, [&](const auto& header) { return header.first == name; });
 }
 
 std::optional<std::string> decode_url(std::string_view text) {
@@ -83,7 +78,7 @@ bool is_own_host(std::string_view host, const std::vector<std::string>& names) {
   if (host.empty()) return true;
   const std::string name = named_host(host);
   if (IpAddress::parse(name) || name == "localhost" || name.ends_with(".localhost")) return true;
-  const std::string own = own_name();
+  const std::string own = one_spelling(host_name());
   if (!own.empty() && (name == own || name.starts_with(own + "."))) return true;
   return std::any_of(names.begin(), names.end(), [&](const std::string& allowed) {
     return allowed == "*" || one_spelling(allowed) == name;

@@ -27,14 +27,11 @@ std::string escaped(std::string_view text, bool quotes) {
 std::string number_text(double value) {
   if (std::isnan(value)) return "NaN";
   if (std::isinf(value)) return value > 0 ? "+Inf" : "-Inf";
-  std::array<char, 32> digits;
   // Whole numbers as people write them.
-  const bool whole = value == std::floor(value) && std::abs(value) < 1e15;
-  const auto end = whole ? std::to_chars(digits.data(), digits.data() + digits.size(),
-                                         static_cast<std::int64_t>(value))
-                               .ptr
-                         : std::to_chars(digits.data(), digits.data() + digits.size(), value).ptr;
-  return {digits.data(), end};
+  if (value == std::floor(value) && std::abs(value) < 1e15)
+    return std::to_string(static_cast<std::int64_t>(value));
+  std::array<char, 32> digits;
+  return {digits.data(), std::to_chars(digits.data(), digits.data() + digits.size(), value).ptr};
 }
 
 double seconds_of(const timeval& time) {
@@ -75,19 +72,19 @@ std::size_t open_descriptors() {
 }  // namespace
 
 MetricsText& MetricsText::gauge(std::string_view name, std::string_view help) {
-  begin(name, help, "gauge");
-  return *this;
+  return begin(name, help, "gauge");
 }
 
 MetricsText& MetricsText::counter(std::string_view name, std::string_view help) {
-  begin(name, help, "counter");
-  return *this;
+  return begin(name, help, "counter");
 }
 
-void MetricsText::begin(std::string_view name, std::string_view help, std::string_view type) {
+MetricsText& MetricsText::begin(std::string_view name, std::string_view help,
+                                std::string_view type) {
   name_ = name;
   text_.append("# HELP ").append(name).append(" ").append(escaped(help, false)).append("\n");
   text_.append("# TYPE ").append(name).append(" ").append(type).append("\n");
+  return *this;
 }
 
 MetricsText& MetricsText::sample(double value, Labels labels) {

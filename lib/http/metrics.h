@@ -25,7 +25,7 @@ class MetricsText {
   std::string take() { return std::move(text_); }
 
  private:
-  void begin(std::string_view name, std::string_view help, std::string_view type);
+  MetricsText& begin(std::string_view name, std::string_view help, std::string_view type);
 
   std::string text_;
   std::string name_;

@@ -155,18 +155,14 @@ bool DiskThread::finish(Until until) {
   return state_->changed.wait_until(lock, until, [this] { return state_->is_done(); });
 }
 
-void DiskThread::post(std::function<void()> job) { add(std::move(job), nullptr); }
-
-void DiskThread::post(std::function<void()> job, std::function<void()> then) {
-  add(std::move(job), std::move(then));
-}
+void DiskThread::post(std::function<void()> job) { post(std::move(job), nullptr); }
 
 bool DiskThread::is_unused() const {
   const std::lock_guard lock(state_->mutex);
   return state_->threads == 0 && state_->is_done();
 }
 
-void DiskThread::add(std::function<void()> job, std::function<void()> then) {
+void DiskThread::post(std::function<void()> job, std::function<void()> then) {
   std::unique_lock lock(state_->mutex);
   if (state_->stopping) return;
   state_->jobs.push_back({std::move(job), std::move(then)});

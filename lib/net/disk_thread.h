@@ -52,7 +52,6 @@ class DiskThread {
 
  private:
   struct State;
-  void add(std::function<void()> job, std::function<void()> then);
 
   const std::shared_ptr<State> state_;  // shared with the threads
 };

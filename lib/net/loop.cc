@@ -71,18 +71,16 @@ Loop::~Loop() {
   P2P_CHECK(uv_loop_close(&loop_) == 0);
 }
 
+std::vector<std::function<void()>> Loop::take_posted() {
+  const std::lock_guard lock(mutex_);
+  return std::exchange(posted_, {});
+}
+
 // False: there was none.
 bool Loop::drop_posted() {
   bool any = false;
-  for (;;) {
-    std::vector<std::function<void()>> tasks;
-    {
-      std::lock_guard lock(mutex_);
-      tasks.swap(posted_);
-    }
-    if (tasks.empty()) return any;
-    any = true;
-  }
+  while (!take_posted().empty()) any = true;
+  return any;
 }
 
 void Loop::run() {
@@ -127,13 +125,7 @@ void Loop::end_turn() {
 }
 
 void Loop::run_posted() {
-  std::vector<std::function<void()>> tasks;
-  {
-    std::lock_guard lock(mutex_);
-    if (posted_.empty()) return;
-    tasks.swap(posted_);
-  }
-  for (auto& task : tasks) task();
+  for (auto& task : take_posted()) task();
 }
 
 Time Loop::now() { return Time(Duration(static_cast<Duration::rep>(uv_hrtime()))); }

@@ -109,6 +109,7 @@ class Loop {
   void enqueue(std::function<void()> task);
   void end_turn();
   void wake_others();
+  std::vector<std::function<void()>> take_posted();
   void run_posted();
   bool drop_posted();
 

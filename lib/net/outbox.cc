@@ -82,19 +82,14 @@ std::optional<Outbox::Block> Outbox::next_read(const Layout& layout, std::uint32
   return std::nullopt;
 }
 
-Outbox::Outgoing* Outbox::take_block(const Block& block) {
-  --reads_;
-  const auto found = find(block.chunk);
-  if (found == chunks_.end() || found->loaded != block.offset) return nullptr;
-  found->loaded += block.bytes;
-  found->asked = std::max(found->asked, found->loaded);
-  return &*found;
-}
-
 void Outbox::on_read(const Block& block, const BufferRef& buffer,
                      const std::vector<CompressedPart>& parts) {
-  Outgoing* const sending = take_block(block);
-  if (sending == nullptr) return;
+  --reads_;
+  const auto sending = find(block.chunk);
+  // The chunk may have been taken back, and perhaps asked for anew, since the block was to be read.
+  if (sending == chunks_.end() || sending->loaded != block.offset) return;
+  sending->loaded += block.bytes;
+  sending->asked = std::max(sending->asked, sending->loaded);
   if (parts.empty()) sending->blocks.push_back({block.offset, block.bytes, buffer});
   std::uint32_t start = 0;
   for (const CompressedPart& part : parts) {

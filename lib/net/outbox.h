@@ -102,9 +102,6 @@ class Outbox {
                                           std::uint32_t bytes);
   Filled fill_data(Sealer& sealer, const Layout& layout, std::size_t payload_bytes);
   std::vector<Outgoing>::iterator find(ChunkIndex chunk);
-  // The chunk, where it waits for this block; else null: it was taken back, and perhaps asked for
-  // anew, since the block was to be read.
-  Outgoing* take_block(const Block& block);
 
   // What is plain, then frames that are to be sealed where they stand.
   Bytes messages_;

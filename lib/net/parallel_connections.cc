@@ -63,6 +63,10 @@ struct ParallelConnections::ParallelConnection {
 
   bool is_open() const { return used && !ended; }
   bool is_free() const { return is_open() && !writing; }
+  void stop_reading() {
+    reading = false;
+    uv_read_stop(stream(socket));
+  }
 };
 
 ParallelConnections::ParallelConnections(Lane& lane, const Secret& secret, Endpoint remote,
@@ -107,8 +111,7 @@ void ParallelConnections::dial(unsigned count) {
 }
 
 void ParallelConnections::add(const ParallelHello& hello, int socket) {
-  const bool fresh = key_.made(hello) &&
-                     std::find(numbers_.begin(), numbers_.end(), hello.number) == numbers_.end();
+  const bool fresh = key_.made(hello) && std::ranges::count(numbers_, hello.number) == 0;
   const auto parallel = fresh ? make() : nullptr;
   if (!parallel || uv_tcp_open(&parallel->socket, socket) != 0) {
     ::close(socket);
@@ -130,33 +133,27 @@ void ParallelConnections::use(ParallelConnection& parallel) {
 }
 
 unsigned ParallelConnections::open() const {
-  return static_cast<unsigned>(std::count_if(parallel_.begin(), parallel_.end(),
-                                             [](const auto& one) { return one->is_open(); }));
+  return static_cast<unsigned>(std::ranges::count_if(parallel_, &ParallelConnection::is_open));
 }
 
 bool ParallelConnections::can_send() const {
-  return std::any_of(parallel_.begin(), parallel_.end(),
-                     [](const auto& one) { return one->is_free(); });
+  return std::ranges::any_of(parallel_, &ParallelConnection::is_free);
 }
 
 bool ParallelConnections::sending() const {
-  return std::any_of(parallel_.begin(), parallel_.end(),
-                     [](const auto& one) { return one->writing; });
+  return std::ranges::any_of(parallel_, &ParallelConnection::writing);
 }
 
 void ParallelConnections::send(ByteView messages, ByteView data) {
-  const auto found = std::find_if(parallel_.begin(), parallel_.end(),
-                                  [](const auto& one) { return one->is_free(); });
+  const auto found = std::ranges::find_if(parallel_, &ParallelConnection::is_free);
   P2P_CHECK(found != parallel_.end());
   ParallelConnection& parallel = **found;
   // The next fragment takes the next parallel connection, where several are free.
   std::rotate(found, found + 1, parallel_.end());
   parallel.out.resize(kFragmentHeadBytes + messages.size() + data.size());
   put_fragment_head(parallel.out.data(), sent_++, messages.size() + data.size());
-  std::copy(messages.begin(), messages.end(), parallel.out.begin() + kFragmentHeadBytes);
-  std::copy(
-      data.begin(), data.end(),
-      parallel.out.begin() + static_cast<std::ptrdiff_t>(kFragmentHeadBytes + messages.size()));
+  const auto behind = std::ranges::copy(messages, parallel.out.begin() + kFragmentHeadBytes).out;
+  std::ranges::copy(data, behind);
   uv_buf_t bytes = uv_buffer(parallel.out);
   parallel.write.data = &parallel;
   parallel.writing = true;
@@ -167,8 +164,8 @@ void ParallelConnections::send(ByteView messages, ByteView data) {
                                 ParallelConnections* const all = written.parallel_connections;
                                 if (!all) return;
                                 if (result != 0) return all->lose(result);
-                                if (const int fd = descriptor_of(written.socket);
-                                    fd >= 0 && written.path.on_sent(fd, Loop::now()))
+                                const int fd = descriptor_of(written.socket);
+                                if (fd >= 0 && written.path.on_sent(fd, Loop::now()))
                                   all->user_.on_held_back();
                                 if (written.parallel_connections) all->user_.on_parallel_free();
                               });
@@ -210,8 +207,7 @@ void ParallelConnections::on_read(ParallelConnection& parallel, ssize_t count) {
   if (count < 0 && !parallel.used) return drop(parallel);
   if (count == UV_EOF) {
     parallel.ended = true;
-    parallel.reading = false;
-    uv_read_stop(stream(parallel.socket));
+    parallel.stop_reading();
     return user_.on_parallel_ended();
   }
   if (count < 0) return lose(static_cast<int>(count));
@@ -232,10 +228,7 @@ Status ParallelConnections::on_bytes(ParallelConnection& parallel, std::size_t c
     parallel.held = 0;  // the fragment holds it now
     return order_.add(*std::move(fragment));
   }
-  if (!has_space(parallel)) {
-    parallel.reading = false;
-    uv_read_stop(stream(parallel.socket));
-  }
+  if (!has_space(parallel)) parallel.stop_reading();
   return {};
 }
 
@@ -269,17 +262,13 @@ std::optional<Bytes> ParallelConnections::take() {
 
 bool ParallelConnections::begun() const {
   return !order_.empty() ||
-         std::any_of(parallel_.begin(), parallel_.end(),
-                     [](const auto& parallel) { return parallel->reader.begun(); });
+         std::ranges::any_of(parallel_, [](const auto& one) { return one->reader.begun(); });
 }
 
 void ParallelConnections::pause() {
   paused_ = true;
-  for (const auto& parallel : parallel_) {
-    if (!parallel->used || !parallel->reading) continue;
-    parallel->reading = false;
-    uv_read_stop(stream(parallel->socket));
-  }
+  for (const auto& parallel : parallel_)
+    if (parallel->used && parallel->reading) parallel->stop_reading();
 }
 
 void ParallelConnections::read_on() {
@@ -298,8 +287,7 @@ void ParallelConnections::drain() {
 }
 
 bool ParallelConnections::ended() const {
-  return std::all_of(parallel_.begin(), parallel_.end(),
-                     [](const auto& parallel) { return parallel->ended || !parallel->used; });
+  return std::ranges::none_of(parallel_, &ParallelConnection::is_open);
 }
 
 void ParallelConnections::drop(ParallelConnection& parallel) {

@@ -33,15 +33,15 @@ void AnnounceClient::set_owners(const std::vector<OwnerAddress>& ranked) {
   std::vector<tracker::OwnerNumber> numbers;
   for (const OwnerAddress& owner : ranked) {
     const tracker::OwnerNumber number = number_of(owner);
-    set_address(number, owner);
-    if (std::find(numbers.begin(), numbers.end(), number) == numbers.end())
-      numbers.push_back(number);
+    owners_[number].address = owner;
+    take_psk(number);
+    if (std::ranges::count(numbers, number) == 0) numbers.push_back(number);
   }
   announcer_.set_owners(numbers, net::Loop::now());
   ranked_ = numbers;
   drain();  // those that go hear `stopped`
   const auto goes = [&](const auto& entry) {
-    return std::find(numbers.begin(), numbers.end(), entry.first) == numbers.end();
+    return std::ranges::count(numbers, entry.first) == 0;
   };
   for (auto& entry : owners_)
     if (goes(entry)) leave(entry.second);
@@ -50,13 +50,10 @@ void AnnounceClient::set_owners(const std::vector<OwnerAddress>& ranked) {
 
 void AnnounceClient::set_psk(const Secret& psk) {
   if (stopped_) return;
-  for (auto& [number, owner] : owners_)
-    set_address(number, {owner.address.where, psk, owner.address.is_tracker});
-}
-
-void AnnounceClient::set_address(tracker::OwnerNumber number, const OwnerAddress& address) {
-  owners_[number].address = address;
-  take_psk(number);
+  for (auto& [number, owner] : owners_) {
+    owner.address.psk = psk;
+    take_psk(number);
+  }
 }
 
 // Who is connected stays so.
@@ -212,8 +209,7 @@ bool AnnounceClient::all_failed() const {
 }
 
 bool AnnounceClient::any_refused() const {
-  return std::any_of(owners_.begin(), owners_.end(),
-                     [](const auto& entry) { return entry.second.refused; });
+  return std::ranges::any_of(owners_, [](const auto& entry) { return entry.second.refused; });
 }
 
 bool AnnounceClient::is_announced_at(const HostPort& owner) const {
@@ -223,8 +219,7 @@ bool AnnounceClient::is_announced_at(const HostPort& owner) const {
 }
 
 bool AnnounceClient::names_peers() const {
-  return std::any_of(owners_.begin(), owners_.end(),
-                     [](const auto& entry) { return entry.second.named_peers; });
+  return std::ranges::any_of(owners_, [](const auto& entry) { return entry.second.named_peers; });
 }
 
 void AnnounceClient::report(tracker::OwnerNumber owner) {

@@ -97,7 +97,6 @@ class AnnounceClient {
 
   void join(tracker::OwnerNumber owner);
   void leave(OwnerState& owner);
-  void set_address(tracker::OwnerNumber owner, const OwnerAddress& address);
   void take_psk(tracker::OwnerNumber owner);
   void on_message(tracker::OwnerNumber owner, const tracker::Message& message);
   void on_lost(tracker::OwnerNumber owner, const Error& why);

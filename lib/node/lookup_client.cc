@@ -16,8 +16,7 @@ std::size_t LookupClient::ask(const OwnerAddress& owner, Options options) {
   loop_.resolve(owner.where, lifetime_.guard([this, number](Result<std::vector<Endpoint>> found) {
     if (!found) return dial(number, found.error());
     questions_[number].trace.is_resolved = true;
-    questions_[number].places = *found;
-    std::reverse(questions_[number].places.begin(), questions_[number].places.end());
+    questions_[number].places.assign(found->rbegin(), found->rend());
     dial(number, Error{ErrorCode::kUnreachable, "it has no address", Cause::kDns});
   }));
   return number;

@@ -27,8 +27,7 @@ Result<MemberList> list_members(net::SteppedLoop& loop, const QueryConfig& confi
     if (!only_alive) list.warnings.push_back(known.error().message);
   }
   for (const auto& member : observer.table().members())
-    if (statuses.empty() || std::find(statuses.begin(), statuses.end(),
-                                      gossip::name_of(member.status)) != statuses.end())
+    if (statuses.empty() || std::ranges::count(statuses, gossip::name_of(member.status)) > 0)
       list.members.push_back(member);
   std::sort(list.members.begin(), list.members.end(), [](const auto& a, const auto& b) {
     return std::tie(a.claim->endpoint, a.claim->id) < std::tie(b.claim->endpoint, b.claim->id);

@@ -140,9 +140,7 @@ void Node::accept_psks() {
   std::vector<Secret> accepted;
   absl::flat_hash_set<std::string_view> known;
   const auto accept = [&](const Secret& psk) {
-    const ByteView bytes = psk.view();
-    if (known.emplace(reinterpret_cast<const char*>(bytes.data()), bytes.size()).second)
-      accepted.push_back(psk);
+    if (known.insert(text_of(psk.view())).second) accepted.push_back(psk);
   };
   for (const Secret& psk : transport_.cluster_keys().current()) accept(psk);
   for (const auto& [id, served] : served_) accept(served.psk);
@@ -196,8 +194,7 @@ void Node::stop() {
 
 bool Node::has_said_all() const {
   return (!gossip_ || gossip_->left()) &&
-         std::all_of(opened_.begin(), opened_.end(),
-                     [](const auto& connection) { return connection.second.flushed; });
+         std::ranges::all_of(opened_, [](const auto& entry) { return entry.second.flushed; });
 }
 
 void Node::on_event(const net::Event& event) {
@@ -321,13 +318,10 @@ void Node::close(net::ConnectionId id, OpenConnection& connection, const std::st
 void Node::on_closed(net::ConnectionId id, const Error& why) {
   owners_.on_closed(id, why);
   connect_backs_.end(id, false);
-  const auto found = opened_.find(id);
-  HostedSwarm* const swarm = found == opened_.end() ? dialler_of(id) : found->second.swarm;
-  if (found == opened_.end()) {
-    if (why.code != ErrorCode::kUnreachable) net::log_debug("connection failed: " + why.message);
-  } else {
-    opened_.erase(found);
-  }
+  const auto closed = opened_.extract(id);
+  HostedSwarm* const swarm = closed ? closed.mapped().swarm : dialler_of(id);
+  if (!closed && why.code != ErrorCode::kUnreachable)
+    net::log_debug("connection failed: " + why.message);
   if (owner_service_) owner_service_->on_closed(id);
   if (swarm) swarm->session().on_closed(id, why);
 }

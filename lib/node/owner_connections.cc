@@ -122,8 +122,7 @@ void OwnerConnections::remind(PlaceId id) {
   if (!owner.open) {
     // Another owner can stand in meanwhile.
     if (owner.failure) tell_lost({id}, *owner.failure);
-  } else if (!place.open &&
-             std::find(owner.waiting.begin(), owner.waiting.end(), id) == owner.waiting.end()) {
+  } else if (!place.open && std::ranges::count(owner.waiting, id) == 0) {
     owner.waiting.push_back(id);
     later([this, owner_id = place.owner] { open_next(owner_id); });
   }
@@ -194,10 +193,7 @@ void OwnerConnections::give_up(PlaceId id) {
 }
 
 void OwnerConnections::on_moved(bool any_gone) {
-  std::vector<OwnerId> ids;
-  for (const auto& [id, owner] : owners_) ids.push_back(id);
-  for (const OwnerId id : ids) {
-    Owner& owner = owners_.at(id);
+  for (auto& [id, owner] : owners_) {
     if (any_gone && owner.connection != 0)
       fail(id, Error{ErrorCode::kUnreachable,
                      absl::StrCat(owner.address.where.to_string(),
