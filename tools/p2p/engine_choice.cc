@@ -5,6 +5,7 @@
 
 #include "agent/agent_engine.h"
 #include "agent/store_client.h"
+#include "base/exit_code.h"
 #include "engine/network.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
@@ -92,21 +93,19 @@ void check_agent(Job& job, AgentUse use) {
 void add_source_options(CommandSpec& command, SourceOptions& options,
                         const std::string& variable_prefix) {
   command
-      .add_option("--sha256", options.sha256,
+      .add_option("--sha256 HEX", options.sha256,
                   "Expected SHA-256 of the file at the URL, 64 hexadecimal digits")
       ->envname(variable_prefix + "SHA256")
       ->transform([](const std::string& text) {
         return parse_sha256(text) ? "" : "a SHA-256 has 64 hexadecimal digits";
       })
-      ->type_name("HEX")
       ->group(FlagGroup::kOrigin)
       ->frequent();
   command
-      .add_option("--release", options.release,
+      .add_option("--release N", options.release,
                   "For the link of a name: use this release instead of the last good one; `newest` "
                   "also gets one in its canary stage")
       ->envname(variable_prefix + "RELEASE")
-      ->type_name("N")
       ->transform([](std::string& text) {
         if (text == "newest") text = absl::StrCat(release::kNewestRelease);
         return text.find_first_of("123456789") != std::string::npos
@@ -116,9 +115,8 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
       ->range(1, release::kNewestRelease);
   command
       .add_option(
-          "--header", options.headers,
+          "--header HEADER", options.headers,
           "Send the header 'NAME: VALUE' to the URL's host; @FILE sends each line of a file")
-      ->type_name("HEADER")
       ->group(FlagGroup::kOrigin);
   command
       .add_flag("--no-sign-request", options.is_anonymous,

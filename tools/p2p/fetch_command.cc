@@ -437,9 +437,8 @@ FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
       ->frequent();
   command
       .add_option(
-          "--max-delete", options.placement.max_deletes,
+          "--max-delete N", options.placement.max_deletes,
           "With --delete: fail, and change nothing, if more files and folders would be deleted")
-      ->type_name("N")
       ->range(0, UINT32_MAX)
       ->group(FlagGroup::kUpdate);
   command.add_flag("--dry-run", options.dry_run, "With --update: only list what would change")
@@ -461,9 +460,8 @@ FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
 }
 
 void add_fetch(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<FetchOptions>();
-  CommandSpec* command =
-      app.add_subcommand("fetch", "Download a file or folder by its link or URL");
+  const auto [command, options] =
+      add_command(app, run, "fetch", fetch, "Download a file or folder by its link or URL");
   command
       ->add_option(
           "LINK", options->source.text,
@@ -472,15 +470,13 @@ void add_fetch(CommandSpec& app, Run& run) {
           "name or id from `p2p list`; or - or @/PATH to read a link or URL from stdin or a file")
       ->required()
       ->envname("P2P_LINK");
-  add_file_option(*command, "-o,--output", options->output,
+  add_flag_option(*command, "-o,--output PATH", options->output,
                   "Where to write: a new name, FOLDER/ to write into a folder, or - for stdout. "
-                  "The content's name by default")
-      ->type_name("PATH");
+                  "The content's name by default");
   add_source_options(*command, options->source, "P2P_");
   add_flag_option(
-      *command, "--from", options->older,
+      *command, "--from PATH", options->older,
       "Reuse data from an older version on this disk, which may be the target of --overwrite")
-      ->type_name("PATH")
       ->group(FlagGroup::kUpdate);
   add_part_options(*command, options->part,
                    "Fetch only the files that match this .gitignore pattern, like '*.json' or "
@@ -489,8 +485,7 @@ void add_fetch(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--linger", options->linger_seconds,
                   "Keep seeding for this long after the fetch, like 5m; by default 2s if peers are "
                   "still downloading")
-      ->transform(seconds_from(0))
-      ->type_name("TIME");
+      ->time(seconds_from(0));
   add_stall_timeout_option(
       *command, options->timeout_seconds,
       "Fail if no peer has the missing data for this long, like 5m; 0 waits forever. If given, an "
@@ -498,16 +493,14 @@ void add_fetch(CommandSpec& app, Run& run) {
   add_network_options(*command, *options);
   add_origin_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");
-  command->add_flag("--store-only", options->store_only, "Fetch only into the agent's store")
-      ->envname("P2P_STORE_ONLY")
+  add_flag_option(*command, "--store-only", options->store_only,
+                  "Fetch only into the agent's store")
       ->group(FlagGroup::kAgent);
-  command
-      ->add_flag("--detach", options->detach,
-                 "Return at once, and let the agent fetch into its store, also across restarts")
-      ->envname("P2P_DETACH")
+  add_flag_option(*command, "--detach", options->detach,
+                  "Return at once, and let the agent fetch into its store, also across restarts")
       ->group(FlagGroup::kAgent);
-  command->add_flag("--pin", options->pin, "Protect the content from eviction until `p2p unpin`")
-      ->envname("P2P_PIN")
+  add_flag_option(*command, "--pin", options->pin,
+                  "Protect the content from eviction until `p2p unpin`")
       ->group(FlagGroup::kAgent);
   add_copy_option(*command, options->copy, true);
   add_write_options(*command, *options)->envname("P2P_OVERWRITE");
@@ -517,7 +510,6 @@ void add_fetch(CommandSpec& app, Run& run) {
       "  p2p fetch 'p2p://...#...' -o /srv/app --update --delete\n"
       "  p2p fetch s3://models/llama/ --only '*.json' -o llama\n"
       "  p2p fetch @/run/grant --agent tcp://node:7950    with a link from `p2p grant`");
-  command->callback([options, &run] { run = body_of(options, fetch); });
 }
 
 }  // namespace p2p::cli

@@ -192,9 +192,9 @@ Result<int> replicate(const ReplicateOptions& given) {
 }  // namespace
 
 void add_replicate(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<ReplicateOptions>();
-  CommandSpec* command = app.add_subcommand(
-      "replicate", "Keep replicas of a content on agents, and replace lost ones");
+  const auto [command, options] =
+      add_command(app, run, "replicate", replicate,
+                  "Keep replicas of a content on agents, and replace lost ones");
   command
       ->add_option("SOURCE", options->source.text,
                    "A link; an https://, s3://, gs://, az:// or hf:// URL; an image with its tag; "
@@ -203,40 +203,24 @@ void add_replicate(CommandSpec& app, Run& run) {
   add_copies_option(*command, options->copies,
                     "Number of replicas. all: one on every agent with --replica-space, including "
                     "future ones. 0: withdraw the request");
-  command->add_option("--zone", options->only_zone, "Place the replicas only in this zone")
-      ->envname("P2P_REPLICATE_ZONE")
-      ->type_name("ZONE")
+  add_own_option(*command, "--zone ZONE", &options->only_zone,
+                 "Place the replicas only in this zone")
       ->group(FlagGroup::kReplicas);
-  command->add_flag("--wait", options->wait, "Wait until all replicas are on disk")
-      ->envname("P2P_REPLICATE_WAIT");
+  add_own_option(*command, "--wait", &options->wait, "Wait until all replicas are on disk");
   add_copies_time_options(*command, options->copies);
   add_operator_key_option(*command, *options);
-  command
-      ->add_flag("--purge", options->purge,
+  add_own_option(*command, "--purge", &options->purge,
                  "With --copies 0: also withdraw the requests of all owners, and evict the content "
                  "from every agent once it is neither pinned nor in use")
-      ->envname("P2P_REPLICATE_PURGE")
       ->group(FlagGroup::kReplicas);
   add_source_options(*command, options->source, "P2P_REPLICATE_");
-  command
-      ->add_option("--only", options->part.only,
-                   "For a folder in S3 or a hub: replicate only the matching files")
-      ->envname("P2P_REPLICATE_ONLY")
-      ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection)
-      ->frequent();
-  command
-      ->add_option("--except", options->part.except,
-                   "For a folder in S3 or a hub: skip the matching files")
-      ->envname("P2P_REPLICATE_EXCEPT")
-      ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection)
-      ->frequent();
+  add_part_options(*command, options->part,
+                   "For a folder in S3 or a hub: replicate only the matching files",
+                   "For a folder in S3 or a hub: skip the matching files", Variables::kOwn);
   add_platform_option(*command, options->image.platforms, "P2P_REPLICATE_PLATFORM");
-  add_list_option(*command, "--registry", options->image.registries,
+  add_list_option(*command, "--registry HOST=URL", options->image.registries,
                   "For an image: the URL of a registry that uses plain HTTP or is reached "
                   "elsewhere; the agent's --registry by default")
-      ->type_name("HOST=URL")
       ->group(FlagGroup::kOrigin);
   add_network_options(*command, *options, WithZone::kNo);
   add_origin_options(*command, *options);
@@ -246,7 +230,6 @@ void add_replicate(CommandSpec& app, Run& run) {
       "  p2p replicate s3://models/llama/ --copies all --zone gpu --wait\n"
       "  p2p replicate ghcr.io/org/app:v1 --copies all --platform linux/arm64\n"
       "  p2p replicate debian:12 --copies 0 --purge");
-  command->callback([options, &run] { run = body_of(options, replicate); });
 }
 
 }  // namespace p2p::cli
