@@ -27,6 +27,16 @@ struct Finding {
 };
 using Findings = std::vector<Finding>;
 
+// Makes the findings of one check about one subject.
+struct FindingMaker {
+  std::string check, subject = {};
+
+  Finding operator()(Level level, const char* cause, const std::string& message,
+                     const std::string& advice = "") const {
+    return {check, level, cause, subject, message, advice};
+  }
+};
+
 void append(Findings& findings, const Findings& more);
 // Sorts by check, in the order in which a cause explains later findings.
 void sort_findings(Findings& findings);

@@ -77,10 +77,7 @@ std::uint64_t probe_disk(const std::filesystem::path& path, DiskFacts& facts) {
 HttpFacts probe_http(const std::string& user, bool is_needed, const std::string& mirror,
                      Duration timeout, const std::stop_token& stop) {
   HttpFacts facts{is_needed, user};
-  origin::ClientOptions options;
-  options.connect_time = options.stall_time = timeout;
-  options.uses_proxies = false;
-  origin::Client client(options);
+  origin::Client client({.connect_time = timeout, .stall_time = timeout, .uses_proxies = false});
   if (const Status loaded = client.load(); !loaded) facts.library_failure = loaded.error().message;
   // A response of any status shows that the server is there.
   const auto failure_of = [&](const std::string& url) {
@@ -113,9 +110,7 @@ HttpFacts probe_http(const std::string& user, bool is_needed, const std::string&
 std::string probe_route(const std::string& server, bool only_by_proxy, Duration timeout,
                         const std::stop_token& stop) {
   if (only_by_proxy && !origin::has_proxy_variable()) return "";
-  origin::ClientOptions options;
-  options.connect_time = options.stall_time = timeout;
-  origin::Client client(options);
+  origin::Client client({.connect_time = timeout, .stall_time = timeout});
   const auto response =
       client.open({.url = server, .head = true, .follows_redirects = false}, stop);
   // A fetch brings its caller's certificates, so a rejected one still shows that the route works.

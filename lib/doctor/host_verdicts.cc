@@ -45,10 +45,7 @@ Finding judge_libcurl(const HttpFacts& facts) {
 
 Finding judge_agent(const AgentFacts& facts) {
   using enum AgentFacts::State;
-  const auto finding = [&](Level level, const char* cause, const std::string& message,
-                           const std::string& advice = "") {
-    return Finding{"agent", level, cause, facts.socket, message, advice};
-  };
+  const FindingMaker finding{"agent", facts.socket};
   const std::string agent = "the agent at " + facts.socket;
   switch (facts.state) {
     case kRunning:
@@ -94,15 +91,14 @@ Finding judge_config(const std::string& file, const RestartSettings& in_file,
   for (const auto& [name, value] : in_file)
     if (const auto used = running.find(name); used != running.end() && used->second != value)
       changed.push_back(name);
+  const FindingMaker finding{"config", file};
   if (changed.empty())
-    return {"config", Level::kOk, "", file, file + " is a valid configuration of the agent"};
-  return {"config",
-          Level::kWarning,
-          "needs_restart",
-          file,
-          absl::StrCat(file, " differs from the running agent in ", absl::StrJoin(changed, ", "),
-                       "; the other checks use the agent's old settings"),
-          "restart the agent: `systemctl restart p2p-agent`"};
+    return finding(Level::kOk, "", file + " is a valid configuration of the agent");
+  return finding(
+      Level::kWarning, "needs_restart",
+      absl::StrCat(file, " differs from the running agent in ", absl::StrJoin(changed, ", "),
+                   "; the other checks use the agent's old settings"),
+      "restart the agent: `systemctl restart p2p-agent`");
 }
 
 Findings judge_key(const KeyFacts& facts) {
@@ -192,27 +188,25 @@ Finding judge_disk(const DiskFacts& facts) {
 }
 
 Finding judge_space(const DiskFacts& facts, std::uint64_t bytes, std::uint64_t present_bytes) {
+  const FindingMaker finding{"space", facts.path};
   const std::string size = "the source has " + format_bytes(bytes);
   const std::uint64_t missing = bytes - std::min(bytes, present_bytes);
   if (missing > 0 && facts.max_bytes > 0 && facts.fixed_bytes + bytes > facts.max_bytes)
-    return {"space",
-            Level::kProblem,
-            "max_size",
-            facts.path,
-            absl::StrCat(size, ", but the agent's --max-size is ", format_bytes(facts.max_bytes),
-                         ", of which ", format_bytes(facts.fixed_bytes), " are pinned or in use"),
-            "raise --max-size, `p2p unpin` a content, or fetch with --no-agent"};
+    return finding(
+        Level::kProblem, "max_size",
+        absl::StrCat(size, ", but the agent's --max-size is ", format_bytes(facts.max_bytes),
+                     ", of which ", format_bytes(facts.fixed_bytes), " are pinned or in use"),
+        "raise --max-size, `p2p unpin` a content, or fetch with --no-agent");
   if (facts.free_bytes && missing > *facts.free_bytes + facts.evictable_bytes)
-    return {"space",
-            facts.is_store ? Level::kProblem : Level::kWarning,
-            "full",
-            facts.path,
-            absl::StrCat(size, ", but the disk of ", facts.path, " has room for only ",
-                         format_bytes(*facts.free_bytes + facts.evictable_bytes + present_bytes)),
-            "free some space, or fetch a part by --only"};
-  return {"space", Level::kOk, "", facts.path,
-          absl::StrCat(size, missing == 0 ? ", and needs no more room in " : ", and fits into ",
-                       facts.path)};
+    return finding(
+        facts.is_store ? Level::kProblem : Level::kWarning, "full",
+        absl::StrCat(size, ", but the disk of ", facts.path, " has room for only ",
+                     format_bytes(*facts.free_bytes + facts.evictable_bytes + present_bytes)),
+        "free some space, or fetch a part by --only");
+  return finding(
+      Level::kOk, "",
+      absl::StrCat(size, missing == 0 ? ", and needs no more room in " : ", and fits into ",
+                   facts.path));
 }
 
 Findings judge_http(const HttpFacts& facts) {

@@ -244,19 +244,6 @@ class NoStore : public ChunkReader, public ChunkWriter {
   static Error refusal() { return {ErrorCode::kIo, "the probe stores no data"}; }
 };
 
-// Returns false if the content has no chunk to request.
-bool start_requests(node::SwarmSession& session, const std::shared_ptr<const Manifest>& manifest,
-                    Bytes encoded, const Bitfield& zeros) {
-  if (zeros.all()) return false;
-  Bitfield wanted(zeros.size(), true);
-  wanted -= zeros;
-  const auto store = std::make_shared<NoStore>();
-  session.start(std::make_shared<net::ContentIo>(
-                    net::ContentIo{manifest, manifest->layout(), store, store, std::move(encoded)}),
-                Bitfield(zeros.size()), zeros.none() ? Bitfield() : wanted);
-  return true;
-}
-
 // Tests whether peers can send a content's data. A seeder whose files are gone still announces the
 // content and sends its manifest, so only a request for a chunk shows the fault.
 //
@@ -298,7 +285,13 @@ Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Key
     const auto manifest = std::make_shared<const Manifest>(*std::move(decoded));
     const Bitfield zeros = zero_chunks(*manifest);
     facts.bytes = manifest->layout().total_bytes - bytes_of_chunks(manifest->layout(), zeros);
-    if (start_requests(session, manifest, std::move(encoded), zeros)) {
+    if (!zeros.all()) {  // or there is no chunk to request
+      Bitfield wanted(zeros.size(), true);
+      wanted -= zeros;
+      const auto store = std::make_shared<NoStore>();
+      session.start(std::make_shared<net::ContentIo>(net::ContentIo{
+                        manifest, manifest->layout(), store, store, std::move(encoded)}),
+                    Bitfield(zeros.size()), zeros.none() ? Bitfield() : wanted);
       const auto has_source = [&] { return session.swarm().has_useful_neighbour(); };
       P2P_TRY(loop.run_until(
           deadline, [&] { return facts.has_chunk || (have_all_answered() && !has_source()); }));

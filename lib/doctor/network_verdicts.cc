@@ -20,16 +20,17 @@ constexpr const char* kCompareKeys =
 constexpr const char* kNeedKey =
     "run this as a user who may use the agent or read the key, with --cluster-key FILE if need be";
 
+// Makes the problems of the host at `address`. Their messages begin with its role and address.
+auto problems_of(const std::string& role, const std::string& address) {
+  return [=](const char* cause, const std::string& what, const std::string& advice) {
+    return FindingMaker{role, address}(Level::kProblem, cause,
+                                       StrCat(role, " ", address, " ", what), advice);
+  };
+}
+
 // `role` is "tracker", "member", "seeder" or "peer". The caller sets the check.
 Finding describe(const Contact& contact, const std::string& role, KeyState key) {
-  const auto finding = [&](const char* cause, const std::string& what, const std::string& advice) {
-    return Finding{role,
-                   Level::kProblem,
-                   cause,
-                   contact.address,
-                   StrCat(role, " ", contact.address, " ", what),
-                   advice};
-  };
+  const auto finding = problems_of(role, contact.address);
   switch (contact.outcome) {
     case Outcome::kOk:
       break;
@@ -90,18 +91,13 @@ Findings judge_trackers(const std::vector<Contact>& trackers, KeyState key, bool
 }
 
 Finding judge_join(const NetworkFacts::Join& join, KeyState key) {
-  const Contact contact{join.address, Outcome::kUnresolved, "name lookup failed"};
-  const auto finding = [&](const char* cause, const char* what, const char* advice) {
-    return Finding{
-        "member", Level::kProblem, cause, join.address, StrCat("member ", join.address, " ", what),
-        advice};
-  };
+  const auto finding = problems_of("member", join.address);
   switch (join.state) {
     case JoinState::kAlive:
     case JoinState::kSelf:
       break;
     case JoinState::kUnresolved:
-      return describe(contact, "member", key);
+      return describe({join.address, Outcome::kUnresolved, "name lookup failed"}, "member", key);
     case JoinState::kRefused:
       return finding("refused", "is not running: nothing listens at this UDP port",
                      "start it, or check that --join has the port of its --gossip");
@@ -144,12 +140,9 @@ Findings judge_members(const NetworkFacts& facts) {
     if (facts.live_members > 0 || any_ok(facts.trackers)) soften(finding);
     // Such an address may be a load balancer, or a member's second interface.
     if (facts.live_members > 0 && join.state == JoinState::kSilent)
-      finding = {"member",
-                 Level::kUnknown,
-                 "unlisted",
-                 join.address,
-                 StrCat("the cluster lists no member at ", join.address),
-                 "unless it is a load balancer, compare it with `p2p members`"};
+      finding = FindingMaker{"member", join.address}(
+          Level::kUnknown, "unlisted", StrCat("the cluster lists no member at ", join.address),
+          "unless it is a load balancer, compare it with `p2p members`");
   }
   for (const Contact& member : facts.members) {
     if (member.is_ok()) continue;
@@ -180,12 +173,10 @@ std::optional<Finding> judge_loopback(const NetworkFacts& facts,
       (!is_cluster_elsewhere && !owners.empty()))
     return std::nullopt;
   const std::string address = facts.listen->to_string();
-  return Finding{"inbound",
-                 is_cluster_elsewhere ? Level::kProblem : Level::kWarning,
-                 "loopback",
-                 address,
-                 StrCat("p2p listens at ", address, ", which other hosts cannot reach"),
-                 StrCat("listen on all addresses: --listen :", facts.listen->port)};
+  return FindingMaker{"inbound", address}(
+      is_cluster_elsewhere ? Level::kProblem : Level::kWarning, "loopback",
+      StrCat("p2p listens at ", address, ", which other hosts cannot reach"),
+      StrCat("listen on all addresses: --listen :", facts.listen->port));
 }
 
 // This host reaches each address of its own, so that proves nothing about other hosts. A name may
@@ -197,6 +188,7 @@ std::optional<Finding> judge_untested_advertise(const NetworkFacts& facts,
       }))
     return std::nullopt;
   const std::string& address = facts.advertised.front().address;
+  const FindingMaker finding{"inbound", address};
   const Contact* witness = nullptr;
   bool is_cluster_elsewhere = false;
   for (const Contact& owner : owners) {
@@ -208,31 +200,22 @@ std::optional<Finding> judge_untested_advertise(const NetworkFacts& facts,
     witness = &owner;
   }
   if (is_cluster_elsewhere && std::ranges::all_of(facts.advertised, &Contact::is_loopback))
-    return Finding{"inbound",
-                   Level::kWarning,
-                   "wrong_advertise",
-                   address,
+    return finding(Level::kWarning, "wrong_advertise",
                    StrCat("--advertise is ", address, ", which other hosts cannot reach"),
-                   "set --advertise to an address that they can reach, or remove it"};
+                   "set --advertise to an address that they can reach, or remove it");
   if (witness == nullptr) return std::nullopt;
-  return Finding{
-      "inbound",
-      Level::kWarning,
-      "other_address",
-      address,
+  return finding(
+      Level::kWarning, "other_address",
       StrCat("--advertise is ", address, ", but ", witness->address,
              " sees and tested this host at ", witness->connect_back->dialled.to_string()),
       "unless peers use another network, correct or remove --advertise; to test it, seed "
-      "a file here and run `p2p doctor LINK` on another host"};
+      "a file here and run `p2p doctor LINK` on another host");
 }
 
 Finding judge_connect_back(const NetworkFacts& facts, const Contact& owner) {
   const Contact::ConnectBack& test = *owner.connect_back;
   const std::string target = test.dialled.to_string();
-  const auto finding = [&](Level level, const char* cause, const std::string& message,
-                           const std::string& advice) {
-    return Finding{"inbound", level, cause, target, message, advice};
-  };
+  const FindingMaker finding{"inbound", target};
   const std::string success = StrCat(owner.address, " connected to this host at ", target);
   if (test.reached && !owner.is_local) return finding(Level::kOk, "", success, "");
   if (test.reached)
@@ -375,10 +358,7 @@ Finding judge_unreachable_peers(const SwarmFacts& facts) {
 }
 
 Finding judge_peers(const SwarmFacts& facts) {
-  const auto finding = [](Level level, const char* cause, const std::string& message,
-                          const std::string& advice = "") {
-    return Finding{"peers", level, cause, "", message, advice};
-  };
+  const FindingMaker finding{"peers"};
   if (facts.key == KeyState::kUnavailable && !facts.has_link_secret)
     return finding(Level::kUnknown, "key_missing", "the lookup of peers may need a cluster key",
                    kNeedKey);
@@ -486,12 +466,10 @@ void judge_manifest(Findings& of_swarm, const std::string& failure) {
       soften(finding);
       finding.message += "; a peer connected to this host instead";
     } else if (finding.cause != "peers_unreachable" && !failure.empty()) {
-      finding = {"peers",
-                 Level::kProblem,
-                 "not_served",
-                 "",
-                 "peers accept the connection, but none sent the content's manifest: " + failure,
-                 "check `p2p list` on the seeder, or seed the content again"};
+      finding = FindingMaker{"peers"}(
+          Level::kProblem, "not_served",
+          "peers accept the connection, but none sent the content's manifest: " + failure,
+          "check `p2p list` on the seeder, or seed the content again");
     }
   }
 }

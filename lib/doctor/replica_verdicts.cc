@@ -21,17 +21,15 @@ void append_some(Findings& findings, Findings more, const char* what, const char
 }
 
 Finding judge_short_request(const agent::RequestRow& request) {
-  const std::string name = request.name, reason = request.reason;
-  const auto complete = request.complete;
   const bool is_unavailable =
-      complete == 0 && (request.fetching == 0 || request.state == "no-source");
-  return {"replicas",
-          is_unavailable ? Level::kProblem : Level::kWarning,
-          is_unavailable ? "unavailable" : "missing_copies",
-          name,
-          absl::StrCat(name, " has ", complete, " of ", counted(request.wanted, "copy", "copies"),
-                       " for ", request.owner, reason.empty() ? "" : ": ", reason),
-          "see `p2p replicas` and `p2p hosts`"};
+      request.complete == 0 && (request.fetching == 0 || request.state == "no-source");
+  return FindingMaker{"replicas", request.name}(
+      is_unavailable ? Level::kProblem : Level::kWarning,
+      is_unavailable ? "unavailable" : "missing_copies",
+      absl::StrCat(request.name, " has ", request.complete, " of ",
+                   counted(request.wanted, "copy", "copies"), " for ", request.owner,
+                   request.reason.empty() ? "" : ": ", request.reason),
+      "see `p2p replicas` and `p2p hosts`");
 }
 
 Findings judge_planners(const std::vector<agent::ClusterSummary::Planner>& planners) {
@@ -76,12 +74,9 @@ Findings judge_replicas(const agent::ClusterListing& listing) {
 }
 
 Finding judge_no_planner(const std::string& why) {
-  return {"replicas",
-          Level::kProblem,
-          "no_planner",
-          "",
-          "lost replicas are not replaced, since " + why,
-          "start or upgrade a tracker or member that has the cluster key"};
+  return FindingMaker{"replicas"}(Level::kProblem, "no_planner",
+                                  "lost replicas are not replaced, since " + why,
+                                  "start or upgrade a tracker or member that has the cluster key");
 }
 
 }  // namespace p2p::doctor
