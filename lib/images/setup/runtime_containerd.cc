@@ -33,6 +33,7 @@ struct ConfigFile {
   std::string plugin;
   KeyPath registry() const { return {"plugins", plugin, "registry"}; }
   KeyPath registry_key(const char* name) const { return {"plugins", plugin, "registry", name}; }
+  std::string config_path() const { return toml.text_at(registry_key("config_path")); }
 };
 
 struct Config {
@@ -142,9 +143,7 @@ Result<Config> read_config(RuntimeFiles& files, const fs::path& main_file) {
   for (std::size_t i = 0; i < config.files.size(); ++i) {
     const ConfigFile& file = config.files[i];
     if (!file.toml.at({"plugins", file.plugin}).is_null()) config.deciding = i;
-    const KeyPath key = file.registry_key("config_path");
-    if (const std::string value = file.toml.text_at(key); !value.empty())
-      config.config_path = value;
+    if (!file.config_path().empty()) config.config_path = file.config_path();
   }
   return config;
 }
@@ -189,14 +188,21 @@ std::vector<fs::path> roots_of(const Config& config) {
   return roots;
 }
 
+// The text with `line` in place of the line `number`, which stays in a comment for --undo.
+std::string with_replaced_line(const TomlText& toml, std::size_t number, const std::string& line) {
+  const std::string& old = toml.lines()[number - 1];
+  const std::string indent = old.substr(0, old.find_first_not_of(" \t"));
+  return toml.with(number - 1, number,
+                   {indent + std::string(kReplacedMark) + toml.line(number - 1), indent + line});
+}
+
 // Sets config_path in the file that decides.
 Status set_config_path(RuntimeFiles& files, const Config& config, const std::string& value) {
   const fs::path path = config.decides().path;
   // A file that says nothing may get the version that all of containerd 1.3 to 2.3 read.
   if (config.files[0].toml.tree().empty()) {
     const TomlText& toml = config.files[0].toml;
-    nlohmann::json expected;
-    expected["version"] = 2;
+    const nlohmann::json expected = {{"version", 2}};
     P2P_TRY(replace_toml(
         files, path, toml,
         toml.with_section(toml.lines().size(), {std::string(kSetupMark), "version = 2"}), expected,
@@ -215,24 +221,16 @@ Status set_config_path(RuntimeFiles& files, const Config& config, const std::str
   expected["plugins"][config.decides().plugin]["registry"]["config_path"] = value;
 
   std::string text;
+  const auto same = std::ranges::find(toml.sections(), section, &TomlSection::path);
   if (const std::size_t number = toml.line_of(key); number != 0) {
-    // Its old line stays in a comment, for --undo.
-    const std::string& old = toml.lines()[number - 1];
-    const std::string indent = old.substr(0, old.find_first_not_of(" \t"));
-    text = toml.with(
-        number - 1, number,
-        {absl::StrCat(indent, std::string(kReplacedMark), toml.line(number - 1)), indent + line});
+    text = with_replaced_line(toml, number, line);
+  } else if (same == toml.sections().end()) {
+    text = toml.with_section(toml.lines().size(), {std::string(kSetupMark), header, "  " + line});
   } else {
-    const auto same = std::find_if(toml.sections().begin(), toml.sections().end(),
-                                   [&](const TomlSection& each) { return each.path == section; });
-    if (same == toml.sections().end()) {
-      text = toml.with_section(toml.lines().size(), {std::string(kSetupMark), header, "  " + line});
-    } else {
-      const std::string& above = toml.lines()[same->header];
-      const std::string indent = above.substr(0, above.find('[')) + "  ";
-      text = toml.with(same->header + 1, same->header + 1,
-                       {indent + std::string(kSetupMark), indent + line});
-    }
+    const std::string& above = toml.lines()[same->header];
+    const std::string indent = above.substr(0, above.find('[')) + "  ";
+    text = toml.with(same->header + 1, same->header + 1,
+                     {indent + std::string(kSetupMark), indent + line});
   }
   return replace_toml(files, path, toml, text, expected, toml.line_near(key),
                       absl::StrCat(line, " in ", header));
@@ -307,9 +305,7 @@ Result<std::string> without_ours(TomlText toml) {
       const std::string indent = toml.lines()[i].substr(0, toml.lines()[i].find('#'));
       text = toml.with(i, i + 2, {indent + line.substr(kReplacedMark.size())});
     } else if (line == kSetupMark) {
-      const auto section =
-          std::find_if(toml.sections().begin(), toml.sections().end(),
-                       [&](const TomlSection& each) { return each.header == i + 1; });
+      const auto section = std::ranges::find(toml.sections(), i + 1, &TomlSection::header);
       if (section == toml.sections().end()) {
         // A key: of a section, or with a blank line before it that is ours too.
         const bool is_alone = i > 0 && toml.line(i - 1).empty();
@@ -320,11 +316,10 @@ Result<std::string> without_ours(TomlText toml) {
         // People have added to our section: it is theirs now.
         std::size_t key =
             toml.line_of({section->path[0], section->path[1], section->path[2], "config_path"});
-        text = key == 0 ? toml.with(i, i + 1, {}) : toml.with(key - 1, key, {});
         if (key != 0) {
-          P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
-          text = toml.with(i, i + 1, {});
+          P2P_ASSIGN(toml, TomlText::parse(toml.with(key - 1, key, {}), toml.shown()));
         }
+        text = toml.with(i, i + 1, {});
       }
     } else {
       ++i;
@@ -402,13 +397,10 @@ Status add_endpoint(RuntimeFiles& files, const ConfigFile& file, const std::stri
   std::string text =
       toml.with_section(toml.lines().size(), {std::string(kSetupMark), header, "  " + line});
   if (number != 0) {
-    // Only the first line of the list changes, and stays in a comment for --undo.
-    const std::string& whole = toml.lines()[number - 1];
-    const std::string indent = whole.substr(0, whole.find_first_not_of(" \t"));
+    // Only the first line of the list changes.
     std::string first = toml.line(number - 1);
-    const std::string comment = indent + std::string(kReplacedMark) + first;
-    text = toml.with(number - 1, number,
-                     {comment, indent + first.insert(first.find('[') + 1, toml_quoted(url) + ",")});
+    first.insert(first.find('[') + 1, toml_quoted(url) + ",");
+    text = with_replaced_line(toml, number, first);
   }
   return replace_toml(files, file.path, toml, text, expected, toml.line_near(key_of(registry)),
                       absl::StrCat(line, " in ", header));
@@ -491,12 +483,11 @@ Result<std::vector<fs::path>> prepare_roots(RuntimeFiles& files, const Config& c
                                        "nerdctl and `ctr --hosts-dir` will use the mirror"));
   if (config.config_path.empty()) return enable_hosts(files, config, setup, notes);
   // Whether the settings of other files count depends on containerd's version.
-  const KeyPath key = config.decides().registry_key("config_path");
-  if (!is_disabled(config) && !config.decides().toml.text_at(key).empty())
+  if (!is_disabled(config) && !config.decides().config_path().empty())
     P2P_TRY(check_for_conflicts({{config.decides()}, 0, config.config_path}));
   const std::vector<fs::path> roots = roots_of(config);
   // In containerd 1, a drop-in file such as NVIDIA's replaces the whole table of the plugin.
-  if (config.decides().toml.text_at(key).empty() && config.decides().plugin != plugin_of(3) &&
+  if (config.decides().config_path().empty() && config.decides().plugin != plugin_of(3) &&
       config.running_major != 2 && !is_disabled(config) && !config.is_generated()) {
     P2P_TRY(check_for_conflicts({{config.decides()}, 0, config.config_path}));
     P2P_ASSIGN(const std::string obstacle, dormant_tls_exception(files, roots[0], setup));
@@ -597,13 +588,12 @@ void add_facts(const Config& config, ContainerdFacts& facts) {
     if (const std::string text = file.toml.with(0, 0, {});
         text.find(kSetupMark) != text.npos || text.find(kReplacedMark) != text.npos)
       facts.edited_files.push_back(file.path);
-    KeyPath key = file.registry_key("configs");
-    if (const nlohmann::json& configs = file.toml.at(key); configs.is_object())
+    if (const nlohmann::json& configs = file.toml.at(file.registry_key("configs"));
+        configs.is_object())
       for (const auto& [registry, settings] : configs.items())
         if (settings.is_object() && settings.contains("auth"))
           facts.credentials.push_back(registry);
-    key.back() = "auths";
-    if (const nlohmann::json& auths = file.toml.at(key); auths.is_object())
+    if (const nlohmann::json& auths = file.toml.at(file.registry_key("auths")); auths.is_object())
       for (const auto& [registry, settings] : auths.items()) facts.credentials.push_back(registry);
   }
 }

@@ -133,16 +133,11 @@ std::vector<Member> members_of(std::string_view text) {
   std::vector<Member> members;
   std::size_t at = skip_blanks(text, text.find('{') + 1);
   while (at < text.size() && text[at] == '"') {
-    Member member;
-    member.begin = at;
-    at = end_of_text(text, at);
-    member.key =
-        parse_trusted_json(text.substr(member.begin, at - member.begin)).get<std::string>();
-    at = skip_blanks(text, text.find(':', at) + 1);
-    member.value = at;
-    at = member.end = end_of_value(text, at);
-    members.push_back(std::move(member));
-    at = skip_blanks(text, at);
+    const std::size_t key_end = end_of_text(text, at);
+    const std::size_t value = skip_blanks(text, text.find(':', key_end) + 1);
+    members.push_back({parse_trusted_json(text.substr(at, key_end - at)).get<std::string>(), at,
+                       value, end_of_value(text, value)});
+    at = skip_blanks(text, members.back().end);
     if (at < text.size() && text[at] == ',') at = skip_blanks(text, at + 1);
   }
   return members;
@@ -368,8 +363,7 @@ Result<std::string> insecure_setting_of(RuntimeFiles& files, const std::string& 
 
 Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup) {
   RuntimeNotes notes;
-  const bool has_hub =
-      std::find(setup.registries.begin(), setup.registries.end(), kHub) != setup.registries.end();
+  const bool has_hub = std::ranges::count(setup.registries, kHub) > 0;
   const fs::path hub_folder = hosts_folder_of(files, {kDockerHostsRoot}, kHub);
   P2P_ASSIGN(const std::string restriction, restriction_in(files, hub_folder, kHub, setup));
   if (has_hub ? !restriction.empty() : setup.prunes) {

@@ -101,12 +101,6 @@ struct Prepared {
   bool is_applied() const { return staged ? staged->is_committed() : is_removed; }
 };
 
-void drop(std::vector<Prepared>& prepared, const std::vector<fs::path>& made) {
-  prepared.clear();
-  // Those below come last. Only what is empty goes.
-  for (auto folder = made.rbegin(); folder != made.rend(); ++folder) rmdir(folder->c_str());
-}
-
 // ---- what differs ----
 
 // For each line of `before` and `after`: does the other have it too, in the same order?
@@ -156,16 +150,12 @@ std::vector<ShownLine> shown_lines(const std::vector<std::string>& before,
   const Kept kept = longest_common(before, after);
   std::vector<ShownLine> lines;
   for (std::size_t i = 0, j = 0; i < before.size() || j < after.size();) {
-    if (i < before.size() && !kept.before[i]) {
-      lines.push_back({'-', before[i], i, j});
-      ++i;
-    } else if (j < after.size() && !kept.after[j]) {
-      lines.push_back({'+', after[j], i, j});
-      ++j;
-    } else {
-      lines.push_back({' ', before[i], i, j});
-      ++i, ++j;
-    }
+    const char mark = i < before.size() && !kept.before[i] ? '-'
+                      : j < after.size() && !kept.after[j] ? '+'
+                                                           : ' ';
+    lines.push_back({mark, mark == '+' ? after[j] : before[i], i, j});
+    i += mark != '+';
+    j += mark != '-';
   }
   return lines;
 }
@@ -319,21 +309,15 @@ Status RuntimeFiles::restore_backups() {
 }
 
 void RuntimeFiles::replace(const fs::path& path, std::string text) {
-  const auto place = place_of(path);
-  P2P_CHECK(place.has_value());
-  files_[*place].after = std::move(text);
+  files_[place_of(path).value()].after = std::move(text);
 }
 
 void RuntimeFiles::skip_backup(const fs::path& path) {
-  const auto place = place_of(path);
-  P2P_CHECK(place.has_value());
-  files_[*place].is_restored = true;
+  files_[place_of(path).value()].is_restored = true;
 }
 
 void RuntimeFiles::remove(const fs::path& path, Removal removal) {
-  const auto place = place_of(path);
-  P2P_CHECK(place.has_value());
-  File& file = files_[*place];
+  File& file = files_[place_of(path).value()];
   file.after.reset();
   file.removal = removal;
 }
@@ -348,7 +332,8 @@ std::vector<RuntimeFiles::Change> RuntimeFiles::changes() const {
 Status RuntimeFiles::write(std::vector<std::string>& backups) const {
   std::vector<Prepared> prepared;
   std::vector<fs::path> made;
-  const Status ready = [&]() -> Status {
+  std::string done;
+  const Status written = [&]() -> Status {
     for (const Change& change : changes()) {
       P2P_TRY(make_folders(change.path.parent_path(), made));
       if (change.before) {
@@ -377,25 +362,20 @@ Status RuntimeFiles::write(std::vector<std::string>& backups) const {
         prepared.push_back({{}, change.path, change.removal == Removal::kWithFolder});
       }
     }
+    for (Prepared& each : prepared) {
+      const Status applied = each.apply();
+      if (each.is_applied()) absl::StrAppend(&done, " ", each.path.string());
+      P2P_TRY(applied);
+    }
     return {};
   }();
-  if (!ready) {
-    drop(prepared, made);
-    return ready.error().reworded(
-        absl::StrCat(ready.error().message, "; no configuration was changed"));
-  }
-  std::string done;
-  for (Prepared& each : prepared) {
-    const Status applied = each.apply();
-    if (each.is_applied()) absl::StrAppend(&done, " ", each.path.string());
-    if (!applied) {
-      const Error& error = applied.error();
-      drop(prepared, made);
-      return error.reworded(done.empty() ? error.message + "; no configuration was changed"
-                                         : error.message + "; already changed:" + done);
-    }
-  }
-  return {};
+  if (written) return {};
+  prepared.clear();
+  // Those below come last. Only what is empty goes.
+  for (auto folder = made.rbegin(); folder != made.rend(); ++folder) rmdir(folder->c_str());
+  return written.error().reworded(written.error().message + (done.empty()
+                                                                 ? "; no configuration was changed"
+                                                                 : "; already changed:" + done));
 }
 
 std::vector<std::string> lines_with_ends(std::string_view text) {

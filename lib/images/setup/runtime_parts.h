@@ -33,7 +33,7 @@ struct ContainerdFacts {
 Result<ContainerdFacts> containerd_facts(RuntimeFiles& files, const MirrorSetup& setup);
 
 Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup);
-Result<RuntimeNotes> take_out_of_podman(RuntimeFiles& files);
+Result<RuntimeNotes> take_out_of_podman(RuntimeFiles& files, const MirrorSetup& setup);
 
 inline constexpr const char* kDockerConfig = "/etc/docker/daemon.json";
 inline constexpr const char* kDockerHostsRoot = "/etc/docker/certs.d";

@@ -13,6 +13,15 @@
 namespace p2p::images::setup {
 namespace {
 
+// A prefix without a port matches the host on every port.
+bool prefix_matches(std::string_view prefix, std::string_view name) {
+  constexpr std::string_view kSeparators = ":/@";
+  if (prefix.starts_with("*."))
+    return name.substr(0, name.find_first_of(kSeparators)).ends_with(prefix.substr(1));
+  return name == prefix ||
+         (name.starts_with(prefix) && kSeparators.find(name[prefix.size()]) != kSeparators.npos);
+}
+
 // The policy in the registries.conf files of Podman and CRI-O. Only the entry with the longest
 // matching prefix applies to an image, and a block stops the registry but not its mirrors.
 class PodmanPolicy {
@@ -26,56 +35,41 @@ class PodmanPolicy {
   void add(const std::string& prefix, const Rule& rule) { rules_[prefix] = rule; }
 
   // Both return the reason, or an empty string if no policy is in the way.
-  std::string forbids_mirror(const std::string& prefix, const std::string& location) const;
-  std::string forbids_new_entry(const std::string& registry) const;
+  std::string forbids_mirror(const std::string& prefix, const std::string& location) const {
+    const auto* const of_location = rule_for(location);
+    for (const auto& each : rules_) {
+      // A redirected pull is also subject to the blocks at its destination.
+      const bool applies = each.first == prefix || &each == of_location ||
+                           (prefix != location && prefix_matches(location, each.first));
+      if (applies && each.second.is_blocked)
+        return absl::StrCat(each.second.file, " blocks ", each.first);
+    }
+    return {};
+  }
+
+  std::string forbids_new_entry(const std::string& registry) const {
+    const auto* const found = rule_for(registry);
+    if (found == nullptr) return {};
+    const auto& [prefix, rule] = *found;
+    if (rule.is_blocked) return absl::StrCat(rule.file, " blocks ", prefix);
+    if (!rule.has_settings) return {};
+    return absl::StrCat("a new entry would hide the settings for ", prefix, " in ", rule.file,
+                        "; write a [[registry]] entry for ", registry, " and retry");
+  }
 
  private:
   using Rules = std::map<std::string, Rule>;
-  const Rules::value_type* rule_for(const std::string& name) const;
+  const Rules::value_type* rule_for(const std::string& name) const {
+    const Rules::value_type* longest = nullptr;
+    for (const auto& each : rules_)
+      if (prefix_matches(each.first, name) &&
+          (longest == nullptr || each.first.size() > longest->first.size()))
+        longest = &each;
+    return longest;
+  }
 
   Rules rules_;
 };
-
-// A prefix without a port matches the host on every port.
-bool prefix_matches(std::string_view prefix, std::string_view name) {
-  constexpr std::string_view kSeparators = ":/@";
-  if (prefix.starts_with("*."))
-    return name.substr(0, name.find_first_of(kSeparators)).ends_with(prefix.substr(1));
-  return name == prefix ||
-         (name.starts_with(prefix) && kSeparators.find(name[prefix.size()]) != kSeparators.npos);
-}
-
-const PodmanPolicy::Rules::value_type* PodmanPolicy::rule_for(const std::string& name) const {
-  const Rules::value_type* longest = nullptr;
-  for (const auto& each : rules_)
-    if (prefix_matches(each.first, name) &&
-        (longest == nullptr || each.first.size() > longest->first.size()))
-      longest = &each;
-  return longest;
-}
-
-std::string PodmanPolicy::forbids_mirror(const std::string& prefix,
-                                         const std::string& location) const {
-  const auto* const of_location = rule_for(location);
-  for (const auto& each : rules_) {
-    // A redirected pull is also subject to the blocks at its destination.
-    const bool applies = each.first == prefix || &each == of_location ||
-                         (prefix != location && prefix_matches(location, each.first));
-    if (applies && each.second.is_blocked)
-      return absl::StrCat(each.second.file, " blocks ", each.first);
-  }
-  return {};
-}
-
-std::string PodmanPolicy::forbids_new_entry(const std::string& registry) const {
-  const auto* const found = rule_for(registry);
-  if (found == nullptr) return {};
-  const auto& [prefix, rule] = *found;
-  if (rule.is_blocked) return absl::StrCat(rule.file, " blocks ", prefix);
-  if (!rule.has_settings) return {};
-  return absl::StrCat("a new entry would hide the settings for ", prefix, " in ", rule.file,
-                      "; write a [[registry]] entry for ", registry, " and retry");
-}
 
 namespace fs = std::filesystem;
 
@@ -124,9 +118,7 @@ std::string registry_of(const std::string& place) { return place.substr(0, place
 
 // At the mirror the registry is the beginning of the path, where no port can stand, and no capital.
 bool fits_path(const std::string& place) {
-  const std::string registry = registry_of(place);
-  return std::none_of(registry.begin(), registry.end(),
-                      [](char c) { return c >= 'A' && c <= 'Z'; });
+  return std::ranges::none_of(registry_of(place), [](char c) { return c >= 'A' && c <= 'Z'; });
 }
 
 std::string place_at(const std::string& mirror, const std::string& place) {
@@ -156,10 +148,7 @@ std::vector<std::string> mirror_lines(const std::string& location) {
 }
 
 nlohmann::json mirror_value(const std::string& location) {
-  nlohmann::json mirror;
-  mirror["location"] = location;
-  mirror["insecure"] = true;
-  return mirror;
+  return {{"location", location}, {"insecure", true}};
 }
 
 // Puts the mirror before the other mirrors of an entry.
@@ -369,7 +358,7 @@ Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup
   return notes;
 }
 
-Result<RuntimeNotes> take_out_of_podman(RuntimeFiles& files) {
+Result<RuntimeNotes> take_out_of_podman(RuntimeFiles& files, const MirrorSetup&) {
   P2P_ASSIGN(const std::vector<fs::path> paths, all_files(files));
   for (const fs::path& path : paths) P2P_TRY(take_out_of(files, path));
   return RuntimeNotes();

@@ -16,25 +16,26 @@ namespace fs = std::filesystem;
 // A DNS name has up to 253 characters, and a port five.
 constexpr std::size_t kMaxRegistryBytes = 260;
 
+struct Driver {
+  Runtime runtime;
+  std::string_view name;
+  Result<RuntimeNotes> (*set_up)(RuntimeFiles&, const MirrorSetup&);
+  Result<RuntimeNotes> (*take_out)(RuntimeFiles&, const MirrorSetup&);
+};
+
+const Driver& driver_of(Runtime runtime) {
+  static constexpr Driver kDrivers[] = {
+      {Runtime::kContainerd, "containerd", set_up_containerd, take_out_of_containerd},
+      {Runtime::kPodman, "Podman and CRI-O", set_up_podman, take_out_of_podman},
+      {Runtime::kDocker, "Docker", set_up_docker, take_out_of_docker}};
+  return *std::ranges::find(kDrivers, runtime, &Driver::runtime);
+}
+
 // What shows that a runtime is there, the surest first.
 struct Traces {
   Runtime runtime;
   std::vector<const char*> sockets, programs, folders;
 };
-
-const std::vector<Traces>& all_traces() {
-  static const std::vector<Traces> kTraces = {
-      {Runtime::kContainerd,
-       {"run/containerd/containerd.sock"},
-       {"containerd"},
-       {"etc/containerd", kK3sConfig, kRke2Config}},
-      {Runtime::kPodman,
-       {"run/podman/podman.sock", "run/crio/crio.sock"},
-       {"podman", "crio", "buildah", "skopeo"},
-       {"etc/containers"}},
-      {Runtime::kDocker, {"run/docker.sock"}, {"dockerd"}, {"etc/docker"}}};
-  return kTraces;
-}
 
 std::string trace_of(const Traces& traces, const fs::path& root) {
   std::error_code failure;
@@ -61,21 +62,20 @@ bool is_registry(std::string_view name) {
 
 }  // namespace
 
-std::string_view name_of(Runtime runtime) {
-  switch (runtime) {
-    case Runtime::kContainerd:
-      return "containerd";
-    case Runtime::kPodman:
-      return "Podman and CRI-O";
-    case Runtime::kDocker:
-      return "Docker";
-  }
-  return "";
-}
+std::string_view name_of(Runtime runtime) { return driver_of(runtime).name; }
 
 std::vector<FoundRuntime> find_runtimes(const fs::path& root) {
+  const Traces all[] = {{Runtime::kContainerd,
+                         {"run/containerd/containerd.sock"},
+                         {"containerd"},
+                         {"etc/containerd", kK3sConfig, kRke2Config}},
+                        {Runtime::kPodman,
+                         {"run/podman/podman.sock", "run/crio/crio.sock"},
+                         {"podman", "crio", "buildah", "skopeo"},
+                         {"etc/containers"}},
+                        {Runtime::kDocker, {"run/docker.sock"}, {"dockerd"}, {"etc/docker"}}};
   std::vector<FoundRuntime> found;
-  for (const Traces& traces : all_traces())
+  for (const Traces& traces : all)
     if (std::string trace = trace_of(traces, root); !trace.empty())
       found.push_back({traces.runtime, std::move(trace)});
   return found;
@@ -95,8 +95,7 @@ Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
       return Error{ErrorCode::kUsage,
                    absl::StrCat("invalid registry '", name, "'; write it as in an image name, ",
                                 "like quay.io or registry.example:5000")};
-    if (std::find(setup.registries.begin(), setup.registries.end(), name) == setup.registries.end())
-      setup.registries.push_back(name);
+    if (std::ranges::count(setup.registries, name) == 0) setup.registries.push_back(name);
     if (name != each) setup.urls.emplace(name, each.substr(name.size() + 1));
   }
   if (setup.registries.empty())
@@ -106,28 +105,12 @@ Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
 
 Result<RuntimeNotes> set_up_runtime(Runtime runtime, RuntimeFiles& files,
                                     const MirrorSetup& setup) {
-  switch (runtime) {
-    case Runtime::kContainerd:
-      return set_up_containerd(files, setup);
-    case Runtime::kPodman:
-      return set_up_podman(files, setup);
-    case Runtime::kDocker:
-      return set_up_docker(files, setup);
-  }
-  return RuntimeNotes();
+  return driver_of(runtime).set_up(files, setup);
 }
 
 Result<RuntimeNotes> take_out_of_runtime(Runtime runtime, RuntimeFiles& files,
                                          const MirrorSetup& setup) {
-  switch (runtime) {
-    case Runtime::kContainerd:
-      return take_out_of_containerd(files, setup);
-    case Runtime::kPodman:
-      return take_out_of_podman(files);
-    case Runtime::kDocker:
-      return take_out_of_docker(files, setup);
-  }
-  return RuntimeNotes();
+  return driver_of(runtime).take_out(files, setup);
 }
 
 Result<TomlText> read_toml(RuntimeFiles& files, const fs::path& path) {
