@@ -11,13 +11,9 @@
 namespace p2p::images {
 namespace {
 
-int status_of(const Refused& refused) {
-  return refused.response ? refused.response->answer().status : 0;
-}
-
 // Some registries hide a private repository behind 404, or limit the rate of anonymous requests.
 bool may_need_login(const Refused& refused) {
-  const int status = status_of(refused);
+  const int status = refused.response ? refused.response->answer().status : 0;
   return status == 401 || status == 403 || status == 404 || status == 429;
 }
 
@@ -34,7 +30,7 @@ class Job {
   Result<FetchedImage> run() {
     image_.name = order_.image.to_string();
     image_.resolved = engine::wall_clock_seconds();
-    P2P_ASSIGN(const FoundManifest found, manifest(order_.image));
+    P2P_ASSIGN(const FoundManifest found, ask(&Source::manifest, order_.image));
     image_.digest = found.digest;
     image_.is_remembered = found.is_remembered;
     P2P_TRY(add_parts(found, order_.platforms, 0));
@@ -91,8 +87,6 @@ class Job {
     }
   }
 
-  Result<FoundManifest> manifest(const ImageName& name) { return ask(&Source::manifest, name); }
-
   Status add_parts(const FoundManifest& found, const std::vector<Platform>& platforms, int depth) {
     manifest_bytes_ += kEntryOverheadBytes + found.text->size();
     if (manifest_bytes_ > kMaxKeptManifestBytes)
@@ -128,7 +122,7 @@ class Job {
                    absl::StrCat("the indexes of ", image_.name, " are nested more than ",
                                 kMaxIndexDepth, " levels deep")};
     const auto add = [&](const BlobInfo& entry, const std::vector<Platform>& wanted) -> Status {
-      P2P_ASSIGN(const FoundManifest found, manifest(name_of(entry.digest)));
+      P2P_ASSIGN(const FoundManifest found, ask(&Source::manifest, name_of(entry.digest)));
       return add_parts(found, wanted, depth + 1);
     };
     if (platforms.empty())
@@ -184,7 +178,9 @@ class Job {
     Sha256Hasher hasher;
     const auto on_bytes = [&](ByteView bytes) {
       hasher.update(bytes);
-      if (!part.manifest) add(bytes.size());
+      if (part.manifest) return Status();
+      progress_.bytes += bytes.size();
+      tell(false);
       return Status();
     };
     reader.will_read(0, reader.size());
@@ -203,10 +199,6 @@ class Job {
                                      " cannot be fetched: ", why.message));
   }
 
-  void add(std::uint64_t bytes) {
-    progress_.bytes += bytes;
-    tell(false);
-  }
   void tell(bool always) {
     const Time now = net::Loop::now();
     if (!always && now < told_ + kProgressInterval) return;

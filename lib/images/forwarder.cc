@@ -22,20 +22,17 @@ constexpr std::string_view kOwnResponseHeaders[] = {
     "set-cookie", "alt-svc", "strict-transport-security", "content-security-policy",
     "x-content-type-options"};
 
-http::HttpHeaders end_to_end(const http::HttpHeaders& headers,
-                             std::span<const std::string_view> own) {
+http::HttpHeaders end_to_end(http::HttpHeaders headers, std::span<const std::string_view> own) {
   std::vector<std::string> named;
   for (const auto& [name, value] : headers)
     if (name == "connection")
       for (const absl::string_view option : absl::StrSplit(value, ','))
         named.push_back(absl::AsciiStrToLower(absl::StripAsciiWhitespace(option)));
-  http::HttpHeaders kept;
-  for (const auto& [name, value] : headers)
-    if (std::ranges::count(kHopHeaders, name) + std::ranges::count(own, name) +
-            std::ranges::count(named, name) ==
-        0)
-      kept.emplace_back(name, value);
-  return kept;
+  std::erase_if(headers, [&](const auto& each) {
+    using std::ranges::count;
+    return count(kHopHeaders, each.first) + count(own, each.first) + count(named, each.first) > 0;
+  });
+  return headers;
 }
 
 std::optional<std::uint64_t> body_length(const origin::Answer& answer) {

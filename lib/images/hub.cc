@@ -26,6 +26,8 @@ std::string_view unquoted(std::string_view etag) {
   return etag;
 }
 
+// Sends each request to the presigned `location`, without credentials. Once that has expired,
+// requests go to the hub again.
 class LocationAuthorizer : public origin::Authorizer {
  public:
   explicit LocationAuthorizer(std::string location) : location_(std::move(location)) {}
@@ -358,7 +360,8 @@ void Hub::send_large(Call& call, const HubPath& path, const HubFile& file) {
                   {Wait::kFull, true, file.location},
                   kHubClientTime,
                   true};
-  if (!file.location.empty()) order.blob.origin.authorizer = location_authorizer(file.location);
+  if (!file.location.empty())
+    order.blob.origin.authorizer = std::make_shared<LocationAuthorizer>(file.location);
   const auto refused = forward_short_range(call, file, order)
                            ? std::nullopt
                            : parts_.sender->send(call, std::move(order));
@@ -451,10 +454,6 @@ std::optional<HubFile> large_hub_file(const origin::Answer& answer, http::HttpHe
     return std::nullopt;
   if (answer.status >= 300) file.location = answer.header("location");
   return file;
-}
-
-std::shared_ptr<origin::Authorizer> location_authorizer(std::string location) {
-  return std::make_shared<LocationAuthorizer>(std::move(location));
 }
 
 }  // namespace p2p::images

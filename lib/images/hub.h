@@ -45,10 +45,6 @@ struct HubFile {
 // A hub describes a large file by X-Linked-ETag and X-Linked-Size, mostly in a redirect to its CDN.
 std::optional<HubFile> large_hub_file(const origin::Answer& answer, http::HttpHeaders headers);
 
-// Sends each request to the presigned `location`, without credentials. Once that has expired,
-// requests go to the hub again.
-std::shared_ptr<origin::Authorizer> location_authorizer(std::string location);
-
 inline constexpr char kHuggingFace[] = "https://huggingface.co";
 // The Python client waits 10 s for a response and for each block of it. So a hub that is silent
 // for the first of these times is down, and the swarm gets the second for a client's next bytes.

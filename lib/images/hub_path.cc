@@ -25,17 +25,14 @@ std::optional<HubPath> parse_hub_path(std::string_view path) {
   constexpr std::string_view kResolve = "/resolve/";
   const std::size_t at = path.find(kResolve);
   if (at == std::string_view::npos || at == 0) return std::nullopt;
-  HubPath parsed;
-  parsed.repository = path.substr(0, at);
   std::string_view rest = path.substr(at + kResolve.size());
   // Pull requests and converted datasets have revisions with slashes.
   std::size_t end = rest.find('/');
   for (int more = rest.starts_with("refs/") ? 2 : 0; more > 0 && end != rest.npos; --more)
     end = rest.find('/', end + 1);
   if (end == rest.npos || end == 0 || end + 1 == rest.size()) return std::nullopt;
-  parsed.revision = rest.substr(0, end);
-  parsed.file = rest.substr(end + 1);
-  return parsed;
+  return HubPath{std::string(path.substr(0, at)), std::string(rest.substr(0, end)),
+                 std::string(rest.substr(end + 1))};
 }
 
 std::optional<HubApiPath> parse_hub_api_path(std::string_view path) {

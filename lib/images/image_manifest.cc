@@ -102,11 +102,10 @@ std::string Platform::to_string() const {
 
 Result<Platform> parse_platform(std::string_view text) {
   std::vector<std::string> parts = absl::StrSplit(std::string(text), '/');
-  const bool is_plain = std::all_of(parts.begin(), parts.end(), [](const std::string& part) {
-    return !part.empty() && std::all_of(part.begin(), part.end(), [](char c) {
-      return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '_';  // x86_64
-    });
-  });
+  const bool is_plain =
+      std::ranges::count(parts, "") == 0 && std::ranges::all_of(text, [](unsigned char c) {
+        return absl::ascii_isalnum(c) || c == '/' || c == '_';  // x86_64
+      });
   if (!is_plain || parts.size() > 3)
     return Error{
         ErrorCode::kUsage,

@@ -18,11 +18,6 @@ constexpr std::size_t kIdDigits = 64;
 
 bool is_lower_or_digit(char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); }
 
-bool is_hex(std::string_view text) {
-  return std::all_of(text.begin(), text.end(),
-                     [](char c) { return absl::ascii_isxdigit(static_cast<unsigned char>(c)); });
-}
-
 // Between two letters or digits there may be a dot, one or two underscores, or any number of
 // dashes.
 bool is_separator(std::string_view text) {
@@ -33,15 +28,10 @@ bool is_separator(std::string_view text) {
 bool is_repository_part(std::string_view part) {
   if (part.empty() || !is_lower_or_digit(part.front()) || !is_lower_or_digit(part.back()))
     return false;
-  for (std::size_t at = 0; at < part.size();) {
-    if (is_lower_or_digit(part[at])) {
-      ++at;
-      continue;
-    }
-    std::size_t end = at;
-    while (!is_lower_or_digit(part[end])) ++end;  // the last one is
-    if (!is_separator(part.substr(at, end - at))) return false;
-    at = end;
+  for (auto at = part.begin(); at != part.end();) {
+    const auto separator = std::find_if_not(at, part.end(), is_lower_or_digit);
+    at = std::find_if(separator, part.end(), is_lower_or_digit);
+    if (separator != at && !is_separator({separator, at})) return false;
   }
   return true;
 }
@@ -71,26 +61,15 @@ constexpr char kDockerHubUrl[] = "https://registry-1.docker.io";
 
 bool is_registry(std::string_view text) {
   if (text.empty() || text.size() > kMaxRegistryBytes) return false;
-  std::string_view host = text, port;
-  bool has_port = false;
-  if (text.front() == '[') {
-    const std::size_t end = text.find(']');
-    if (end == std::string_view::npos) return false;
-    host = text.substr(1, end - 1);
-    has_port = end + 1 < text.size();
-    if (has_port && text[end + 1] != ':') return false;
-    if (has_port) port = text.substr(end + 2);
-    if (host.empty() || host.find_first_not_of("0123456789abcdefABCDEF:") != host.npos)
-      return false;
-  } else {
-    const std::size_t colon = text.find(':');
-    has_port = colon != std::string_view::npos;
-    host = text.substr(0, colon);
-    if (has_port) port = text.substr(colon + 1);
-    if (!all_parts(host, '.', is_host_part)) return false;
-  }
-  return !has_port ||
-         (!port.empty() && port.find_first_not_of("0123456789") == std::string_view::npos);
+  const bool is_bracketed = text.front() == '[';
+  const std::size_t end = text.find(is_bracketed ? ']' : ':');
+  if (is_bracketed &&
+      (end == text.npos || end == 1 || text.find_first_not_of("0123456789abcdefABCDEF:", 1) != end))
+    return false;
+  if (!is_bracketed && !all_parts(text.substr(0, end), '.', is_host_part)) return false;
+  const std::string_view port = text.substr(std::min(end, text.size()) + is_bracketed);
+  return port.empty() || (port.size() > 1 && port[0] == ':' &&
+                          port.find_first_not_of("0123456789", 1) == port.npos);
 }
 
 bool is_repository(std::string_view text) {
@@ -107,8 +86,7 @@ bool is_tag(std::string_view text) {
 
 bool looks_like_registry(std::string_view first_part) {
   return first_part == "localhost" || first_part.find_first_of(".:") != std::string_view::npos ||
-         std::any_of(first_part.begin(), first_part.end(),
-                     [](char c) { return absl::ascii_isupper(static_cast<unsigned char>(c)); });
+         std::ranges::any_of(first_part, absl::ascii_isupper);
 }
 
 std::string ImageName::to_string() const {
@@ -120,7 +98,7 @@ std::string ImageName::to_string() const {
 
 Result<ImageName> parse_image_name(std::string_view text) {
   if (text.empty()) return wrong(text, "it is empty");
-  if (text.size() == kIdDigits && is_hex(text))
+  if (text.size() == kIdDigits && std::ranges::all_of(text, absl::ascii_isxdigit))
     return wrong(text, "this is an image id, which does not identify a registry or repository");
   ImageName name;
   std::string_view rest = text;

@@ -104,17 +104,14 @@ UpstreamReply Registry::open_anonymously(origin::Request request, const std::str
     UpstreamReply reply = upstream_.open(std::move(sent), options, stop);
     const auto url =
         reply.response ? tokens_->url_of(reply.response->answer(), repository) : std::nullopt;
-    if (!url || !may_renew) {
-      on_response(repository, reply.status());
-      return reply;
+    if (url && may_renew) {
+      const auto failure = tokens_->renew(repository, token, *url, options.wait, stop);
+      if (failure && (failure->is_down() || failure->fault == UpstreamReply::Fault::kSilent))
+        return {nullptr, failure->is_down() ? UpstreamReply::Fault::kDown : failure->fault,
+                "its token server failed: " + failure->why};
+      may_renew = false;
+      if (!failure) continue;
     }
-    const auto failure = tokens_->renew(repository, token, *url, options.wait, stop);
-    if (failure && (failure->is_down() || failure->fault == UpstreamReply::Fault::kSilent)) {
-      return {nullptr, failure->is_down() ? UpstreamReply::Fault::kDown : failure->fault,
-              "its token server failed: " + failure->why};
-    }
-    may_renew = false;
-    if (!failure) continue;
     on_response(repository, reply.status());
     return reply;
   }

@@ -26,7 +26,7 @@ class Reader {
     text_.remove_prefix(std::min(text_.find_first_not_of(any_of), text_.size()));
   }
   bool take(char c) {
-    if (text_.empty() || text_.front() != c) return false;
+    if (!text_.starts_with(c)) return false;
     text_.remove_prefix(1);
     return true;
   }
@@ -202,11 +202,9 @@ std::optional<std::string> token_url(const Challenge& challenge, bool is_encrypt
   if (!realm.starts_with("https://") && (is_encrypted || !realm.starts_with("http://")))
     return std::nullopt;
   std::string url(realm);
-  char separator = realm.find('?') == std::string_view::npos ? '?' : '&';
-  const auto add = [&](std::string_view name, std::string_view value) {
-    absl::StrAppend(&url, std::string(1, separator), std::string(name), "=",
+  const auto add = [&](const char* name, std::string_view value) {
+    absl::StrAppend(&url, url.find('?') == url.npos ? "?" : "&", name, "=",
                     origin::encode_component(value));
-    separator = '&';
   };
   if (const auto service = challenge.parameter("service"); !service.empty())
     add("service", service);

@@ -7,16 +7,6 @@
 #include "images/buffer.h"
 
 namespace p2p::images {
-namespace {
-
-// The steady clock, as threads wait by it.
-std::chrono::steady_clock::time_point clock_time(Time until) {
-  // Nobody waits for longer, and later times may not be there on that clock.
-  constexpr Duration kLongest = std::chrono::hours(24);
-  return std::chrono::steady_clock::now() + std::min(until - net::Loop::now(), kLongest);
-}
-
-}  // namespace
 
 // What the loop's thread gives, and another one waits for.
 template <typename T>
@@ -29,9 +19,11 @@ struct Waiting::Answer {
     changed.notify_all();
   }
   std::optional<T> wait(Time until, std::stop_token stop) {
+    // Nobody waits for longer, and later times may not be there on the steady clock.
+    constexpr Duration kLongest = std::chrono::hours(24);
     std::unique_lock lock(mutex);
-    changed.wait_until(lock, std::move(stop), clock_time(until),
-                       [this] { return given.has_value(); });
+    changed.wait_for(lock, std::move(stop), std::min(until - net::Loop::now(), kLongest),
+                     [this] { return given.has_value(); });
     return std::move(given);
   }
 
