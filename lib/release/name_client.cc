@@ -98,8 +98,7 @@ void NameClient::on_members_changed() {
   std::set<HostPort> owners;
   for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) owners.insert(owner.where);
-  const auto is_gone = [&](const auto& entry) { return !owners.contains(entry.first); };
-  std::erase_if(responses_, is_gone);
+  std::erase_if(responses_, [&](const auto& entry) { return !owners.contains(entry.first); });
 }
 
 // Waits for the whole member table: a partial one would give the wrong owners.

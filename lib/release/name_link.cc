@@ -44,9 +44,8 @@ Result<NameLink> NameLink::parse(std::string_view text) {
   const std::size_t end = end_of_name(text.substr(begin));
   if (begin == 0 || end == std::string_view::npos)
     return Error{ErrorCode::kMalformed, "invalid name link: it does not begin with 'p2p://NAME@'"};
-  NameLink link;
-  link.name = std::string(text.substr(begin, end));
-  if (const Status named = check_name(link.name); !named)
+  const std::string name(text.substr(begin, end));
+  if (const Status named = check_name(name); !named)
     return Error{ErrorCode::kMalformed, "invalid name link: " + named.error().message};
   // The rest has the syntax of a content's link.
   const auto rest = parse_pasted_link(
@@ -56,19 +55,12 @@ Result<NameLink> NameLink::parse(std::string_view text) {
     return Error{ErrorCode::kMalformed,
                  "incomplete name link: 'NAME@' must be followed by the publisher's key, trackers "
                  "or members, and a secret after '#'; copy the whole link"};
-  link.root = *SignerId::from_bytes(rest->content.view());
-  link.trackers = rest->trackers;
-  link.members = rest->members;
-  link.secret = *rest->secret;
-  return link;
+  return NameLink{name, *SignerId::from_bytes(rest->content.view()), rest->trackers, *rest->secret,
+                  rest->members};
 }
 
 std::string NameLink::to_string() const {
-  Link rest;
-  rest.content = *ContentId::from_bytes(root.view());
-  rest.trackers = trackers;
-  rest.members = members;
-  rest.secret = secret;
+  const Link rest{*ContentId::from_bytes(root.view()), trackers, {}, secret, members};
   return absl::StrCat(std::string(kScheme), name, "@", rest.to_string().substr(kScheme.size()));
 }
 

@@ -22,7 +22,7 @@ constexpr std::size_t kMaxBytes = 4096;
 constexpr const char* kKeyHead = "p2p publisher 1";
 constexpr const char* kRootHead = "p2p publisher root 1";
 
-// Maps the first word of each line to the rest.
+// Maps the first word of each line to the rest. A missing line reads as empty, which is invalid.
 using Fields = std::map<std::string, std::string>;
 
 // Editors and secret stores change line endings and blanks, and people add comments. Returns the
@@ -61,25 +61,18 @@ Error damaged(const std::filesystem::path& path, const std::string& field) {
 }
 
 template <typename Value>
-Result<Value> of_hex(const std::filesystem::path& path, const Fields& fields,
-                     const std::string& name) {
-  const auto found = fields.find(name);
-  const auto value = found == fields.end()
-                         ? std::nullopt
-                         : Value::from_bytes(bytes_of(absl::HexStringToBytes(found->second)));
+Result<Value> of_hex(const std::filesystem::path& path, Fields& fields, const std::string& name) {
+  const auto value = Value::from_bytes(bytes_of(absl::HexStringToBytes(fields[name])));
   if (!value) return damaged(path, name);
   return *value;
 }
 
-Result<Secret> secret_of(const std::filesystem::path& path, const Fields& fields,
+Result<Secret> secret_of(const std::filesystem::path& path, Fields& fields,
                          const std::string& name) {
-  const auto found = fields.find(name);
-  const auto value = found == fields.end() ? Result<Secret>(Error{}) : Secret::parse(found->second);
+  const auto value = Secret::parse(fields[name]);
   if (!value) return damaged(path, name);
   return value;
 }
-
-std::string hex(ByteView bytes) { return absl::BytesToHexString(std::string(text_of(bytes))); }
 
 // Serials are timestamps, so the root file needs no counter.
 std::uint64_t next_serial() { return static_cast<std::uint64_t>(absl::ToUnixMicros(absl::Now())); }
@@ -90,7 +83,7 @@ Status PublisherKey::make(const std::filesystem::path& path, const std::string& 
   Secret root = Secret::random(), names = Secret::random();
   if (!root_path.empty()) {
     P2P_ASSIGN(const std::string text, read_whole_file(root_path, kMaxBytes));
-    P2P_ASSIGN(const Fields fields, parse_fields(text, root_path, kRootHead));
+    P2P_ASSIGN(Fields fields, parse_fields(text, root_path, kRootHead));
     P2P_ASSIGN(root, secret_of(root_path, fields, "key"));
     P2P_ASSIGN(names, secret_of(root_path, fields, "names"));
   } else {
@@ -105,8 +98,9 @@ Status PublisherKey::make(const std::filesystem::path& path, const std::string& 
   return write_private_file(
       path,
       absl::StrCat(kKeyHead, "\nroot ", appointment.root.hex(), "\nserial ", appointment.serial,
-                   "\nappointed ", hex(appointment.signature.view()), "\nsigner ", signer.reveal(),
-                   "\nnames ", names.reveal(), "\n"),
+                   "\nappointed ",
+                   absl::BytesToHexString(std::string(text_of(appointment.signature.view()))),
+                   "\nsigner ", signer.reveal(), "\nnames ", names.reveal(), "\n"),
       Replace::kNo);
 }
 
@@ -117,15 +111,13 @@ Result<PublisherKey> PublisherKey::read(const std::filesystem::path& path) {
 
 Result<PublisherKey> PublisherKey::parse(const std::string& text,
                                          const std::filesystem::path& path) {
-  P2P_ASSIGN(const Fields fields, parse_fields(text, path, kKeyHead));
+  P2P_ASSIGN(Fields fields, parse_fields(text, path, kKeyHead));
   Appointment appointment;
   P2P_ASSIGN(appointment.root, of_hex<SignerId>(path, fields, "root"));
   P2P_ASSIGN(appointment.signature, of_hex<Signature>(path, fields, "appointed"));
   P2P_ASSIGN(const Secret signer, secret_of(path, fields, "signer"));
   P2P_ASSIGN(const Secret names, secret_of(path, fields, "names"));
-  const auto serial = fields.find("serial");
-  if (serial == fields.end() || !absl::SimpleAtoi(serial->second, &appointment.serial))
-    return damaged(path, "serial");
+  if (!absl::SimpleAtoi(fields["serial"], &appointment.serial)) return damaged(path, "serial");
   appointment.signer = Signer::from_seed(signer).id();
   if (!appointment.is_genuine()) return damaged(path, "appointed");
   return PublisherKey(appointment, signer, names);
