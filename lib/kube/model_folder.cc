@@ -58,10 +58,6 @@ Result<Fd> open_locked(const fs::path& path, int operation) {
   return file;
 }
 
-Status move_entry(const fs::path& from, const fs::path& to) {
-  return rename(from.c_str(), to.c_str()) == 0 ? Status() : system_error("replace", to, errno);
-}
-
 // Leaves out the ctime, which changes whenever another version links the same file.
 Status add_fingerprint(Hasher& hasher, const fs::path& path) {
   struct stat status {};
@@ -89,7 +85,8 @@ bool is_real_folder(const fs::path& path) {
 Status move_tree(const fs::path& from, const fs::path& to) {
   const bool is_folder = is_real_folder(from);
   if (is_folder != is_real_folder(to)) P2P_TRY(remove_tree(to));
-  if (!is_folder || !is_real_folder(to)) return move_entry(from, to);
+  if (!is_folder || !is_real_folder(to))
+    return rename(from.c_str(), to.c_str()) == 0 ? Status() : system_error("replace", to, errno);
   std::error_code error;
   fs::permissions(to, fs::status(from, error).permissions(), error);
   P2P_ASSIGN(const auto wanted, names_in(from));
