@@ -17,77 +17,77 @@ p2p_compile_alone(p2p/parser/config_text.cc p2p/parser/parser.cc)
 
 # One source a line, so that two who add one each do not meet.
 add_executable(p2p
-  p2p/agent_command.cc
-  p2p/completion_command.cc
-  p2p/cp_command.cc
-  p2p/cp_host_command.cc
-  p2p/cp_run.cc
-  p2p/cp_target.cc
-  p2p/doctor_command.cc
-  p2p/doctor_source.cc
   p2p/engine_choice.cc
-  p2p/concurrent_fetch.cc
-  p2p/fetch_command.cc
-  p2p/fetch_progress.cc
-  p2p/update_preview.cc
   p2p/flag_warnings.cc
-  p2p/follow_command.cc
-  p2p/deploy_command.cc
-  p2p/deploy_options.cc
   p2p/gossip_options.cc
-  p2p/grant_command.cc
-  p2p/grant_history.cc
   p2p/grant_port.cc
-  p2p/http_options.cc
-  p2p/image_replication.cc
-  p2p/images_command.cc
-  p2p/kubernetes_command.cc
-  p2p/images_options.cc
   p2p/host_setup.cc
-  p2p/init_command.cc
-  p2p/inspect_command.cc
   p2p/json_output.cc
-  p2p/keys_command.cc
   p2p/limit_options.cc
-  p2p/lookup_command.cc
   p2p/main.cc
-  p2p/man_command.cc
-  p2p/members_command.cc
-  p2p/mount_command.cc
   p2p/names.cc
   p2p/network_options.cc
-  p2p/node_command.cc
   p2p/operator_keys.cc
   p2p/options.cc
-  p2p/origin_replication.cc
-  p2p/piped_file.cc
   p2p/process.cc
   p2p/progress_line.cc
-  p2p/publish_command.cc
-  p2p/publish_references.cc
-  p2p/publish_run.cc
-  p2p/releases_command.cc
-  p2p/rollout_plan.cc
-  p2p/rollout_wait.cc
-  p2p/query_options.cc
-  p2p/reachability_command.cc
-  p2p/replica_call.cc
-  p2p/replicas_command.cc
-  p2p/drain_command.cc
-  p2p/hosts_command.cc
-  p2p/replicate_command.cc
-  p2p/runtime_setup_command.cc
-  p2p/seed_command.cc
-  p2p/seed_progress.cc
   p2p/service_text.cc
   p2p/standard_streams.cc
-  p2p/store_commands.cc
   p2p/subject.cc
   p2p/table_text.cc
-  p2p/tracker_command.cc
   p2p/tree_flags.cc
-  p2p/verify_command.cc
-  p2p/version_command.cc
+  p2p/diagnostics/doctor_command.cc
+  p2p/diagnostics/doctor_source.cc
+  p2p/diagnostics/hosts_command.cc
+  p2p/diagnostics/lookup_command.cc
+  p2p/diagnostics/members_command.cc
+  p2p/diagnostics/query_options.cc
+  p2p/diagnostics/reachability_command.cc
+  p2p/releases/deploy_command.cc
+  p2p/releases/deploy_options.cc
+  p2p/releases/follow_command.cc
+  p2p/releases/publish_command.cc
+  p2p/releases/publish_references.cc
+  p2p/releases/publish_run.cc
+  p2p/releases/releases_command.cc
+  p2p/releases/rollout_plan.cc
+  p2p/releases/rollout_wait.cc
+  p2p/replicas/drain_command.cc
+  p2p/replicas/image_replication.cc
+  p2p/replicas/images_command.cc
+  p2p/replicas/origin_replication.cc
+  p2p/replicas/replica_call.cc
+  p2p/replicas/replicas_command.cc
+  p2p/replicas/replicate_command.cc
+  p2p/replicas/runtime_setup_command.cc
+  p2p/services/agent_command.cc
+  p2p/services/http_options.cc
+  p2p/services/images_options.cc
+  p2p/services/kubernetes_command.cc
+  p2p/services/node_command.cc
+  p2p/services/tracker_command.cc
+  p2p/setup/completion_command.cc
+  p2p/setup/init_command.cc
+  p2p/setup/keys_command.cc
+  p2p/setup/man_command.cc
+  p2p/setup/version_command.cc
+  p2p/store/grant_command.cc
+  p2p/store/grant_history.cc
+  p2p/store/store_commands.cc
+  p2p/transfer/concurrent_fetch.cc
+  p2p/transfer/cp_command.cc
+  p2p/transfer/cp_host_command.cc
+  p2p/transfer/cp_run.cc
+  p2p/transfer/cp_target.cc
+  p2p/transfer/fetch_command.cc
+  p2p/transfer/fetch_progress.cc
+  p2p/transfer/inspect_command.cc
+  p2p/transfer/mount_command.cc
+  p2p/transfer/piped_file.cc
+  p2p/transfer/seed_command.cc
+  p2p/transfer/seed_progress.cc
+  p2p/transfer/update_preview.cc
+  p2p/transfer/verify_command.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_units.cc
 )
 foreach(service agent tracker)
@@ -95,7 +95,7 @@ foreach(service agent tracker)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS deploy/systemd/p2p-${service}.service)
 endforeach()
 file(CONFIGURE OUTPUT service_units.cc @ONLY CONTENT [[
-#include "tools/p2p/service_units.h"
+#include "tools/p2p/setup/service_units.h"
 const char* const p2p::cli::kAgentUnit = R"unit(@agent_unit@)unit";
 const char* const p2p::cli::kTrackerUnit = R"unit(@tracker_unit@)unit";
 ]])

@@ -247,7 +247,7 @@ SELF_TESTS = [
     ("base/fields.cc", "#include <msgpack.hpp>\n", None),
     ("peer/message_codec.cc", "#include <msgpack.hpp>\n", "msgpack"),
     ("tools/p2p/parser/parser.cc", "#include <CLI/CLI.hpp>\n", None),
-    ("tools/p2p/seed_command.cc", "#include <CLI/CLI.hpp>\n", "CLI11"),
+    ("tools/p2p/transfer/seed_command.cc", "#include <CLI/CLI.hpp>\n", "CLI11"),
     ("tools/a.cc", "#include <spdlog/spdlog.h>\n", None),
     ("net/a.cc", "#include <CLI/CLI.hpp>\n", "CLI11"),
     ("tools/p2p/parser/config_text.cc", "#include <toml++/toml.h>\n", None),

@@ -19,7 +19,7 @@
 #include "os/disk_space.h"
 #include "os/private_file.h"
 #include "os/state_folder.h"
-#include "tools/p2p/service_units.h"
+#include "tools/p2p/setup/service_units.h"
 
 namespace p2p::cli {
 namespace {

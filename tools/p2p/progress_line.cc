@@ -13,7 +13,7 @@
 namespace p2p::cli {
 namespace {
 
-ProgressLine* current = nullptr;
+ProgressLine* drawn_line = nullptr;
 
 // Less than the intervals at which progress is told.
 constexpr Duration kRedrawInterval = std::chrono::milliseconds(80);
@@ -27,16 +27,16 @@ std::size_t terminal_columns() {
 
 ProgressLine::ProgressLine()
     : enabled_(isatty(STDERR_FILENO) == 1 && net::log_format() == net::LogFormat::kText) {
-  current = this;
+  drawn_line = this;
   net::set_before_log_line([] {
-    if (current) current->wipe();
+    if (drawn_line) drawn_line->wipe();
   });
 }
 
 ProgressLine::~ProgressLine() {
   wipe();
   net::set_before_log_line(nullptr);
-  current = nullptr;
+  drawn_line = nullptr;
 }
 
 void ProgressLine::draw(const std::string& text) {

@@ -1,0 +1,264 @@
+// p2p deploy: one change of a releases folder. Scripts rely on the last line of its stdout.
+#include <climits>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "agent/fetch_json.h"
+#include "base/hex_id.h"
+#include "net/log.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/releases/deploy_options.h"
+#include "tools/p2p/standard_streams.h"
+#include "tools/p2p/transfer/fetch_progress.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kAgentStartTimeout = std::chrono::seconds(30);
+// Without --linger, peers that still fetch from this process are served for at most this long.
+constexpr Duration kDeployDrain = std::chrono::seconds(2);
+
+struct DeployCommandOptions : InstallOptions {
+  std::string folder, action, link;
+  std::optional<double> linger_seconds;
+  bool overwrite = false, json = false, pin = false;
+};
+
+// A --json that is meant for `fetch` only adds the totals of the download, as it did in release.sh,
+// whose callers read the last line.
+bool prints_only_json(const DeployCommandOptions& options) {
+  return options.json && !origins().inherited.contains("--json") &&
+         !origins().host_wide.contains("--json");
+}
+
+nlohmann::json id_or_null(const std::optional<ContentId>& id) {
+  return id ? nlohmann::json(id->hex()) : nlohmann::json();
+}
+
+struct NamedRelease {
+  ContentId id;
+  std::optional<Link> link;
+};
+
+Result<NamedRelease> read_release(const std::string& argument) {
+  if (argument.empty()) return Error{ErrorCode::kUsage, "the link or id of a release is missing"};
+  P2P_ASSIGN(const std::string text, read_link_text(argument));
+  if (const auto id = id_of_hex<ContentId>(std::string(absl::StripAsciiWhitespace(text))))
+    return NamedRelease{*id, std::nullopt};
+  P2P_ASSIGN(const Link link, read_link(text));
+  return NamedRelease{link.content, link};
+}
+
+Status print_history(const release::ReleasesFolder& folder, bool json) {
+  P2P_ASSIGN(const auto previous, folder.previous());
+  if (json) {
+    nlohmann::json ids = nlohmann::json::array();
+    for (const ContentId& id : previous) ids.push_back(id.hex());
+    print_json({{"current", id_or_null(folder.current())}, {"previous", std::move(ids)}});
+    return {};
+  }
+  for (const ContentId& id : previous) print(absl::StrCat("before ", id.hex(), "\n"));
+  const auto current = folder.current();
+  print(absl::StrCat("current ", current ? current->hex() : "(none)", "\n"));
+  return {};
+}
+
+// Runs a Deployment and shows its progress.
+class DeployRun {
+ public:
+  DeployRun(const DeployCommandOptions& options, release::ReleasesFolder folder)
+      : options_(options), folder_(std::move(folder)) {}
+
+  Status install(NamedRelease named) {
+    const bool must_fetch = !folder_.has(named.id);
+    auto chosen = choose_backend(
+        options_, net::Loop::now() + (must_fetch ? kAgentStartTimeout : Duration::zero()));
+    if (!chosen && (must_fetch || chosen.error().code != ErrorCode::kUnreachable))
+      return chosen.error();
+    release::DeployOptions how = options_.for_deployment();
+    how.overwrite = options_.overwrite;
+    how.prune = chosen.has_value();
+    if (!chosen)
+      net::log_warn("keeping old releases, because they cannot be unpinned: " +
+                    chosen.error().message);
+    release::Backend backend = chosen ? *std::move(chosen) : release::Backend();
+    if (must_fetch && options_.pin && !backend.uses_agent)
+      return Error{ErrorCode::kUnreachable, "--pin needs an agent; start one, or omit --pin",
+                   Cause::kNoAgent};
+    if (!named.link && (must_fetch || backend.uses_agent)) {  // a repair needs the link too
+      const auto found = link_or_content(named.id.hex(), options_.agent);
+      if (!found && must_fetch) return found.error();
+      if (found) named.link = *found;
+    }
+    const Link link = named.link.value_or(Link{named.id});
+    engines_.connect(backend, link.members);
+    may_linger_ = !backend.uses_agent;
+    if (!may_linger_) warn_of_no_effect("--linger", "with an agent, which keeps seeding");
+    deployment_.emplace(loop_, thread_, folder_, backend, std::move(how), events());
+    deployment_->install(link);
+    return run();
+  }
+
+  Status roll_back(const ContentId& bad) {
+    deployment_.emplace(loop_, thread_, folder_, release::Backend(), options_.for_deployment(),
+                        events());
+    deployment_->roll_back(bad);
+    return run();
+  }
+
+ private:
+  Status run() {
+    on_interrupt(loop_, [this] { end({}); });
+    loop_.run();
+    return result_;
+  }
+
+  release::DeployEvents events() {
+    release::DeployEvents events;
+    events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
+    events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
+    events.on_fetched = [this](std::unique_ptr<engine::Handle> handle,
+                               const engine::FetchProgress& done) {
+      fetched_ = std::move(handle);
+      show_fetched(done);
+    };
+    events.on_done = [this](const Result<release::Outcome>& outcome) { on_done(outcome); };
+    return events;
+  }
+
+  void show_fetched(const engine::FetchProgress& done) {
+    line_.wipe();
+    if (options_.json) {
+      nlohmann::json totals = done;
+      totals.update(
+          {{"event", prints_only_json(options_) ? "fetched" : "done"}, {"peers", done.peers_met}});
+      print_json(totals);
+    } else if (net::logs(net::LogLevel::kInfo)) {
+      tell(done_text(done));
+    }
+  }
+
+  void print_outcome(bool has_switched) const {
+    const bool is_rollback = options_.action == "rollback";
+    const auto current = folder_.current();
+    if (prints_only_json(options_))
+      return print_json({{"event", "done"},
+                         {"outcome", !has_switched ? "unchanged"
+                                     : is_rollback ? "rolled_back"
+                                                   : "released"},
+                         {"current", id_or_null(current)}});
+    print(absl::StrCat(!has_switched ? "unchanged "
+                       : is_rollback ? "rolled back to "
+                                     : "released ",
+                       current ? current->hex() : "(nothing is current)", "\n"));
+  }
+
+  void on_done(const Result<release::Outcome>& outcome) {
+    if (!outcome) {
+      result_ = outcome.error();
+      return end({});
+    }
+    print_outcome(*outcome == release::Outcome::kSwitched);
+    result_ = flush_answer();
+    if (!fetched_ || !may_linger_ || !options_.linger_seconds) return end(kDeployDrain);
+    linger_timer_.arm(net::Loop::now() + from_seconds(*options_.linger_seconds));
+  }
+
+  void end(Duration drain) {
+    line_.wipe();
+    deployment_.reset();
+    engines_.stop(drain, [this] { loop_.stop(); });
+    fetched_.reset();
+  }
+
+  const DeployCommandOptions& options_;
+  release::ReleasesFolder folder_;
+  FetchLine line_;
+  net::Loop loop_;
+  net::JobThreads thread_{loop_, 1, release::kFolderJobsTimeout};
+  BackendEngines engines_{loop_, options_};
+  std::unique_ptr<engine::Handle> fetched_;
+  std::optional<release::Deployment> deployment_;
+  bool may_linger_ = false;
+  net::Timer linger_timer_{loop_, [this] { end({}); }};
+  Status result_ = Error{ErrorCode::kInterrupted, "interrupted; run the same command to resume"};
+};
+
+Result<int> deploy(const DeployCommandOptions& options) {
+  std::error_code failure;
+  const release::ReleasesFolder folder(std::filesystem::absolute(options.folder, failure));
+  if (failure) return system_error("find", options.folder, failure.value());
+  if (options.action == "status") {
+    if (!options.link.empty()) return Error{ErrorCode::kUsage, "status takes no link"};
+    P2P_TRY(print_history(folder, prints_only_json(options)));
+    return kOk;
+  }
+  if (options.action == "rollback" && options.link.empty())
+    return Error{ErrorCode::kUsage,
+                 "the link or id of a release is missing: rollback takes the bad release, not the "
+                 "one to return to; `p2p deploy DIR status` lists the ids"};
+  P2P_ASSIGN(const NamedRelease named, read_release(options.link));
+  if (options.action == "path") {
+    const std::string path = folder.path_of(named.id).string();
+    prints_only_json(options) ? print_json({{"id", named.id.hex()}, {"path", path}})
+                              : print(path + "\n");
+    return kOk;
+  }
+  DeployRun change(options, folder);
+  P2P_TRY(options.action == "release" ? change.install(named) : change.roll_back(named.id));
+  return kOk;
+}
+
+}  // namespace
+
+void add_deploy(CommandSpec& app, Run& run) {
+  const auto [command, options] = add_command(
+      app, run, "deploy", deploy, "Install a release in a folder of this host, or roll it back");
+  command
+      ->add_option("FOLDER", options->folder,
+                   "The folder that holds `releases` and the symlink `current`")
+      ->required();
+  command
+      ->add_option(
+          "ACTION", options->action,
+          "release: fetch LINK and switch to it. rollback: if LINK is current, switch to the "
+          "previous release. status: list the history. path: print where LINK is installed")
+      ->required()
+      ->one_of({"release", "rollback", "status", "path"});
+  command->add_option("LINK", options->link, "A link or a content id, or - to read it from stdin");
+  // P2P_THEN and P2P_KEEP are meant for the host's follower.
+  add_own_option(
+      *command, "--then COMMAND", &options->then,
+      "Shell command to run after the switch; if it fails, repeat the release to retry it");
+  add_own_option(*command, "--keep", &options->keep, "Releases to keep, including the current one")
+      ->show_default()
+      ->range(1, UINT_MAX);
+  add_install_options(*command, *options);
+  add_flag_option(*command, "--linger", options->linger_seconds,
+                  "Without an agent: keep seeding for this long after the fetch, like 5m")
+      ->time(seconds_from(0))
+      ->inherits("fetch")
+      ->group(FlagGroup::kNetwork);
+  add_flag_option(*command, "--overwrite", options->overwrite,
+                  "Replace an incomplete copy of the release")
+      ->inherits("fetch")
+      ->group(FlagGroup::kWriting);
+  add_flag_option(*command, "--pin", options->pin,
+                  "Require the agent, which pins every kept release")
+      ->inherits("fetch")
+      ->group(FlagGroup::kAgent);
+  add_json_flag(*command, options->json)->from_environment()->inherits("fetch");
+  command->footer(
+      "Example:\n"
+      "  p2p deploy /srv/app release 'p2p://...#...' --then 'systemctl reload app'\n"
+      "  p2p deploy /srv/app status");
+}
+
+}  // namespace p2p::cli

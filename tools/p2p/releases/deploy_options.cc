@@ -1,0 +1,121 @@
+#include "tools/p2p/releases/deploy_options.h"
+
+#include <iterator>
+#include <utility>
+
+#include "agent/agent_engine.h"
+#include "net/log.h"
+#include "net/stepped_loop.h"
+#include "os/child_process.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/flag_warnings.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kAgentStartPoll = std::chrono::milliseconds(500);
+
+bool is_agent_unit_enabled() {
+  auto systemctl =
+      ChildProcess::start({"systemctl", "-q", "is-enabled", "p2p-agent"}, {.silent = true});
+  return systemctl && systemctl->wait() == 0;
+}
+
+Result<release::Backend> try_backend(const InstallOptions& options) {
+  if (!options.agent.never && !agent_listens(options.agent) && is_agent_unit_enabled())
+    return Error{ErrorCode::kUnreachable,
+                 "p2p-agent is enabled but not responding; see `systemctl status p2p-agent`, or "
+                 "pass --no-agent",
+                 Cause::kNoAgent};
+  release::Backend backend;
+  P2P_ASSIGN(backend.agent, choose_agent(options, AgentUse::kIfRunning, LimitScope::kRequest));
+  engine::Request request;
+  request.older = engine::older_at({options.older.begin(), options.older.end()});
+  if (backend.agent && request.older && !agent::AgentEngine::supports(*backend.agent, request)) {
+    net::log_info("running without the agent: it is too old for --from");
+    backend.agent.reset();
+  }
+  // Released versions ran a command with a rate limit in its own process, and so with its own key.
+  if (backend.agent && !options.limits.given_flags().empty() && !demands_agent(options.agent))
+    if (const auto key = read_cluster_key(options.cluster_key);
+        key && *key &&
+        std::ranges::count(backend.agent->status().key_hints(), hint_text(key_hint_of(**key))) ==
+            0) {
+      net::log_info("running without the agent: it lacks this command's cluster key");
+      backend.agent.reset();
+    }
+  backend.uses_agent = backend.agent.has_value();
+  if (!backend.uses_agent) warn_of_no_effect("--copy", "without an agent");
+  if (backend.uses_agent) {
+    P2P_ASSIGN(backend.trackers, parse_trackers(options.trackers));
+    P2P_ASSIGN(backend.limits, request_limits(options));
+    backend.has_cluster_key = !options.cluster_key.empty();
+  } else if (auto bypassed = require_agent(options.agent)) {
+    backend.agent = *std::move(bypassed);
+  }
+  return backend;
+}
+
+}  // namespace
+
+release::DeployOptions InstallOptions::for_deployment() const {
+  release::DeployOptions options;
+  options.keep = keep;
+  options.command = then;
+  options.timeout = from_seconds(timeout_seconds);
+  options.copy = copy;
+  if (same_owner) options.restore = Restore::kAll;
+  options.part = part;
+  options.older.assign(older.begin(), older.end());
+  return options;
+}
+
+void add_install_options(CommandSpec& command, InstallOptions& options) {
+  const auto own_flags = std::ssize(command.flags);
+  add_network_options(command, options);
+  add_part_options(command, options.part,
+                   "Install only the matching files, as in `p2p fetch`; such a release is kept "
+                   "only while it is current",
+                   "Skip the matching files");
+  add_stall_timeout_option(command, options.timeout_seconds,
+                           "Fail if no peer has the release for this long; 0 waits forever");
+  add_flag_option(command, "--from PATH", options.older,
+                  "Reuse data from this file or folder, besides the latest releases")
+      ->group(FlagGroup::kWriting);
+  add_copy_option(command, options.copy);
+  for (auto flag = std::next(command.flags.begin(), own_flags); flag != command.flags.end(); ++flag)
+    flag->inherits("fetch");
+  add_own_option(
+      command, "--same-owner", &options.same_owner,
+      "Restore an archive's owners, setuid and setgid bits, capabilities and ACLs; needs root")
+      ->group(FlagGroup::kWriting);
+}
+
+void BackendEngines::connect(release::Backend& backend, const std::vector<HostPort>& members) {
+  const auto finder = [&](const std::optional<agent::Client>& agent) {
+    return [this, agent, members]() -> Result<engine::Engine*> {
+      std::unique_ptr<engine::Engine>& engine = agent ? remote_ : local_;
+      if (!engine) {
+        P2P_ASSIGN(engine, make_engine(loop_, options_, agent, members));
+      }
+      return engine.get();
+    };
+  };
+  backend.engine = finder(backend.engine_agent());
+  if (backend.uses_agent && !options_.limits.given_flags().empty() &&
+      !demands_agent(options_.agent))
+    backend.own_engine = finder(std::nullopt);
+}
+
+Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline) {
+  P2P_TRY(check_patterns(options.part));
+  for (bool is_first = true;; is_first = false) {
+    auto backend = try_backend(options);
+    if (backend || backend.error().code != ErrorCode::kUnreachable || net::Loop::now() >= deadline)
+      return backend;
+    if (is_first) net::log_warn("waiting for the agent: " + backend.error().message);
+    P2P_TRY(net::SteppedLoop().run_until(net::Loop::now() + kAgentStartPoll, [] { return false; }));
+  }
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,347 @@
+// p2p publish: adds a release to a name.
+#include <algorithm>
+#include <filesystem>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
+#include "absl/strings/strip.h"
+#include "agent/store_client.h"
+#include "base/units.h"
+#include "os/state_folder.h"
+#include "release/publisher.h"
+#include "storage/walk.h"
+#include "tools/p2p/diagnostics/doctor_source.h"
+#include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/names.h"
+#include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/parser/variables.h"
+#include "tools/p2p/releases/publish_references.h"
+#include "tools/p2p/releases/publish_run.h"
+#include "tools/p2p/releases/rollout_plan.h"
+#include "tools/p2p/transfer/seed_command.h"
+
+namespace p2p::cli {
+namespace {
+
+struct PublishOptions {
+  std::string name, key, note;
+  RolloutOptions rollout;
+  SeedOptions seed;
+  double timeout_seconds = 10;
+  bool rollback = false, confirm = false, promote = false, start_over = false;
+  WaitOptions wait;
+};
+
+bool wants_replicas(const PublishOptions& options) {
+  return !options.seed.paths.empty() && !options.seed.copies.copies.empty();
+}
+
+Status check(const PublishOptions& options) {
+  P2P_TRY(NameLink::check_name(options.name));
+  if (options.key.empty())
+    return Error{ErrorCode::kUsage,
+                 "--key is required: the file from `p2p keygen --publisher -o FILE`, or its text "
+                 "in P2P_KEY"};
+  const int ways =
+      !options.seed.paths.empty() + options.rollback + options.confirm + options.promote;
+  if (ways != 1)
+    return Error{ErrorCode::kUsage,
+                 "give exactly one of PATH, --rollback [N] (to release N, or the last good one), "
+                 "--promote [N] (past "
+                 "the canary stage) and --confirm (to sign the current release again)"};
+  if (options.start_over && options.seed.paths.empty())
+    return Error{ErrorCode::kUsage,
+                 "--start-over needs the PATH of the first release of the new history"};
+  if (options.seed.paths.empty()) {
+    warn_of_no_effect("--copies", "without a PATH to seed");
+    warn_of_unused_tree_flags("without a PATH to seed");
+  }
+  if (!options.wait.wait && !wants_replicas(options))
+    warn_of_no_effect("--timeout", "without --wait or --copies");
+  if (options.promote)
+    for (const char* flag : {"--canary", "--note"})
+      warn_of_no_effect(flag, "with --promote, which adds no release");
+  if (options.note.size() > kMaxNoteBytes)
+    return Error{ErrorCode::kUsage, absl::StrCat("--note: ", options.note.size(),
+                                                 " bytes, above the limit of ", kMaxNoteBytes)};
+  return {};
+}
+
+// The number after --rollback or --promote arrives in the place of PATH. 0: there is none.
+std::uint64_t take_release_number(PublishOptions& options) {
+  std::uint64_t number = 0;
+  std::vector<std::string>& paths = options.seed.paths;
+  if (!(options.rollback || options.promote) || paths.empty() ||
+      !absl::SimpleAtoi(paths.front(), &number) || number == 0)
+    return 0;
+  paths.clear();
+  return number;
+}
+
+// The name that seed() gives the content; empty if a record has no space for it.
+std::string name_of(const SeedOptions& seed) {
+  std::error_code failure;
+  std::filesystem::path path = std::filesystem::absolute(seed.paths.front(), failure);
+  path = path.lexically_normal();
+  if (!path.has_filename()) path = path.parent_path();
+  const std::string name = seed.name.empty() ? path.filename().string() : seed.name;
+  return name.size() <= kMaxContentNameBytes ? name : "";
+}
+
+// An empty folder is usually the result of a failed build.
+Status check_path(const std::string& path, const TreeOptions& tree) {
+  std::error_code failure;
+  if (std::filesystem::is_directory(path, failure) && std::filesystem::is_empty(path, failure))
+    return Error{ErrorCode::kUsage, path + " is empty; refusing to publish an empty release"};
+  if (tree.excludes.empty()) return {};
+  if (const auto walked = walk_paths({path}, {"", true, tree});
+      walked && walked->manifest.entries.empty())
+    return Error{ErrorCode::kUsage,
+                 "everything in " + path + " is excluded; refusing to publish an empty release"};
+  return {};
+}
+
+Result<std::optional<agent::Client>> agent_for_publish(const PublishOptions& options) {
+  if (options.seed.paths.empty()) return choose_agent(options.seed, AgentUse::kIfCompatible);
+  // This process seeds its stdin, so the name must be in a cluster that it can reach by itself.
+  if (options.seed.paths.front() == "-") return std::optional<agent::Client>();
+  return choose_agent(options.seed);
+}
+
+Result<NameLink> link_to_publish(const PublishOptions& options, const release::PublisherKey& key,
+                                 const std::optional<agent::Client>& agent) {
+  P2P_ASSIGN(auto trackers, parse_trackers(options.seed.trackers));
+  P2P_ASSIGN(auto join, parse_join(options.seed.gossip.join, {}));
+  if (agent && trackers.empty() && join.empty()) {
+    const agent::AgentStatus& status = agent->status();
+    trackers = status.trackers;
+    if (trackers.empty()) join = status.join;
+    // The first member of a cluster has joined nobody.
+    if (trackers.empty() && join.empty() && status.gossip) join.push_back(*status.gossip);
+    join.resize(std::min(join.size(), kMaxLinkAddresses));
+  }
+  if (trackers.empty() && join.empty())
+    return Error{
+        ErrorCode::kUsage,
+        "--tracker or --join is required: hosts get releases from trackers or gossip members. Use "
+        "the same addresses every time, so that the name's link does not change"};
+  return key.link_of(options.name, trackers, join);
+}
+
+// Some CI systems take secrets only as one line.
+std::string with_line_breaks(const std::string& key) {
+  std::string text = absl::StrReplaceAll(key, {{"\\n", "\n"}});
+  if (text.find('#') != std::string::npos) return text;
+  for (const std::string field : {"root ", "serial ", "appointed ", "signer ", "names "})
+    absl::StrReplaceAll({{" " + field, "\n" + field}}, &text);
+  return text;
+}
+
+Result<release::Publisher> open_publisher(PublishOptions& options,
+                                          const std::optional<agent::Client>& agent,
+                                          const ListChange& change) {
+  P2P_ASSIGN(const auto key,
+             is_key_in_variable("--key", options.key)
+                 ? release::PublisherKey::parse(with_line_breaks(options.key), origin_of("--key"))
+                 : release::PublisherKey::read(options.key));
+  options.seed.signer = key.replica_signer();
+  P2P_ASSIGN(const NameLink link, link_to_publish(options, key, agent));
+  P2P_ASSIGN(auto owners,
+             name_owners(link, options.seed, agent, from_seconds(options.timeout_seconds)));
+  const auto records = make_state_folder("names");
+  Duration reconnect_time = kReconnectTime;
+  // For tests whose tracker is new; see docs/testing.md.
+  if (const std::string text = variable("P2P_TEST_RECONNECT_TIME"); !text.empty()) {
+    P2P_ASSIGN(const double seconds, parse_seconds(text));
+    reconnect_time = from_seconds(seconds);
+  }
+  return release::Publisher::open(key, std::move(owners),
+                                  records ? std::optional(*records) : std::nullopt, change,
+                                  reconnect_time);
+}
+
+// Binds a rollback or a promotion to the release that was checked.
+Status check_target(const PublishOptions& options, const std::optional<agent::Client>& agent,
+                    const release::Publisher& publisher, ListChange& change) {
+  const Published& plan = publisher.plan();
+  if (plan.is_repeated) return {};
+  const Release& release = *plan.release;
+  change.release.content = release.content;
+  if (options.rollback) change.target = release.restores;
+  const Status found =
+      check_fetchable(release.link(publisher.link()), options.seed, agent,
+                      from_seconds(plan.may_be_on_hosts ? 0 : options.timeout_seconds));
+  if (found || found.error().code != ErrorCode::kUnreachable) return found;
+  const std::string problem =
+      absl::StrCat("release ", options.rollback ? release.restores : release.number, " of ",
+                   options.name, " cannot be fetched from here: ", found.error().message);
+  if (!plan.may_be_on_hosts)
+    return found.error().reworded(
+        absl::StrCat("nothing was published, since ", problem,
+                     ". Start a host that has it, or publish its files again"));
+  net::log_warn(problem + "; going on, since followers may have it on their disks");
+  return {};
+}
+
+Error not_published() {
+  return {ErrorCode::kInterrupted, "interrupted; `p2p releases` shows whether it was published"};
+}
+
+Result<int> run_without_seeding(release::Publisher& publisher, PublishPlan plan) {
+  net::Loop loop;
+  Result<int> result = not_published();
+  const PublishRun run(loop, publisher, std::move(plan), result);
+  loop.on_termination([&](int) { loop.stop(); });
+  loop.run();
+  return result;
+}
+
+Result<int> seed_and_publish(const PublishOptions& options,
+                             const std::optional<agent::Client>& agent,
+                             release::Publisher& publisher, NameReferences& references,
+                             PublishPlan plan) {
+  SeedOptions seeding = options.seed;
+  references.claim(seeding.copies, plan.change);
+  seeding.is_pinned_by_caller = agent && agent::knows_owners(*agent);
+  const bool is_piped = seeding.paths.front() == "-";
+  // Keeps seed() from choosing, and logging the reason, a second time.
+  seeding.agent.never |= !agent && !is_piped;
+  std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them
+  if (agent && std::ranges::any_of(publisher.releases().releases,
+                                   [](const Release& one) { return one.secret.has_value(); })) {
+    P2P_ASSIGN(held, agent::list_contents(*agent));
+  }
+  Release& next = plan.change.release;
+  next.has_copies = wants_replicas(options);
+  const Time deadline = plan.wait.deadline(plan.started, next);
+  if (deadline != kNever)
+    seeding.copies.timeout_seconds =
+        to_seconds(std::max<Duration>(deadline - net::Loop::now(), std::chrono::seconds(1)));
+  std::optional<Link> listed_link;
+  seeding.on_link = [&](const Link& content) -> Status {
+    const Release* const listed = publisher.releases().find_content(content.content);
+    if (listed != nullptr && listed->secret && content.secret && listed->secret != content.secret &&
+        !listed_link && !is_piped &&
+        std::ranges::count(held, content.content.hex(), &engine::ListedContent::id) == 0) {
+      listed_link = listed->link(publisher.link());
+      return Error{};
+    }
+    next.content = content.content;
+    next.secret = content.secret;
+    next.content_name = name_of(options.seed);
+    // The replicas of an earlier release of these bytes are withdrawn with the last such release.
+    next.has_copies |= listed != nullptr && listed->has_copies;
+    return references.keep_next(content.content, seeding.paths.front());
+  };
+  std::optional<Result<int>> result;
+  seeding.beside = [&](net::Loop& loop) {
+    plan.keeps_seeding = !plan.wait.wait;
+    return std::make_shared<PublishRun>(loop, publisher, plan, result.emplace(not_published()));
+  };
+  Result<int> seeded = seed(seeding);
+  // Hosts serve these bytes under the secret of their earlier release, so this one must share it.
+  if (listed_link) {
+    if (agent)
+      if (const auto removed = agent::remove_content(*agent, listed_link->content.hex());
+          !removed && removed.error().cause != Cause::kNotFound)
+        return removed.error();
+    seeding.link = listed_link->to_string();
+    seeded = seed(seeding);
+  }
+  // The refusal of a repeated dry run may have this prefix already.
+  if (const char* const prefix = "nothing was published: "; !seeded && wants_replicas(options))
+    return seeded.error().reworded(
+        absl::StrCat(prefix, absl::StripPrefix(seeded.error().message, prefix)));
+  if (!seeded) return seeded;
+  return result ? *result : run_without_seeding(publisher, std::move(plan));
+}
+
+Result<int> publish(const PublishOptions& given) {
+  PublishOptions options = given;
+  const std::uint64_t target = take_release_number(options);
+  P2P_TRY(check(options));
+  if (!options.seed.paths.empty()) P2P_TRY(prepare_seed(options.seed));
+  using enum ListChange::Kind;
+  PublishPlan plan;
+  plan.wait = options.wait;
+  plan.started = net::Loop::now();
+  plan.change.kind = options.rollback  ? kRollBack
+                     : options.promote ? kPromote
+                     : options.confirm ? kConfirm
+                                       : kPublish;
+  plan.change.release.note = options.note;
+  plan.change.target = target;
+  plan.change.starts_over = options.start_over;
+  P2P_TRY(plan_rollout(options.rollout, plan.change));
+  P2P_ASSIGN(const auto agent, agent_for_publish(options));
+  P2P_ASSIGN(release::Publisher publisher, open_publisher(options, agent, plan.change));
+  if (options.rollback || options.promote)
+    P2P_TRY(check_target(options, agent, publisher, plan.change));
+  const bool has_path = !options.seed.paths.empty();
+  if (has_path) P2P_TRY(check_path(options.seed.paths.front(), options.seed.tree));
+  NameReferences references(publisher, options.seed, agent, from_seconds(options.timeout_seconds));
+  Result<int> result =
+      has_path ? seed_and_publish(options, agent, publisher, references, std::move(plan))
+               : run_without_seeding(publisher, std::move(plan));
+  publisher.has_committed() ? references.update() : references.undo();
+  return result;
+}
+
+}  // namespace
+
+void add_publish(CommandSpec& app, Run& run) {
+  const auto [command, options] = add_command(
+      app, run, "publish", publish, "Publish a release under a name, and print the name's link");
+  command->add_option("NAME", options->name, "The name that hosts follow, like app")->required();
+  command
+      ->add_option("PATH", options->seed.paths,
+                   "The file or folder to release; after --rollback or --promote, a release number")
+      ->at_most_one();
+  add_file_option(*command, "--key", options->key,
+                  "Signing key file, made by `p2p keygen --publisher`. Its variable, like that of "
+                  "--cluster-key, may hold the key's text instead");
+  add_flag_option(*command, "--note", options->note, "A one-line release note");
+  add_rollout_options(*command, options->rollout);
+  command
+      ->add_flag("--rollback", options->rollback,
+                 "`--rollback N` rolls back to release N, and is safe to retry. Without N, each "
+                 "run goes one good release further back")
+      ->formerly("--back")
+      ->group(FlagGroup::kRollout)
+      ->takes_number = true;
+  command
+      ->add_flag("--confirm", options->confirm,
+                 "Sign the current release again, so that hosts do not warn that it is stale")
+      ->group(FlagGroup::kRollout)
+      ->frequent();
+  command
+      ->add_flag("--promote", options->promote,
+                 "End the canary stages now, and release to all hosts. `--promote N` does so only "
+                 "for release N, and is safe to retry")
+      ->group(FlagGroup::kRollout)
+      ->takes_number = true;
+  command
+      ->add_flag("--start-over", options->start_over,
+                 "Drop all earlier releases, after the history has forked or the key was stolen")
+      ->group(FlagGroup::kRollout);
+  add_copies_option(*command, options->seed.copies,
+                    "Replicate to this many agents before publishing, and do not keep seeding");
+  add_wait_options(*command, options->wait);
+  add_json_flag(*command, options->wait.json, kJsonEventsHelp);
+  add_seeding_options(*command, options->seed);
+  add_stall_timeout_option(*command, options->timeout_seconds,
+                           "How long to wait for a tracker or member to respond");
+  command->footer(
+      "Example:\n"
+      "  p2p publish app ./build --key publisher.key --tracker tracker.example:7000\n"
+      "  p2p publish app ./build --key publisher.key --copies 3 --canary 5% --wait\n"
+      "  p2p publish app --key publisher.key --rollback 7");
+}
+
+}  // namespace p2p::cli

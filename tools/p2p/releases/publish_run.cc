@@ -1,0 +1,152 @@
+#include "tools/p2p/releases/publish_run.h"
+
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "base/counted.h"
+#include "net/log.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/standard_streams.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kSeedingPollInterval = std::chrono::seconds(3);
+
+void tell_canaries(const CanaryStage& stage) {
+  if (stage.needs_volunteer())
+    tell("no host follows the name yet; one of the first to do so will be the canary");
+  else if (stage.canaries > 0)
+    tell(absl::StrCat("canary stage: ", stage.canaries, " of ", counted(stage.hosts, "host")));
+  else if (stage.hosts > 0 && stage.zone.empty())
+    tell(absl::StrCat("canary stage: a random share of ", counted(stage.hosts, "host"),
+                      "; the number may vary, because of followers with an older version of p2p"));
+  else
+    net::log_warn(absl::StrCat(
+        "no host", stage.zone.empty() ? "" : " in zone " + stage.zone,
+        " follows the name yet; the release waits for a canary, or for `p2p publish --promote`"));
+  std::uint32_t hosts = stage.canaries;
+  for (std::uint8_t wave = 1; wave < stage.stages() && stage.hosts > 0; ++wave)
+    tell(absl::StrCat("canary stage ", wave + 1, ": ", hosts += stage.drawn(wave), " of ",
+                      counted(stage.hosts, "host")));
+}
+
+}  // namespace
+
+PublishRun::PublishRun(net::Loop& loop, release::Publisher& publisher, PublishPlan plan,
+                       Result<int>& result)
+    : loop_(loop),
+      publisher_(publisher),
+      plan_(std::move(plan)),
+      result_(result),
+      deadline_timer_(loop, [this] { end(display_->finish()); }) {
+  job_ = publisher_.start(loop_, plan_.change,
+                          [this](const Result<Published>& published) { on_published(published); });
+}
+
+void PublishRun::on_published(const Result<Published>& published) {
+  job_.reset();
+  if (!published) return end(published.error());
+  const Release release = published->release.value_or(*published->releases.newest());
+  if (const Status printed = print_published(release, published->is_repeated); !printed)
+    return end(printed.error());
+  if (plan_.wait.wait) {
+    result_ = Error{ErrorCode::kInterrupted,
+                    "interrupted; the release is published, and its rollout continues"};
+    deadline_timer_.arm(plan_.wait.deadline(plan_.started, release));
+    return watch(release);
+  }
+  if (!plan_.keeps_seeding) return end(kOk);
+  result_ = kOk;
+  keeper_ =
+      publisher_.sessions()(loop_, {publisher_.link(), publisher_.record()->record, true}, {});
+  if (release.canary) watch(release);
+}
+
+Status PublishRun::print_published(const Release& release, bool is_repeated) const {
+  const NameLink& link = publisher_.link();
+  const ListChange::Kind kind = plan_.change.kind;
+  if (release.canary && kind != ListChange::Kind::kConfirm) tell_canaries(*release.canary);
+  if (release.max_unavailable > 0 && kind != ListChange::Kind::kConfirm)
+    tell(absl::StrCat("at most ", counted(release.max_unavailable, "host"),
+                      " will be unavailable at a time"));
+  if (plan_.wait.json) {
+    print_json({{"event", "published"},
+                {"link", link.to_string()},
+                {"release", release.number},
+                {"content", release.content.hex()},
+                {"state", text_of(release.state)}});
+  } else {
+    print(link.to_string() + "\n");
+  }
+  P2P_TRY(flush_answer());
+  const std::uint64_t newest = publisher_.releases().newest()->number;
+  if (kind == ListChange::Kind::kPromote)
+    tell(absl::StrCat("release ", release.number, " of ", link.name, " is promoted"));
+  else if (is_repeated)
+    tell(absl::StrCat("nothing to roll back: release ", release.number, " of ", link.name,
+                      release.number == plan_.change.target
+                          ? " is the newest"
+                          : absl::StrCat(" has the content of release ", plan_.change.target)));
+  else if (release.number == newest)
+    tell(absl::StrCat(kind == ListChange::Kind::kConfirm ? "confirmed" : "published", " release ",
+                      release.number, " of ", link.name, release.note.empty() ? "" : ": ",
+                      release.note));
+  else
+    net::log_warn(absl::StrCat("this is release ", release.number, " of ", link.name,
+                               ", but another publisher has just published release ", newest));
+  return {};
+}
+
+void PublishRun::watch(const Release& release) {
+  display_.emplace(publisher_.link().name, release, plan_.wait.json);
+  watch_.emplace(loop_, publisher_.sessions(), publisher_.link(), *publisher_.record(), release,
+                 plan_.wait.wait ? kWaitPollInterval : kSeedingPollInterval,
+                 [this](const RolloutProgress& progress) { on_progress(progress); });
+}
+
+void PublishRun::on_progress(const RolloutProgress& progress) {
+  progress_ = progress;
+  display_->show(progress_);
+  const bool has_ended = progress_.outcome != RolloutProgress::Outcome::kRunning;
+  if (!plan_.wait.wait) {
+    if (progress_.outcome == RolloutProgress::Outcome::kFailed) display_->finish();
+    if (has_ended || !progress_.release.canary) watch_.reset();
+    return;
+  }
+  if (has_ended) {
+    watch_.reset();
+    deadline_timer_.arm(kNever);
+  }
+  sign_outcome();
+}
+
+// A signed failure is final, so a release that a pipeline has reported as failed cannot go on to
+// the other hosts. A signed pass reaches waiting hosts at once.
+void PublishRun::sign_outcome() {
+  if (job_) return;
+  if (!progress_.unsigned_event || progress_.unsigned_event == signed_event_) {
+    if (!watch_) end(display_->finish());
+    return;
+  }
+  signed_event_ = progress_.unsigned_event;
+  job_ = publisher_.start(
+      loop_, {ListChange::Kind::kOutcome, progress_.release, *signed_event_},
+      [this](const Result<Published>& published) {
+        if (!published)
+          net::log_warn("cannot record the rollout's outcome: " + published.error().message);
+        job_.reset();
+        sign_outcome();
+      });
+}
+
+void PublishRun::end(Result<int> result) {
+  result_ = std::move(result);
+  job_.reset();
+  watch_.reset();
+  deadline_timer_.arm(kNever);
+  loop_.stop();
+}
+
+}  // namespace p2p::cli

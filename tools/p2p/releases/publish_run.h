@@ -1,0 +1,47 @@
+// PublishRun: what `publish` does once its content can be fetched. It changes the name's list,
+// prints the link and, with --wait, follows the rollout and signs its outcome.
+#pragma once
+
+#include <memory>
+#include <optional>
+
+#include "release/name_poller.h"
+#include "release/publisher.h"
+#include "tools/p2p/releases/rollout_wait.h"
+
+namespace p2p::cli {
+
+struct PublishPlan {
+  ListChange change;
+  WaitOptions wait;
+  Time started;                // --timeout counts from here
+  bool keeps_seeding = false;  // the loop runs on after the record is published
+};
+
+class PublishRun {
+ public:
+  // Sets `result`, which must outlive it, and stops the loop when the command is to end.
+  PublishRun(net::Loop& loop, release::Publisher& publisher, PublishPlan plan, Result<int>& result);
+
+ private:
+  void on_published(const Result<Published>& published);
+  Status print_published(const Release& release, bool is_repeated) const;
+  void watch(const Release& release);
+  void on_progress(const RolloutProgress& progress);
+  void sign_outcome();
+  void end(Result<int> result);
+
+  net::Loop& loop_;
+  release::Publisher& publisher_;
+  PublishPlan plan_;
+  Result<int>& result_;
+  std::shared_ptr<void> job_;
+  std::optional<release::RolloutWatch> watch_;
+  std::optional<RolloutDisplay> display_;
+  RolloutProgress progress_;
+  std::optional<ReleaseEvent> signed_event_;
+  std::unique_ptr<release::NameSession> keeper_;  // gives restarted owners the record again
+  net::Timer deadline_timer_;
+};
+
+}  // namespace p2p::cli

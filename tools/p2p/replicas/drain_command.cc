@@ -1,0 +1,165 @@
+// p2p drain: hands this host's replicas to other hosts, or retires a dead host.
+#include <algorithm>
+#include <memory>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/counted.h"
+#include "net/log.h"
+#include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/operator_keys.h"
+#include "tools/p2p/replicas/replica_call.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kDrainLogInterval = std::chrono::seconds(5);
+constexpr std::size_t kShownUnreplicated = 5;
+
+struct DrainOptions : NetworkOptions {
+  std::vector<std::string> host;  // at most one; an empty name must not drain this host
+  double timeout_seconds = 0;
+  bool undo = false, json = false;
+};
+
+std::string drain_text(const agent::DrainProgress& left) {
+  return absl::StrCat("draining: ", left.replicas - left.remaining, " of ",
+                      counted(left.replicas, "replica"), " handed over, ", left.moving, " moving",
+                      left.reason.empty() ? "" : "; ", left.reason);
+}
+
+void log_drained(const agent::DrainResult& done) {
+  if (!done.saved)
+    net::log_warn(
+        "the agent cannot write to its disk, and forgets this if it restarts before it can; see "
+        "`p2p status`");
+  if (!done.draining) return net::log_info("this host takes replicas again");
+  auto titles = done.unreplicated;
+  if (const std::size_t count = titles.size(); count > 0) {
+    titles.resize(std::min(count, kShownUnreplicated));
+    net::log_warn(absl::StrCat("not handed over, since they are not replicas on this host: ",
+                               counted(count, "pinned or seeded content"), ": ",
+                               absl::StrJoin(titles, ", "), count > titles.size() ? ", ..." : "",
+                               ". If `p2p replicas` does not list one, `p2p replicate ID --copies "
+                               "N --wait` keeps it in the cluster"));
+  }
+  net::log_info(absl::StrCat(
+      "handed over ", counted(done.replicas, "replica"),
+      "; this host can be switched off, and takes no replicas until `p2p drain --undo`"));
+}
+
+Result<int> drain_this_host(const DrainOptions& options) {
+  if (options.agent.never)
+    return Error{ErrorCode::kUsage, "--no-agent needs a HOST: only its agent can drain this host"};
+  for (const char* flag : {"--tracker", "--join", "--cluster-key"})
+    warn_of_no_effect(flag, "without a HOST");
+  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
+  P2P_TRY(replica::check_agent(agent, agent::DrainRequest::kOp));
+  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
+    return std::make_unique<agent::Call>(
+        callee, agent::DrainRequest{options.undo, from_seconds(options.timeout_seconds)},
+        std::move(handlers));
+  };
+  ProgressLine line;
+  Time next_log = Time::min();
+  std::string last_reason;
+  const auto on_progress = [&](const nlohmann::json& event) {
+    if (options.json) return print_json_event(event);
+    if (line.enabled()) return line.draw(drain_text(event));
+    const std::string reason = event.get<agent::DrainProgress>().reason;
+    const bool is_newly_stuck = std::exchange(last_reason, reason).empty() && !reason.empty();
+    if (net::Loop::now() < next_log && !is_newly_stuck) return;
+    next_log = net::Loop::now() + kDrainLogInterval;
+    net::log_info(drain_text(event));
+  };
+  const auto done = run_call(start, options, agent, {}, on_progress);
+  line.wipe();
+  if (!done && done.error().code == ErrorCode::kInterrupted)
+    return done.error().reworded(
+        "interrupted; this host goes on draining until `p2p drain --undo`");
+  P2P_TRY(done);
+  options.json ? print_json_event(*done) : log_drained(*done);
+  return kOk;
+}
+
+Result<int> retire_host(const DrainOptions& options) {
+  const std::string& text = options.host.front();
+  if (options.undo)
+    return Error{ErrorCode::kUsage,
+                 "--undo takes no HOST; a retired host rejoins when its agent starts again"};
+  if (text.empty())
+    return Error{ErrorCode::kUsage, "HOST is empty; pass a name or an address from `p2p hosts`"};
+  P2P_ASSIGN(const auto agent, choose_agent(options));
+  agent::HostsRequest query{.timeout = from_seconds(options.timeout_seconds)};
+  P2P_ASSIGN(const agent::ClusterListing known, read_hosts(query, options, agent));
+  query.retire = text;
+  bool is_running = false, is_dead = false;
+  for (const agent::ListedAgent& host : known.hosts) {
+    const std::string address = host.address;
+    const bool is_its_address = address == text || address.starts_with(text + ":");
+    if (!is_its_address && host.name != text) continue;
+    if (host.state != "down" && host.state != "retired") {
+      is_running = true;
+      continue;
+    }
+    is_dead = true;
+    if (is_its_address && (query.address.empty() || host.state == "down")) {
+      query.retire = host.name;
+      query.address = address;
+    }
+  }
+  const Error is_up{ErrorCode::kUsage,
+                    absl::StrCat(text,
+                                 " is up; run `p2p drain` on it. If it has just died, repeat this "
+                                 "when `p2p hosts` shows it as down"),
+                    Cause::kInUse};
+  // A member that is no longer a planner takes every host for dead.
+  if (is_running && !is_dead) return is_up;
+  if (!known.cluster.operators.empty()) {
+    P2P_ASSIGN(query.signer, signer_for(options, agent));
+  }
+  P2P_ASSIGN(const agent::ClusterListing retired, read_hosts(query, options, agent));
+  const auto followers = retired.cluster.retired_followers;
+  const bool has_follower = retired.cluster.running_followers != 0;
+  if (retired.hosts.empty() && followers == 0)
+    return has_follower ? is_up
+                        : Error{ErrorCode::kUsage,
+                                absl::StrCat("no host is named '", text, "'; see `p2p hosts`"),
+                                Cause::kNotFound};
+  if (has_follower && !is_running)
+    net::log_warn("a follower on " + query.retire +
+                  " still seems to be connected; repeat this in a few minutes");
+  if (options.json)
+    print_json_event({{"event", "done"}, {"retired", retired.hosts}, {"followers", followers}});
+  else
+    net::log_info(absl::StrCat("retired ", text, ": ", counted(retired.hosts.size(), "agent"),
+                               " and ", counted(followers, "follower"),
+                               "; `p2p replicas` shows the repairs"));
+  return kOk;
+}
+
+Result<int> drain(const DrainOptions& options) {
+  return options.host.empty() ? drain_this_host(options) : retire_host(options);
+}
+
+}  // namespace
+
+void add_drain(CommandSpec& app, Run& run) {
+  const auto [command, options] = add_command(
+      app, run, "drain", drain, "Hand this host's replicas to others, or retire a dead host");
+  command
+      ->add_option("HOST", options->host,
+                   "A dead host to retire, by its name or address in `p2p hosts`")
+      ->at_most_one();
+  add_own_option(*command, "--timeout", &options->timeout_seconds,
+                 "Fail if this host is not drained within this time, like 20m; no limit by default")
+      ->time(seconds_from(0));
+  command->add_flag("--undo", options->undo, "Let this host take replicas again");
+  add_operator_key_option(*command, *options);
+  add_planner_options(*command, *options);
+  add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");
+  command->footer("Example:\n  p2p drain --timeout 20m\n  p2p drain --undo\n  p2p drain web-9");
+}
+
+}  // namespace p2p::cli

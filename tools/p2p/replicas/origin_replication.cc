@@ -1,0 +1,61 @@
+#include "tools/p2p/replicas/origin_replication.h"
+
+#include <utility>
+
+#include "os/temp_folder.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/operator_keys.h"
+
+namespace p2p::cli {
+
+Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
+                                        const std::optional<agent::Client>& agent,
+                                        replica::ReplicateOrder order, const TimeLimit& limit,
+                                        const OnReplicaEvent& on_event,
+                                        const StartRead& start_read) {
+  std::unique_ptr<TemporaryFolder> folder;
+  net::Loop loop;
+  std::unique_ptr<engine::Engine> engine;
+  engine::LocalEngine* local = nullptr;
+  if (agent) {
+    P2P_ASSIGN(engine, make_engine(loop, options, agent, {}));
+  } else {
+    P2P_ASSIGN(folder, TemporaryFolder::make("replicate"));
+    engine::EngineConfig config;
+    config.cache = folder->path() / "store";
+    P2P_ASSIGN(auto started, start_local_engine(loop, options, {}, std::move(config)));
+    local = started.get();
+    engine = std::move(started);
+    order.wait = true;  // the data goes with this process
+  }
+  order.trackers = with_tracker_ports(options.trackers);
+  P2P_ASSIGN(order.signer, signer_for(options, agent));
+  const agent::Callee callee{loop, agent, local};
+  std::function<void()> interrupt_read;
+  std::unique_ptr<agent::Call> call;
+  Result<nlohmann::json> result = Error{};
+  const auto end = [&](const Result<nlohmann::json>& last) {
+    result = last;
+    call.reset();
+    interrupt_read = nullptr;
+    engine->stop({}, [&] { loop.stop(); });
+  };
+  const auto on_read = [&](const Status& read) {
+    if (!read) return end(read.error());
+    order.timeout_seconds = to_seconds(limit.left());
+    call = replica::start_order(callee, order, {on_event, end});
+  };
+  interrupt_read = start_read({callee, *engine, order, on_read});
+  net::Timer timeout(loop, [&] {
+    if (interrupt_read && !call) end(limit.timed_out(order.name + " is still downloading"));
+  });
+  timeout.arm(limit.deadline());
+  on_interrupt(loop, [&] {
+    if (call) return call->interrupt();
+    if (interrupt_read) interrupt_read();
+  });
+  loop.run();
+  return result;
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,35 @@
+// Reads a URL or an image into the agent's store or a temporary one, and requests copies of the
+// result.
+#pragma once
+
+#include <functional>
+
+#include "base/result.h"
+#include "engine/engine.h"
+#include "replica/time_limit.h"
+#include "tools/p2p/replicas/replica_call.h"
+
+namespace p2p::cli {
+
+using replica::TimeLimit;
+
+struct ReadContext {
+  agent::Callee callee;
+  engine::Engine& engine;
+  // A read completes the order with its data, and then calls this; never while it is being started.
+  // An error may also come later, and destroys the read.
+  replica::ReplicateOrder& order;
+  std::function<void(const Status&)> on_read;
+};
+// Returns a function that makes the read fail unless it is complete. The data stays in the store as
+// long as that function exists.
+using StartRead = std::function<std::function<void()>(const ReadContext&)>;
+
+// Blocks until the op is done, or until Ctrl-C.
+Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
+                                        const std::optional<agent::Client>& agent,
+                                        replica::ReplicateOrder order, const TimeLimit& limit,
+                                        const OnReplicaEvent& on_event,
+                                        const StartRead& start_read);
+
+}  // namespace p2p::cli

@@ -1,0 +1,227 @@
+#include "tools/p2p/replicas/replica_call.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "agent/socket_path.h"
+#include "base/counted.h"
+#include "base/units.h"
+#include "net/log.h"
+#include "replica/list_service.h"
+#include "replica/request.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/host_setup.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/operator_keys.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kCopiesLogInterval = std::chrono::seconds(5);
+
+std::string check_copies(std::string& text) {
+  std::uint32_t count = 0;
+  if (text == "all") return "";
+  if (!absl::SimpleAtoi(text, &count) || count > replica::kMaxCopies)
+    return absl::StrCat("takes a number up to ", replica::kMaxCopies, " or all, not '", text, "'");
+  text = std::to_string(count);
+  return "";
+}
+
+// Without a unit, somebody may mean days.
+std::string copies_text(const agent::RequestRow& row) {
+  return absl::StrCat(row.name, ": ", row.complete, " of ", counted(row.wanted, "copy", "copies"));
+}
+
+template <typename Listing = agent::ClusterListing>
+Result<Listing> run_listing(const nlohmann::json& request,
+                            agent::Service (*service)(engine::LocalEngine&),
+                            const NetworkOptions& options,
+                            const std::optional<agent::Client>& agent,
+                            const std::vector<HostPort>& members) {
+  Listing listing;
+  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
+    return std::make_unique<agent::Call>(callee, request, std::move(handlers), service);
+  };
+  const auto on_event = [&](const nlohmann::json& event) {
+    agent::name_of_event(event) == "host" ? listing.hosts.push_back(event)
+                                          : listing.requests.push_back(event);
+  };
+  P2P_ASSIGN(listing.cluster, agent::decode_response<agent::ClusterSummary>(
+                                  run_call(start, options, agent, members, on_event)));
+  return listing;
+}
+
+void log_withdrawal(const agent::ReplicateResult& result) {
+  const std::string &name = result.name, &reason = result.reason;
+  const bool is_purged = result.purged;
+  const auto& others = result.other_owners;
+  net::log_info(
+      (result.was_requested ? "withdrew the request for " + name
+       : name.empty()       ? "no replicas were requested"
+       : others.empty()     ? name + " has no replica request"
+                            : name + " has no replica request of the operator") +
+      (is_purged ? "; agents will evict the replicas that are neither pinned nor in use" : ""));
+  for (const auto& [id, owner, unowned] : others) {
+    is_purged ? net::log_warn("also withdrew its replicas for " + owner)
+              : net::log_info(absl::StrCat("its replicas for ", owner, " stay; `p2p replicate ",
+                                           id.substr(0, kRequestIdDigits),
+                                           " --copies 0` withdraws those"));
+  }
+  if (is_purged && !reason.empty()) net::log_warn(reason);
+}
+
+}  // namespace
+
+std::string check_lifetime(std::string& text) {
+  if (is_bare_number(text)) return absl::StrCat("needs a unit, like ", text, "d or ", text, "h");
+  return seconds_from(1)(text);
+}
+
+FlagSpec* add_copies_option(CommandSpec& command, CopiesOptions& options, std::string_view help) {
+  return add_own_option(command, "--copies N", &options.copies, help)
+      ->transform(check_copies)
+      ->frequent();
+}
+
+void add_copies_time_options(CommandSpec& command, CopiesOptions& options) {
+  add_own_option(command, "--for", &options.lifetime_seconds,
+                 "Withdraw the request for replicas after this time, like 7d; never by default")
+      ->time(check_lifetime)
+      ->group(FlagGroup::kReplicas);
+  add_own_option(
+      command, "--timeout", &options.timeout_seconds,
+      "Fail if the replicas are not complete within this time, like 20m; no limit by default")
+      ->time(seconds_from(0))
+      ->group(FlagGroup::kReplicas);
+}
+
+replica::ReplicateOrder copies_order(const CopiesOptions& options) {
+  return {.copies = options.copies == "all"
+                        ? replica::kAllHosts
+                        : static_cast<std::uint32_t>(std::stoul(options.copies)),
+          .lifetime_seconds = options.lifetime_seconds,
+          .timeout_seconds = options.timeout_seconds,
+          .owner = options.owner,
+          .owner_key = options.owner_key};
+}
+
+void add_planner_options(CommandSpec& command, NetworkOptions& options) {
+  add_list_option(command, "--tracker HOST[:PORT]", options.trackers, "A tracker of the cluster");
+  add_list_option(command, "--join HOST:PORT", options.gossip.join,
+                  "A gossip member of the cluster");
+  add_cluster_key_option(command, options);
+  add_agent_options(command, options.agent, true);
+}
+
+Status check_can_replicate(const NetworkOptions& options, const std::optional<agent::Client>& agent,
+                           bool link_names_owners, const char* op) {
+  bool has_owners = link_names_owners || !options.trackers.empty();
+  if (agent) {
+    P2P_TRY(replica::check_agent(*agent, op));
+    has_owners |= agent->status().gossip || !agent->status().trackers.empty();
+  } else if (options.cluster_key.empty()) {
+    if (joined_folder() && !options.agent.never) return agent::no_agent_error();
+    return Error{ErrorCode::kUsage,
+                 "replicas need a cluster key: pass --cluster-key FILE, or use this host's agent"};
+  }
+  if (has_owners || (!agent && options.gossip.given())) return {};
+  return Error{ErrorCode::kUsage,
+               "replicas need a tracker or a gossip member; pass --tracker or --join"};
+}
+
+Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& options,
+                                const std::optional<agent::Client>& agent,
+                                const std::vector<HostPort>& members,
+                                const OnReplicaEvent& on_event) {
+  net::Loop loop;
+  std::unique_ptr<engine::LocalEngine> local;
+  std::unique_ptr<agent::Call> call;
+  Result<nlohmann::json> result = Error{};
+  const auto on_end = [&](const Result<nlohmann::json>& last) {
+    result = last;
+    call.reset();
+    local ? local->stop({}, [&] { loop.stop(); }) : loop.stop();
+  };
+  if (!agent) {
+    P2P_ASSIGN(local, start_observer(loop, options, members));
+  }
+  call = start({loop, agent, local.get()}, {on_event, on_end});
+  on_interrupt(loop, [&] {
+    if (call) call->interrupt();
+  });
+  loop.run();
+  return result;
+}
+
+Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOptions& options,
+                                 const std::optional<agent::Client>& agent,
+                                 const OnReplicaEvent& on_event) {
+  order.trackers = with_tracker_ports(options.trackers);
+  P2P_ASSIGN(order.signer, signer_for(options, agent));
+  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
+    return replica::start_order(callee, order, std::move(handlers));
+  };
+  return run_call(start, options, agent, order.link.value_or(Link()).members, on_event);
+}
+
+Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
+                                            const std::optional<agent::Client>& agent,
+                                            const std::vector<HostPort>& members) {
+  return run_listing(agent::ReplicasRequest{with_tracker_ports(options.trackers)},
+                     replica::replicas_service, options, agent, members);
+}
+
+Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
+                                              const NetworkOptions& options,
+                                              const std::optional<agent::Client>& agent) {
+  P2P_TRY(check_can_replicate(options, agent, false, agent::HostsRequest::kOp));
+  query.trackers = with_tracker_ports(options.trackers);
+  return run_listing(query, replica::hosts_service, options, agent, {});
+}
+
+Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
+                                         const NetworkOptions& options,
+                                         const std::optional<agent::Client>& agent) {
+  P2P_ASSIGN(agent::ClusterListing listing, run_hosts_query(query, options, agent));
+  if (std::ranges::none_of(listing.cluster.planners,
+                           [](const auto& each) { return each.knows_hosts; }))
+    return Error{
+        ErrorCode::kRefused,
+        "the trackers or members run a version of p2p that keeps no list of hosts; upgrade one",
+        Cause::kUnsupported};
+  return listing;
+}
+
+Result<replica::SpaceListing> list_space(const NetworkOptions& options,
+                                         const std::optional<agent::Client>& agent,
+                                         const std::vector<HostPort>& members) {
+  return run_listing<replica::SpaceListing>(
+      agent::HostsRequest{with_tracker_ports(options.trackers), true}, replica::hosts_service,
+      options, agent, members);
+}
+
+void CopiesProgress::on_progress(const nlohmann::json& event) {
+  if (agent::name_of_event(event) == "waiting")
+    return net::log_info(event.at("message").get<std::string>());
+  if (json_) return print_json_event(agent::event_of("copies", event));
+  const auto row = event.get<agent::RequestRow>();
+  const std::string text = copies_text(row) + (row.reason.empty() ? "" : "; " + row.reason);
+  if (line_.enabled()) return line_.draw(text);
+  if (net::Loop::now() < next_log_) return;
+  next_log_ = net::Loop::now() + kCopiesLogInterval;
+  net::log_info(text);
+}
+
+void CopiesProgress::on_done(const nlohmann::json& event) {
+  line_.wipe();
+  if (json_) return print_json_event(event);
+  const auto result = event.get<agent::ReplicateResult>();
+  if (result.state == "withdrawn") return log_withdrawal(result);
+  if (result.complete >= result.wanted) return net::log_info(copies_text(result));
+  net::log_info(copies_text(result) + " so far; replication continues, see `p2p replicas`");
+}
+
+}  // namespace p2p::cli

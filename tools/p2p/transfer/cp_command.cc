@@ -1,0 +1,335 @@
+// p2p cp: copies to many hosts, which it reaches by ssh.
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "content/name_pattern.h"
+#include "content/pasted_link.h"
+#include "copy/host_list.h"
+#include "copy/jump_host.h"
+#include "copy/rsync_patterns.h"
+#include "copy/target_choice.h"
+#include "net/log.h"
+#include "origin/url.h"
+#include "os/private_file.h"
+#include "os/remove_tree.h"
+#include "os/temp_folder.h"
+#include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/limit_options.h"
+#include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/transfer/cp_run.h"
+#include "tools/p2p/transfer/fetch_command.h"
+#include "tools/p2p/tree_flags.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr std::size_t kStageHashDigits = 16;
+
+struct CopyOptions : WriteOptions, CopyRunOptions {
+  std::vector<std::string> sources;
+  SourceOptions source;  // the first
+  std::string destination, hosts_file, cluster_key;
+  LimitOptions limits;
+  AgentOptions agent;
+  TreeFlags tree_flags;
+  PartPatterns part;
+  unsigned port = 0;
+  double timeout_seconds = 30;
+  bool is_copy_itself = false;
+  bool is_habit = false;  // a flag of scp or rsync that asks for the default
+};
+
+// The local copy of a URL or link. It stays after a failure, so that the same command resumes.
+struct Stage {
+  std::filesystem::path folder;
+  Fd lock;
+};
+
+Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
+  const std::string command =
+      absl::StrCat(options.source.text, "\n", options.destination, "\n", options.hosts_file);
+  const std::filesystem::path folder =
+      TemporaryFolder::place() /
+      absl::StrCat("p2p-cp-", geteuid(), "-",
+                   chunk_digest(bytes_of(command)).hex().substr(0, kStageHashDigits));
+  P2P_TRY(make_folder(folder, 0700));
+  if (struct stat found{};
+      lstat(folder.c_str(), &found) != 0 || found.st_uid != geteuid() || !S_ISDIR(found.st_mode))
+    return Error{ErrorCode::kExists, folder.string() + " belongs to another user; set TMPDIR"};
+  auto lock = lock_file(folder / "lock");
+  if (!lock && lock.error().code == ErrorCode::kExists)
+    return lock.error().reworded("the same copy is running in another process");
+  if (!lock) return lock.error();
+  FetchOptions fetching;
+  fetching.source = options.source;
+  fetching.output = seed.path = folder / "data";
+  fetching.part = options.part;
+  fetching.placement = {.updates = true, .deletes = true};
+  fetching.same_owner = options.same_owner;
+  fetching.timeout_seconds = options.timeout_seconds;
+  fetching.linger_seconds = 0;
+  // Only a closed link may need this host's agent, which has the cluster key.
+  const auto link = parse_pasted_link(options.source.text);
+  fetching.agent.never = true;
+  if (!origin::is_url(options.source.text) && !(link && link->secret)) {
+    fetching.agent = options.agent;
+    fetching.cluster_key = options.cluster_key;
+  }
+  fetching.on_open = [&](const Manifest& manifest) {
+    seed.name = manifest.name;
+    seed.tree.archive = manifest.archive.has_value();
+  };
+  if (const auto fetched = fetch(fetching); !fetched) {
+    if (std::error_code ignored;
+        std::distance(std::filesystem::directory_iterator(folder, ignored), {}) == 1)
+      (void)remove_tree(folder);  // it has only the lock
+    return fetched.error();
+  }
+  return Stage{folder, *std::move(lock)};
+}
+
+Status check_remote_path(const std::string& path) {
+  if (!path.starts_with('~') || path == "~" || path.starts_with("~/")) return {};
+  return Error{ErrorCode::kUsage, "'" + path + "': only ~/ is expanded; write the whole path"};
+}
+
+// Returns the source's host, which is empty for this one, and its path.
+Result<std::pair<std::string, std::string>> locate_source(const std::string& text) {
+  std::error_code failure;
+  // A glob may name a file "~", which must not come to mean the home.
+  if (exists(std::filesystem::status(text, failure)))
+    return std::pair(std::string(), text.starts_with('~') ? "./" + text : text);
+  const auto remote = copy::split_remote_path(text);
+  if (!remote) return system_error("read", text, failure.value());
+  P2P_TRY(check_remote_path(remote->path));
+  copy::HostList host;
+  P2P_TRY(host.add(remote->hosts));
+  if (host.names().size() != 1)
+    return Error{ErrorCode::kUsage, "a source of the form HOST:PATH has one host"};
+  return std::pair(host.names().front(), remote->path);
+}
+
+// Sets the source's host, and the jobs for it.
+Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinator::Plan& plan) {
+  const bool has_several = options.sources.size() > 1;
+  // Each source is copied by itself.
+  for (const auto& [flag, is_given] :
+       {std::pair("-T", options.is_copy_itself),
+        {"--only", !options.part.only.empty()},
+        {"--max-delete", options.placement.max_deletes != UINT64_MAX}})
+    if (has_several && is_given)
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat(flag, " needs a single source; copy their folder instead")};
+  std::vector<std::string> paths(is_staged ? 1 : 0);
+  for (std::size_t i = 0; !is_staged && i < options.sources.size(); ++i) {
+    P2P_ASSIGN(const auto place, locate_source(options.sources[i]));
+    if (std::exchange(plan.names[0], place.first) != place.first && i > 0)
+      return Error{ErrorCode::kUsage, "several sources must be on one host"};
+    paths.push_back(place.second);
+  }
+  const bool is_local = !is_staged && plan.names[0].empty();
+  P2P_ASSIGN(TreeOptions tree,
+             read_tree_flags(options.tree_flags, is_local ? paths : std::vector<std::string>()));
+  P2P_ASSIGN(tree.excludes, copy::accept_rsync_spellings(tree.excludes));
+  tree.archive = true;
+  if (has_several)
+    for (std::string& pattern : std::exchange(plan.fetch.part.except, {}))
+      tree.excludes.push_back(std::move(pattern));
+  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(tree.excludes));
+  for (const std::string& path : paths) {
+    const std::string name = copy::typed_name(path);
+    copy::SeedJob job{path,
+                      "",
+                      tree,
+                      options.placement.rehashes,
+                      plan.fetch.port,
+                      !is_staged && (path.ends_with('/') || name.empty()),
+                      has_several,
+                      plan.fetch.up_limit};
+    if (has_several && name.empty())
+      return Error{ErrorCode::kUsage,
+                   "'" + path + "' has no name of its own, so it must be the only source"};
+    if (has_several) {
+      P2P_ASSIGN(job.tree.excludes, copy::patterns_within(tree.excludes, name));
+    }
+    // A shell's glob knows nothing of the excludes.
+    if (std::error_code ignored;
+        !has_several ||
+        !excluded.match(name, !is_local || std::filesystem::is_directory(path, ignored)))
+      plan.seeds.push_back(std::move(job));
+  }
+  if (plan.seeds.empty()) return Error{ErrorCode::kUsage, "all sources are excluded"};
+  return {};
+}
+
+// Sets all but the path of a source that must be staged.
+Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_staged) {
+  WriteOptions checked = options;
+  checked.dry_run &= !options.overwrite;
+  P2P_TRY(check_write_options(checked));
+  P2P_TRY(check_patterns(options.part));
+  P2P_TRY(options.ssh.check(origins().words));
+  P2P_ASSIGN(const net::BandwidthLimits limits, parse_limits(options.limits));
+  copy::Coordinator::Plan plan{
+      {""},
+      {},
+      {.is_copy_itself = options.is_copy_itself,
+       .part = options.part,
+       .placement = options.placement,
+       .same_owner = options.same_owner,
+       .overwrite = options.overwrite,
+       .dry_run = options.dry_run,
+       .port = static_cast<std::uint16_t>(options.port),
+       .up_limit = limits.up,
+       .lists = net::logs(net::LogLevel::kDebug) && !options.json},
+      options.timeout_seconds == 0
+          ? Duration::zero()
+          : std::max(from_seconds(options.timeout_seconds), 3 * copy::kPingInterval)};
+  auto destination = copy::split_remote_path(options.destination);
+  // With a local source, a forgotten colon must not make a local copy.
+  const bool is_download = !destination && !is_staged && options.hosts_file.empty() &&
+                           options.sources.size() == 1 &&
+                           access(options.source.text.c_str(), F_OK) != 0;
+  if (is_download) destination = {"", options.destination};
+  if (!destination)
+    return Error{ErrorCode::kUsage,
+                 "the destination must be HOSTS:PATH, like 'gpu[01-16]:/data', or :PATH with "
+                 "--hosts. A plain path needs one source on a host"};
+  P2P_TRY(check_remote_path(destination->path));
+  copy::HostList hosts;
+  P2P_TRY(hosts.add(destination->hosts));
+  if (!options.hosts_file.empty()) {
+    P2P_ASSIGN(const std::string text,
+               read_flag_file("--hosts", options.hosts_file, copy::kMaxHostFileBytes));
+    if (const Status added = hosts.add_file(text); !added)
+      return added.error().prefixed("--hosts: " + options.hosts_file + ": ");
+  }
+  if (hosts.names().empty() && !is_download)
+    return Error{ErrorCode::kUsage,
+                 "no hosts: name them before the colon, or in the file of --hosts"};
+
+  plan.names.insert(plan.names.end(), hosts.names().begin(), hosts.names().end());
+  if (is_download) plan.names.emplace_back();
+  plan.fetch.path = destination->path;
+  if (options.sources.size() > 1 && !plan.fetch.path.empty() && !plan.fetch.path.ends_with('/'))
+    plan.fetch.path += '/';
+  P2P_TRY(plan_sources(options, is_staged, plan));
+  return plan;
+}
+
+Result<int> copy_to_hosts(const CopyOptions& given) {
+  CopyOptions options = given;
+  if (options.sources.size() < 2) {
+    P2P_TRY(options.ssh.check(origins().words));
+    return Error{ErrorCode::kUsage, "HOSTS:PATH is required"};
+  }
+  options.destination = options.sources.back();
+  options.sources.pop_back();
+  options.source.text = options.sources.front();
+  const auto is_url = [](const std::string& text) {
+    return text.find("://") != std::string::npos && access(text.c_str(), F_OK) != 0;
+  };
+  if (options.sources.size() > 1 && std::ranges::any_of(options.sources, is_url))
+    return Error{ErrorCode::kUsage, "a link or URL must be the only source"};
+  const bool reads_link = options.sources.size() == 1 &&
+                          (options.source.text == "-" || names_link_file(options.source.text));
+  if (reads_link) {
+    P2P_ASSIGN(options.source.text, read_link_text(options.sources.front()));
+  }
+  const bool is_staged = reads_link || is_url(options.source.text);
+  if (!is_staged)
+    for (const char* flag : {"--sha256", "--release", "--header", "--no-sign-request"})
+      warn_of_no_effect(flag, "on a path");
+  P2P_ASSIGN(copy::Coordinator::Plan plan, plan_copy(options, is_staged));
+  std::optional<Stage> stage;
+  if (is_staged) {
+    P2P_ASSIGN(stage, stage_source(options, plan.seeds.front()));
+  }
+  P2P_ASSIGN(const auto jump,
+             copy::JumpHost::open(options.ssh, {plan.names[1], plan.names[0], plan.names.back()}));
+  plan.has_jump_host = jump != nullptr;
+  if (jump && jump->failure().empty()) plan.login_attempts = copy::kLoginAttempts;
+  if (jump && !jump->failure().empty()) net::log_warn(jump->failure());
+  const Status copied = run_copy(plan, options);
+  if (stage && !copied)
+    net::log_info("the download is kept for the next run in " + stage->folder.string());
+  P2P_TRY(copied);
+  if (stage) P2P_TRY(remove_tree(stage->folder));
+  return kOk;
+}
+
+}  // namespace
+
+void add_cp(CommandSpec& app, Run& run) {
+  const auto [command, options] =
+      add_command(app, run, "cp", copy_to_hosts, "Copy a file or folder to many hosts by ssh");
+  command
+      ->add_option(
+          "SOURCE", options->sources,
+          "Paths, or HOST:PATH; or one link, or an https://, s3://, gs://, az:// or hf:// URL")
+      ->required();
+  command
+      ->add_option(
+          "HOSTS:PATH", options->destination,
+          "Hosts like a,user@b,gpu[01-16]. A folder becomes PATH/NAME; a file does if PATH "
+          "is a folder or ends in a slash. For a source on a host, a plain PATH is on this host")
+      ->required();
+  command->add_option("--hosts FILE", options->hosts_file, "Also copy to the hosts in this file");
+  command->add_option(
+      "--rsh COMMAND", options->ssh.rsh,
+      "Use this shell command in place of ssh. It gets the host and sh as arguments");
+  const auto add_for_ssh = [spec = command](const char* names, auto& value,
+                                            const std::string& help) {
+    spec->add_option(names, value, "For ssh: " + help)->group(FlagGroup::kNetwork);
+  };
+  add_for_ssh("-i,--identity FILE", options->ssh.identities, "log in with this key");
+  add_for_ssh("-P,--ssh-port PORT", options->ssh.port, "the hosts' port");
+  add_for_ssh("-o,--ssh-option OPTION", options->ssh.options, "an option, like User=root");
+  add_for_ssh("-J,--jump HOST", options->ssh.jump, "connect through this jump host");
+  add_for_ssh("-F,--ssh-config FILE", options->ssh.config, "its configuration file");
+  command
+      ->add_option("--port PORT", options->port,
+                   "The TCP port on which the hosts serve each other; any free one by default")
+      ->range(1, UINT16_MAX);
+  command
+      ->add_option("--up-limit RATE", options->limits.up,
+                   "Limit what each host sends, the source too, like 50MB/s or 400Mbit")
+      ->group(FlagGroup::kLimits);
+  command->add_flag("--sudo", options->as_root, "Write as root, by `sudo -n` on each host");
+  command->add_flag("-T,--no-target-directory", options->is_copy_itself,
+                    "Make PATH the copy itself, and not its parent");
+  add_write_options(*command, *options)->help =
+      "Replace an existing copy as a whole, which deletes all other files in it";
+  for (FlagSpec& flag : command->flags)
+    if (flag.name == "--dry-run")
+      flag.help = "With --update or --overwrite: only list what would change";
+  add_selection_flags(*command, options->tree_flags);
+  command
+      ->add_flag("-a,--archive", options->tree_flags.archive,
+                 "The default for a path: modes, times, hard links and attributes are preserved")
+      ->group(FlagGroup::kSelection);
+  for (const char* names : {"-r,--recursive", "-p,--preserve"})
+    command->add_flag(names, options->is_habit, "The default, and accepted as in scp")
+        ->group(FlagGroup::kSelection);
+  add_part_options(*command, options->part,
+                   "Copy only the files that match this .gitignore pattern",
+                   "Neither copy nor delete the matching files");
+  add_source_options(*command, options->source, "P2P_CP_");
+  add_file_option(*command, "--cluster-key", options->cluster_key,
+                  "For a link of a closed cluster as the source; the key stays on this host")
+      ->group(FlagGroup::kNetwork);
+  add_agent_options(*command, options->agent, true);
+  add_stall_timeout_option(*command, options->timeout_seconds,
+                           "Give up on a host that is silent for this long; 0 waits forever");
+  add_json_flag(*command, options->json, kJsonEventsHelp);
+  command->footer(
+      "Example:\n"
+      "  p2p cp ./model 'gpu[01-16]:/scratch/'\n"
+      "  p2p cp hf://org/model user@a,user@b:/data --update --delete\n"
+      "  p2p cp s3://logs/day/ :/tmp --hosts nodes --rsh 'srun --overlap -u -N1 -n1 -w'");
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,392 @@
+// p2p cp-host: seeds or fetches for a `p2p cp` that is at the other end of stdin and stdout.
+#include <fcntl.h>
+#include <pwd.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <deque>
+#include <memory>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "content/path_rules.h"
+#include "copy/bootstrap.h"
+#include "copy/rsync_patterns.h"
+#include "copy/target_choice.h"
+#include "copy/tunnel.h"
+#include "engine/kept_hashes.h"
+#include "engine/network.h"
+#include "net/address.h"
+#include "net/encrypted_stream.h"
+#include "net/jobs.h"
+#include "net/log.h"
+#include "net/plain_tcp.h"
+#include "node/node.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/standard_streams.h"
+#include "tools/p2p/transfer/cp_target.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kHostReportInterval = std::chrono::milliseconds(250);
+// Long enough for one lost SYN.
+constexpr Duration kReachTimeout = std::chrono::milliseconds(1500);
+constexpr std::size_t kSourcesAtOnce = 64;
+// For the journal's last entry, after which the process ends whatever hangs.
+constexpr unsigned kHostExitSeconds = 2;
+
+struct CopyHostOptions {
+  unsigned version = 0, timeout_seconds = 0;
+  bool only_checks = false;
+  std::string home, connection;  // of the login, which sudo does not pass on
+};
+
+// The handshake tells the source from another process at the same address and port.
+bool reaches_seeder(const HostPort& seeder, const Secret& secret) {
+  const auto address = IpAddress::parse(seeder.host);
+  const Fd socket = address ? net::connect_tcp({*address, seeder.port}, kReachTimeout) : Fd();
+  return socket && net::shake_hands(socket, Handshake::Role::kInitiator, {secret}, kReachTimeout);
+}
+
+bool is_own_address(const IpAddress& address) {
+  return !address.is_loopback() && net::source_address({address, 1}) == address;
+}
+
+bool has_several_networks() {
+  const auto addresses = net::host_addresses();
+  const auto v4 = std::ranges::count_if(addresses, &IpAddress::is_v4);
+  return v4 > 1 || std::ssize(addresses) - v4 > 1;
+}
+
+// srun passes on the variables of the login node, so only an address of this host counts.
+std::optional<IpAddress> address_of_login(const std::string& connection) {
+  const std::vector<std::string> words = absl::StrSplit(connection, ' ');
+  const auto address = IpAddress::parse(words.size() > 2 ? words[2] : "");
+  return address && is_own_address(*address) ? std::optional(*address) : std::nullopt;
+}
+
+// Lives until the process ends, so no callback outlives it.
+class CopyHost {
+ public:
+  explicit CopyHost(CopyHostOptions options)
+      : options_(std::move(options)), timeout_(std::chrono::seconds(options_.timeout_seconds)) {}
+
+  [[noreturn]] void run() {
+    loop_.on_termination([this](int) { leave(); });
+    report_timer_.arm(net::Loop::now());
+    loop_.run();
+    std::_Exit(kOk);
+  }
+
+ private:
+  void send(const nlohmann::json& message) { output_.write(copy::frame_of(message).encode()); }
+
+  void fail(const Error& why) {
+    if (is_leaving_) return loop_.stop();
+    send(copy::Failed{exit_code_of(why.code), why.message, std::string(cause_name(why.cause))});
+  }
+
+  void leave() {
+    if (std::exchange(is_leaving_, true)) return;
+    alarm(kHostExitSeconds);
+    at_work_ = static_cast<std::size_t>(std::ranges::count_if(targets_, &CopyTarget::interrupt));
+    if (at_work_ == 0) loop_.stop();
+  }
+
+  void on_input(std::optional<std::string_view> bytes) {
+    if (!bytes) return leave();
+    heard_ = net::Loop::now();
+    frames_.add(*bytes);
+    for (;;) {
+      const auto frame = frames_.next();
+      if (!frame) return fail(frame.error());
+      if (!*frame) return;
+      if ((*frame)->type > copy::Frame::Type::kPing) tunnel_.on_frame(**frame);
+      if ((*frame)->type != copy::Frame::Type::kMessage) continue;
+      const Status handled = copy::dispatch<copy::SeedJob, copy::FetchJob, copy::Probe>(
+          **frame, [this](const auto& message) { start(message); });
+      if (!handled) fail(handled.error());
+    }
+  }
+
+  void report() {
+    const Time now = net::Loop::now();
+    // A connection can be lost without an end of stdin.
+    if (timeout_ != Duration::zero() && now - heard_ > timeout_) return leave();
+    rusage usage{};
+    getrusage(RUSAGE_SELF, &usage);
+    // An attempt that fails again writes too.
+    if (std::ranges::none_of(targets_, &CopyTarget::is_waiting))
+      disk_blocks_ = static_cast<std::uint64_t>(usage.ru_inblock + usage.ru_oublock);
+    send(copy::Progress{bytes_, total_, disk_blocks_});
+    // Hosts that have not been told would wait for the lost chunks.
+    if (!seeds_.empty())
+      for (const engine::ContentReport& source : engine_->report())
+        if (source.problem_kind == engine::Problem::Kind::kDamaged ||
+            source.problem_kind == engine::Problem::Kind::kChanged)
+          return fail(
+              {ErrorCode::kCorrupt,
+               source.record.source() + " changed while it was copied; run the command again",
+               Cause::kSourceChanged});
+    report_timer_.arm(now + kHostReportInterval);
+  }
+
+  Status start_engine(std::uint16_t port, std::uint64_t up_limit, engine::NetworkConfig network) {
+    network.limits.up = up_limit;
+    network.listen = Endpoint{node::default_listen_endpoint().address, port};
+    network.threads = default_threads();
+    engine_ = std::make_unique<engine::LocalEngine>(loop_, engine::EngineConfig{network});
+    Status started = engine_->start();
+    if (started || port == 0) return started;
+    net::log_warn(started.error().message + "; using another port, which hosts may not reach");
+    return start_engine(0, up_limit, std::move(network));
+  }
+
+  std::uint16_t port() const { return engine_->network().local().port; }
+
+  // ---- the source ----
+
+  void start(const copy::SeedJob& job) {
+    seed_jobs_.push_back(job);
+    if (seed_jobs_.size() == 1) scan(job);
+  }
+
+  void scan(const copy::SeedJob& job) {
+    const std::filesystem::path path = copy::expand_home(job.path);
+    ScanOptions how{.name = job.name.empty() ? copy::typed_name(path) : job.name,
+                    .tree = job.tree,
+                    .on_refused = net::log_warn};
+    how.job.progress = [this](std::uint64_t done, std::uint64_t total) {
+      bytes_ = done;
+      total_ = total;
+    };
+    const auto use = job.rehash ? engine::KeptHashes::kReplace : engine::KeptHashes::kUse;
+    net::run_job(
+        loop_, path, net::Loop::Job::kLong,
+        [=]() -> Result<Scan> {
+          // A glob names symlinks too, which rsync keeps and scp follows.
+          if (std::error_code ignored;
+              job.is_one_of_several && !job.tree.dereference && is_symlink(path, ignored))
+            return Error{
+                ErrorCode::kUsage,
+                path.string() +
+                    " is a symlink; pass -L to follow symlinks, or copy its folder to keep them"};
+          return engine::scan_with_kept_hashes({path}, how, use);
+        },
+        [=, this](Result<Scan> found) {
+          if (!found && found.error().cause == Cause::kNotFound &&
+              job.path.find('*') != std::string::npos)
+            return fail(found.error().reworded(
+                found.error().message +
+                "; no pattern is expanded there, so copy its folder with --only"));
+          const Status seeded = found ? seed(job, path, *std::move(found)) : found.error();
+          if (!seeded) fail(seeded.error());
+        });
+  }
+
+  Status seed(const copy::SeedJob& job, const std::filesystem::path& path, Scan scan) {
+    P2P_ASSIGN(
+        const std::string warning,
+        copy::check_rsync_readings(
+            job.tree.excludes, job.has_slash || job.is_one_of_several ? "" : scan.manifest->name,
+            *scan.manifest));
+    if (!warning.empty()) net::log_warn(warning);
+    if (!engine_)
+      P2P_TRY(start_engine(job.port, job.up_limit,
+                           {.answers_announces = true, .trusts_advertised = true}));
+    tunnel_.lead_to(port());
+    const auto manifest = scan.manifest;
+    engine::SeedRequest request{.paths = {path}, .name = manifest->name, .tree = job.tree};
+    request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, secret_};
+    request.scan = std::make_shared<Scan>(std::move(scan));
+    engine::SeedEvents events{.on_warning = net::log_warn};
+    std::error_code ignored;
+    const std::string real = std::filesystem::canonical(path, ignored);
+    struct stat source {};
+    stat(real.c_str(), &source);
+    events.on_seeded = [this, manifest, real, source](const Result<engine::Seeded>& seeded) {
+      if (!seeded) return fail(seeded.error());
+      const auto named = address_of_login(options_.connection);
+      send(copy::Seeding{seeded->link, manifest->name, manifest->root == Manifest::Root::kFolder,
+                         manifest->layout().total_bytes, real, source.st_ino,
+                         copy::sample_of(*manifest), copy::nested_sample_of(*manifest),
+                         source.st_mode & 07777, named ? named->to_string() : ""});
+      seed_jobs_.pop_front();
+      if (!seed_jobs_.empty()) this->scan(seed_jobs_.front());
+    };
+    seeds_.push_back(engine_->seed(std::move(request), std::move(events)));
+    return {};
+  }
+
+  // ---- a host ----
+
+  void start(const copy::Probe& probe) {
+    const auto is_reachable = std::make_shared<bool>();
+    loop_.work([=] { *is_reachable = bool(net::connect_tcp(probe.address, kReachTimeout)); },
+               [=, this] { send(copy::Probed{*is_reachable}); });
+  }
+
+  void start(const copy::FetchJob& job) {
+    const Link& link = job.source.link;
+    if (!link.secret || link.seeders.empty() || !check_name(job.source.name))
+      return fail({ErrorCode::kMalformed, "the source has sent an invalid link or name"});
+    fetch_jobs_.push_back(job);
+    if (job_.source.link.secret) return start_targets();
+    job_ = job;
+    const auto address = address_of_login(options_.connection);
+    // With one network, a name server could only delay the copy.
+    if (address || job.host.empty() || !has_several_networks()) return choose_network(address);
+    loop_.resolve({job.host, 1}, [this](const Result<std::vector<Endpoint>>& found) {
+      for (const Endpoint& each : found ? *found : std::vector<Endpoint>())
+        if (is_own_address(each.address)) return choose_network(each.address);
+      choose_network(std::nullopt);
+    });
+  }
+
+  // `named`: this host's address on the network on which the user has named it. The source tells
+  // the other hosts the address from which this one connects.
+  void choose_network(const std::optional<IpAddress>& named) {
+    address_ = named.value_or(net::main_address());
+    std::vector<HostPort> preferred, others;
+    for (const HostPort& seeder : job_.source.link.seeders) {
+      const auto address = IpAddress::parse(seeder.host);
+      const bool is_preferred =
+          named ? address && net::source_address({*address, seeder.port}) == named
+                : seeder.host == job_.source.address;
+      (is_preferred ? preferred : others).push_back(seeder);
+    }
+    reach_source(preferred, others);
+  }
+
+  // Uses the first of `seeders` that responds; failing that one of `later`, and then the tunnel.
+  void reach_source(const std::vector<HostPort>& seeders, const std::vector<HostPort>& later) {
+    if (seeders.empty() && !later.empty()) return reach_source(later, {});
+    const auto untried = std::make_shared<std::size_t>(seeders.size());
+    for (const HostPort& seeder : seeders) {
+      const auto is_reached = std::make_shared<bool>();
+      loop_.work(
+          [=, secret = *job_.source.link.secret] { *is_reached = reaches_seeder(seeder, secret); },
+          [=, this] {
+            if (engine_ || (--*untried > 0 && !*is_reached)) return;
+            if (!*is_reached && !later.empty()) return reach_source(later, {});
+            job_.source.link.seeders = {seeder};
+            if (const Status joined = join_swarm(!*is_reached); !joined) fail(joined.error());
+          });
+    }
+  }
+
+  Result<HostPort> use_tunnel() {
+    P2P_ASSIGN(const Endpoint entrance, tunnel_.listen());
+    job_.source.link.seeders = {{entrance.address.to_string(), entrance.port}};
+    return job_.source.link.seeders.front();
+  }
+
+  Status join_swarm(bool is_tunnelled) {
+    engine::NetworkConfig network;
+    if (is_tunnelled) network.advertised = {{address_.to_string(), 0}};
+    // On the source's host, the open port is taken. This one connects to the others.
+    const HostPort& source = job_.source.link.seeders.front();
+    const auto address = IpAddress::parse(source.host);
+    const bool is_beside_source =
+        !is_tunnelled && source.port == job_.port && address && is_own_address(*address);
+    P2P_TRY(start_engine(is_beside_source ? 0 : job_.port, job_.up_limit, std::move(network)));
+    if (is_tunnelled) P2P_TRY(use_tunnel());
+    if (!job_.dry_run && !is_beside_source) send(copy::Listening{{address_, port()}, is_tunnelled});
+    start_targets();
+    return {};
+  }
+
+  void start_targets() {
+    for (; engine_ && !is_leaving_ && at_work_ < kSourcesAtOnce && !fetch_jobs_.empty();
+         fetch_jobs_.pop_front()) {
+      ++at_work_;
+      fetch_jobs_.front().source.link.seeders = job_.source.link.seeders;
+      targets_.emplace_back(
+          loop_, *engine_, std::move(fetch_jobs_.front()), options_.home,
+          CopyTarget::Handlers{[this](const copy::PendingChange& change) { send(change); },
+                               [this](std::uint64_t more, std::uint64_t total) {
+                                 bytes_ += more;
+                                 total_ = total;
+                               },
+                               std::bind_front(&CopyHost::on_target_end, this),
+                               std::bind_front(&CopyHost::use_tunnel, this)});
+    }
+  }
+
+  void on_target_end(const Result<copy::Done>& done) {
+    if (--at_work_ == 0 && is_leaving_) loop_.stop();
+    if (is_leaving_) return;
+    if (!done) return fail(done.error());
+    send(*done);
+    start_targets();
+  }
+
+  const CopyHostOptions options_;
+  const Duration timeout_;
+  net::Loop loop_;
+  net::ByteStream input_{loop_, Fd(fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 3)),
+                         std::bind_front(&CopyHost::on_input, this)};
+  net::ByteStream output_{loop_, Fd(fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 3)), nullptr};
+  copy::FrameReader frames_;
+  copy::Tunnel tunnel_{loop_, [this](const copy::Frame& frame) { output_.write(frame.encode()); }};
+  net::Timer report_timer_{loop_, [this] { report(); }};
+  Time heard_ = net::Loop::now();
+  std::unique_ptr<engine::LocalEngine> engine_;
+  // One secret for all sources lets them share their connections.
+  const Secret secret_ = Secret::random();
+  std::deque<copy::SeedJob> seed_jobs_;  // the first is at work
+  std::vector<std::unique_ptr<engine::SeedHandle>> seeds_;
+  copy::FetchJob job_;  // the first, with the address by which the source is reached
+  std::deque<copy::FetchJob> fetch_jobs_;
+  std::deque<CopyTarget> targets_;
+  std::size_t at_work_ = 0;
+  IpAddress address_;                                 // for the other hosts
+  std::atomic<std::uint64_t> bytes_ = 0, total_ = 0;  // the scan sets them on its threads
+  std::uint64_t disk_blocks_ = 0;
+  bool is_leaving_ = false;
+};
+
+// Some sudo keeps the login's variables, but root must leave no state in that home.
+void take_own_home() {
+  if (const passwd* const user = getpwuid(geteuid())) setenv("HOME", user->pw_dir, 1);
+  for (const char* name : {"XDG_STATE_HOME", "XDG_CACHE_HOME", "XDG_RUNTIME_DIR"}) unsetenv(name);
+}
+
+Result<int> serve_copy(const CopyHostOptions& given) {
+  CopyHostOptions options = given;
+  if (options.version == 0 || options.version > copy::kProtocolVersion)
+    return Error{ErrorCode::kUsage, "unknown version of `p2p cp`", Cause::kUnsupported};
+  struct stat input {};
+  if (!options.only_checks &&
+      (fstat(STDIN_FILENO, &input) != 0 || !(S_ISFIFO(input.st_mode) || S_ISSOCK(input.st_mode))))
+    return Error{ErrorCode::kUsage, "only `p2p cp` runs this command, with a pipe as its stdin"};
+  P2P_TRY(write_to_stdout(absl::StrCat("\n", std::string(copy::kMarker), "ready\n")));
+  if (options.only_checks) return kOk;
+  net::set_log_format(net::LogFormat::kJson);
+  net::set_log_level(net::LogLevel::kWarn);
+  if (options.connection.empty()) {
+    const char* const connection = std::getenv("SSH_CONNECTION");
+    options.connection = connection != nullptr ? connection : "";
+    options.home = copy::own_home();
+  } else {
+    take_own_home();
+  }
+  CopyHost(std::move(options)).run();
+}
+
+}  // namespace
+
+void add_cp_host(CommandSpec& app, Run& run) {
+  const auto [command, options] =
+      add_command(app, run, "cp-host", serve_copy, "One host's part of `p2p cp`");
+  command->hidden();
+  command->add_option("VERSION", options->version, "Of the protocol")->required();
+  command->add_option("SECONDS", options->timeout_seconds, "End after this silence")->required();
+  command->add_flag("--check", options->only_checks, "Only say whether the version is supported");
+  command->add_option("--home", options->home, "Under sudo: the login's HOME");
+  command->add_option("--connection", options->connection, "Under sudo: its SSH_CONNECTION");
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,134 @@
+#include "tools/p2p/transfer/cp_target.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "net/jobs.h"
+#include "net/log.h"
+#include "tools/p2p/transfer/update_preview.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kTargetRetryPause = std::chrono::milliseconds(300);
+
+}  // namespace
+
+CopyTarget::CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob job,
+                       std::string home, Handlers handlers)
+    : loop_(loop),
+      engine_(engine),
+      job_(std::move(job)),
+      home_(std::move(home)),
+      handlers_(std::move(handlers)) {
+  attempt();
+}
+
+bool CopyTarget::interrupt() {
+  is_interrupted_ = true;
+  if (!handle_ || is_complete_) return false;
+  handle_->interrupt();
+  return true;
+}
+
+void CopyTarget::attempt() {
+  net::run_job(
+      loop_, copy::expand_home(job_.path, home_), net::Loop::Job::kShort,
+      [job = job_, home = home_] { return copy::choose_target(job, home); },
+      [this](const Result<copy::TargetChoice>& choice) {
+        if (is_interrupted_) return;
+        if (!choice) return handlers_.on_end(choice.error());
+        if (!choice->warning.empty()) net::log_warn(choice->warning);
+        job_.dry_run || job_.lists || choice->only_compares ? compare(*choice)
+                                                            : open(choice->target);
+      });
+}
+
+engine::Request CopyTarget::request_for(const engine::Target& target) const {
+  return {.source = job_.source.link, .part = job_.part, .target = target};
+}
+
+// Writes nothing at the target.
+void CopyTarget::compare(const copy::TargetChoice& choice) {
+  // Without patterns, a chunk that does not match proves a difference.
+  const bool may_download = job_.dry_run || job_.lists || !job_.part.empty();
+  const auto difference = std::make_shared<std::optional<Error>>();
+  net::run_job(
+      loop_, *choice.target.output, net::Loop::Job::kLong,
+      [=, overwrites = job_.overwrite,
+       job = Job{request_for(choice.target)}]() -> Result<std::shared_ptr<UpdatePlan>> {
+        P2P_ASSIGN(auto plan, plan_update(job, {}, may_download));
+        UpdateCounts counts = plan->counts();
+        if (!overwrites) counts.metadata = 0;
+        if (choice.only_compares && (counts != UpdateCounts() || copy::has_wrong_modes(*plan)))
+          *difference = copy::explain_difference(choice, *plan);
+        return plan;
+      },
+      [=, this](const Result<std::shared_ptr<UpdatePlan>>& plan) {
+        if (!is_interrupted_)
+          on_compared(choice, plan ? plan->get() : nullptr, plan ? *difference : plan.error());
+      });
+}
+
+// Without a plan, `difference` says why there is none.
+void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
+                             const std::optional<Error>& difference) {
+  if (difference && (!job_.overwrite || difference->code != ErrorCode::kExists))
+    return on_failed(*difference);
+  if (plan == nullptr) return open(copy::overwriting(choice, nullptr));
+  if (!difference && choice.only_compares)
+    return handlers_.on_end(copy::Done{plan->target(), 0, UpdateCounts()});
+  const std::string prefix =
+      job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
+  if (job_.dry_run || job_.lists)
+    for (const UpdatePlan::Line& line : plan->lines())
+      handlers_.on_change({word_for(line.change), prefix + line.path, line.detail});
+  if (job_.dry_run) {
+    for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
+    return handlers_.on_end(copy::Done{plan->target(), 0, plan->counts()});
+  }
+  if (!choice.only_compares) return open(choice.target);
+  // Overwriting replaces a symlink itself, and otherwise also the files that were not compared.
+  if (!choice.replaces_link) {
+    planned_ = plan->counts();
+    planned_->replaced += std::exchange(planned_->unverified, 0);
+  }
+  open(copy::overwriting(choice, plan));
+}
+
+void CopyTarget::open(const engine::Target& target) {
+  engine::Events events;
+  events.on_progress = [this](const engine::FetchProgress& progress) {
+    const std::uint64_t more = std::max<std::uint64_t>(progress.bytes_verified, bytes_) - bytes_;
+    is_waiting_ &= more == 0;
+    bytes_ += more;
+    handlers_.on_progress(more, progress.bytes_total);
+  };
+  events.on_complete = [this](const engine::FetchProgress& done) {
+    is_complete_ = true;
+    is_waiting_ = false;
+    const UpdateCounts all{.added = done.part ? done.part->entries
+                                              : handle_->manifest()->entries.size()};
+    handlers_.on_end(
+        copy::Done{done.path, done.bytes_fetched, done.updated, planned_.value_or(all)});
+  };
+  events.on_failed = [this](const Error& why) { on_failed(why); };
+  handle_ = engine_.open(request_for(target), std::move(events));
+}
+
+// `p2p cp` decides when a host has waited long enough.
+void CopyTarget::on_failed(const Error& why) {
+  handle_.reset();
+  if (is_complete_) return;
+  // Another host that shares the target over NFS may be writing it, or have just finished.
+  const bool may_be_shared = why.code == ErrorCode::kExists &&
+                             (why.cause == Cause::kInUse || !std::exchange(has_retried_, true));
+  const Result<HostPort> tunnel =
+      why.code == ErrorCode::kUnreachable ? handlers_.find_tunnel() : why;
+  if (is_interrupted_ || (!may_be_shared && !tunnel)) return handlers_.on_end(why);
+  if (tunnel) job_.source.link.seeders = {*tunnel};
+  is_waiting_ = true;
+  retry_timer_.arm(net::Loop::now() + kTargetRetryPause);
+}
+
+}  // namespace p2p::cli

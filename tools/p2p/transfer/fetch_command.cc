@@ -1,0 +1,515 @@
+// p2p fetch: from a link to the content in its place.
+#include "tools/p2p/transfer/fetch_command.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "agent/fetch_json.h"
+#include "base/exit_code.h"
+#include "base/units.h"
+#include "crypto/sha256.h"
+#include "engine/durable_handle.h"
+#include "engine/stream.h"
+#include "net/log.h"
+#include "origin/url.h"
+#include "storage/place.h"
+#include "storage/seed_state.h"
+#include "storage/url_copy.h"
+#include "tools/p2p/commands.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/grant_port.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/standard_streams.h"
+#include "tools/p2p/transfer/concurrent_fetch.h"
+#include "tools/p2p/transfer/fetch_progress.h"
+#include "tools/p2p/transfer/update_preview.h"
+
+namespace p2p::cli {
+namespace {
+
+// A JSON line about twice a second is plenty for a machine.
+constexpr Duration kJsonInterval = std::chrono::milliseconds(500);
+// Without --linger, peers that still fetch from this process are served for this long. In a
+// simulated swarm with slow hosts, the last of the others finished a third sooner.
+constexpr Duration kCourtesy = std::chrono::seconds(2);
+// Maximum number of selected files to list.
+constexpr std::size_t kShownFiles = 20;
+
+void print_at_once(const nlohmann::json& json) {
+  print_json(json);
+  // A write error is reported at exit, and does not stop the download.
+  (void)flush_answer();
+}
+
+nlohmann::json to_json(const char* event, const engine::FetchProgress& progress) {
+  nlohmann::json json = progress;
+  json["event"] = event;
+  return json;
+}
+
+nlohmann::json to_json(const engine::FetchWait& wait) {
+  nlohmann::json json = wait;
+  json["event"] = "waiting";
+  return json;
+}
+
+void print_done(const engine::FetchProgress& done, const ContentId& content) {
+  nlohmann::json json = to_json("done", done);
+  json["peers"] = done.peers_met;
+  json["id"] = content.hex();
+  print_at_once(json);
+}
+
+// What was chosen, before it is fetched.
+void tell_part(const Manifest& manifest, const Part& part) {
+  tell("fetching " + part_text(part.entries, part.chosen.size(), part.bytes) + ":");
+  std::size_t left = part.entries;
+  for (std::size_t i = 0; i < part.chosen.size() && part.entries - left < kShownFiles; ++i) {
+    if (!part.chosen[i]) continue;
+    const Entry& entry = manifest.entries[i];
+    tell(absl::StrFormat("  %10s  %s", entry.is_file() ? format_bytes(entry.size_bytes) : "",
+                         entry.path));
+    --left;
+  }
+  if (left > 0) tell(absl::StrCat("  and ", left, " more"));
+}
+
+// Ordinary users expect their own ownership, so only a loss that breaks programs is reported.
+void warn_of_unrestored(const Manifest& manifest, Restore restore) {
+  if (!manifest.archive)
+    return warn_of_no_effect("--same-owner", "on a content that was seeded without --archive");
+  if (restore == Restore::kAll) return;
+  const auto is_privileged = [](const Xattr& xattr) {
+    return xattr.name == "security.capability" || xattr.name.starts_with("system.");
+  };
+  const auto loses = [&](const Metadata& each) {
+    return (each.uid != 0 && geteuid() == 0) || (each.mode & S_ISUID) != 0 ||
+           std::ranges::any_of(each.xattrs, is_privileged);
+  };
+  if (std::ranges::any_of(manifest.archive->entries, loses) ||
+      std::ranges::any_of(manifest.archive->folders, loses))
+    net::log_warn(absl::StrCat(manifest.name,
+                               " has owners, setuid bits, capabilities or ACLs that are not "
+                               "restored; pass --same-owner as root if you trust its publisher"));
+}
+
+// An update keeps its manifest, so that running it again needs no peer.
+std::shared_ptr<const Bytes> kept_manifest(const engine::Source& source) {
+  const auto* const link = std::get_if<Link>(&source);
+  const auto cache = open_hash_cache();
+  auto encoded = link != nullptr && cache ? cache->load_manifest(link->content) : std::nullopt;
+  return encoded ? std::make_shared<const Bytes>(*std::move(encoded)) : nullptr;
+}
+
+void keep_manifest(const engine::Handle& handle) {
+  if (const auto cache = open_hash_cache())
+    (void)cache->save_manifest(handle.content(), encode_manifest(*handle.manifest()));
+}
+
+// The engine may have fetched a content of the changed objects only.
+void count_unchanged(const Placement& placement, engine::FetchProgress& done) {
+  if (!placement.url_copy || !placement.url_copy->objects().manifest) return;
+  const std::uint64_t total = placement.url_copy->objects().manifest->layout().total_bytes;
+  done.bytes_reused += total - done.bytes_total;
+  done.bytes_verified = done.bytes_total = total;
+}
+
+// The counters of a grant port tell how the agent got the data, and not how this host did.
+std::string granted_text(const engine::FetchProgress& done) {
+  const auto& part = done.part;
+  if (done.updated == UpdateCounts() || (!done.updated && part && part->entries == 0))
+    return done_text(done);
+  const std::string what = done.updated ? update_text(*done.updated)
+                           : part       ? part_text(part->entries, part->of, part->bytes)
+                                        : format_bytes(done.bytes_total);
+  return absl::StrCat(done.updated ? "updated " : "fetched ", done.path.string(), ": ", what,
+                      " in ", format_duration(done.elapsed), " from the agent");
+}
+
+// Shows a fetch, and ends when its output is complete.
+class FetchRun {
+ public:
+  FetchRun(const FetchOptions& options, const Job& job, FetchTurn* turn)
+      : options_(options), job_(job), turn_(turn) {}
+
+  Status run() {
+    P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
+    open(job_.first_listing());
+    on_interrupt(loop_, [this] {
+      is_interrupted_ = true;
+      if (stream_) return end(Error{ErrorCode::kInterrupted, "interrupted"});
+      handle_ && !is_complete_ ? handle_->interrupt() : end({});
+    });
+    loop_.run();
+    return outcome_;
+  }
+
+  void omit_result() { omits_result_ = true; }
+
+  // Another attempt would repeat output, or fail in the same way.
+  bool is_final() const { return is_final_; }
+  bool was_interrupted() const { return is_interrupted_; }
+
+ private:
+  void open(const engine::Request& request) {
+    const engine::Events events{[this] { on_open(); },
+                                [this](const auto& progress) { on_progress(progress); },
+                                [this](const auto& wait) { on_waiting(wait); },
+                                [this](const auto& done) { on_complete(done); },
+                                [this](const Error& why) { on_failed(why); }};
+    // A slow pipe may be read for long after the download, and across a restart of the agent.
+    const auto same_agent = [this] { return engine_.get(); };
+    handle_.reset();
+    handle_ = job_.agent && request.reads ? engine::open_durable(loop_, same_agent, request, events)
+                                          : engine_->open(request, events);
+  }
+
+  void on_open() {
+    is_final_ = true;
+    if (options_.on_open) options_.on_open(*handle_->manifest());
+    const Part* const part = handle_->part();
+    if (const auto& target = job_.request.target) {
+      line_.wipe();
+      warn_of_unrestored(*handle_->manifest(), target->placement.restore);
+      if (target->placement.updates) warn_of_new_subfolder(*target, *handle_->manifest());
+      if (target->placement.updates && !job_.request.known_manifest &&
+          std::holds_alternative<Link>(job_.request.source))
+        keep_manifest(*handle_);
+    }
+    if (!job_.request.reads) {
+      if (options_.placement.updates || part == nullptr || part->entries == 0 || part->all() ||
+          !is_verbose())
+        return;
+      line_.wipe();
+      return tell_part(*handle_->manifest(), *part);
+    }
+    const auto sink = [](ByteView bytes) { return write_to_stdout(text_of(bytes)); };
+    auto stream = engine::Stream::start(loop_, *handle_, sink,
+                                        [this](const Status& written) { on_written(written); });
+    if (!stream) return end(stream.error());
+    stream_ = *std::move(stream);
+  }
+
+  void on_written(const Status& written) {
+    if (!written && written.error().code == ErrorCode::kInterrupted)
+      return;  // on_failed has the reason
+    if (!written) return end(written);
+    stream_.reset();
+    if (is_complete_) linger();
+  }
+
+  void on_progress(const engine::FetchProgress& progress) {
+    if (!options_.json) return line_.on_progress(progress);
+    if (is_due(next_progress_)) print_at_once(to_json("progress", progress));
+  }
+
+  void on_waiting(const engine::FetchWait& wait) {
+    // Other waits, as for the disk, are no stall. Without a timeout they cannot be told apart.
+    if (turn_ != nullptr && (wait.gives_up_in || job_.request.timeout == Duration::zero()))
+      turn_->report_stall();
+    if (!options_.json) return line_.on_waiting(wait);
+    if (is_due(next_waiting_)) print_at_once(to_json(wait));
+  }
+
+  void on_complete(engine::FetchProgress done) {
+    is_complete_ = true;
+    if (turn_ != nullptr) turn_->hand_over(done.path);
+    if (omits_result_) return end({});
+    if (options_.detach) {
+      if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
+      return end({});
+    }
+    line_.wipe();
+    if (job_.request.target) count_unchanged(job_.request.target->placement, done);
+    if (options_.json) {
+      print_done(done, handle_->content());
+    } else if (is_verbose()) {
+      if (!job_.request.target)
+        done.path = done.name + (options_.store_only ? " into the agent's store" : "");
+      if (job_.agent && job_.is_blob && !options_.source.sha256.empty() && done.bytes_total > 0 &&
+          done.bytes_fetched + done.bytes_origin == 0)
+        tell("found the file in the agent's store by its checksum; the URL was not downloaded");
+      tell(job_.agent && job_.agent->is_remote() ? granted_text(done) : done_text(done));
+      if (done.sha256 && options_.source.sha256.empty())
+        tell(absl::StrCat("SHA-256 of the download: ", done.sha256->hex(),
+                          " (pass it as --sha256 to verify future downloads)"));
+    }
+    if (!stream_) linger();
+  }
+
+  void on_failed(const Error& why) {
+    if (const auto next =
+            is_complete_ || is_interrupted_ ? std::nullopt : job_.next_listing(why, attempts_++))
+      return open(*next);
+    is_final_ |= handle_ && handle_->has_failed_at_target();
+    end(is_complete_ && !stream_ ? Status() : why);
+  }
+
+  void linger() {
+    // A pipeline waits for this process, so only a typed --linger delays it.
+    if (is_interrupted_ || (job_.request.reads && origin_of("--linger") != "--linger"))
+      return end({});
+    if (options_.linger_seconds.value_or(0) <= 0)
+      return end({}, options_.linger_seconds ? Duration::zero() : kCourtesy);
+    if (job_.agent) {
+      warn_of_no_effect("--linger", "with an agent, which keeps seeding");
+      return end({});
+    }
+    net::log_info("seeding until --linger ends; stop with Ctrl-C");
+    linger_timer_.arm(net::Loop::now() + from_seconds(*options_.linger_seconds));
+  }
+
+  void end(const Status& outcome, Duration drain = Duration::zero()) {
+    if (outcome_) outcome_ = outcome;
+    engine_->stop(drain, [this] { loop_.stop(); });
+    stream_.reset();
+    handle_.reset();
+  }
+
+  bool is_verbose() const { return !options_.json && net::logs(net::LogLevel::kInfo); }
+
+  static bool is_due(Time& next) {
+    if (net::Loop::now() < next) return false;
+    next = net::Loop::now() + kJsonInterval;
+    return true;
+  }
+
+  const FetchOptions& options_;
+  const Job& job_;
+  FetchTurn* const turn_;  // null without a target
+  FetchLine line_;
+  net::Loop loop_;
+  std::unique_ptr<engine::Engine> engine_;
+  std::unique_ptr<engine::Handle> handle_;
+  std::unique_ptr<engine::Stream> stream_;
+  net::Timer linger_timer_{loop_, [this] { end({}); }};
+  Time next_progress_, next_waiting_;
+  unsigned attempts_ = 1;
+  bool is_final_ = false, is_complete_ = false, is_interrupted_ = false, omits_result_ = false;
+  Status outcome_;
+};
+
+void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
+  if (options.json) print_at_once(to_json(wait));
+  net::log_info(wait.what);
+}
+
+// Reports another process's result as that of this command, which still needs its own pin.
+Status adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& other) {
+  const Manifest& manifest = *other.found.manifest;
+  if (options.on_open) options.on_open(manifest);
+  job.request.target.reset();
+  if (job.request.pin) {
+    FetchRun pinning(options, job, nullptr);
+    pinning.omit_result();
+    if (const Status pinned = pinning.run(); !pinned) return job.explain(pinned.error());
+  }
+  engine::FetchProgress done{manifest.name, manifest.root == Manifest::Root::kFolder};
+  done.bytes_verified = done.bytes_reused = done.bytes_total = manifest.layout().total_bytes;
+  done.path = other.path;
+  done.updated = UpdateCounts();
+  if (options.json)
+    print_done(done, other.found.content);
+  else if (net::logs(net::LogLevel::kInfo))
+    tell(other.path.string() + " was fetched by the other process");
+  return {};
+}
+
+Result<engine::Request> fetch_request(const FetchOptions& options) {
+  const bool stays_in_store = options.store_only || options.detach;
+  if (stays_in_store && !options.output.empty())
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(options.detach ? "--detach" : "--store-only",
+                              " fetches only into the agent's store, and cannot write -o ",
+                              options.output, "; omit -o, and later run `p2p fetch LINK -o ",
+                              options.output, "` to copy it from the store")};
+  engine::Request request;
+  request.reads = options.output == "-";
+  if (request.reads && options.json)
+    return Error{ErrorCode::kUsage, "--json and -o - would both write to stdout"};
+  P2P_TRY(check_write_options(options, !stays_in_store && !request.reads));
+  Placement placement = options.placement;
+  placement.restore = options.same_owner ? Restore::kAll : Restore::kUnprivileged;
+  if (!stays_in_store && !request.reads)
+    request.target = {std::nullopt, options.overwrite && !placement.updates, options.copy,
+                      placement};
+  if (request.target && !options.output.empty()) request.target->output = options.output;
+  request.part = options.part;
+  // A variable or a configuration file may set --from for all fetches.
+  if (origin_of("--from") == "--from" || !(origin::is_url(options.source.text) || options.detach))
+    request.older = engine::older_at({options.older.begin(), options.older.end()});
+  request.timeout = from_seconds(options.timeout_seconds);
+  request.pin = options.pin;
+  request.detach = options.detach;
+  return request;
+}
+
+}  // namespace
+
+Status check_write_options(const WriteOptions& options, bool has_target) {
+  const Placement& placement = options.placement;
+  for (const auto& [is_given, flag] :
+       {std::pair(placement.updates, "--update"), std::pair(placement.allocates, "--allocate"),
+        std::pair(options.same_owner, "--same-owner")})
+    if (is_given && !has_target)
+      return Error{
+          ErrorCode::kUsage,
+          absl::StrCat(
+              flag,
+              " needs a target path, and cannot be combined with -o -, --store-only or --detach")};
+  for (const auto& [is_given, flag] :
+       {std::pair(placement.deletes, "--delete"), std::pair(options.dry_run, "--dry-run"),
+        std::pair(placement.rehashes, "--rehash")})
+    if (is_given && !placement.updates)
+      return Error{ErrorCode::kUsage, absl::StrCat(flag, " needs --update")};
+  if (placement.max_deletes != UINT64_MAX && !placement.deletes)
+    return Error{ErrorCode::kUsage, "--max-delete needs --delete"};
+  if (placement.updates && origin_of("--overwrite") == "--overwrite")
+    return Error{ErrorCode::kUsage,
+                 "--update and --overwrite cannot be combined: --update replaces changed files, "
+                 "--overwrite the whole target"};
+  return {};
+}
+
+Result<int> fetch(const FetchOptions& options) {
+  P2P_ASSIGN(const engine::Request request, fetch_request(options));
+  const bool is_plain = !request.reads && !request.older && request.part.empty() &&
+                        (options.limits.given_flags().empty() || demands_agent(options.agent));
+  AgentUse use = is_plain ? AgentUse::kIfRunning : AgentUse::kIfCompatible;
+  if (options.store_only || options.detach || options.pin) use = AgentUse::kRequired;
+  P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));
+  if (request.target && !job.agent) warn_of_no_effect("--copy", "without an agent");
+  const auto turn =
+      request.target && !options.dry_run ? turn_for(job, options.source.text) : nullptr;
+  if (turn) {
+    P2P_ASSIGN(const auto other,
+               wait_for_turn(*turn, job, options, std::bind_front(show_wait, std::cref(options))));
+    if (other) {
+      turn->release();
+      P2P_TRY(adopt_result(options, job, *other));
+      return kOk;
+    }
+  }
+  if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
+  track_objects(job.request);
+  if (options.dry_run) {
+    P2P_TRY(preview_update(std::move(job), options, options.json));
+    return kOk;
+  }
+  for (;;) {
+    auto fetching = std::make_unique<FetchRun>(options, job, turn.get());
+    const Status fetched = fetching->run();
+    const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
+    fetching.reset();  // its loop would take the signals during a pause
+    if (fetched) return kOk;
+    if (names_grant_port(options.agent) && !request.reads && !was_interrupted)
+      P2P_TRY(await_agent_restart(job, options.agent, fetched.error()));
+    else if (is_final || was_interrupted)
+      return job.explain(fetched.error());
+    else
+      P2P_TRY(job.retry(fetched.error()));
+  }
+}
+
+FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
+  FlagSpec* const overwrite =
+      command.add_flag("--overwrite", options.overwrite,
+                       "Replace an existing target; only a folder replaces a folder");
+  command
+      .add_flag(
+          "--update", options.placement.updates,
+          "Update an existing copy in place: replace only the files that differ, each atomically")
+      ->group(FlagGroup::kUpdate)
+      ->frequent();
+  command
+      .add_flag("--delete", options.placement.deletes,
+                "With --update: delete files that are not in the content")
+      ->group(FlagGroup::kUpdate)
+      ->frequent();
+  command
+      .add_option(
+          "--max-delete N", options.placement.max_deletes,
+          "With --delete: fail, and change nothing, if more files and folders would be deleted")
+      ->range(0, UINT32_MAX)
+      ->group(FlagGroup::kUpdate);
+  command.add_flag("--dry-run", options.dry_run, "With --update: only list what would change")
+      ->group(FlagGroup::kUpdate);
+  command
+      .add_flag("--rehash", options.placement.rehashes,
+                "With --update: also hash the files that look unchanged since the last update")
+      ->group(FlagGroup::kUpdate);
+  command
+      .add_flag("--same-owner", options.same_owner,
+                "Restore the owners, setuid bits, capabilities and ACLs of a content that was "
+                "seeded with --archive. Needs root, and a publisher that you trust")
+      ->group(FlagGroup::kWriting);
+  command
+      .add_flag("--allocate", options.placement.allocates,
+                "Allocate disk space for zeros instead of writing sparse files")
+      ->group(FlagGroup::kWriting);
+  return overwrite;
+}
+
+void add_fetch(CommandSpec& app, Run& run) {
+  const auto [command, options] =
+      add_command(app, run, "fetch", fetch, "Download a file or folder by its link or URL");
+  command
+      ->add_option(
+          "LINK", options->source.text,
+          "A link; an https://, s3://, gs://, az:// or hf:// URL, which one host downloads for "
+          "all; a "
+          "name or id from `p2p list`; or - or @/PATH to read a link or URL from stdin or a file")
+      ->required()
+      ->envname("P2P_LINK");
+  add_flag_option(*command, "-o,--output PATH", options->output,
+                  "Where to write: a new name, FOLDER/ to write into a folder, or - for stdout. "
+                  "The content's name by default");
+  add_source_options(*command, options->source, "P2P_");
+  add_flag_option(
+      *command, "--from PATH", options->older,
+      "Reuse data from an older version on this disk, which may be the target of --overwrite")
+      ->group(FlagGroup::kUpdate);
+  add_part_options(*command, options->part,
+                   "Fetch only the files that match this .gitignore pattern, like '*.json' or "
+                   "docs/. Adds to an earlier partial fetch of a link into the same target",
+                   "Skip the matching files");
+  add_flag_option(*command, "--linger", options->linger_seconds,
+                  "Keep seeding for this long after the fetch, like 5m; by default 2s if peers are "
+                  "still downloading")
+      ->time(seconds_from(0));
+  add_stall_timeout_option(
+      *command, options->timeout_seconds,
+      "Fail if no peer has the missing data for this long, like 5m; 0 waits forever. If given, an "
+      "unreachable server is also retried for this long");
+  add_network_options(*command, *options);
+  add_origin_options(*command, *options);
+  add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");
+  add_flag_option(*command, "--store-only", options->store_only,
+                  "Fetch only into the agent's store")
+      ->group(FlagGroup::kAgent);
+  add_flag_option(*command, "--detach", options->detach,
+                  "Return at once, and let the agent fetch into its store, also across restarts")
+      ->group(FlagGroup::kAgent);
+  add_flag_option(*command, "--pin", options->pin,
+                  "Protect the content from eviction until `p2p unpin`")
+      ->group(FlagGroup::kAgent);
+  add_copy_option(*command, options->copy, true);
+  add_write_options(*command, *options)->envname("P2P_OVERWRITE");
+  command->footer(
+      "Example:\n"
+      "  p2p fetch 'p2p://...#...' -o /srv/big.iso --linger 5m\n"
+      "  p2p fetch 'p2p://...#...' -o /srv/app --update --delete\n"
+      "  p2p fetch s3://models/llama/ --only '*.json' -o llama\n"
+      "  p2p fetch @/run/grant --agent tcp://node:7950    with a link from `p2p grant`");
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,275 @@
+// p2p mount and p2p umount: a content as a folder, at once.
+#include <cstdlib>
+#include <nlohmann/json.hpp>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "agent/mount_cache.h"
+#include "agent/store_client.h"
+#include "engine/durable_handle.h"
+#include "mount/mount_point.h"
+#include "mount/tree.h"
+#include "mount/tree_mount.h"
+#include "net/log.h"
+#include "origin/url.h"
+#include "os/service_notify.h"
+#include "tools/p2p/commands.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/transfer/fetch_progress.h"
+
+namespace p2p::cli {
+namespace {
+
+struct MountCommandOptions : NetworkOptions {
+  SourceOptions source;
+  PartPatterns part;
+  std::vector<std::string> older;
+  double timeout_seconds = 30;
+  std::string folder, cache, min_free = engine::kDefaultMinFree;
+  bool on_demand = false, allow_others = false, same_owner = false, json = false;
+};
+
+constexpr std::size_t kShownIdDigits = 12;
+
+Result<std::filesystem::path> cache_folder(const std::string& given) {
+  if (!given.empty()) return std::filesystem::path(given);
+  if (const char* xdg = std::getenv("XDG_CACHE_HOME"); xdg && *xdg == '/')
+    return std::filesystem::path(xdg) / "p2p" / "mounts";
+  if (const char* home = std::getenv("HOME"); home && *home == '/')
+    return std::filesystem::path(home) / ".cache" / "p2p" / "mounts";
+  return Error{ErrorCode::kUsage, "no cache folder, because HOME is not set; pass --cache FOLDER"};
+}
+
+// Shows a handle as a folder until it is unmounted, or until a signal.
+class MountRun {
+ public:
+  MountRun(const MountCommandOptions& options, const Job& job, std::filesystem::path folder,
+           mount::MountOptions how)
+      : options_(options), job_(job), folder_(std::move(folder)), how_(std::move(how)) {}
+
+  Status run() {
+    P2P_ASSIGN(const auto min_free, engine::DiskReserve::parse(options_.min_free));
+    if (job_.agent) {
+      warn_of_no_effect("--min-free", "with an agent, whose store has its own reserve");
+      P2P_ASSIGN(agent_, make_engine(loop_, options_, job_.agent, {}));
+    } else {
+      P2P_ASSIGN(const std::filesystem::path folder, cache_folder(options_.cache));
+      cache_.emplace(
+          loop_, folder, job_.request.source, [this, min_free](engine::EngineConfig config) {
+            config.limits.min_free = min_free;
+            return start_local_engine(loop_, options_, job_.members(), std::move(config));
+          });
+    }
+    const auto find = [this] { return cache_ ? cache_->find_engine() : agent_.get(); };
+    handle_ = engine::open_durable(loop_, find, job_.request, events());
+    on_interrupt(loop_, [this] {
+      if (!was_mounted_)
+        outcome_ = Error{ErrorCode::kInterrupted, "interrupted"};  // prevents a retry
+      end(outcome_);
+    });
+    loop_.run();
+    return outcome_;
+  }
+
+  bool was_mounted() const { return was_mounted_; }
+
+ private:
+  engine::Events events() {
+    engine::Events events;
+    if (!job_.is_blob) events.on_open = [this] { mount(); };
+    if (!options_.on_demand)
+      events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
+    events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
+    events.on_complete = [this](const auto&) {
+      line_.wipe();
+      net::log_info("download complete; all data is on this disk");
+      if (options_.json) print_json_event({{"event", "complete"}});
+      if (job_.is_blob) mount();
+    };
+    events.on_failed = [this](const Error& why) { end(why); };
+    return events;
+  }
+
+  void mount() {
+    how_.shown_name = "p2p:" + handle_->content().hex().substr(0, kShownIdDigits);
+    how_.time = mount::time_of(handle_->content());
+    if (handle_->part() != nullptr) how_.shown = handle_->part()->chosen;
+    how_.on_unmounted = [this] { loop_.post([this] { end({}); }); };
+    auto mounted = mount::TreeMount::open(handle_->manifest(), *handle_->bytes(), folder_, how_);
+    if (!mounted) return end(mounted.error());
+    mount_ = *std::move(mounted);
+    was_mounted_ = true;
+    line_.wipe();
+    net::log_info(absl::StrCat(handle_->manifest()->name, " is mounted at ", folder_.string(),
+                               "; unmount with Ctrl-C or `p2p umount`"));
+    if (options_.json)
+      print_json_event({{"event", "mounted"},
+                        {"id", handle_->content().hex()},
+                        {"name", handle_->manifest()->name},
+                        {"path", folder_.string()}});
+    notify_service(ServiceState::kReady);
+  }
+
+  void end(const Status& outcome) {
+    if (!handle_) return;
+    outcome_ = outcome;
+    if (was_mounted_) notify_service(ServiceState::kStopping);
+    mount_.reset();
+    handle_.reset();
+    cache_ ? cache_->stop([this] { loop_.stop(); }) : loop_.stop();
+  }
+
+  const MountCommandOptions& options_;
+  const Job& job_;
+  const std::filesystem::path folder_;
+  mount::MountOptions how_;
+  FetchLine line_;
+  net::Loop loop_;
+  std::unique_ptr<engine::Engine> agent_;
+  std::optional<agent::MountCache> cache_;
+  std::unique_ptr<engine::Handle> handle_;
+  std::unique_ptr<mount::TreeMount> mount_;
+  bool was_mounted_ = false;
+  Status outcome_;
+};
+
+// A cache that is named, or that has the content already, is used in place of the agent's store.
+Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
+  if (!options.cache.empty()) {
+    if (!job.may_bypass_agent)
+      return Error{
+          ErrorCode::kUsage,
+          "--cache and --agent cannot be combined: a mount through the agent uses its store"};
+    if (std::holds_alternative<engine::StoredSource>(job.request.source)) {
+      P2P_ASSIGN(job.request.source, link_or_content(options.source.text, options.agent));
+    }
+    const auto* const link = std::get_if<Link>(&job.request.source);
+    if (link != nullptr && !link->secret && options.cluster_key.empty())
+      net::log_warn(
+          "--cache is ignored: only the agent has the cluster key, so the data goes to its store");
+    else
+      job.bypass_agent("--cache is set");
+    return {};
+  }
+  const auto* const link = std::get_if<Link>(&job.request.source);
+  const auto folder = cache_folder("");
+  if (!job.may_bypass_agent || !folder || link == nullptr ||
+      (!link->secret && options.cluster_key.empty()))
+    return {};
+  std::error_code ignored;
+  if (const auto kept = *folder / link->content.hex();
+      std::filesystem::exists(kept, ignored) &&
+      !agent::find_content(*job.agent, link->content.hex()))
+    job.bypass_agent("an earlier mount cached this content in " + kept.string());
+  return {};
+}
+
+Result<int> mount_link(const MountCommandOptions& options) {
+  engine::Request request;
+  request.part = options.part;
+  request.demand = options.on_demand ? engine::Demand::kOnRead : engine::Demand::kBackground;
+  request.reads = true;
+  request.older = engine::older_at({options.older.begin(), options.older.end()});
+  request.timeout = from_seconds(options.timeout_seconds);
+  P2P_ASSIGN(Job job,
+             plan_job(options.source, std::move(request), options, AgentUse::kIfCompatible));
+  if (job.agent) P2P_TRY(prefer_own_cache(options, job));
+  // No later check can reject what a bucket has sent, so its objects are shown at once.
+  if (const auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
+    job.is_blob = url->sha256 || origin::scheme_of(url->url) != origin::Scheme::kBucket;
+  if (job.is_blob) job.request.demand = engine::Demand::kNow;
+
+  mount::MountOptions how;
+  how.allow_others = options.allow_others;
+  if (options.same_owner) how.restore = Restore::kAll;
+  P2P_TRY(mount::TreeMount::check_host(how));
+  bool was_stale = false;
+  P2P_ASSIGN(const std::filesystem::path folder, mount::make_ready(options.folder, was_stale));
+  if (was_stale) net::log_info("removed a stale mount whose process had died");
+  for (;;) {
+    auto mounting = std::make_unique<MountRun>(options, job, folder, how);
+    const Status ended = mounting->run();
+    if (ended && options.json) print_json({{"event", "unmounted"}, {"path", folder.string()}});
+    if (ended) return kOk;
+    if (mounting->was_mounted()) return ended.error();
+    mounting.reset();  // its loop would take the signals during a pause
+    P2P_TRY(job.retry(ended.error()));
+  }
+}
+
+struct UnmountOptions {
+  std::string folder;
+  bool json = false;
+};
+
+Result<int> unmount_folder(const UnmountOptions& options) {
+  P2P_TRY(mount::unmount(options.folder));
+  if (options.json) print_json({{"event", "unmounted"}, {"path", options.folder}});
+  return kOk;
+}
+
+}  // namespace
+
+void add_mount(CommandSpec& app, Run& run) {
+  const auto [command, options] =
+      add_command(app, run, "mount", mount_link,
+                  "Mount a content as a read-only folder, before it is downloaded");
+  command
+      ->add_option("LINK", options->source.text,
+                   "A link, a URL, a name or id from `p2p list`, or - or @/PATH to read a link "
+                   "from stdin or a file")
+      ->required();
+  command->add_option("DIR", options->folder, "The mount point: an empty or new folder")
+      ->required()
+      ->type_name("FOLDER");
+  add_flag_option(*command, "--on-demand", options->on_demand,
+                  "Fetch only the data that is read, with some read-ahead; by default the rest "
+                  "follows in the background");
+  add_flag_option(*command, "--cache FOLDER", options->cache,
+                  "Keep the data here instead of in the agent's store; without an agent "
+                  "~/.cache/p2p/mounts by default")
+      ->group(FlagGroup::kStore);
+  add_flag_option(*command, "--min-free SIZE", options->min_free,
+                  "Without an agent: disk space to keep free by evicting unused mount caches, like "
+                  "50GiB or 10%; 0 for none")
+      ->show_default()
+      ->group(FlagGroup::kStore);
+  add_stall_timeout_option(
+      *command, options->timeout_seconds,
+      "Fail a read if no peer has its data for this long, like 5m; 0 waits forever");
+  add_flag_option(*command, "--allow-others", options->allow_others,
+                  "Let other users read the mount. Users other than root need user_allow_other in "
+                  "/etc/fuse.conf");
+  add_own_option(*command, "--same-owner", &options->same_owner,
+                 "Show an archive's owners, setuid and setgid bits, capabilities and ACLs. They "
+                 "take effect if root mounts");
+  // P2P_ONLY and the like are for `fetch`, and must not change the mounts of existing scripts.
+  add_source_options(*command, options->source, "P2P_MOUNT_");
+  add_part_options(*command, options->part, "Mount only the matching files, as in `p2p fetch`",
+                   "Hide the matching files", Variables::kOwn);
+  add_own_option(
+      *command, "--from PATH", &options->older,
+      "Reuse data from an older version on this disk; it is copied before the mount appears")
+      ->group(FlagGroup::kStore);
+  add_json_flag(*command, options->json, kJsonEventsHelp);
+  add_network_options(*command, *options);
+  add_origin_options(*command, *options);
+  command->footer(
+      "Example:\n"
+      "  p2p mount 'p2p://...#...' /srv/model\n"
+      "  p2p mount @/run/grant /srv/model --agent tcp://node:7950\n\n"
+      "The second form takes a link from `p2p grant`. "
+      "The command runs until `p2p umount` or Ctrl-C, and seeds what it has fetched.");
+}
+
+void add_umount(CommandSpec& app, Run& run) {
+  const auto [command, options] =
+      add_command(app, run, "umount", unmount_folder, "Unmount a folder of `p2p mount`");
+  command->add_option("DIR", options->folder, "The mount point")->required()->type_name("FOLDER");
+  add_json_flag(*command, options->json);
+  command->footer("Example:\n  p2p umount /srv/model");
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,489 @@
+// p2p seed: scans, prints the link, serves.
+#include "tools/p2p/transfer/seed_command.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "agent/agent_engine.h"
+#include "agent/socket_path.h"
+#include "base/counted.h"
+#include "base/exit_code.h"
+#include "base/units.h"
+#include "content/pasted_link.h"
+#include "crypto/digest.h"
+#include "engine/kept_hashes.h"
+#include "engine/network.h"
+#include "net/key_file_watch.h"
+#include "net/log.h"
+#include "os/key_file.h"
+#include "os/rooted.h"
+#include "storage/scan.h"
+#include "storage/seed_state.h"
+#include "tools/p2p/commands.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/gossip_options.h"
+#include "tools/p2p/host_setup.h"
+#include "tools/p2p/json_output.h"
+#include "tools/p2p/limit_options.h"
+#include "tools/p2p/network_options.h"
+#include "tools/p2p/operator_keys.h"
+#include "tools/p2p/parser/variables.h"
+#include "tools/p2p/progress_line.h"
+#include "tools/p2p/service_text.h"
+#include "tools/p2p/standard_streams.h"
+#include "tools/p2p/transfer/piped_file.h"
+#include "tools/p2p/transfer/seed_progress.h"
+
+namespace p2p::cli {
+namespace {
+
+// What is seeded of stdin is called so where no name is given.
+constexpr const char* kPipedName = "stdin";
+
+Result<Scan> scan(const SeedOptions& options, const std::optional<ContentId>& expected = {}) {
+  ProgressLine line;
+  P2P_ASSIGN(ScanOptions how, scan_options(line, options.chunk_size));
+  how.name = options.name;
+  how.tree = options.tree;
+  how.expected = expected;
+  if (expected) how.on_refused = nullptr;  // the caller goes on after a failure
+  using enum engine::KeptHashes;
+  P2P_ASSIGN(Scan scanned, engine::scan_with_kept_hashes(
+                               {options.paths.begin(), options.paths.end()}, std::move(how),
+                               options.is_piped ? kIgnore
+                               : options.rehash ? kReplace
+                                                : kUse));
+  // The notes about stdin would describe its temporary file.
+  if (!expected && !options.is_piped)
+    for (const std::string& note : scanned.notes) net::log_warn(note);
+  return scanned;
+}
+
+// The content of a link that this host has already: the manifest comes from the path where that
+// gives the same id, else from the link's peers; then every chunk is checked.
+Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
+  if (auto scanned = scan(options, link.content);
+      scanned && content_id_of(encode_manifest(*scanned->manifest)) == link.content)
+    return scanned;
+  if (options.paths.size() > 1)
+    return Error{ErrorCode::kUsage,
+                 "these paths do not match the link; give the one file or folder that does"};
+  P2P_ASSIGN(const FoundManifest found, fetch_manifest({{link}}, options));
+  Scan source;
+  source.manifest = found.manifest;
+  ProgressLine line;
+  P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
+  P2P_ASSIGN(source.files, open_checked_source(source.manifest, options.paths.front(), how.job,
+                                               read_mode(options.tree)));
+  return source;
+}
+
+bool wants_copies(const SeedOptions& options) { return !options.copies.copies.empty(); }
+
+Result<engine::SeedRequest> seed_request(const SeedOptions& options, const ScanOptions& how) {
+  engine::SeedRequest request{
+      {}, {}, {}, how.chunk_bytes, options.name, options.tree, options.rehash};
+  for (const std::string& given : options.paths) {
+    std::error_code failure;
+    request.paths.push_back(std::filesystem::absolute(given, failure));
+    if (failure) return system_error("find", given, failure.value());
+  }
+  if (!options.link.empty()) {
+    P2P_ASSIGN(request.link, read_link(options.link));
+  }
+  return request;
+}
+
+// Hashes the paths into `request` before it listens, since the same content gets the same secret
+// and port as last time, and so the same link. One more seeder of a link remembers nothing.
+Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
+                                                          const SeedOptions& options,
+                                                          engine::SeedRequest& request) {
+  engine::EngineConfig config;
+  engine::NetworkConfig& network = config.network;
+  P2P_ASSIGN(network, network_config(options, request.link.value_or(Link()).members));
+  network.answers_announces = true;
+  if (request.link && network.cluster_keys.empty())
+    P2P_TRY(peer_secret(*request.link, std::nullopt));
+  P2P_ASSIGN(Scan scanned, request.link ? source_of_link(options, *request.link) : scan(options));
+  scanned.notes.clear();  // scan() has reported them
+  request.scan = std::make_shared<Scan>(std::move(scanned));
+  const Manifest& manifest = *request.scan->manifest;
+  const bool any_port = network.listen->port == 0;
+  std::optional<SeedState> state;
+  if (!request.link) {
+    if (options.paths.size() > 1)
+      net::log_info(absl::StrCat("these ", options.paths.size(),
+                                 " paths are seeded as one folder, ", manifest.name));
+    request.link.emplace().content = content_id_of(encode_manifest(manifest));
+    P2P_ASSIGN(state, load_seed_state(request.link->content));
+    if (network.cluster_keys.empty()) request.link->secret = state->secret;
+    if (any_port) network.preferred_port = state->port;
+  }
+  auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
+  P2P_TRY(local->start());
+  if (!state) return local;
+  if (any_port && state->port == 0) state->port = local->network().local().port;
+  if (Status saved = save_seed_state(request.link->content, *state); !saved)
+    net::log_warn("cannot save the seed's state, so the link will change next time: " +
+                  saved.error().message);
+  return local;
+}
+
+// One run of the command, on the agent's engine or its own.
+class SeedRun {
+ public:
+  // `stays`: the seeding ends with this process, although an agent does it.
+  SeedRun(const SeedOptions& options, std::optional<agent::Client> agent, bool stays)
+      : options_(options), callee_{loop_, std::move(agent)}, stays_(stays || !callee_.agent) {}
+
+  // Returns once peers can fetch the content.
+  Status start() {
+    ProgressLine line;
+    P2P_ASSIGN(const ScanOptions how, scan_options(line, options_.chunk_size));
+    P2P_ASSIGN(engine::SeedRequest request, seed_request(options_, how));
+    const WalkOptions walk{options_.name, true, options_.tree};
+    P2P_TRY(callee_.agent ? use_agent(request) : use_own_engine(request));
+    engine::SeedEvents events{how.job.progress, how.on_refused,
+                              [](const std::string& note) { net::log_warn(note); }};
+    events.on_seeded = [this](const Result<engine::Seeded>& outcome) {
+      // The request for copies reports a later failure itself.
+      if (seeded_ && wants_copies(options_)) return;
+      seeded_ = outcome;
+      loop_.stop();
+    };
+    events.on_fetcher_gone = [this](const node::Fetcher& fetcher, bool complete) {
+      if (shown_) shown_->on_fetcher_gone(fetcher, complete);
+    };
+    handle_ = engine_->seed(request, std::move(events));
+    loop_.on_termination([this](int signal) { on_signal_(signal); });
+    loop_.run();
+    if (seeded_) return {};
+    if (!callee_.agent || seeded_.error().code != ErrorCode::kIo ||
+        !walk_paths(request.paths, walk))
+      return seeded_.error();
+    return Error{ErrorCode::kIo,
+                 absl::StrCat("this user can read ", absl::StrJoin(options_.paths, ", "),
+                              ", but the agent cannot seed it. Give the agent's user read access, "
+                              "or pass --no-agent with the cluster's --tracker and --cluster-key. "
+                              "The agent's error: ",
+                              seeded_.error().message),
+                 seeded_.error().cause};
+  }
+
+  // Prints the link. Returns when the seeding has ended, or the agent or replicas have taken over.
+  Result<int> finish() {
+    const Link link = seeded_->link;
+    if (!options_.on_link) P2P_TRY(print_link(link));
+    if (wants_copies(options_)) P2P_TRY(replicate(link));
+    if (options_.on_link) P2P_TRY(hand_over(link));
+    if (callee_.agent) warn_of_failing_services(*callee_.agent, link);
+    if (wants_copies(options_)) return kOk;
+    if (stays_) return serve();
+    const std::string paths = absl::StrJoin(options_.paths, ", ");
+    if (!options_.on_link)
+      net::log_info(seeded_->in_store
+                        ? "the agent has " + paths +
+                              " in its store already, and seeds it from there; it is pinned until "
+                              "`p2p unpin` or `p2p rm`"
+                        : "the agent seeds " + paths + " in place, until `p2p rm`");
+    return kOk;
+  }
+
+ private:
+  Status use_agent(engine::SeedRequest& request) {
+    P2P_ASSIGN(request.trackers, parse_trackers(options_.trackers));
+    request.is_transient = stays_ || wants_copies(options_) || options_.is_pinned_by_caller;
+    // The agent may be able to read more than this user, and somebody else may have made the
+    // symlinks.
+    if (options_.tree.dereference)
+      P2P_TRY(walk_paths(request.paths, {options_.name, true, options_.tree, tell}));
+    engine_ = std::make_unique<agent::AgentEngine>(loop_, *callee_.agent);
+    summary_ = absl::StrJoin(options_.paths, ", ") + " through the agent";
+    return {};
+  }
+
+  Status use_own_engine(engine::SeedRequest& request) {
+    keys_.emplace(loop_, options_.cluster_key);  // before the file is read
+    P2P_ASSIGN(auto local, start_seeder(loop_, options_, request));
+    callee_.local = local.get();
+    engine_ = std::move(local);
+    keys_->set_on_change(
+        [this](const Keyring& ring) { callee_.local->network().set_cluster_keys(ring); });
+    const Manifest& manifest = *request.scan->manifest;
+    summary_ = absl::StrCat(manifest.name, ": ", format_bytes(manifest.layout().total_bytes),
+                            " in ", counted(manifest.layout().chunk_count(), "chunk", "chunks"));
+    return {};
+  }
+
+  // Seeding is useless if nobody gets the link, unless it was given with --link.
+  Status print_link(const Link& link) const {
+    const std::string line = link_line(link, options_.output());
+    if (stays_ && !options_.link.empty()) {
+      print_or_warn(line);
+      return {};
+    }
+    print(line);
+    return flush_answer();
+  }
+
+  // If the agent has dropped the content meanwhile, the seed's own failure has the reason.
+  Status hand_over(const Link& link) {
+    Status taken = options_.on_link(link);
+    if (taken || taken.error().code != ErrorCode::kUsage ||
+        taken.error().cause != Cause::kNotFound || !options_.is_pinned_by_caller ||
+        wants_copies(options_))
+      return taken;
+    loop_.run();
+    return seeded_ ? taken : seeded_.error();
+  }
+
+  // Says good-bye to the peers, and then stops the loop. A second call stops it at once.
+  void stop() {
+    if (callee_.local != nullptr && callee_.local->stopping()) return loop_.stop();
+    engine_->stop(Duration::zero(), [this] { loop_.stop(); });
+  }
+
+  Status replicate(const Link& link) {
+    replica::ReplicateOrder order = copies_order(options_.copies);
+    order.is_seed = true;
+    order.stored = {link.content};
+    order.wait = true;
+    P2P_ASSIGN(order.signer, signer_for(options_, callee_.agent));
+    order.trackers = with_tracker_ports(options_.trackers);
+    if (order.trackers.empty() && !callee_.agent)
+      for (const HostPort& tracker : link.trackers) order.trackers.push_back(tracker.to_string());
+    CopiesProgress progress(options_.json);
+    Result<nlohmann::json> result = Error{};
+    std::unique_ptr<agent::Call> call;
+    const auto on_end = [&](const Result<nlohmann::json>& last) {
+      result = last;
+      call.reset();
+      loop_.stop();
+    };
+    on_signal_ = [&, seen = false](int) mutable {
+      if (std::exchange(seen, true)) std::_Exit(kInterrupted);
+      if (call) call->interrupt();
+    };
+    std::uint64_t bytes = 0;
+    const auto on_progress = [&](const nlohmann::json& event) {
+      bytes = event.value("bytes", bytes);
+      progress.on_progress(event);
+    };
+    const auto request = [&] {
+      call = replica::start_order(callee_, order, {on_progress, on_end});
+      loop_.run();
+    };
+    if (options_.copies.before_request) options_.copies.before_request(link.content);
+    request();
+    if (!result && result.error().code == ErrorCode::kLimit && options_.copies.free_space) {
+      if (const Status freed = options_.copies.free_space(link.content, bytes, result.error()))
+        request();
+      else
+        result = freed.error();
+    }
+    loop_.post([this] { stop(); });
+    loop_.run();
+    if (!result) return result.error();
+    progress.on_done(*result);
+    if (options_.copies.on_replicated) options_.copies.on_replicated(*result);
+    return {};
+  }
+
+  Result<int> serve() {
+    const std::shared_ptr<void> beside = options_.beside ? options_.beside(loop_) : nullptr;
+    shown_.emplace(loop_, options_.output(), *handle_, [this] { stop(); });
+    on_signal_ = [this](int signal) { shown_->on_signal(signal); };
+    shown_->say("seeding " + summary_ + "; stop with Ctrl-C");
+    loop_.run();
+    if (seeded_) return kOk;
+    // The agent was interrupted, not this command.
+    if (seeded_.error().code != ErrorCode::kInterrupted) return seeded_.error();
+    return Error{ErrorCode::kUnreachable, seeded_.error().message, Cause::kConnectionLost};
+  }
+
+  const SeedOptions& options_;
+  net::Loop loop_;
+  agent::Callee callee_;
+  const bool stays_;
+  std::optional<net::KeyFileWatch> keys_;
+  std::optional<SeedProgress> shown_;
+  std::unique_ptr<engine::Engine> engine_;
+  std::unique_ptr<engine::SeedHandle> handle_;
+  Result<engine::Seeded> seeded_ = Error{ErrorCode::kInterrupted, "interrupted"};
+  std::string summary_;
+  std::function<void(int)> on_signal_ = [this](int) { loop_.stop(); };
+};
+
+// P2P_LINK says what to fetch. Where that is what lies at the path, this is one more seeder of it,
+// as with --link.
+std::string link_of_environment(const SeedOptions& options) {
+  const std::string text = variable("P2P_LINK");
+  const auto link = text.empty() ? Result<Link>(Error{}) : parse_pasted_link(text);
+  if (!link) return "";
+  const auto source = scan(options, link->content);
+  const bool same = source && content_id_of(encode_manifest(*source->manifest)) == link->content;
+  return same ? text : "";
+}
+
+void warn_of_bypass(const std::string& reason) {
+  net::log_warn("running without the agent, and without its cluster key and trackers: " + reason);
+}
+
+// Released versions seed several paths in the foreground, with the same link each time, and
+// scripts rely on both. An agent without a cluster key would make a new secret for each run.
+Result<std::optional<agent::Client>> agent_for_seed(const SeedOptions& options, bool stays) {
+  const std::optional<agent::Client> none;
+  if (options.is_piped) {
+    const std::string why = "an agent cannot seed stdin";
+    if (demands_agent(options.agent))
+      return Error{ErrorCode::kUsage,
+                   why + "; pass --no-agent, or put the data in one file or folder"};
+    if (agent_listens(options.agent)) warn_of_bypass(why);
+    return none;
+  }
+  const bool is_optional = options.paths.size() > 1 && !demands_agent(options.agent);
+  P2P_ASSIGN(auto agent,
+             choose_agent(options, is_optional ? AgentUse::kIfCompatible : AgentUse::kIfRunning));
+  if (!agent || !stays || !agent->status().key_hints().empty()) return agent;
+  warn_of_bypass("to hand several paths over to it, pass --agent " + agent->socket().string());
+  return none;
+}
+
+// On a host of `p2p join`, the agent cannot read a private home folder or /tmp. This process can
+// bring such files to the cluster itself.
+bool take_cluster_of(const agent::Client& agent, SeedOptions& options) {
+  const auto folder = joined_folder();
+  const auto keys = read_cluster_keys(folder ? *folder / kClusterKeyName : "");
+  if (!keys || !shares_key(agent, *keys) || demands_agent(options.agent)) return false;
+  options.cluster_key = *folder / kClusterKeyName;
+  for (const auto& tracker : agent.status().trackers)
+    options.trackers.push_back(tracker.to_string());
+  return true;
+}
+
+Result<int> seed_what_is_there(const SeedOptions& given) {
+  SeedOptions options = given;
+  if (options.link.empty()) options.link = link_of_environment(options);
+  const bool stays =
+      options.paths.size() > 1 && !demands_agent(options.agent) && !wants_copies(options);
+  P2P_ASSIGN(const auto agent, agent_for_seed(options, stays));
+  if (!agent && options.cluster_key.empty() && options.link.empty() && joined_folder() &&
+      !wants_copies(options) && !options.agent.never && !agent_listens(options.agent))
+    net::log_warn("this host is in a cluster, but the link will work without the cluster key: " +
+                  agent::no_agent_error().message);
+  if (wants_copies(options))
+    P2P_TRY(check_can_replicate(options, agent, !agent && !options.link.empty()));
+  auto run = std::make_unique<SeedRun>(options, agent, stays);
+  Status started = run->start();
+  if (!started && agent && started.error().code != ErrorCode::kInterrupted &&
+      (stays || (started.error().code == ErrorCode::kIo &&
+                 (!options.on_link || wants_copies(options)) && joined_folder())) &&
+      walk_paths({options.paths.begin(), options.paths.end()},
+                 {options.name, true, options.tree})) {
+    if (take_cluster_of(*agent, options))
+      net::log_info("seeding from this process, since the agent cannot read the files");
+    else if (stays)
+      warn_of_bypass(started.error().message);
+    else
+      return started.error();
+    run = std::make_unique<SeedRun>(options, std::nullopt, stays);
+    started = run->start();
+  }
+  return started ? run->finish() : started.error();
+}
+
+Result<int> run_seed(const SeedOptions& given) {
+  if (!wants_copies(given))
+    for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
+  SeedOptions options = given;
+  P2P_TRY(prepare_seed(options));
+  return seed(options);
+}
+
+}  // namespace
+
+Status prepare_seed(SeedOptions& options) {
+  const TreeFlags& flags = options.tree_flags;
+  if (options.paths == std::vector<std::string>{"-"} &&
+      (!flags.exclude.empty() || !flags.exclude_from.empty() || flags.dereference || flags.archive))
+    return Error{ErrorCode::kUsage,
+                 "--exclude, --exclude-from, --dereference and --archive need a path: stdin has no "
+                 "file names or metadata"};
+  P2P_ASSIGN(options.tree, read_tree_flags(flags, options.paths));
+  return {};
+}
+
+Result<int> seed(const SeedOptions& options) {
+  if (options.copies.copies == "0")
+    return Error{ErrorCode::kUsage,
+                 "--copies needs at least 1; `p2p replicate LINK --copies 0` withdraws a request"};
+  if (std::find(options.paths.begin(), options.paths.end(), "-") == options.paths.end())
+    return seed_what_is_there(options);
+  if (options.paths.size() > 1)
+    return Error{ErrorCode::kUsage,
+                 "- (stdin) cannot be combined with other paths; seed them separately, or write "
+                 "./- for a file of that name"};
+  P2P_ASSIGN(const auto piped, PipedFile::read());
+  SeedOptions of_file = options;
+  of_file.paths = {piped->path().string()};
+  of_file.is_piped = true;
+  if (of_file.name.empty()) of_file.name = kPipedName;
+  return seed_what_is_there(of_file);
+}
+
+void add_seeding_options(CommandSpec& command, SeedOptions& options) {
+  add_tree_flags(command, options.tree_flags);
+  add_list_option(command, "--tracker HOST[:PORT]", options.trackers,
+                  "A tracker to put in the link. The content is announced to two of them, with "
+                  "failover to the others");
+  add_gossip_options(command, options.gossip);
+  add_flag_option(command, "--listen ADDR:PORT", options.listen,
+                  "Address to listen on for peers; any free port by default")
+      ->group(FlagGroup::kNetwork);
+  add_advertise_option(command, options);
+  add_flag_option(command, "--chunk-size SIZE", options.chunk_size,
+                  "A power of two from 64KiB to 4MiB; by default chosen by the content's size")
+      ->group(FlagGroup::kSelection);
+  add_file_option(command, "--cluster-key", options.cluster_key,
+                  "Cluster key file, made by `p2p keygen`; fetching then requires the key");
+  add_zone_option(command, options);
+  add_flag_option(command, "--rehash", options.rehash,
+                  "Hash all files again instead of using cached hashes")
+      ->group(FlagGroup::kSelection);
+  add_limit_options(command, options.limits);
+  add_threads_option(command, options);
+  add_agent_options(command, options.agent, true);
+}
+
+void add_seed(CommandSpec& app, Run& run) {
+  const auto [command, options] =
+      add_command(app, run, "seed", run_seed, "Share a file or folder, and print its link");
+  command
+      ->add_option("PATH", options->paths,
+                   "The file or folder; several paths become one folder, and - reads stdin")
+      ->required();
+  add_flag_option(*command, "--name NAME", options->name,
+                  "The content's name; by default the path's, or that of the paths' common folder");
+  add_flag_option(*command, "--link LINK", options->link,
+                  "Seed an existing link, after verifying that PATH matches it");
+  add_copies_option(*command, options->copies,
+                    "Replicate to this many agents, or all, and exit once the replicas are on disk")
+      ->group(FlagGroup::kReplicas);
+  add_copies_time_options(*command, options->copies);
+  add_operator_key_option(*command, *options);
+  add_seeding_options(*command, *options);
+  add_json_flag(*command, options->json, kJsonEventsHelp);
+  command->footer(
+      "Example:\n"
+      "  p2p seed big.iso\n"
+      "  p2p seed *.iso --name images\n"
+      "  p2p seed app --archive --exclude .git --exclude-from app/.gitignore\n"
+      "  p2p seed ./release --tracker tracker.example:7000 --advertise 10.0.0.5");
+}
+
+}  // namespace p2p::cli
