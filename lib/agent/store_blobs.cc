@@ -12,6 +12,7 @@
 #include "crypto/digest.h"
 #include "crypto/sha256.h"
 #include "engine/cache/cache.h"
+#include "engine/notes.h"
 
 namespace p2p::agent {
 namespace {

@@ -9,7 +9,6 @@
 #include "agent/blobs.h"
 #include "base/recent.h"
 #include "engine/local_engine.h"
-#include "engine/notes.h"
 #include "net/saved_state.h"
 
 namespace p2p::agent {

@@ -7,12 +7,12 @@
 #include <optional>
 #include <vector>
 
+#include "engine/cache/limits.h"
 #include "engine/contents.h"
 #include "node/peer_question.h"
 
 namespace p2p::engine {
 
-inline constexpr std::size_t kMaxNotes = 1000;  // with the open questions: each takes a swarm
 inline constexpr std::size_t kMaxClaimBytes =
     4096;  // the note of the longest image name has under 1,000
 inline constexpr Duration kQuestionTimeout = std::chrono::seconds(3);

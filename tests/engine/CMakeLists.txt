@@ -8,6 +8,7 @@ p2p_test(engine
   download_test.cc
   durable_handle_test.cc
   engine_random_test.cc
+  entry_editor_test.cc
   entry_record_test.cc
   recovery_test.cc
   fetch_wait_test.cc
@@ -18,6 +19,7 @@ p2p_test(engine
   read_ahead_test.cc
   reader_test.cc
   retention_test.cc
+  seed_plan_test.cc
   selection_random_test.cc
   selection_test.cc
   siblings_test.cc

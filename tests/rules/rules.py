@@ -110,7 +110,13 @@ REPEAT_TEST = re.compile(rf"std::exchange\([^,;]+,\s*({OPERAND}{MESSAGE})\)\s*!=
 # Commands use the typed clients of the agent's operations.
 AGENT_REQUEST = re.compile(r'[{\[]\s*"op"')
 # Services use the queries of LocalEngine.
-ENGINE_INTERNAL = re.compile(r'\bengine::(Transfer|Context|Contents)\b|"engine/(transfer|context|contents)\.h"')
+ENGINE_INTERNAL = re.compile(r'\bengine::(Transfer|Context|Contents)\b|"engine/(transfer|context|contents|places|entry_editor)\.h"')
+# What another folder's header may include of engine/. None of these includes a private one.
+ENGINE_INTERFACE = re.compile(
+    r"engine/(engine|local_engine|request|report|seed|reader|read_ahead|network|network_config|fetch_\w+|options_json|proxy_handle|remote_target"
+    r"|durable_handle|cache/(entry_record|limits)|download/rate_history)\.h"
+)
+ENTRY_WRITER = re.compile(r"(?<!const )(?<!const engine::)\bCacheEntry[&*]|const_cast<CacheEntry")
 CACHE_ENTRY = re.compile(r"\bCacheEntry\b")
 SECOND_SEEDER = re.compile(r"\b(engine::Seed|class Seed|TransientSeed|seed_through)\b")
 
@@ -126,6 +132,9 @@ def check_include(path, quote, header):
         yield f'"{header}" is no path from the root of the checkout or from lib/'
     if room == "tests":
         return
+    is_public = path.endswith(".h") and (room != "engine" or ENGINE_INTERFACE.fullmatch(path))
+    if is_public and first == "engine" and not ENGINE_INTERFACE.fullmatch(header):
+        yield f"{header} is private to engine/ and to sources"
     for pattern, allowed, reason in LIBRARIES:
         if pattern.match(header) and not allowed.match(path):
             yield f"includes {header}: {reason}"
@@ -145,6 +154,8 @@ def check_source_line(path, line):
         yield "this is private to engine/: use a query of LocalEngine"
     if not path.startswith(("engine/", "tests/")) and CACHE_ENTRY.search(line):
         yield "CacheEntry is private to engine/: read a ContentReport"
+    if path.startswith("engine/") and ENTRY_WRITER.search(line):
+        yield "only EntryEditor changes a CacheEntry"
     if SECOND_SEEDER.search(line):
         yield "seed by Engine::seed()"
     if OTHER_NOUN.search(line):
@@ -203,6 +214,10 @@ SELF_TESTS = [
     ("doctor/a.cc", "const engine::Transfer* transfer;\n", "private to engine/"),
     ("agent/a.cc", '#include "engine/context.h"\n', "private to engine/"),
     ("tests/engine/a.cc", '#include "engine/transfer.h"\n', None),
+    ("agent/a.h", '#include "engine/notes.h"\n', "private to engine/"),
+    ("engine/local_engine.h", '#include "engine/transfer.h"\n', "private to engine/"),
+    ("engine/a.cc", "void grow(CacheEntry& entry);\n", "EntryEditor"),
+    ("engine/a.cc", "void show(const CacheEntry& entry);\n", None),
     ("tools/p2p/a.cc", "engine::Seed seeder;\n", "Engine::seed()"),
     ("tools/p2p/a.cc", "engine::SeedRequest request;\n", None),
     ("tools/a.cc", '#include "engine/download/download.h"\n', "only the engine"),

@@ -30,6 +30,7 @@ struct DiskReserve {
 inline constexpr std::size_t kMaxContents = 20'000;
 // In addition to the contents: an image has a dozen.
 inline constexpr std::size_t kMaxBlobs = 20'000;
+inline constexpr std::size_t kMaxNotes = 1000;  // with the open questions: each takes a swarm
 
 // 0 means no limit.
 struct CacheLimits {
