@@ -73,7 +73,12 @@ TEST_CASE("an image comes by its tag, then by digests, as runtimes ask for it") 
   // The manifest says how long its blobs are: nobody asks the registry for that.
   CHECK(world.registry.count("HEAD /v2/team/app/blobs/") == 0);
 
-  const MirrorCounts counts = world.host.counts();
+  // A response is counted after it was sent.
+  MirrorCounts counts = world.host.counts();
+  for (int tries = 0; tries < 1000 && counts.images.at(0).answers < 17; ++tries) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    counts = world.host.counts();
+  }
   CHECK(counts.requests == 17);
   CHECK(counts.hits >= 7);
   CHECK(counts.bytes > 600'000);
