@@ -16,8 +16,8 @@ Digest file_key(std::uint8_t kind, std::string_view text) {
   return key;
 }
 
-// [manifest, [[key, kind, checksum, parts, modified]...], [pattern...]]
-void object_list_fields(auto& fields, auto& manifest, auto& ids, auto& unmatched) {
+// [manifest, [[key, kind, checksum, parts, modified]...], [pattern...]; [path...]]
+void object_list_fields(auto& fields, auto& manifest, auto& ids, auto& list) {
   fields.bytes(manifest, kMaxManifestBytes, "manifest");
   fields.list(ids, kMaxEntries, "ids", [&](auto& id) {
     fields.tuple("id", [&] {
@@ -29,8 +29,11 @@ void object_list_fields(auto& fields, auto& manifest, auto& ids, auto& unmatched
       fields.numbers("modified", id.modified);
     });
   });
-  fields.list(unmatched, kMaxEntries, "patterns",
+  fields.list(list.unmatched, kMaxEntries, "patterns",
               [&](auto& pattern) { fields.bytes(pattern, SIZE_MAX, "pattern"); });
+  if (fields.has_more(1, !list.missing.empty()))
+    fields.list(list.missing, kMaxEntries, "missing",
+                [&](auto& path) { fields.bytes(path, SIZE_MAX, "path"); });
 }
 
 }  // namespace
@@ -44,7 +47,7 @@ Digest FileId::key_of_version(std::string_view version) { return file_key('v', v
 Bytes encode_object_list(const ObjectList& list) {
   const Bytes manifest = encode_manifest(*list.manifest);
   return FieldWriter::encode([&](FieldWriter& fields) {
-    fields.tuple("", [&] { object_list_fields(fields, manifest, *list.ids, list.unmatched); });
+    fields.tuple("", [&] { object_list_fields(fields, manifest, *list.ids, list); });
   });
 }
 
@@ -53,7 +56,7 @@ Result<ObjectList> decode_object_list(ByteView bytes) {
   const auto ids = std::make_shared<std::vector<FileId>>();
   ObjectList list{nullptr, ids};
   P2P_TRY(FieldReader::decode(bytes, "object list", [&](FieldReader& fields) {
-    fields.tuple("list", [&] { object_list_fields(fields, encoded, *ids, list.unmatched); });
+    fields.tuple("list", [&] { object_list_fields(fields, encoded, *ids, list); });
   }));
   P2P_ASSIGN(Manifest manifest, decode_manifest(encoded));
   if (ids->size() != manifest.entries.size())

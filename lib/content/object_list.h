@@ -37,6 +37,9 @@ struct ObjectList {
   std::shared_ptr<const Manifest> manifest;  // without chunk hashes
   FileIds ids;
   std::vector<std::string> unmatched = {};  // the patterns of --except that match no object
+  // Paths of objects that are listed but were not found. An update leaves their files alone.
+  // Commands up to 0.4.0 refuse a list that has any.
+  std::vector<std::string> missing = {};
 };
 
 inline constexpr std::size_t kMaxObjectListBytes = kMaxManifestBytes + 128 * kMaxEntries;

@@ -17,6 +17,8 @@
 namespace p2p::engine {
 namespace {
 
+constexpr std::size_t kMaxProbes = 16;
+
 // Thread-safe.
 class ObjectSpool {
  public:
@@ -29,12 +31,17 @@ class ObjectSpool {
   }
 
   bool has_space(std::uint64_t bytes) const { return size_ + bytes <= kMaxSpooledBytes; }
+  Status find(const origin::Object& object) const {
+    P2P_ASSIGN(
+        const origin::Document found,
+        origin::get_first_byte(client_, listing_.request_for({object.path}), {}, options_.stop));
+    return found.answer.status / 100 == 2 ? Status() : Error{};
+  }
 
   // Gives `object` the version that it has read.
   Result<ObjectPlace> add(origin::Object& object) {
-    const origin::Request request = listing_.request_for({object.path});
-    if (!has_space(object.bytes())) {  // but it may have vanished
-      P2P_TRY(origin::get_first_byte(client_, request, {}, options_.stop));
+    if (!has_space(object.bytes())) {
+      P2P_TRY(find(object));  // it may have vanished
       return Error{ErrorCode::kLimit};
     }
     std::optional<origin::Answer> first;
@@ -54,8 +61,8 @@ class ObjectSpool {
       return write_all(file_->get(), more.data(), more.size(), offset, options_.folder);
     };
     origin::FileState state{.lacks_digest = true};
-    P2P_TRY(
-        origin::read_file(client_, request, state, 0, append, options_.stop, {}, std::move(hooks)));
+    P2P_TRY(origin::read_file(client_, listing_.request_for({object.path}), state, 0, append,
+                              options_.stop, {}, std::move(hooks)));
     if (!first) return Error{};
     origin::Object read = origin::object_of(listing_, object.path, *first);
     if (read.state.bytes != bytes || read.path != object.path) return Error{};
@@ -157,8 +164,8 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   std::uint64_t fetched_bytes = 0;
   for (const origin::Object& object : attempts.first->objects) all[object.path].first = &object;
   for (const origin::Object& object : attempts.last->objects) all[object.path].last = &object;
-  for (const origin::Object& object : attempts.fetched->objects) {
-    all[object.path].is_fetched = true;
+  for (ChunkIndex i = 0; const origin::Object& object : attempts.fetched->objects) {
+    all[object.path].is_fetched = i >= attempts.held.size() || !attempts.held.test(i++);
     fetched_bytes += object.bytes();
   }
   for (origin::Object& object : listing.objects) {
@@ -171,6 +178,7 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   }
   std::erase_if(all, [](const auto& each) { return each.first.ends_with('/'); });
 
+  attempts.missing.clear();
   ObjectSpool spool(client, listing, options);
   std::mutex mutex;
   Status outcome, missing;
@@ -181,9 +189,11 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
     const std::lock_guard lock(mutex);
     if (place) {
       attempts.spooled[one.now->path] = *place;
-    } else if (place.error().cause == Cause::kNotFound && listing.is_folder) {
+    } else if (place.error().cause == Cause::kNotFound && listing.is_folder &&
+               (options.drops_unchanged || one.differs_from(one.last))) {
       missing = place.error();
       one.is_missing = true;
+      attempts.missing.push_back(local_path(one.now->path));
       std::exchange(one.now, nullptr)->state.bytes.reset();
     } else if (options.stop.stop_requested() || place.error().code == ErrorCode::kUnreachable) {
       outcome = place.error();
@@ -201,9 +211,12 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
     P2P_TRY(outcome);
   }
   // A server that finds none of its objects says nothing about any of them.
-  if (std::ranges::none_of(listing.objects,
-                           [](const auto& each) { return each.state.bytes.value_or(0) > 0; }))
-    P2P_TRY(missing);
+  std::size_t probes = 0;
+  for (auto each = all.begin(); !missing && each != all.end() && probes < kMaxProbes; ++each)
+    if (const origin::Object* const other = each->second.now;
+        other != nullptr && other->bytes() > 0)
+      if (++probes, spool.find(*other)) missing = {};
+  P2P_TRY(missing);
   for (const auto& [path, one] : all)
     if (listing.checksums && one.now != nullptr && !one.has_changed())
       listing.checksums->inherit(*attempts.last->checksums, *one.now);

@@ -7,6 +7,7 @@
 #include <filesystem>
 #include <string>
 
+#include "content/bitfield.h"
 #include "engine/download/object_sources.h"
 #include "origin/listing.h"
 
@@ -21,13 +22,15 @@ inline constexpr std::size_t kMaxNamedChanges = 100;
 
 // What the attempts of one command pass on.
 struct Attempts {
-  // `fetched` has those objects of `last` that the target lacked.
+  // `fetched` has the objects of `last` that were in its download.
   std::shared_ptr<const origin::Listing> first, last, fetched;
   ContentId content = {};  // of `fetched`
+  Bitfield held = {};      // those of them that it had no need to read
   std::set<std::string> stale = {};
   std::map<std::string, unsigned> failures = {};  // by object
   ObjectPlaces spooled = {};
-  std::vector<Digest> allowed = {};  // the sorted keys of objects that the caller may read
+  std::vector<std::string> missing = {};  // see ObjectList
+  std::vector<Digest> allowed = {};       // the sorted keys of objects that the caller may read
 };
 
 // Counts a failure with Cause::kSourceChanged. If it is final, this returns false and adds advice.
@@ -38,6 +41,7 @@ struct SpoolOptions {
   unsigned connections = 1;
   std::function<Status(std::size_t bytes)> on_received = [](std::size_t) { return Status(); };
   std::stop_token stop = {};
+  bool drops_unchanged = true;  // false: an object that is listed as before does not vanish
 };
 
 // Prepares the next attempt: puts the spooled versions into its `listing`, and removes objects

@@ -44,6 +44,25 @@ bool has_md5_etags(const origin::Listing& listing, const UpdatePlan& plan) {
 
 }  // namespace
 
+FileIds with_stated_checksums(origin::Client& client, const origin::Listing& listing,
+                              std::vector<FileId> ids, const Bitfield& which,
+                              const origin::ListOptions& options) {
+  std::atomic<ChunkIndex> next = listing.checksums ? 0 : which.size();
+  on_threads(origin::kObjectStoreConnections, which.count(), [&] {
+    for (ChunkIndex i = next++; i < which.size(); i = next++) {
+      const origin::Object& object = listing.objects[i];
+      if (!which.test(i) || object.has_digest() || object.md5 != Checksum()) continue;
+      const auto stated =
+          listing.checksums->find(client, listing.request_for(object), object, options);
+      if (stated && stated->checksum != Checksum()) ids[i].checksum = stated->checksum;
+      if (ids[i].checksum == Checksum() ||
+          (!stated && stated.error().cause != Cause::kSourceChanged))
+        next = which.size();
+    }
+  });
+  return std::make_shared<const std::vector<FileId>>(std::move(ids));
+}
+
 void compare_checksums(const UrlSource& source, const PartPatterns& part, UpdatePlan& plan) {
   origin::Client client;
   const auto listed = list_url(client, source, part, {.checks_access = false});

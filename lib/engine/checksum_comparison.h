@@ -2,6 +2,7 @@
 #pragma once
 
 #include "engine/request.h"
+#include "origin/listing.h"
 #include "storage/update_plan.h"
 
 namespace p2p::engine {
@@ -10,5 +11,12 @@ namespace p2p::engine {
 // difference, but only a hash proves equality. A file stays undecided if the origin or the disk
 // fails. Blocks.
 void compare_checksums(const UrlSource& source, const PartPatterns& part, UpdatePlan& plan);
+
+// Gives these ids the checksums that the store states, CRCs included. Those cannot identify a file,
+// but show that a file which is known to be that object is not damaged. It ends at an object that
+// has no checksum at all. Blocks.
+FileIds with_stated_checksums(origin::Client& client, const origin::Listing& listing,
+                              std::vector<FileId> ids, const Bitfield& which,
+                              const origin::ListOptions& options);
 
 }  // namespace p2p::engine

@@ -160,7 +160,7 @@ struct Request {
   std::shared_ptr<RemoteTarget> remote_target = nullptr;
   // Target::output of an only copy that is compared, if the command has said it.
   std::filesystem::path only_copy_at = {};
-  // The caller could change the cache's files anyway, so `compare` is evidence for peers too.
+  // The caller could change the cache's files anyway, so `compare` needs no hash to be believed.
   bool is_trusted = false;
   // The caller only copies or checks the data, so the target of a `--copy none` will do for it.
   bool accepts_only_copy = false;

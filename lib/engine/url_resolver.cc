@@ -11,6 +11,7 @@
 #include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
+#include "engine/checksum_comparison.h"
 #include "engine/download/origin_reader.h"
 #include "engine/network.h"
 #include "engine/notes.h"
@@ -283,7 +284,7 @@ class UrlResolver::Resolution {
     run(
         [client = context_.origins, listing = listing_, attempts = attempts_,
          options = SpoolOptions{spool_folder(context_, request_), connections(), throttle(),
-                                stop_.get_token()}] {
+                                stop_.get_token(), source_.retry_key != 0}] {
           return spool_changes(*client, *listing, *attempts, options);
         },
         [this](const Result<std::string>& warning) {
@@ -302,7 +303,7 @@ class UrlResolver::Resolution {
           if (!count_failure(*own, why)) return;
           // Without a retry key, another command may get this, and must read for itself.
           Attempts& next = resolver.outdated_[key] =
-              key.second != 0 ? *own : Attempts{own->first, own->first, own->first,
+              key.second != 0 ? *own : Attempts{own->first, own->first, own->first,   {},
                                                 {},         own->stale, own->failures};
           next.content = consumer.content;
           resolver.outdated_timer_.arm(net::Loop::now() + kNextAttemptTime);
@@ -395,14 +396,20 @@ class UrlResolver::Resolution {
     const bool serves_target = consumer_->wants_only_copy() && !blob.is_alone &&
                                !(stored(blob) != nullptr && stored(blob)->entry().is_complete());
     run(
-        [compare = request_.compare, objects = ObjectList{manifest_of(blob), blob.ids, unmatched_},
-         output = serves_target ? request_.only_copy_at : "", is_trusted = request_.is_trusted,
-         sources, stop = stop_.get_token()]() -> Result<Comparison> {
-          P2P_ASSIGN(const Bitfield held, compare(objects, stop));
+        [compare = request_.compare,
+         objects =
+             ObjectList{manifest_of(blob), blob.ids, unmatched_,
+                        source_.retry_key != 0 ? attempts_->missing : std::vector<std::string>()},
+         output = serves_target ? request_.only_copy_at : "", client = context_.origins,
+         listing = request_.is_trusted ? blob.listing : nullptr, sources,
+         options = waiting_options()]() mutable -> Result<Comparison> {
+          P2P_ASSIGN(const Bitfield held, compare(objects, options.stop));
           const Bitfield missing = missing_in(sources, objects.ids, held);
           if (missing.none() || !output.is_absolute()) return Comparison{held, missing.none()};
+          if (listing)
+            objects.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options);
           const auto files = source_of_target(intended_place(output, *objects.manifest), objects,
-                                              missing, is_trusted, stop);
+                                              missing, options.stop);
           return Comparison{held, files != nullptr, files};
         },
         [this, blob, find_sources, count = sources.size()](Result<Comparison> found) {
@@ -448,6 +455,7 @@ class UrlResolver::Resolution {
   }
 
   void check_access(BlobSource blob, const Bitfield& held) {
+    attempts_->held = held;
     const bool is_from_origin = (blob.is_alone || !can_find_peers()) && stored(blob) == nullptr;
     // The server would send the file to each host that keeps its response open.
     if (!is_from_origin && blob.listing->started) blob.listing->started->take();
@@ -494,6 +502,8 @@ class UrlResolver::Resolution {
           return blob;
         },
         [this](const Result<BlobSource>& allowed) {
+          // Without a download, the next attempt has no chunks to complete, and may ask peers.
+          if (!allowed) attempts_->held = Bitfield(attempts_->held.size(), true);
           !allowed&& may_reconnect(allowed.error()) ? list_later(allowed.error()) : end(allowed);
         });
   }

@@ -224,6 +224,10 @@ Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Re
   }
   Expected expected =
       known(object).value_or(Expected{.obstacle = "the server refuses HEAD requests"});
+  // Such an ETag is an MD5 only on some servers, and too slow to check for what TLS protects.
+  if (expected.checksum == Checksum() && expected.obstacle == nullptr &&
+      md5_of_etag(object.state.etag).parts > 0 && request.url.starts_with("http://"))
+    expected.obstacle = "it was uploaded in parts without one, and the endpoint has no TLS";
   if (expected.checksum.parts == expected.part_bytes.size()) return expected;
   expected.has_guessed_parts = true;
   return add_parts(client, request, object, std::move(expected), options);

@@ -92,13 +92,12 @@ bool hash_file(const Opened& file, std::vector<ChecksumHasher>& hashers,
 }
 
 bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop) {
-  return file.fd && file.status.st_mtime >= id.modified &&
+  return file.fd && id.checksum.is_hash() && file.status.st_mtime >= id.modified &&
          has_checksum(stamp_of(file.status).size_bytes, reader_of(file), id.checksum, stop);
 }
 
 bool has_checksum(std::uint64_t bytes, const ReadAt& read, const Checksum& checksum,
                   const std::stop_token& stop) {
-  if (!checksum.is_hash()) return false;
   std::vector<ChecksumHasher> hashers = hashers_for(checksum, bytes);
   return hash_bytes(bytes, read, hashers, stop) &&
          std::ranges::any_of(hashers, [&](auto& each) { return each.finish() == checksum.value; });

@@ -39,6 +39,7 @@ bool hash_file(const Opened& file, std::vector<ChecksumHasher>& hashers,
 // sizes of common tools. Blocks.
 bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop);
 using ReadAt = std::function<bool(std::uint64_t offset, MutableBytes out)>;
+// The same for a checksum of any kind but kNone.
 bool has_checksum(std::uint64_t bytes, const ReadAt& read, const Checksum& checksum,
                   const std::stop_token& stop);
 

@@ -357,52 +357,41 @@ std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std:
 
 std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
                                                    const ObjectList& objects, const Bitfield& which,
-                                                   bool trusts_versions,
                                                    const std::stop_token& stop) {
   const auto manifest = std::make_shared<Manifest>(*objects.manifest);
   const auto index = std::make_shared<FileIndex>();
-  std::vector<std::pair<std::size_t, FileId>> unproven;
-  manifest->entries.clear();
+  std::vector<Entry>& entries = manifest->entries = {};
+  std::vector<Checksum> checksums;
   for (ChunkIndex i = which.next_set(0); i < which.size(); i = which.next_set(i + 1)) {
-    const FileId& id = (*objects.ids)[i];
-    if (!trusts_versions || !FileId::is_of_version(id.key))
-      unproven.emplace_back(index->size(), id);
-    manifest->entries.push_back(objects.manifest->entries[i]);
-    index->push_back({.key = id.key});
+    if (checksums.emplace_back((*objects.ids)[i].checksum) == Checksum()) return nullptr;
+    entries.push_back(objects.manifest->entries[i]);
+    index->push_back({.key = (*objects.ids)[i].key});
   }
-  // One small file tells whether the ETags are hashes at all.
-  const std::vector<Entry>& entries = manifest->entries;
-  std::ranges::sort(unproven, {}, [&](const auto& each) {
-    return std::pair(each.second.checksum.is_hash(), entries[each.first].size_bytes);
-  });
-  if (!unproven.empty() &&
-      !has_checksum(try_open_following(AT_FDCWD, stored_path(entries[unproven[0].first], target)),
-                    unproven[0].second, stop))
-    return nullptr;
-
   const Layout layout = manifest->layout();
+  const std::vector<std::uint64_t> starts = entry_starts(*manifest);
+  const auto matches = [&](const ChunkReader& reader, std::size_t entry) {
+    const auto read = [&](std::uint64_t at, MutableBytes out) {
+      return read_run(layout, reader, starts[entry] + at, out).has_value();
+    };
+    return has_checksum(entries[entry].size_bytes, read, checksums[entry], stop);
+  };
   std::vector<Digest>& hashes = manifest->chunk_hashes = std::vector<Digest>(layout.chunk_count());
   auto files = FileSet::open(manifest, target, FileSet::Mode::kRead);
-  if (!files ||
+  // The smallest file tells whether the ETags are hashes at all.
+  const auto smallest = std::ranges::min_element(entries, {}, &Entry::size_bytes) - entries.begin();
+  if (!files || !matches(**files, static_cast<std::size_t>(smallest)) ||
       !hash_readable_chunks(layout, **files, Bitfield(layout.chunk_count(), true), {.stop = stop},
                             [&](ChunkIndex i, const Digest& hash) { hashes[i] = hash; }))
     return nullptr;
   // The checksums must be those of the very bytes that were hashed.
   const VerifiedChunks verified(
       {layout, [&](ChunkIndex i) { return hashes[i]; }, *std::move(files)});
-  const std::vector<std::uint64_t> starts = entry_starts(*manifest);
-  std::atomic<std::size_t> next = 0, proven = 0;
-  on_threads(0, unproven.size(), [&] {
-    for (std::size_t i = next++; i < unproven.size(); i = next++, ++proven) {
-      const std::size_t entry = unproven[i].first;
-      const auto read = [&](std::uint64_t at, MutableBytes out) {
-        return read_run(layout, verified, starts[entry] + at, out).has_value();
-      };
-      if (!has_checksum(entries[entry].size_bytes, read, unproven[i].second.checksum, stop))
-        return void(next = unproven.size());
-    }
+  std::atomic<std::size_t> next = 0, matched = 0;
+  on_threads(0, entries.size(), [&] {
+    for (std::size_t i = next++; i < entries.size() && matches(verified, i); i = next++) ++matched;
+    next = entries.size();
   });
-  if (proven < unproven.size()) return nullptr;
+  if (matched < entries.size()) return nullptr;
   return std::make_shared<FileSource>(FileSource{target, manifest, index, true, true});
 }
 

@@ -58,10 +58,9 @@ struct SharingJob {
 std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop);
 
 // Hashes these files of a URL's target, so that share_files() finds them. Null unless each matches
-// its object's hash. With `trusts_versions`, only a file whose key is a digest has to. Blocks.
+// the checksum of its id, of whatever kind. Blocks.
 std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
                                                    const ObjectList& objects, const Bitfield& which,
-                                                   bool trusts_versions,
                                                    const std::stop_token& stop);
 
 class PartialFolder;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <atomic>
 #include <mutex>
+#include <set>
 
 #include "crypto/digest.h"
 #include "crypto/keys.h"
@@ -76,6 +77,8 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
+  if (const std::set missing(objects.missing.begin(), objects.missing.end()); deletable_)
+    std::erase_if(*deletable_, [&](const std::string& path) { return missing.contains(path); });
   earlier_ = std::move(index);
   std::erase(earlier_, mark_);
   if (placement_.rehashes || !root) earlier_.clear();

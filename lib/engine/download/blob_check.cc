@@ -23,6 +23,7 @@ constexpr std::uint64_t kMinStepBytes = 4 * kMiB, kMaxStepBytes = 64 * kMiB;
 // A hash this far behind is the bottleneck, so its thread leaves the reads to another.
 constexpr std::uint64_t kMinPrefetchStepBytes = 32 * kMiB;
 constexpr std::uint64_t kMaxRuns = 256;
+constexpr std::size_t kMaxNamedMismatches = 100;
 // One thread of the disk is left for other contents.
 constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
@@ -232,8 +233,16 @@ void BlobCheck::step() {
 }
 
 Status BlobCheck::outcome() const {
-  for (const auto& run : runs_) P2P_TRY(run->outcome);
-  return {};
+  const auto first = std::ranges::find_if(runs_, [](const auto& run) { return !run->outcome; });
+  if (first == runs_.end()) return {};
+  Error why = (*first)->outcome.error();
+  const std::set<std::string> all = mismatch().paths;
+  for (std::size_t count = 0; const std::string& path : all)
+    if (all.size() > 1 && count++ < kMaxNamedMismatches)
+      absl::StrAppend(&why.message,
+                      count == 1 ? absl::StrCat(". Wrong objects (", all.size(), "): ") : ", ",
+                      path);
+  return why;
 }
 
 Mismatch BlobCheck::mismatch() const {
