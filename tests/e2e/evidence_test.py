@@ -64,9 +64,12 @@ class Prefix(ObjectStore):
                 return request.reply(403)
             if is_object and request.command == "GET" and request.headers["Range"] != "bytes=0-0":
                 self.on_read()
+                if self.is_damaged_once and request.decoded.endswith(tuple(store.damaged)):
+                    respond(request)
+                    return store.damaged.clear()
             return respond(request)
 
-        store.respond = guarded
+        store.respond, self.is_damaged_once = guarded, False
 
     def put(self, name, data):
         self.store.files[f"data/{name}"] = data
@@ -221,10 +224,11 @@ class RememberedState(Prefix):
         key, old = f"data/{name}", self.objects().get(name)
         self.put(name, zarr_chunk(rng))
         store.damaged, store.md5s = {}, {}
-        fault = rng.choice(("none", "none", "stale MD5", "damage"))
+        fault = rng.choice(("none", "none", "stale MD5", "damage", "one damaged response"))
+        self.is_damaged_once = fault == "one damaged response"
         if fault == "stale MD5" and old:
             store.md5s[key] = base64_of(hashlib.md5(old).digest())
-        if fault == "damage":
+        if "damage" in fault:
             store.damaged[key] = bytes(BYTES + 4)
         store.lists_checksums, store.has_md5 = rng.random() < 0.7, rng.random() < 0.5
         story.append(f"rewrite {name}, fault: {fault}, listed checksums: {store.lists_checksums}, MD5: {store.has_md5}")

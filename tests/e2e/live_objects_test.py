@@ -1,6 +1,7 @@
 """Prefixes and models that change while hosts read them: a changed object never costs the others."""
 
 import os
+import random
 import re
 import shlex
 import signal
@@ -8,14 +9,15 @@ import threading
 import time
 import unittest
 
-from harness import CORRUPT, OK, REFUSED, flip_bytes
+from harness import CORRUPT, OK, REFUSED, USAGE, flip_bytes
 from hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
 from object_stores import Hub, etag_of
-from released_test import OLD, Versions, for_each
+from released_test import NEW, OLD, Versions, for_each
 from sync_test import OBJECT, PREFIX, PROBES, Synced
 
 README = 1000
 MAX_LISTINGS = 5
+SEEDS = int(os.environ.get("P2P_SYNC_SEEDS", "8"))
 # What the origin sends for a gap of two chunks. A lone connection asks for the rest of an object and hangs up, which the mock notices too late.
 GAP = 2 * CHUNK + OBJECT
 # Whether the host has an agent, and the flags of its command.
@@ -50,6 +52,24 @@ class Live(Synced):
                 change()
         self.on_read[name] = once
 
+    def damage(self, name, times=1):
+        """The next responses for this object begin with a flipped bit. As on Amazon S3, its ETag is known to be the MD5."""
+        left = [None] * times
+
+        def flip(request):
+            if not left or request.headers.get("If-Match") not in (None, etag_of(self.files[name])):
+                return False
+            left.pop()
+            data, at = bytearray(self.files[name]), int(re.search(r"\d+", request.headers.get("Range", "0"))[0])
+            request.stated = {"Server": "AmazonS3", "ETag": etag_of(data),
+                              "Last-Modified": request.date_time_string(self.s3.times[f"data/{name}"])}
+            data[at] ^= 1
+            request.reply_file(data)
+            return True
+
+        self.s3.headers_of = lambda _: {"Server": "AmazonS3"}
+        self.on_read[name] = flip
+
     def total(self):
         return sum(map(len, self.files.values()))
 
@@ -77,6 +97,21 @@ class Peers(Live):
         for _ in range(2):
             self.sync(self.host(agent=True), reads=self.change_readme())
         self.assertLess(self.s3.sent, 1.1 * self.total())
+
+    def test_objects_that_change_after_each_listing_do_not_cost_their_neighbours(self):
+        for number in range(30):
+            self.put(f"log/{number:02}", os.urandom(30_000))
+        self.holder()
+
+        def respond(request):
+            self.respond(request)
+            if "list-type" not in request.query and len(self.requests) == 1:
+                self.put("log/29", b"changed")
+
+        self.requests.clear()
+        self.s3.respond, before, host = respond, self.s3.sent, self.host(agent=True)
+        self.sync(host, "--origin-connections", 1)
+        self.assertLess(self.s3.sent - before, CHUNK)
 
     def test_parts_of_a_prefix_come_from_a_peer_unless_they_are_small(self):
         self.put("small", os.urandom(100_000))
@@ -243,11 +278,144 @@ class Changes(Live):
         self.assert_has(host.got, self.files)
         self.assertEqual(moved.sent + moved.storage.sent, 0)
 
+    @cases(ALONE, AGENT)
+    def test_a_change_during_an_update_reads_no_file_that_the_target_has(self, agent, _):
+        for number in range(10):
+            self.put(f"log/{number}", os.urandom(100))
+        self.sync(host := self.host(agent))
+        self.put("log/5", b"second")
+        self.before_first_read("log/5", lambda: self.put("log/5", b"third"))
+        self.requests.clear()
+        self.sync(host)
+        self.assertEqual(set(self.requests), {"log/5"})
+
     def test_a_later_command_is_no_further_attempt(self):
         host = self.host(agent=True)
         self.before_first_read("d/4.bin", lambda: self.put("d/4.bin"))
         self.sync(host)
         self.assertNotIn("changed after", self.assert_reads(host, PREFIX, "-o", host.got, "--update", reads=0).error_text())
+
+
+class Damage(Live):
+    def setUp(self):
+        super().setUp()
+        self.put("d/2.json", os.urandom(5000))
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_a_damaged_object_is_read_again(self, agent, flags):
+        self.damage("d/2.json")
+        self.sync(self.host(agent), "--update", *flags)
+        self.assertLess(self.s3.sent, self.total() + GAP)
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_an_object_that_stays_wrong_is_named_and_the_others_are_kept(self, agent, flags):
+        host = self.host(agent)
+        self.damage("d/2.json", 2)
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, *flags), (CORRUPT, "d/2.json has a checksum mismatch"))
+        self.assertFalse(host.got.exists())
+        before = self.s3.sent
+        self.sync(host, "--update", *flags)
+        self.assertLess(self.s3.sent - before, GAP)
+
+    def test_a_single_object_is_read_again(self):
+        self.damage("d/2.json")
+        host = self.host()
+        host.run("fetch", PREFIX + "d/2.json", "-o", host.got)
+        self.assertEqual(host.got.read_bytes(), self.files["d/2.json"])
+
+    def test_a_damaged_object_costs_a_cluster_only_that_object(self):
+        self.start_cluster(key=True)
+        hosts, arrived, gate = [self.host(agent=True) for _ in range(3)], threading.Event(), threading.Event()
+        self.addCleanup(gate.set)
+        self.damage("d/2.json")
+        self.before_first_read("d/5.bin", lambda: (arrived.set(), gate.wait()))
+        fetches = [hosts[0].start("fetch", PREFIX, "-o", hosts[0].got, "--origin-connections", 1)]
+        wait_until(arrived.is_set, "the first host has the damaged object", *fetches)
+        fetches += [host.start("fetch", PREFIX, "-o", host.got) for host in hosts[1:]]
+        for host in hosts[1:]:
+            wait_until(lambda: any(path.name == "2.json" for path in files_in(host.store)), "its peers have it too", *fetches)
+        gate.set()
+        for host, fetch in zip(hosts, fetches):
+            self.assertEqual(fetch.wait(), OK, fetch.error_text())
+            self.assert_has(host.got, self.files)
+        self.assertLess(self.s3.sent, self.total() + OBJECT + 2 * GAP)
+
+    @cases(ALONE, AGENT, (True, ("--store-only",)))
+    def test_an_object_that_is_listed_but_not_found_has_vanished(self, agent, flags):
+        host, gone = self.host(agent), ("README.md", "d/2.json")
+        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(gone) else self.respond(request)
+        fetch = host.run("fetch", PREFIX, *(flags or ("-o", host.got)))
+        self.assertIn("README.md (listed, but not found), d/2.json (listed, but not found)", fetch.error_text())
+        self.files = {name: data for name, data in self.files.items() if name not in gone}
+        self.sync(host)
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_delete_keeps_the_file_of_an_object_that_is_still_listed(self, agent, flags):
+        self.sync(host := self.host(agent), "--update", *flags)
+        old = self.files["d/2.json"]
+        self.put("d/2.json", b"not found")
+        self.drop("d/4.bin")
+        self.files["d/2.json"] = old
+        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(".json") else self.respond(request)
+        self.sync(host, "--update", "--delete", *flags)
+
+    def test_all_objects_that_stay_wrong_are_named(self):
+        for name in ("d/1.bin", "d/5.bin"):
+            self.damage(name, 9)
+        host = self.host()
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got), (CORRUPT, "d/1.bin, d/5.bin"))
+
+    def test_a_multipart_object_that_nothing_protects_gets_a_warning(self):
+        self.s3.headers_of = lambda key: {"ETag": etag_of(self.s3.files[key])[:-1] + '-3"'} if key == "data/d/3.bin" else {}
+        host = self.host()
+        self.assertIn("cannot verify the checksum of d/3.bin", host.run("fetch", PREFIX, "-o", host.got).error_text())
+
+    def test_a_server_that_finds_no_object_deletes_no_file(self):
+        self.sync(host := self.host())
+        old = dict(self.files)
+        for name in ("README.md", "d/1.bin"):
+            self.put(name)
+        self.s3.respond = lambda request: self.respond(request) if "list-type" in request.query else request.reply(404)
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete"), (USAGE, "status 404"))
+        self.assert_has(host.got, old)
+
+
+class Producers(Live):
+    @cases(*((seed,) for seed in range(SEEDS)))
+    def test_random_syncs_end_beside_producers_and_damaged_responses(self, seed):
+        """Producers write at a share of the requests, so their rate does not depend on the machine."""
+        rng, turn = random.Random(seed), threading.Lock()
+        agent, flags = (ALONE, AGENT, ONLY_COPY, (False, ("--origin-connections", 1)))[seed % 4]
+        small, share = [f"{rng.choice('ade')}/{number}.json" for number in range(rng.choice((40, 120)))], rng.choice((0.05, 0.3))
+        for name in small:
+            self.put(name, rng.randbytes(rng.choice((100, 5000, 40_000))))
+        versions, written = {}, [0]
+
+        def produce(request):
+            with turn:
+                if rng.random() < share:
+                    name = rng.choice(small)
+                    self.drop(name) if name in self.files and rng.random() < 0.1 else self.put(name, rng.randbytes(rng.randrange(1, 9000)))
+                    versions.setdefault(name, [None]).append(self.files.get(name))
+                    written[0] += len(self.files.get(name, b""))
+                if request.decoded.removeprefix("/bucket/data/") not in self.files:
+                    self.on_read.pop(request.decoded.removeprefix("/bucket/data/"), None)
+                self.respond(request)
+
+        host = self.host(agent)
+        for _ in range(2):
+            versions = {name: [data] for name, data in self.files.items()}
+            written[0], before, prefix = 0, self.s3.sent, self.total()
+            for name in rng.sample(sorted(self.files), 2):
+                self.damage(name)
+            self.s3.respond = produce
+            host.run("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags)
+            with turn:
+                self.s3.respond, self.on_read = self.respond, {}
+            got = {str(path.relative_to(host.got)): path.read_bytes() for path in files_in(host.got)}
+            self.assertEqual([name for name in {*got, *versions} if got.get(name) not in versions.get(name, [None])], [])
+            self.assertLessEqual(self.s3.sent - before, 2 * (prefix + written[0]))
+        self.sync(host, "--update", "--delete", *flags)
 
 
 class Resume(Live):
@@ -333,6 +501,17 @@ class Beside6581126(Versions, Live):
 
 class Besidee5ca2ea(Beside6581126):
     commit = "e5ca2ea"
+
+    @cases((OLD, NEW), (NEW, OLD))
+    def test_a_changed_and_a_damaged_object_in_a_mix_of_versions(self, agent, command):
+        del self.host
+        with self.by(agent):
+            host = self.host(agent=True)
+        self.before_first_read("d/4.bin", lambda: self.put("d/4.bin"))
+        if agent == NEW:
+            self.damage("d/1.bin")
+        with self.by(command):
+            self.sync(host, "--update", "--copy", "none")
 
 
 if __name__ == "__main__":

@@ -186,12 +186,13 @@ class S3(Mock):
         return f"<ETag>{escape(self.headers_of(key).get('ETag') or etag_of(self.files[key]))}</ETag>{modified}"
 
     def _page(self, query):
-        keys = sorted(key for key in self.files if key.startswith(query["prefix"]))
-        first = int(query.get("continuation-token", "+/=0")[3:])
+        after = bytes.fromhex(query.get("continuation-token", "+/=")[3:]).decode()
+        keys = sorted(key for key in self.files if key.startswith(query["prefix"]) and key > after)
         contents = "".join(f"<Contents><Key>{quote_plus(key, safe='/')}</Key><Size>{len(self.files[key])}</Size>"
-                           f"{self._version(key)}</Contents>" for key in keys[first:first + PAGE])
-        more = f"<IsTruncated>true</IsTruncated><NextContinuationToken>+/={first + PAGE}</NextContinuationToken>"
-        return f"<ListBucketResult>{contents}{more if keys[first + PAGE:] else ''}<EncodingType>url</EncodingType></ListBucketResult>"
+                           f"{self._version(key)}</Contents>" for key in keys[:PAGE])
+        last = keys[PAGE - 1].encode().hex() if keys[PAGE:] else ""
+        more = last and f"<IsTruncated>true</IsTruncated><NextContinuationToken>+/={last}</NextContinuationToken>"
+        return f"<ListBucketResult>{contents}{more}<EncodingType>url</EncodingType></ListBucketResult>"
 
 
 class Hub(Mock):

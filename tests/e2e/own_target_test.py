@@ -1,5 +1,6 @@
 """A target belongs to its user: `--copy none`, `--copy link`, several commands for one place, and updates on small disks."""
 
+import base64
 import contextlib
 import os
 import pathlib
@@ -8,11 +9,13 @@ import signal
 import subprocess
 import threading
 import unittest
+import zlib
 
 from builds import Builds
 from harness import BINARY, EXISTS, LIMIT, OK
 from hosts import CHUNK, MIB, files_in, samples, wait_until
 from live_objects_test import Live, cases
+from suspects_test import corrupt
 from sync_test import OBJECT, PREFIX, stored_bytes
 
 URL, LINK = "prefix", "link"
@@ -201,6 +204,70 @@ class OnlyCopy(Sources):
         host.got.chmod(0o755)
         wait_until(lambda: host.listed()[PREFIX]["activity"] == "serving", "it is served again", host.agent)
         self.assert_serves(PREFIX)
+
+
+class Confirmed(Sources):
+    """Targets of which the agent has no hashes."""
+
+    UPDATE = ("--update", "--delete", *NONE)
+    assert_serves = OnlyCopy.assert_serves
+
+    def hide_md5s(self, has_crcs=True):
+        def headers(key):
+            crc = base64.b64encode(zlib.crc32(self.s3.files[key]).to_bytes(4, "big")).decode()
+            return {"ETag": f'"version-{self.s3.times[key]}"', **({"x-amz-checksum-crc32": crc} if has_crcs else {})}
+        self.s3.headers_of = headers
+
+    @cases((False,), (True,))
+    def test_the_copy_of_another_tool_is_served(self, changes):
+        self.start_cluster(key=True)
+        self.write_files().rename((host := self.host(agent=True)).got)
+        if changes:
+            self.change_readme()
+        self.sync(host, *self.UPDATE)
+        self.assertLess(self.s3.sent, 2 * OBJECT if changes else CHUNK)
+        self.assertEqual(stored_bytes(host), 0)
+        self.assert_serves(PREFIX)
+
+    @cases((True,), (False,))
+    def test_a_target_is_served_again_after_gc(self, has_md5s):
+        self.start_cluster(key=True)
+        if not has_md5s:
+            self.hide_md5s()
+        self.sync(host := self.host(agent=True), *self.UPDATE)
+        wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
+        self.sync(host, *self.UPDATE, reads=0)
+        self.assert_serves(PREFIX)
+
+    @cases((True,), (False,))
+    def test_a_file_that_was_damaged_without_a_trace_reaches_no_peer(self, has_crcs):
+        self.start_cluster(key=True)
+        self.hide_md5s(has_crcs)
+        self.sync(host := self.host(agent=True), *self.UPDATE)
+        corrupt(self, host.got / "d/3.bin")
+        wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
+        host.run("fetch", PREFIX, "-o", host.got, *self.UPDATE)
+        self.assertNotIn(PREFIX, host.listed())
+        self.sync(self.host(agent=True))
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root, to run a command as another user")
+    @cases((True,), (False,))
+    def test_the_word_of_another_user_needs_a_hash(self, has_md5s):
+        self.start_cluster(key=True)
+        if not has_md5s:
+            self.hide_md5s()
+        host = self.host(agent=True)
+        shutil.copy(BINARY, binary := host.folder / "p2p")
+        self.folder.chmod(0o755)
+        for path in (host.folder, host.folder / "tmp", host.folder / "agent.sock"):
+            path.chmod(0o777)
+        env = self.env | host.env | {"XDG_STATE_HOME": str(host.folder / "theirs"), "HOME": str(host.folder)}
+        for _ in range(2):
+            wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
+            done = subprocess.run([binary, "fetch", PREFIX, "-o", host.got, *self.UPDATE], env=env, user=65534, group=65534, capture_output=True)
+            self.assertEqual(done.returncode, OK, done.stderr)
+        self.assertAlmostEqual(self.s3.sent, self.total(), delta=CHUNK)
+        self.assertEqual(PREFIX in host.listed(), has_md5s)
 
 
 class Links(Sources):

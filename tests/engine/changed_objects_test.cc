@@ -2,33 +2,85 @@
 
 #include <catch2/catch.hpp>
 
+#include "content/layout.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;
 using namespace p2p::engine;
 
-TEST_CASE("changed objects are spooled and named within their limits") {
-  const p2p::test::TempFolder folder;
-  const auto read = [](std::uint64_t, MutableBytes out) {
-    std::ranges::fill(out, 'x');
-    return Status();
-  };
-  origin::Listing listing{.is_folder = true};
-  listing.request.local_file = std::make_shared<origin::LocalFile>(origin::LocalFile{1, read});
-  listing.objects = {{"large", {kMaxSpooledBytes + 1}}};
-  std::size_t count = 1;
-  std::string left = "--except '/large'";
-  SECTION("by size") {}
-  SECTION("by number") {
-    count = kMaxSpooledObjects + 1;
-    left = "--except '/1000' " + left;
+namespace {
+
+// Whatever size is listed, the origin sends one byte.
+struct Prefix {
+  explicit Prefix(std::vector<origin::Object> objects) {
+    const auto read = [](std::uint64_t, MutableBytes out) {
+      std::ranges::fill(out, 'x');
+      return Status();
+    };
+    listing.request.local_file = std::make_shared<origin::LocalFile>(origin::LocalFile{1, read});
+    listing.objects = std::move(objects);
+    attempts.first = attempts.last = attempts.fetched = std::make_shared<origin::Listing>(listing);
   }
-  for (std::size_t i = 0; i < count; ++i) listing.objects.push_back({std::to_string(i), {1}});
+  std::string spool() {
+    const auto count = [this](std::size_t bytes) {
+      received += bytes;
+      return Status();
+    };
+    return spool_changes(client, listing, attempts, {folder.path(), 1, count}).value();
+  }
+  std::string spooled() const {
+    std::string paths;
+    for (const auto& [path, place] : attempts.spooled) paths += path;
+    return paths;
+  }
+
+  const p2p::test::TempFolder folder;
   origin::Client client;
-  const auto changes = spool_changes(client, listing, {}, folder.path(), {});
-  REQUIRE(changes);
-  CHECK(changes->spooled.size() == std::min(count, kMaxSpooledObjects));
-  CHECK_THAT(changes->advice, Catch::EndsWith("pass " + left));
-  CHECK_THAT(changes->warning,
-             Catch::EndsWith(count == 1 ? "0 (new), large (new)" : "and 902 more"));
+  origin::Listing listing{.is_folder = true};
+  Attempts attempts;
+  std::size_t received = 0;
+};
+
+}  // namespace
+
+TEST_CASE("changed objects are spooled and named within their limits") {
+  Prefix prefix({});
+  prefix.listing.objects = {{"large", {kMaxSpooledBytes + 1}}};
+  for (int i = 0; i < 2000; ++i) prefix.listing.objects.push_back({std::to_string(i), {1}});
+  CHECK_THAT(prefix.spool(),
+             Catch::Contains("0 (new), 1 (new)") && Catch::EndsWith("and 1901 more"));
+  CHECK(prefix.attempts.spooled.size() == 2000);
+  CHECK_FALSE(prefix.attempts.spooled.contains("large"));
+}
+
+TEST_CASE("the small neighbours of a changed object are spooled too, and only once") {
+  constexpr std::uint64_t kLarge = std::uint64_t{2} * kMinChunkBytes;
+  Prefix prefix({{"a", {1}},
+                 {"b", {kLarge}},
+                 {"c", {1}},
+                 {"d", {1}},
+                 {"e", {1}},
+                 {"f", {kLarge}},
+                 {"g", {1}}});
+  prefix.attempts.stale = {"d"};
+  prefix.spool();
+  CHECK(prefix.spooled() == "cde");
+  prefix.attempts.last = std::make_shared<origin::Listing>(prefix.listing);
+  prefix.attempts.stale = {"g"};
+  prefix.listing.objects[3].state.etag = "\"later\"";
+  CHECK(prefix.spool().empty());
+  CHECK(prefix.spooled() == "cdeg");
+  CHECK(prefix.received == 4);
+}
+
+TEST_CASE("attempts count for each object") {
+  Prefix prefix({});
+  const auto fail = [&](const std::string& path) {
+    prefix.attempts.fetched->stale->paths = {path};
+    Error why;
+    return count_failure(prefix.attempts, why) ? "again" : why.message;
+  };
+  for (unsigned i = 1; i < kMaxObjectAttempts; ++i)
+    for (const char* path : {"a", "b", "c"}) CHECK(fail(path) == "again");
+  CHECK_THAT(fail("b"), Catch::EndsWith("pass --except '/b'"));
 }

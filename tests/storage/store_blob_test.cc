@@ -99,7 +99,7 @@ TEST_CASE_METHOD(PartialBlob, "a blob resumes exactly the chunks with intact rec
   }
 }
 
-TEST_CASE_METHOD(PartialBlob, "a resumed blob blames only peers, and skips refused signers") {
+TEST_CASE_METHOD(PartialBlob, "a resumed blob blames only peers, and skips forgotten chunks") {
   read_from_origin(0);
   ChunkProofs peer(id, kChunks);
   peer.vouch(1, chunk_digest(chunk(1)));
@@ -111,8 +111,13 @@ TEST_CASE_METHOD(PartialBlob, "a resumed blob blames only peers, and skips refus
   CHECK(proofs->signers() == std::map<SignerId, ChunkIndex>{{proof.signer, 1}});
   CHECK(peer.accept(0, chunk_digest(chunk(0)), *proofs->proof_of(0)));
 
+  CHECK(reopen({proof.signer}).count() == 2);
+  Bitfield wrong(kChunks);
+  wrong.set(1);
+  succeed(store->forget(wrong));
   CHECK(reopen({proof.signer}).count() == 1);
   CHECK(proofs->signers().empty());
+  CHECK_FALSE(proofs->accept(1, chunk_digest(chunk(1)), proof));
 }
 
 TEST_CASE_METHOD(PartialBlob, "a blob's journal and a bitfield journal are never confused") {

@@ -1,6 +1,7 @@
 """Prefixes that change while they are read or between two hosts, and workers that share a target. Each step has a bucket of its own."""
 
 import contextlib
+import itertools
 import threading
 import unittest.mock
 
@@ -44,6 +45,21 @@ class Bucket(object_stores.S3):
                 self.on_request(request.decoded.partition(self.prefix)[2], request.command == "GET" and request.headers["Range"] != "bytes=0-0")
             super().respond(request)
 
+    def damage(self, name):
+        """The next read of the object has wrong bytes, under an ETag that is known to be the MD5."""
+        key, respond, left = self.prefix + name, self.respond, [None]
+
+        def once(request):
+            with self._turn:
+                if not (left and request.decoded.endswith(key) and request.command == "GET" and request.headers["Range"] != "bytes=0-0"):
+                    return respond(request)
+                left.pop()
+                request.stated = {"Server": "AmazonS3", "ETag": object_stores.etag_of(self.files[key]),
+                                  "Last-Modified": request.date_time_string(self.times[key])}
+                request.reply_file(bytes(byte ^ 1 for byte in self.files[key]))
+
+        self.respond, self.headers_of = once, lambda _: {"Server": "AmazonS3"}
+
     def arguments(self, host, via):
         """Like "alone", "apart" uses no agent, but it also meets no peers."""
         return ["fetch", self.source, *host.via(via), *["--linger", "0"] * (via != "agent"), *host.world.discovery_flags * (via == "alone")]
@@ -80,6 +96,58 @@ def fetch_changing_prefix(world, host, via, copy, update, file, how, when):
     check(found.get(file) == bucket.versions[file][0] or file in process.err.partition("changed after the listing")[2], SILENT,
           "an object that changed after the listing is not named", process)
     remove(target)
+
+
+@step(1, host=HOSTS, via=VIA, copy=COPIES, producers=YES_NO, damaged=("log/7", "a.bin", "none"))
+def fetch_live_prefix(world, host, via, copy, producers, damaged):
+    """Producers rewrite another small object at every third request, and one response is damaged."""
+    require(can_fetch(host, via))
+    logs = [f"log/{number}" for number in range(20)]
+    target, requests = world.new_path(host.disk), itertools.count()
+    with contextlib.closing(Bucket(world, {"a.bin": 3 * CHUNK, **dict.fromkeys(logs, 3000), "z.bin": 6 * CHUNK})) as bucket:
+        def produce(*_):
+            if (number := next(requests)) % 3 == 0 and producers == "yes":
+                bucket.put(logs[number * 7 % len(logs)], 3000 + number)
+
+        bucket.on_request = produce
+        if damaged != "none":
+            bucket.damage(damaged)
+        process = bucket.fetch(host, via, target, *copy_flags(host, via, copy, target))
+    world.model.required += 1
+    check(process.code == OK, LIVENESS, "producers or one damaged response fail the fetch of a prefix", process)
+    found = read_tree(target) or {}
+    is_whole = found.keys() == bucket.versions.keys() and all(data in bucket.versions[name] for name, data in found.items())
+    check(is_whole, BYTES, "a file is no whole version of its object", f"{target} has {summary(found)}\n{process}")
+    remove(target)
+
+
+@step(0.5, host=HOSTS, first=HOSTS)
+def serve_copy_of_another_tool(world, host, first):
+    """The `first` host confirms a copy that it has not downloaded. In a calm cluster, it then serves that."""
+    first, model = world.hosts[first], world.model
+    require(can_fetch(host, "agent") and can_fetch(first, "agent") and host is not first)
+    must_share = model.is_calm() and not model.rotated and all(daemon.host.tested for daemon in world.services.values())
+
+    def shares():
+        own, other = (world.new_path(each.disk) for each in (first, host))
+        with contextlib.closing(Bucket(world, {"one.bin": 2 * CHUNK, "two.bin": CHUNK + 1})) as bucket:
+            try:
+                own.mkdir()
+                for name, data in bucket.tree().items():
+                    (own / name).write_bytes(data)
+            except OSError:
+                remove(own)
+                require(False)
+            for each, target, flags in ((first, own, ("--update", "--copy", "none")), (host, other, ())):
+                process = bucket.fetch(each, "agent", target, *flags)
+                check(process.code == OK, LIVENESS, "a fetch fails beside the copy of another tool", process)
+                check_target(each, process, target, [bucket.tree()], "the copy of another tool")
+        for target in (own, other):
+            remove(target)
+        return bucket.sent < CHUNK
+
+    model.required += 1
+    check(eventually(lambda: shares() or not must_share), LIVENESS, "a confirmed only copy is not served")
 
 
 @step(0.7, host=HOSTS, first=HOSTS, copy=COPIES, change=("replace", "add", "delete"))
