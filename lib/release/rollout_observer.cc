@@ -191,7 +191,7 @@ void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& t
                                             : absl::StrCat("running on ", progress.current, " of ",
                                                            counted(hosts, "host"), ", failed on ", failed);
   const bool is_busy = std::ranges::any_of(progress.pending, [&](const HostReport& host) {
-    return host.state != FollowerState::kCurrent &&
+    return (host.state != FollowerState::kCurrent || !is_about(host, release_)) &&
            (!has_failed || host.state != FollowerState::kWaiting);
   });
   const bool is_done = !is_busy && now >= settled_at_;

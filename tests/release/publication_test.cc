@@ -160,6 +160,20 @@ TEST_CASE("a wait does not succeed while hosts that have switched are silent or 
   CHECK(progress_at(now, false).outcome == RolloutProgress::Outcome::kRolledOut);
 }
 
+TEST_CASE("a wait does not succeed while a live host has not reacted to the release") {
+  const ReleaseList list = list_of("pp");
+  RolloutObserver observer(list, *list.newest(), {});
+  const auto outcome_with = [&](const Release& second, Time now) {
+    return poll(observer,
+                {report_on(*list.newest(), 1, FollowerState::kCurrent),
+                 report_on(second, 2, FollowerState::kCurrent)},
+                now)
+        .outcome;
+  };
+  CHECK(outcome_with(*list.fallback(), Time() + 1s) == RolloutProgress::Outcome::kRunning);
+  CHECK(outcome_with(*list.newest(), Time() + 2s) == RolloutProgress::Outcome::kRolledOut);
+}
+
 TEST_CASE("only a rollback ends a release that most hosts run, and have been healthy on") {
   ReleaseList list = list_of("pp");
   list.confirmed_ms = kUnixMs - 1000;
