@@ -402,18 +402,21 @@ class Producers(Live):
                     self.on_read.pop(request.decoded.removeprefix("/bucket/data/"), None)
                 self.respond(request)
 
-        host = self.host(agent)
+        host, got = self.host(agent), {}
         for _ in range(2):
             versions = {name: [data] for name, data in self.files.items()}
             written[0], before, prefix = 0, self.s3.sent, self.total()
             for name in rng.sample(sorted(self.files), 2):
                 self.damage(name)
             self.s3.respond = produce
-            host.run("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags)
+            warnings = host.run("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags).error_text()
             with turn:
                 self.s3.respond, self.on_read = self.respond, {}
+            for name in got:  # --delete keeps the file of an object that was deleted after the last listing
+                if None in versions.get(name, ()) and "changed after the listing" in warnings:
+                    versions[name].append(got[name])
             got = {str(path.relative_to(host.got)): path.read_bytes() for path in files_in(host.got)}
-            self.assertEqual([name for name in {*got, *versions} if got.get(name) not in versions.get(name, [None])], [])
+            self.assertEqual([name for name in {*got, *versions} if got.get(name) not in versions.get(name, [None])], [], warnings)
             self.assertLessEqual(self.s3.sent - before, 2 * (prefix + written[0]))
         self.sync(host, "--update", "--delete", *flags)
 
