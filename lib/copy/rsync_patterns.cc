@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "content/name_pattern.h"
+#include "copy/target_choice.h"
 
 namespace p2p::copy {
 namespace {
@@ -91,7 +92,7 @@ Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& 
 }
 
 Result<std::vector<std::string>> patterns_within(const std::vector<std::string>& patterns,
-                                                 const std::string& name) {
+                                                 const std::string& name, bool has_slash) {
   std::vector<std::string> within;
   for (const std::string& pattern : patterns) {
     const std::string sign = pattern.starts_with('!') ? "!" : "";
@@ -104,12 +105,36 @@ Result<std::vector<std::string>> patterns_within(const std::vector<std::string>&
       for (; body.starts_with("**/") && body.size() > 3; body.erase(0, 3)) is_anchored = false;
       const std::size_t slash = std::min(body.find('/'), body.size());
       const bool has_rest = slash + 1 < body.size();
-      if (!is_anchored) within.push_back(absl::StrCat(sign, has_rest ? "**/" : "", body));
+      if (!is_anchored || has_slash)
+        within.push_back(absl::StrCat(sign, is_anchored ? "/" : has_rest ? "**/" : "", body));
       if (has_rest && fnmatch(body.substr(0, slash).c_str(), name.c_str(), 0) == 0)
         within.push_back(sign + body.substr(slash));
     }
   }
   return within;
+}
+
+Result<std::string> check_pattern_starts(const std::vector<std::string>& patterns,
+                                         const std::vector<std::string>& sources,
+                                         const std::string& destination) {
+  std::string warning;
+  for (const std::string& pattern : patterns) {
+    const bool is_anchored = pattern.starts_with('/');
+    const std::string first = pattern.substr(is_anchored, pattern.find('/', 1) - is_anchored);
+    if ((!is_anchored && (destination.empty() || !pattern.starts_with(destination))) ||
+        std::ranges::any_of(sources, [&](const std::string& each) {
+          return fnmatch(first.c_str(), typed_name(each).c_str(), 0) == 0;
+        }))
+      continue;
+    const std::string text = "the exclude '" + pattern + "' does not begin with a source's name";
+    for (const std::string& source : sources)
+      if (const std::size_t at = (pattern + "/").find("/" + typed_name(source) + "/");
+          at != std::string::npos)
+        return Error{ErrorCode::kUsage, text + "; write '" + pattern.substr(at) + "'"};
+    if (warning.empty() && !sources.front().ends_with('/'))
+      warning = text + ", so it matches nothing";
+  }
+  return warning;
 }
 
 Result<std::string> check_rsync_readings(const std::vector<std::string>& patterns,

@@ -23,9 +23,14 @@ Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& 
                                                 const std::string& name);
 
 // With several sources, paths begin with a source's name, as in rsync. Returns the patterns as they
-// apply within the folder `name`.
+// apply within the folder `name`. If it was typed with a final slash, paths also begin inside it.
 Result<std::vector<std::string>> patterns_within(const std::vector<std::string>& patterns,
-                                                 const std::string& name);
+                                                 const std::string& name, bool has_slash);
+// For several sources. kUsage if a pattern seems to begin with the destination's path; else a
+// warning if an anchored one can match in no source.
+Result<std::string> check_pattern_starts(const std::vector<std::string>& patterns,
+                                         const std::vector<std::string>& sources,
+                                         const std::string& destination);
 
 // Returns a warning if the content has a file that rsync would have excluded; kUsage if its pattern
 // can mean nothing else.

@@ -199,8 +199,10 @@ engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
 bool has_wrong_modes(const UpdatePlan& plan) {
   const auto& archive = plan.manifest().archive;
   if (!archive) return false;
-  const auto is_wrong = [](const struct stat& found, const Metadata& wanted) {
+  const auto is_wrong = [&](const struct stat& found, const Metadata& wanted) {
     return (wanted.mode & ~found.st_mode & S_IXUSR) != 0 ||
+           (plan.placement().restore == Restore::kAll &&
+            (found.st_uid != wanted.uid || found.st_gid != wanted.gid)) ||
            ((wanted.mode & S_IROTH) == 0 &&
             (found.st_mode & ~wanted.mode & (S_IRGRP | S_IROTH)) != 0);
   };
@@ -223,7 +225,7 @@ Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
     return {ErrorCode::kExists, place + " is being written by another process", Cause::kInUse};
   return {ErrorCode::kExists,
           place +
-              (has_wrong_modes(plan) ? " already exists, with other modes; "
+              (has_wrong_modes(plan) ? " already exists, with other modes or owners; "
                                      : " already exists, and differs; ") +
               (choice.is_symlink ? "it is a symlink, so name its target with -T to update that"
                                  : "pass --update to replace the files that differ")};

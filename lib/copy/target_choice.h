@@ -36,8 +36,8 @@ std::vector<std::string> nested_sample_of(const Manifest& content);
 // folder would lose its group or mode by that, or is read-only and so cannot be moved.
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan);
 
-// Whether others can read something at the target that they cannot read in the archive, or a
-// program is not executable there.
+// Whether others can read something at the target that they cannot read in the archive, a
+// program is not executable there, or an owner differs that is to be restored.
 bool has_wrong_modes(const UpdatePlan& plan);
 // The error for a target that was compared and differs. Cause::kInUse if it is being written.
 Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan);

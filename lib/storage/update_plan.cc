@@ -135,6 +135,21 @@ Status UpdatePlan::review_surplus() {
   return check_obstacles();
 }
 
+std::vector<std::string> UpdatePlan::notes() const {
+  std::vector<std::string> all = surplus_.notes, opened;
+  const bool sets_modes =
+      manifest_->archive && placement_.restore != Restore::kNothing && !placement_.only_adds;
+  for (std::size_t i = 0; sets_modes && i < entries_.size(); ++i)
+    if (part_.chosen[i] && S_ISREG(found(i).st_mode) && manifest_->entries[i].is_file() &&
+        (manifest_->archive->entries[i].mode & ~found(i).st_mode & S_IROTH) != 0)
+      opened.push_back(shown_root_ / path_of(i));
+  if (!opened.empty())
+    all.push_back(absl::StrCat(
+        opened.front(), opened.size() > 1 ? absl::StrCat(" and ", opened.size() - 1, " more") : "",
+        " will be readable by all users, as in the source"));
+  return all;
+}
+
 const std::string& UpdatePlan::path_of(std::size_t entry) const {
   return manifest_->root == Manifest::Root::kFile ? name_ : manifest_->entries[entry].path;
 }

@@ -74,7 +74,7 @@ class UpdatePlan {
   std::vector<Line> lines() const;
   UpdateCounts counts() const;
   // Warnings for the user, to be shown before the download.
-  const std::vector<std::string>& notes() const { return surplus_.notes; }
+  std::vector<std::string> notes() const;
 
   const Placement& placement() const { return placement_; }
   const Manifest& manifest() const { return *manifest_; }

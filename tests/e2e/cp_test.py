@@ -196,6 +196,17 @@ class Habits(Copies):
         self.assertIn("Omit -T", self.said("model", "a:srv", "-T", "--update", "--delete", code=USAGE))
         self.assert_same(self.source, self.hosts / "a/srv/model")
 
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_a_replaced_file_keeps_its_group_and_is_opened_only_with_a_warning(self):
+        self.cp("model", "a:")
+        copy = self.hosts / "a/model/weights"
+        os.chown(copy, -1, 3000)
+        copy.chmod(0o640)
+        self.random_file("model/weights", 100).chmod(0o644)
+        self.assertIn("weights will be readable by all users", self.said("model", "a:", "--update"))
+        self.assertEqual((copy.stat().st_gid, copy.stat().st_size), (3000, 100))
+        self.assertIn("other modes or owners", self.cp("model", "a:", "--same-owner", code=EXISTS)["a"]["message"])
+
     def test_an_existing_top_folder_keeps_its_group_and_is_never_opened(self):
         top = self.hosts / "a/project"
         top.mkdir(parents=True)
@@ -282,6 +293,26 @@ class Sources(Copies):
         for pattern in ("model", "/model/", "model/sub", "/**wn"):
             self.cp("model", "secret.env", "a:dir", "--update", "--delete", "--except", pattern)
             self.assertTrue(own.exists(), pattern)
+
+    def test_a_pattern_that_begins_elsewhere_lets_nothing_be_deleted_unannounced(self):
+        self.random_file("web/file", 10)
+        self.cp("model", "web", "a:dir")
+        own, deleting = self.random_file("hosts/a/dir/model/own", 10), ("a:dir", "--update", "--delete")
+        for pattern in (own, "dir/model/own"):
+            self.cp("model", "web", *deleting, "--except", pattern, code=USAGE)
+            self.assertIn("write '/model/own'", self.process.error_text())
+        self.cp("model/", "web/", *deleting, "--exclude", "/own")
+        self.assertTrue(own.exists())
+        self.cp("model", "web", *deleting, "--exclude", "/own", "--dry-run")
+        self.assertIn("matches nothing", self.process.error_text())
+
+    def test_the_only_file_of_a_glob_is_excluded_too(self):
+        self.cp(self.random_file("prod.key", 10), "a:dir/", "--exclude", "*.key", code=USAGE)
+
+    def test_an_empty_destination_is_refused(self):
+        self.random_file("hosts/a/results/file", 10)
+        self.cp("a:results", "", "-T", "--overwrite", code=USAGE)
+        self.assertTrue(self.source.exists())
 
     def test_sources_that_cannot_go_together_are_refused_before_any_write(self):
         self.random_file("other/model", 10)

@@ -139,6 +139,11 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
     for (std::string& pattern : std::exchange(plan.fetch.part.except, {}))
       tree.excludes.push_back(std::move(pattern));
   P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(tree.excludes));
+  if (has_several) {
+    P2P_ASSIGN(const std::string warning,
+               copy::check_pattern_starts(tree.excludes, paths, plan.fetch.path));
+    if (!warning.empty()) net::log_warn(warning);
+  }
   for (const std::string& path : paths) {
     const std::string name = copy::typed_name(path);
     copy::SeedJob job{path,
@@ -153,12 +158,12 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
       return Error{ErrorCode::kUsage,
                    "'" + path + "' has no name of its own, so it must be the only source"};
     if (has_several) {
-      P2P_ASSIGN(job.tree.excludes, copy::patterns_within(tree.excludes, name));
+      P2P_ASSIGN(job.tree.excludes, copy::patterns_within(tree.excludes, name, job.has_slash));
     }
     // A shell's glob knows nothing of the excludes.
-    if (std::error_code ignored;
-        !has_several ||
-        !excluded.match(name, !is_local || std::filesystem::is_directory(path, ignored)))
+    std::error_code ignored;
+    const bool is_folder = !is_local || std::filesystem::is_directory(path, ignored);
+    if ((!has_several && is_folder) || !excluded.match(name, is_folder))
       plan.seeds.push_back(std::move(job));
   }
   if (plan.seeds.empty()) return Error{ErrorCode::kUsage, "all sources are excluded"};
@@ -228,6 +233,8 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
   }
   options.destination = options.sources.back();
   options.sources.pop_back();
+  if (options.destination.empty())
+    return Error{ErrorCode::kUsage, "the destination is empty; write . for the current folder"};
   options.source.text = options.sources.front();
   const auto is_url = [](const std::string& text) {
     return text.find("://") != std::string::npos && access(text.c_str(), F_OK) != 0;
