@@ -304,7 +304,7 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
     else if (is_timed && until < *at + kReportDelay)
       group.undecided += is_on_fallback || runs != list.newest();
     else  // a healthy host on any other release also shows that there is no outage
-      group.healthy += is_on_fallback || runs != list.newest();
+      ++(is_on_fallback || runs != list.newest() ? group.healthy : group.ahead);
   }
   return group;
 }

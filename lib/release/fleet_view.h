@@ -65,6 +65,7 @@ enum class HostStanding {
 // The hosts that a release on trial is compared with: those that are still on its fallback.
 struct ControlGroup {
   std::size_t healthy = 0, undecided = 0, unhealthy = 0;
+  std::size_t ahead = 0;  // not in the group: healthy on the release
 
   bool is_healthy() const { return healthy > undecided + unhealthy || undecided + unhealthy == 0; }
   bool is_unhealthy() const { return unhealthy > 0 && unhealthy >= healthy + undecided; }

@@ -30,7 +30,9 @@ struct Host {
       if (const auto* save = std::get_if<SaveMemory>(&*action)) memory = save->memory;
       if (const auto* poll = std::get_if<PollReports>(&*action); poll && sample) {
         for (const HostReport& report : *sample) core.on_report(report, now);
-        core.on_reports_end({}, now);
+        OwnersPoll end;
+        if (gets_turns) end.status = {.serial = sent.mark.turn.serial, .is_settled = true};
+        core.on_reports_end(end, now);
       }
       has_switched |= std::holds_alternative<SwitchRelease>(*action);
       if (std::holds_alternative<RunCheck>(*action)) core.on_checked(check_result, now);
@@ -79,7 +81,7 @@ struct Host {
   HostRollout core;
   Time now{};
   std::uint64_t records = 0;
-  bool has_switched = false;
+  bool has_switched = false, gets_turns = false;
   SendReport sent;
   HostMemory memory;
   ContentId installing;
@@ -221,6 +223,25 @@ TEST_CASE("a canary that has seen an outage gives the others a head start, and s
   other.healthy_seconds = 60;
   ++other.sequence.second;
   CHECK(host.hear(other) == 1);
+}
+
+TEST_CASE("a host that alone fails on the fallback is no witness, even if most have switched") {
+  ReleaseList list = list_of("pp");
+  list.releases.back().max_unavailable = 1;
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  host.check_result = Failure{"its check failed"};
+  host.wait(20s);
+  host.gets_turns = true;
+  const bool is_outage = GENERATE(false, true);
+  HostReport waiting = report_on(*list.newest(), 1, FollowerState::kWaiting);
+  waiting.is_failing = is_outage;
+  host.sample = {waiting, report_on(*list.newest(), 2, FollowerState::kCurrent),
+                 report_on(*list.newest(), 3, FollowerState::kCurrent)};
+  host.take(list);
+  host.core.on_staged(host.now);
+  host.wait(10s);
+  CHECK(host.memory.is_newcomer == !is_outage);
 }
 
 TEST_CASE("a host without an owner rolls back by itself, and asks later whether that was right") {
