@@ -11,6 +11,9 @@ namespace {
 
 constexpr RecordKind kProofRecord{
     "chunk signature record", {'p', '2', 'p', 's'}, 1, "another file"};
+// The same, if any proof is all zeros. Earlier versions would send that to their peers.
+constexpr RecordKind kUnsignedProofRecord{kProofRecord.name, kProofRecord.magic, 2,
+                                          kProofRecord.of_another};
 constexpr std::size_t kProofBytes = SignerId::kSize + Signature::kSize;
 
 }  // namespace
@@ -28,11 +31,15 @@ Digest ChunkProofs::signed_text(ChunkIndex chunk, const Digest& digest) const {
   return hasher.finish();
 }
 
+ChunkProof ChunkProofs::sign(ChunkIndex chunk, const Digest& digest) const {
+  return {own_.id(), own_.sign(signed_text(chunk, digest).view())};
+}
+
 bool ChunkProofs::vouch(ChunkIndex chunk, const Digest& digest) {
-  const Signature signature = own_.sign(signed_text(chunk, digest).view());
+  const ChunkProof proof = signs_on_demand_ ? ChunkProof() : sign(chunk, digest);
   std::lock_guard lock(mutex_);
   if (known_[chunk] && known_[chunk]->digest != digest) return false;
-  known_[chunk] = ProvenChunk{digest, {own_.id(), signature}, true};
+  known_[chunk] = ProvenChunk{digest, proof, true};
   return true;
 }
 
@@ -43,7 +50,8 @@ bool ChunkProofs::accept(ChunkIndex chunk, const Digest& digest, const ChunkProo
 
 bool ChunkProofs::restore(ChunkIndex chunk, const ProvenChunk& proven) {
   const ChunkProof& proof = proven.proof;
-  return is_signed_by(proof.signer, signed_text(chunk, proven.digest).view(), proof.signature) &&
+  return ((proven.is_own && proof == ChunkProof()) ||
+          is_signed_by(proof.signer, signed_text(chunk, proven.digest).view(), proof.signature)) &&
          keep(chunk, proven);
 }
 
@@ -58,10 +66,13 @@ std::optional<ProvenChunk> ChunkProofs::find(ChunkIndex chunk) const {
   return known_[chunk];
 }
 
-std::optional<ChunkProof> ChunkProofs::proof_of(ChunkIndex chunk) const {
+std::optional<ChunkProof> ChunkProofs::proof_of(ChunkIndex chunk) {
+  const std::optional<ProvenChunk> proven = find(chunk);
+  if (!proven) return std::nullopt;
+  if (proven->proof.is_signed()) return proven->proof;
+  const ChunkProof proof = sign(chunk, proven->digest);
   std::lock_guard lock(mutex_);
-  if (!known_[chunk]) return std::nullopt;
-  return known_[chunk]->proof;
+  return known_[chunk]->proof = proof;
 }
 
 std::vector<Digest> ChunkProofs::digests() const {
@@ -86,19 +97,23 @@ std::map<SignerId, ChunkIndex> ChunkProofs::signers() const {
 Bytes ChunkProofs::encode() const {
   std::lock_guard lock(mutex_);
   Bytes body;
+  bool is_signed = true;
   body.reserve(known_.size() * kProofBytes);
   for (const auto& known : known_) {
     P2P_CHECK(known);
+    is_signed &= known->proof.is_signed();
     const ByteView signer = known->proof.signer.view(), signature = known->proof.signature.view();
     body.insert(body.end(), signer.begin(), signer.end());
     body.insert(body.end(), signature.begin(), signature.end());
   }
-  return wrap_record(kProofRecord, content_.view(), body);
+  return wrap_record(is_signed ? kProofRecord : kUnsignedProofRecord, content_.view(), body);
 }
 
 Result<std::shared_ptr<ChunkProofs>> ChunkProofs::decode(ByteView bytes, const ContentId& content,
                                                          const std::vector<Digest>& digests) {
-  P2P_ASSIGN(const ByteView body, unwrap_record(kProofRecord, content.view(), bytes));
+  const Result<ByteView> later = unwrap_record(kUnsignedProofRecord, content.view(), bytes);
+  P2P_ASSIGN(const ByteView body,
+             later ? later : unwrap_record(kProofRecord, content.view(), bytes));
   if (body.size() != digests.size() * kProofBytes)
     return malformed_record(kProofRecord, "wrong number of chunks");
   auto proofs = std::make_shared<ChunkProofs>(content, static_cast<ChunkIndex>(digests.size()));

@@ -23,6 +23,7 @@ struct ChunkProof {
   SignerId signer;
   Signature signature;
   bool operator==(const ChunkProof&) const = default;
+  bool is_signed() const { return signer != SignerId(); }
 };
 
 struct ProvenChunk {
@@ -39,6 +40,9 @@ class ChunkProofs {
  public:
   ChunkProofs(const ContentId& content, ChunkIndex chunks, RefusedSigners refused = {});
 
+  // From now on vouch() leaves the signature, which costs as much as the hash, to proof_of().
+  // Versions before 0.5.0 cannot read such proofs from the disk. Not while others use this.
+  void sign_on_demand() { signs_on_demand_ = true; }
   // This host has read the chunk from the origin, and vouches for it.
   // The first hash of a chunk is final, since its bytes may have been handed out. So this and
   // accept() return false for a different one, and the caller must not store the chunk.
@@ -52,7 +56,8 @@ class ChunkProofs {
   bool keep(ChunkIndex chunk, const ProvenChunk& proven);
   // Of a chunk that is here.
   std::optional<ProvenChunk> find(ChunkIndex chunk) const;
-  std::optional<ChunkProof> proof_of(ChunkIndex chunk) const;
+  // The same for a peer, so it is signed.
+  std::optional<ChunkProof> proof_of(ChunkIndex chunk);
 
   // Of a blob that is whole: the hashes of its chunks.
   std::vector<Digest> digests() const;
@@ -66,10 +71,12 @@ class ChunkProofs {
 
  private:
   Digest signed_text(ChunkIndex chunk, const Digest& digest) const;
+  ChunkProof sign(ChunkIndex chunk, const Digest& digest) const;
 
   const ContentId content_;
   const RefusedSigners refused_;
   const Signer own_ = Signer::random();
+  bool signs_on_demand_ = false;
   mutable std::mutex mutex_;
   std::vector<std::optional<ProvenChunk>> known_;  // guarded by mutex_
 };

@@ -110,6 +110,8 @@ Download::Download(Context& context, const Storage& storage, EntryEditor& edit,
   node::Node& node = context.network.node();
   node::SessionConfig session = context.network.session_config(entry_.record);
   if (blob_) session.may_read_origin = blob_->has_origin();
+  // A copy in the store must survive a downgrade.
+  if (blob_ && evictor_ == nullptr) blob_->proofs()->sign_on_demand();
   session.schedule.prefers_order = blob_ != nullptr;
   session.book.ramps = !blob_ && !consumers.any(is_impatient);
   swarm_ = &node.host(std::move(session), session_handlers());
