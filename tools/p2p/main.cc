@@ -20,10 +20,14 @@
 
 namespace {
 
-// glibc stops giving large blocks back to the system once one was freed, and chunks of 4 MiB then
-// leave holes: a fetch stood at 115 MiB with 60 in use. Setting the size, here to what it is
-// anyway, keeps it where it is.
-void give_freed_memory_back() { mallopt(M_MMAP_THRESHOLD, 128 * 1024); }
+// Without a fixed threshold, glibc keeps freed chunks of 4 MiB: a fetch stood at 115 MiB with 60 in
+// use. It lies above the buffer that libcurl allocates for each request, which would otherwise be
+// mapped and faulted in each time.
+void give_freed_memory_back() {
+  constexpr int kMappedBytes = 320 * 1024;
+  mallopt(M_MMAP_THRESHOLD, kMappedBytes);
+  mallopt(M_TRIM_THRESHOLD, 2 * kMappedBytes);
+}
 
 }  // namespace
 
