@@ -31,6 +31,10 @@ void OriginWindow::on_response(Duration latency, std::uint64_t bytes) {
   latency_ = latency_ == Duration::zero() ? latency : (3 * latency_ + latency) / 4;
 }
 
+double OriginWindow::expected_rate() const {
+  return rate_ > 0 ? rate_ : static_cast<double>(period_.bytes) / to_seconds(kMinWindowPeriod);
+}
+
 void OriginWindow::hold(unsigned size, Time now) {
   size_ = size;
   base_size_ = 0;

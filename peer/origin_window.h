@@ -24,6 +24,8 @@ class OriginWindow {
   unsigned size() const { return size_; }
   // In bytes a second, over all connections; 0 until it is measured.
   double rate() const { return rate_; }
+  // The same, or until then an estimate from the bytes so far.
+  double expected_rate() const;
 
   void on_bytes(std::uint64_t bytes) { period_.bytes += bytes; }
   // `bytes`: the length that was requested.

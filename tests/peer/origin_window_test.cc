@@ -44,6 +44,15 @@ TEST_CASE("the origin window grows to the limit while each connection is capped"
   CHECK(origin.window.size() == 5);
 }
 
+TEST_CASE("the origin window expects a rate from its first bytes on") {
+  OriginWindow window(8, Time());
+  CHECK(window.expected_rate() == 0);
+  window.on_bytes(50'000'000);
+  CHECK(window.expected_rate() > 50e6);
+  window.update({8, false}, Time() + 1s);
+  CHECK(window.expected_rate() == Approx(50e6));
+}
+
 TEST_CASE("the origin window stays near the size that fills the link") {
   ModelOrigin origin;
   const unsigned needed = GENERATE(1U, 3U, 8U, 20U);

@@ -23,7 +23,8 @@ namespace p2p::engine {
 namespace {
 
 // A range lasts about this long: long against a round trip, and short against the whole.
-constexpr double kRangeSeconds = 1;
+// The last ones are shorter, so that the connections end together.
+constexpr double kRangeSeconds = 1, kLastRangeSeconds = 0.25;
 constexpr std::uint64_t kMinRangeBytes = kMiB, kMaxRangeBytes = 64 * kMiB;
 // A second connection cuts the first one's response, whose bytes in flight are lost.
 constexpr std::uint64_t kMinSplitBytes = 16 * kMiB;
@@ -35,6 +36,8 @@ constexpr Duration kReconnectPause = std::chrono::milliseconds(100);
 // The first connection waits this long for another one's response, before it leaves the rest to it.
 constexpr Duration kFirstRangeTimeout = std::chrono::seconds(3);
 constexpr Duration kFirstRangePoll = std::chrono::milliseconds(10);
+// While chunks arrive faster than this, the loop collects them, and is not woken for each.
+constexpr Duration kStoredPollInterval = std::chrono::milliseconds(4);
 constexpr std::uint64_t kSourceBlockBytes = 256 * kKiB;
 constexpr std::size_t kMaxKeptRedirects = 64;
 // Servers behind one name may each have an ETag of their own. A file counts as replaced only after
@@ -80,9 +83,11 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
     });
   }
   std::uint64_t range_bytes() const {
-    const auto by_time = static_cast<std::uint64_t>(window.rate() * kRangeSeconds);
-    return std::clamp(std::min(by_time, ranges.unleased_bytes() / 2) / window.size(),
-                      kMinRangeBytes, kMaxRangeBytes);
+    const double rate = window.expected_rate();
+    const double all = std::clamp(static_cast<double>(ranges.unleased_bytes()) / 2,
+                                  rate * kLastRangeSeconds, rate * kRangeSeconds);
+    return std::clamp(static_cast<std::uint64_t>(all) / window.size(), kMinRangeBytes,
+                      kMaxRangeBytes);
   }
   void set_wanted(Bitfield chunks) {
     wanted = std::move(chunks);
@@ -127,6 +132,8 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   bool keeps_redirects = true;
   Time next_connection = Time::min(), next_request = Time::min(), next_quota = Time::min();
   std::optional<Error> failed_attempt;
+  std::vector<ChunkIndex> stored;  // and not yet reported
+  bool is_polled = false;          // report_stored() is due
 };
 
 // Reads one range after another, on a thread of its own.
@@ -192,6 +199,7 @@ void OriginReader::Connection::run() {
       continue;
     }
     --job_->connections;
+    job_->tell(&OriginReader::report_stored);
     return job_->tell([outcome](OriginReader& reader) { reader.on_connection_end(outcome); });
   }
 }
@@ -430,16 +438,31 @@ Status OriginReader::Connection::store(ChunkIndex chunk, MutableBytes bytes) {
   if (stop_.stop_requested() || !config_.proofs->vouch(chunk, chunk_digest(bytes))) return {};
   Status written = config_.writer->write_chunk(chunk, bytes);
   const std::lock_guard lock(job_->mutex);
-  job_->tell([chunk, written](OriginReader& reader) {
-    if (written) return std::function(reader.handlers_.on_chunk)(chunk);
-    std::function(reader.handlers_.on_store_failed)(written.error());
-  });
+  if (written) job_->stored.push_back(chunk);
+  if (!written)
+    job_->tell([why = written.error()](OriginReader& reader) {
+      std::function(reader.handlers_.on_store_failed)(why);
+    });
+  else if (!std::exchange(job_->is_polled, true))
+    job_->tell(&OriginReader::report_stored);
   return written;
+}
+
+void OriginReader::report_stored() {
+  const std::shared_ptr<Job> job = job_;  // a handler may destroy this
+  std::unique_lock lock(job->mutex);
+  const std::vector<ChunkIndex> chunks = std::exchange(job->stored, {});
+  job->is_polled = !chunks.empty();
+  lock.unlock();
+  if (!chunks.empty()) poll_timer_.arm(net::Loop::now() + kStoredPollInterval);
+  for (const auto on_chunk = handlers_.on_chunk; const ChunkIndex chunk : chunks)
+    if (job->reader != nullptr) on_chunk(chunk);
 }
 
 OriginReader::OriginReader(net::Loop& loop, Config config, Bitfield wanted, Handlers handlers)
     : handlers_(std::move(handlers)),
       job_(std::make_shared<Job>(loop, *this, std::move(config))),
+      poll_timer_(loop, [this] { report_stored(); }),
       threads_(job_->config.host->connections) {
   ++job_->config.host->readers;
   job_->set_wanted(std::move(wanted));

@@ -77,10 +77,12 @@ class OriginReader {
   class Connection;
   unsigned limit() const;
   void open_connections();
+  void report_stored();
   void on_connection_end(const Status& outcome);
 
   const Handlers handlers_;
   const std::shared_ptr<Job> job_;  // shared with the connections' threads
+  net::Timer poll_timer_;
   net::DiskThread threads_;
 };
 
