@@ -31,7 +31,7 @@ from busy_loads import Load  # noqa: E402
 from busy_testbed import SEEDER, BusyTestbed, Failed, verify  # noqa: E402
 from busy_workloads import Agents, Binaries  # noqa: E402
 from comparison import Comparison, Figures, Trial  # noqa: E402
-from testbed import Command, executable, positive, run_lab  # noqa: E402
+from testbed import Command, executable, positive, run_lab, touch_free_memory  # noqa: E402
 
 LINK_COLUMNS = {"last_s": "time, s", "by_bound": "time/bound", "connections": "connections"}
 COST_COLUMNS = {"s_per_gib": "s/GiB", "cpu_s_per_gib": "CPU s/GiB", "busiest": "busiest", "written": "written", "connections": "connections"}
@@ -69,11 +69,6 @@ def thread_times(bed: BusyTestbed) -> dict[pathlib.Path, float]:
 def written_bytes(bed: BusyTestbed) -> int:
     texts = [pathlib.Path(f"/proc/{process.pid}/io").read_text() for process in bed.processes.values()]
     return sum(int(text.split("\nwrite_bytes:")[1].split()[0]) for text in texts)
-
-
-def touch_free_memory(size: int) -> None:
-    """A VM may return free memory to its host after two seconds. The first use of such a page then costs more than its transfer."""
-    mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
 
 
 def measure(bed: BusyTestbed, command: Command) -> Figures:

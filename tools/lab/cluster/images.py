@@ -6,12 +6,13 @@ Nothing of it leads out of this machine.
 
     images.py --binary build/release/bin/p2p [--hosts 12] [--ways straight,p2p,killed,late]
     images.py --hosts 6 --layers 24 --layer-mib 3 --ways p2p --beside OTHER/p2p --rounds 3
+    images.py --slow --ways p2p --rounds 3
 
 Ways: "straight" from the registry; "p2p" through the agents; "killed": the agent that reads from the registry is killed when
 half of the image has come; "late": one more host, after "p2p", with the registry switched off, by the image's tag.
 
 Through agents the time is split: `start` is when the median host has the manifest and the config, and `first layer` and `last byte` are
-when all hosts have one layer and all layers. After that containerd only stores the rest; it unpacks nothing here. If `CPU idle` is near
+when all hosts have one layer and all layers. After that containerd stores the rest, and with --unpack also unpacks it. If `CPU idle` is near
 0, the run measured this machine's CPUs and not the links.
 """
 
@@ -22,6 +23,7 @@ import datetime
 import functools
 import gzip
 import hashlib
+import io
 import json
 import os
 import pathlib
@@ -29,6 +31,7 @@ import re
 import statistics
 import subprocess
 import sys
+import tarfile
 import time
 import urllib.request
 from typing import Any
@@ -48,7 +51,9 @@ PATIENCE_FACTOR, PATIENCE_S = 20, 60
 WAYS = ("straight", "p2p", "killed", "late")
 COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "median_s": "median, s", "registry_copies": "copies sent",
            "start_s": "start, s", "first_layer_s": "first layer, s", "last_byte_by_bound": "last byte/bound", "agents_cpu_s": "agents' CPU, s",
-           "cpu_idle": "CPU idle"}
+           "cpu_s_per_gib": "CPU, s/GiB", "cpu_idle": "CPU idle"}
+# Two cores keep up with these links.
+SLOW = {"mbit": 10.0, "layer_mib": 7, "unpack": True}
 MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
 CONFIG_TYPE = "application/vnd.oci.image.config.v1+json"
 LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
@@ -94,8 +99,9 @@ class Lab(Testbed):
 
     def make_image(self) -> int:
         """Layers that nothing could make smaller, by the registry's own upload. Returns the bytes of the image."""
-        layers = [gzip.compress(os.urandom(self.options.layer_mib << 20), compresslevel=0) for _ in range(self.options.layers)]
-        config = json.dumps({"architecture": "amd64", "os": "linux", "rootfs": {"type": "layers", "diff_ids": []}}).encode()
+        archives = [archive_of(f"data-{number}", os.urandom(self.options.layer_mib << 20)) for number in range(self.options.layers)]
+        layers = [gzip.compress(each, compresslevel=0) for each in archives]
+        config = json.dumps({"architecture": "amd64", "os": "linux", "rootfs": {"type": "layers", "diff_ids": list(map(digest, archives))}}).encode()
         manifest = json.dumps({
             "schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": descriptor(CONFIG_TYPE, config),
             "layers": [descriptor(LAYER_TYPE, layer) for layer in layers]}).encode()
@@ -147,7 +153,8 @@ class Lab(Testbed):
         certs = self.hosts_folder(host, mirror)
         socket = self.folder / f"containerd-{host}" / "containerd.sock"
         name = f"pull-{host}"
-        self.start(name, host, "ctr", "--address", socket, "content", "fetch", "--hosts-dir", certs,
+        verb = ["images", "pull", "--snapshotter", "native"] if self.options.unpack else ["content", "fetch"]
+        self.start(name, host, "ctr", "--address", socket, *verb, "--hosts-dir", certs,
                    f"{self.registry()}/{IMAGE}:{TAG}")
         return self.processes.pop(name)
 
@@ -215,6 +222,7 @@ class Lab(Testbed):
         costs = {"cpu_idle": (idle_after - idle) / max(1, ticks_after - ticks)}
         if mirror and not kill_reader:
             costs |= {"agents_cpu_s": self.agents_cpu_s() - cpu_s, **self.split_time(hosts, began_at, bound_s)}
+            costs["cpu_s_per_gib"] = costs["agents_cpu_s"] / (len(hosts) * image_bytes / 2**30)
         times = sorted(done.values())
         others = [took for host, took in done.items() if host != killed]
         if self.options.timeline:
@@ -232,6 +240,14 @@ class Lab(Testbed):
                     for host in after}
             print(f"{end:6.1f} {used['registry'][0]:9.0%} " +
                   " ".join(f"{used[host][0]:4.0%}/{used[host][1]:4.0%}" for host in self.hosts))
+
+
+def archive_of(name: str, data: bytes) -> bytes:
+    entry, buffer = tarfile.TarInfo(name), io.BytesIO()
+    entry.size = len(data)
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        archive.addfile(entry, io.BytesIO(data))
+    return buffer.getvalue()
 
 
 def digest(data: bytes) -> str:
@@ -332,12 +348,16 @@ def main() -> int:
     parser.add_argument("--mbit", type=float, default=50, help="of every link")
     parser.add_argument("--layers", type=int, default=3)
     parser.add_argument("--layer-mib", type=int, default=32)
+    parser.add_argument("--unpack", action="store_true", help="containerd also unpacks the layers")
+    parser.add_argument("--slow", action="store_true", help="the same as --mbit 10 --layer-mib 7 --unpack")
     parser.add_argument("--ways", default=WAYS, type=lambda text: text.split(","))
     parser.add_argument("--folder", help="for all files of the run; the system's for temporary files by default")
     parser.add_argument("--keep-logs", type=pathlib.Path, help="a folder for the logs of all processes")
     parser.add_argument("--timeline", action="store_true", help="how much of its link each host used, second by second")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
+    if options.slow:
+        vars(options).update(SLOW)
     if unknown := set(options.ways) - set(WAYS):
         parser.error(f"unknown way {', '.join(sorted(unknown))}; choose from {', '.join(WAYS)}")
     return run_lab("images", lambda: report(options))

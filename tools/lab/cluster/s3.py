@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
 """Measures `p2p fetch s3://` ("this") beside s5cmd with its defaults ("other"), against a MinIO server, which checks signatures.
+CPU time is that of the clients and their agents.
 
+  one          one host without limits, one object of 1 GiB; also through an agent with --copy none
+  shards       the same with 16 objects of 64 MiB
+  many         the same with 4,000 objects of 64 KiB
   capped       one host, 1 GiB, 700 Mbit/s for each connection, which is about what S3 gives
   capped-slow  the same at 160 Mbit/s, where a small machine's CPU is not the limit
   small        one host, a prefix of 5,000 objects of 16 KiB
@@ -14,6 +18,7 @@ Exit code 1: a fetch failed, timed out or gave wrong bytes. 77: the lab cannot r
 import argparse
 import dataclasses
 import functools
+import os
 import pathlib
 import sys
 
@@ -25,7 +30,9 @@ from s3_testbed import BUCKET, TRACKER, Load, S3Testbed, find_tools  # noqa: E40
 from testbed import Command, executable, positive, run_lab  # noqa: E402
 
 BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
+UNLIMITED = {"one": Load(objects=1, mib=1024), "shards": Load(objects=16, mib=1024), "many": Load(objects=4000, mib=250)}
 ROWS = {
+    **UNLIMITED,
     "capped": Load(objects=1, mib=1024, connection_mbit=700),
     "capped-slow": Load(objects=1, mib=1024, connection_mbit=160),
     "small": Load(objects=5000, mib=78.125),
@@ -33,7 +40,7 @@ ROWS = {
     "memory": Load(objects=1, mib=1024, connection_mbit=40, uses_agents=True, flags=("--origin-connections", "32")),
 }
 COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "copies": "copies read", "connections": "connections",
-           "agent_mib": "agent, MiB", "cpu_idle": "CPU idle"}
+           "cpu_s": "CPU, s", "agent_mib": "agent, MiB", "cpu_idle": "CPU idle"}
 
 
 def start_agents(bed: S3Testbed, binary: str) -> dict[str, list[object]]:
@@ -58,14 +65,20 @@ def peak_mib(pid: int) -> float:
     return int(pathlib.Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
 
 
-def run_p2p(bed: S3Testbed, binary: str, _logs: pathlib.Path | None) -> Figures:
+def cpu_s(pid: int) -> float:
+    return sum(map(int, pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13])) / os.sysconf("SC_CLK_TCK")
+
+
+def run_p2p(bed: S3Testbed, binary: str, _logs: pathlib.Path | None, is_only_copy: bool = False) -> Figures:
     url = f"s3://{BUCKET}/data/{bed.names[0] if len(bed.names) == 1 else ''}"
+    uses_agents, copy = bed.load.uses_agents or is_only_copy, ["--copy", "none"] if is_only_copy else []
     with bed.trial():
         alone: list[object] = ["--no-agent", *bed.load.flags]
-        flags = start_agents(bed, binary) if bed.load.uses_agents else dict.fromkeys(bed.hosts, alone)
-        figures = bed.measure([Command(host, [binary, "fetch", url, "-o", bed.copy_on(host), "--quiet", *flags[host]]) for host in bed.hosts])
-        if bed.load.uses_agents:
+        flags = start_agents(bed, binary) if uses_agents else dict.fromkeys(bed.hosts, alone)
+        figures = bed.measure([Command(host, [binary, "fetch", url, "-o", bed.copy_on(host), "--quiet", *flags[host], *copy]) for host in bed.hosts])
+        if uses_agents:
             figures["agent_mib"] = max(peak_mib(bed.processes[host].pid) for host in bed.hosts)
+            figures["cpu_s"] += sum(cpu_s(bed.processes[host].pid) for host in bed.hosts)
         return figures
 
 
@@ -90,6 +103,10 @@ def run(options: argparse.Namespace) -> int:
         with S3Testbed(load, tools, options.folder, options.keep_logs / row if options.keep_logs else None) as bed:
             bed.start_server()
             trials: dict[str, Trial] = {THIS: functools.partial(run_p2p, bed, options.binary)}
+            if row in UNLIMITED:
+                trials["this, agent"] = functools.partial(run_p2p, bed, options.binary, is_only_copy=True)
+            if options.beside:
+                trials["earlier"] = functools.partial(run_p2p, bed, options.beside)
             if row != "memory" and not options.no_s5cmd:
                 trials[OTHER] = functools.partial(run_s5cmd, bed, [])
             if row.startswith("capped") and not options.no_s5cmd:
@@ -102,6 +119,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rows", nargs="*", metavar="ROW", help="all by default")
     parser.add_argument("--binary", type=executable, default=str(BUILD / "release/bin/p2p"))
+    parser.add_argument("--beside", type=executable, metavar="BINARY", help="an earlier p2p to compare with")
     parser.add_argument("--tools", type=pathlib.Path, default=BUILD / "s3-tools", metavar="FOLDER", help="conda environment with minio and s5cmd")
     parser.add_argument("--rounds", type=positive(int), default=3, help="runs of each contender; the figures are medians (default: 3)")
     parser.add_argument("--no-s5cmd", action="store_true", help="measure only p2p; s5cmd takes five minutes in the cluster row")

@@ -16,7 +16,7 @@ import network
 from comparison import Figures
 from lab import cpu_times, write_random
 from scenario import Link
-from testbed import Command, Failed, Testbed
+from testbed import Command, Failed, Testbed, touch_free_memory
 from trees import remove_tree
 
 SERVER, TRACKER = "server", "tracker"
@@ -152,6 +152,8 @@ class S3Testbed(Testbed):
                 connections.append(self._connections())
 
         sampler = threading.Thread(target=sample)
+        touch_free_memory(self.load.size * len(self.hosts))
+        before = os.times()
         sent, (idle, ticks) = self.network.counters()[SERVER][0], cpu_times()
         sampler.start()
         try:
@@ -159,8 +161,9 @@ class S3Testbed(Testbed):
         finally:
             done.set()
             sampler.join()
-        idle_after, ticks_after = cpu_times()
+        after, (idle_after, ticks_after) = os.times(), cpu_times()
         figures = {"last_s": last_s, "copies": (self.network.counters()[SERVER][0] - sent) / self.load.size,
+                   "cpu_s": after.children_user + after.children_system - before.children_user - before.children_system,
                    "connections": max(connections), "cpu_idle": (idle_after - idle) / max(1, ticks_after - ticks)}
         if self.load.mbit < FAST_MBIT:
             figures["last_by_bound"] = last_s / (self.load.size * 8 / (self.load.mbit * 1e6))

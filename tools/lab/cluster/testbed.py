@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import math
+import mmap
 import os
 import pathlib
 import selectors
@@ -135,6 +136,11 @@ class Testbed:
         with open(f"{self.folder}/{log_name}.log", "ab", buffering=0) as log, network.inside(self.network.namespace(command.host)):
             return subprocess.Popen([str(word) for word in command.words], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                                     env=self._variables(command.host, command.variables), preexec_fn=preexec)
+
+
+def touch_free_memory(size: int) -> None:
+    """A VM may return free memory to its host after two seconds. The first use of such a page then costs more than its transfer."""
+    mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
 
 
 def executable(path: str) -> str:
