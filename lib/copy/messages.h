@@ -26,8 +26,10 @@ struct SeedJob {
   bool has_slash = false;  // it was typed as rsync's users name the files in a folder
   bool is_one_of_several = false;
   std::uint64_t up_limit = 0;  // bytes per second; 0: none
+  bool same_owner = false;
   friend void json_fields(auto& f, SeedJob& r) {
-    P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit);
+    P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
+             same_owner);
   }
 };
 

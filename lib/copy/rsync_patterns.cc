@@ -8,7 +8,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "content/name_pattern.h"
-#include "copy/target_choice.h"
 
 namespace p2p::copy {
 namespace {
@@ -64,6 +63,12 @@ bool is_gitignore(const std::vector<std::string>& patterns) {
 }
 
 }  // namespace
+
+std::string typed_name(const std::filesystem::path& source) {
+  const std::filesystem::path name =
+      (source.has_filename() ? source : source.parent_path()).filename();
+  return name == "." || name == ".." ? "" : name;
+}
 
 Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string> patterns) {
   for (std::string& pattern : patterns) {

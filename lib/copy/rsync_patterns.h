@@ -3,6 +3,7 @@
 // begin with the source's name unless that was typed with a final slash.
 #pragma once
 
+#include <filesystem>
 #include <string>
 #include <vector>
 
@@ -13,6 +14,9 @@ namespace p2p::copy {
 
 // Each "**" within a name doubles the number of patterns that stand for it.
 inline constexpr std::size_t kMaxInnerDoubleStars = 4;
+
+// The last component, even of a symlink such as "current". Empty for "." and "..".
+std::string typed_name(const std::filesystem::path& source);
 
 // Translates the spellings that only rsync has: "- PATTERN" and "DIR/***". kUsage for its includes.
 Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string> patterns);

@@ -136,11 +136,6 @@ fs::path expand_home(const std::string& path, const std::string& home) {
   return path.empty() ? "." : path;
 }
 
-std::string typed_name(const fs::path& source) {
-  const fs::path name = (source.has_filename() ? source : source.parent_path()).filename();
-  return name == "." || name == ".." ? "" : name;
-}
-
 Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home) {
   std::error_code failure, ignored;
   const fs::path path = expand_home(job.path, home);
@@ -184,6 +179,10 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home)
 
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
   engine::Target target = choice.target;
+  if (plan != nullptr && !choice.replaces_link)
+    for (std::size_t i = 0; i < plan->manifest().entries.size(); ++i)
+      if (S_ISREG(plan->found(i).st_mode) && (plan->found(i).st_gid != getegid() || plan->opens(i)))
+        return target;
   struct stat top {};
   if (plan != nullptr && !choice.is_symlink && plan->manifest().archive &&
       plan->manifest().root == Manifest::Root::kFolder &&

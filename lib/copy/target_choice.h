@@ -11,9 +11,6 @@ std::string own_home();
 // Replaces a leading "~" by the home folder. An empty path is the working folder.
 std::filesystem::path expand_home(const std::string& path, const std::string& home = own_home());
 
-// The last component, even of a symlink such as "current". Empty for "." and "..".
-std::string typed_name(const std::filesystem::path& source);
-
 struct TargetChoice {
   engine::Target target;       // its output is the copy itself
   bool only_compares = false;  // `target` is then for an UpdatePlan
@@ -32,8 +29,8 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home 
 std::vector<std::string> sample_of(const Manifest& content);
 std::vector<std::string> nested_sample_of(const Manifest& content);
 
-// The target of --overwrite for a copy that differs. It is swapped as a whole, unless its top
-// folder would lose its group or mode by that, or is read-only and so cannot be moved.
+// The target of --overwrite for a copy that differs. It is swapped as a whole, unless a file or
+// its top folder would lose its group or mode by that, or that is read-only and so cannot be moved.
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan);
 
 // Whether others can read something at the target that they cannot read in the archive, a

@@ -62,10 +62,12 @@ class Mover {
       P2P_TRY(
           set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
     // Another group would change who may read it. A user outside that group cannot keep it.
-    if (restores_ && plan_.placement().restore != Restore::kAll &&
-        S_ISREG(plan_.found(entry).st_mode) && plan_.first_name(entry) == entry)
-      std::ignore = fchownat(source, name_part(from).c_str(), static_cast<uid_t>(-1),
-                             plan_.found(entry).st_gid, AT_SYMLINK_NOFOLLOW);
+    if (struct stat model = plan_.found(entry);
+        restores_ && plan_.placement().restore != Restore::kAll &&
+        plan_.first_name(entry) == entry &&
+        (S_ISREG(model.st_mode) || (fstat(folder, &model) == 0 && (model.st_mode & S_ISGID) != 0)))
+      std::ignore = fchownat(source, name_part(from).c_str(), static_cast<uid_t>(-1), model.st_gid,
+                             AT_SYMLINK_NOFOLLOW);
     if (is_folder) unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
     const bool replaces = !plan_.placement().only_adds;
     const auto rename = replaces ? renameat : rename_without_replacing;

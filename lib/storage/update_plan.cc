@@ -135,14 +135,17 @@ Status UpdatePlan::review_surplus() {
   return check_obstacles();
 }
 
+bool UpdatePlan::opens(std::size_t entry) const {
+  return manifest_->archive && placement_.restore != Restore::kNothing && !placement_.only_adds &&
+         part_.chosen[entry] && S_ISREG(found(entry).st_mode) &&
+         manifest_->entries[entry].is_file() &&
+         (manifest_->archive->entries[entry].mode & ~found(entry).st_mode & S_IROTH) != 0;
+}
+
 std::vector<std::string> UpdatePlan::notes() const {
   std::vector<std::string> all = surplus_.notes, opened;
-  const bool sets_modes =
-      manifest_->archive && placement_.restore != Restore::kNothing && !placement_.only_adds;
-  for (std::size_t i = 0; sets_modes && i < entries_.size(); ++i)
-    if (part_.chosen[i] && S_ISREG(found(i).st_mode) && manifest_->entries[i].is_file() &&
-        (manifest_->archive->entries[i].mode & ~found(i).st_mode & S_IROTH) != 0)
-      opened.push_back(shown_root_ / path_of(i));
+  for (std::size_t i = 0; i < entries_.size(); ++i)
+    if (opens(i)) opened.push_back(shown_root_ / path_of(i));
   if (!opened.empty())
     all.push_back(absl::StrCat(
         opened.front(), opened.size() > 1 ? absl::StrCat(" and ", opened.size() - 1, " more") : "",

@@ -75,6 +75,8 @@ class UpdatePlan {
   UpdateCounts counts() const;
   // Warnings for the user, to be shown before the download.
   std::vector<std::string> notes() const;
+  // Whether the archive's mode lets all users read a file that they could not read before.
+  bool opens(std::size_t entry) const;
 
   const Placement& placement() const { return placement_; }
   const Manifest& manifest() const { return *manifest_; }

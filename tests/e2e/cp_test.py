@@ -201,11 +201,21 @@ class Habits(Copies):
         self.cp("model", "a:")
         copy = self.hosts / "a/model/weights"
         os.chown(copy, -1, 3000)
-        copy.chmod(0o640)
-        self.random_file("model/weights", 100).chmod(0o644)
-        self.assertIn("weights will be readable by all users", self.said("model", "a:", "--update"))
-        self.assertEqual((copy.stat().st_gid, copy.stat().st_size), (3000, 100))
+        for size, flag in enumerate(("--update", "--overwrite")):
+            copy.chmod(0o640)
+            self.random_file("model/weights", size).chmod(0o644)
+            self.assertIn("weights will be readable by all users", self.said("model", "a:", flag))
+            self.assertEqual((copy.stat().st_gid, copy.stat().st_size), (3000, size))
         self.assertIn("other modes or owners", self.cp("model", "a:", "--same-owner", code=EXISTS)["a"]["message"])
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_a_new_file_gets_the_group_of_a_setgid_folder_and_others_a_warning(self):
+        os.chown(self.source / "sub", -1, 3000)
+        (self.source / "sub").chmod(0o2770)
+        self.assertNotIn("only their group", self.said("model", "a:", "--same-owner"))
+        self.random_file("model/sub/new", 10)
+        self.assertIn("only their group", self.said("model", "a:", "--update"))
+        self.assertEqual((self.hosts / "a/model/sub/new").stat().st_gid, 3000)
 
     def test_an_existing_top_folder_keeps_its_group_and_is_never_opened(self):
         top = self.hosts / "a/project"

@@ -14,7 +14,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     P2P_CHECK(!name.empty() && name[0] != '-' &&
               name.find_first_of(" ;$`'\"") == std::string::npos);
   (void)p2p::copy::host_ranges(hosts.names());
-  (void)p2p::copy::patterns_within({std::string(text)}, "name");
+  (void)p2p::copy::patterns_within({std::string(text)}, "name", size % 2 == 0);
+  (void)p2p::copy::check_pattern_starts({std::string(text)}, {"name", "other/"}, "dir/");
   (void)p2p::copy::rsync_readings({std::string(text)}, "name");
   for (const std::size_t sender : {0, 1}) {
     const auto ignore = [](const auto&...) {};

@@ -9,7 +9,6 @@
 #include "copy/host_list.h"
 #include "copy/jump_host.h"
 #include "copy/rsync_patterns.h"
-#include "copy/target_choice.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "os/private_file.h"
@@ -153,7 +152,8 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
                       plan.fetch.port,
                       !is_staged && (path.ends_with('/') || name.empty()),
                       has_several,
-                      plan.fetch.up_limit};
+                      plan.fetch.up_limit,
+                      options.same_owner};
     if (has_several && name.empty())
       return Error{ErrorCode::kUsage,
                    "'" + path + "' has no name of its own, so it must be the only source"};

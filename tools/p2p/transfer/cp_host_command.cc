@@ -193,6 +193,16 @@ class CopyHost {
             job.tree.excludes, job.has_slash || job.is_one_of_several ? "" : scan.manifest->name,
             *scan.manifest));
     if (!warning.empty()) net::log_warn(warning);
+    const auto is_for_other_group = [own = getegid()](const Metadata& each) {
+      return each.gid != own && (each.mode & (S_IRGRP | S_IROTH)) == S_IRGRP;
+    };
+    if (const auto& archive = scan.manifest->archive;
+        archive && !job.same_owner &&
+        (std::ranges::any_of(archive->entries, is_for_other_group) ||
+         std::ranges::any_of(archive->folders, is_for_other_group)))
+      net::log_warn(path.string() +
+                    " has files that only their group may read. New copies get your group instead, "
+                    "unless you pass --same-owner");
     if (!engine_)
       P2P_TRY(start_engine(job.port, job.up_limit,
                            {.answers_announces = true, .trusts_advertised = true}));
