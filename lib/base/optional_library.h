@@ -20,10 +20,15 @@ class OptionalLibrary {
   }
   explicit operator bool() const { return library_ != nullptr; }
 
+  template <typename Pointer>
+  Pointer find(const char* name) {
+    void* const function = dlsym(library_, name);
+    if (function == nullptr) missing_ = name;
+    return reinterpret_cast<Pointer>(function);
+  }
   template <typename Function>
   void find(Function*& function, const char* name) {
-    function = reinterpret_cast<Function*>(dlsym(library_, name));
-    if (function == nullptr) missing_ = name;
+    function = find<Function*>(name);
   }
   // A function that was looked for and is not there; empty: all are.
   const std::string& missing() const { return missing_; }

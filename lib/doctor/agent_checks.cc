@@ -256,7 +256,7 @@ void check_disk(const LocalEngine& engine, const DoctorRequest& request, const a
   facts->evictable_bytes =
       std::min(facts->evictable_bytes, engine.stored_bytes() - facts->fixed_bytes);
   const std::optional<std::uint64_t> bytes = request.bytes;
-  const std::filesystem::path folder = engine.store_folder();
+  const std::filesystem::path& folder = engine.store_folder();
   engine.loop().work(
       folder, net::Loop::Job::kShort,
       [facts, folder, limits] {

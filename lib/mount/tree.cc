@@ -1,7 +1,6 @@
 #include "mount/tree.h"
 
 #include <algorithm>
-#include <ranges>
 #include <utility>
 
 #include "base/check.h"
@@ -140,12 +139,13 @@ std::optional<Item> Tree::look(Node node) const {
 std::optional<Node> Tree::find(Node node, std::string_view name) const {
   const Folder* const folder = folder_of(node);
   if (folder == nullptr) return std::nullopt;
-  const auto below = [&](std::uint32_t entry) { return path_of(entry).substr(folder->name_bytes); };
+  const auto below = [&](std::size_t entry) { return path_of(entry).substr(folder->name_bytes); };
   // Of the folder's entries, the first that does not stand before what is looked for.
   const auto first = [&](auto is_before) {
-    const auto entries = std::views::iota(folder->first, folder->end);
-    const auto found = std::ranges::partition_point(entries, is_before, below);
-    return found == entries.end() ? folder->end : *found;
+    const Entry* const all = manifest_->entries.data();
+    const auto is_early = [&](const Entry& each) { return is_before(below(&each - all)); };
+    return static_cast<std::uint32_t>(
+        std::partition_point(all + folder->first, all + folder->end, is_early) - all);
   };
   const std::uint32_t same = first([&](std::string_view path) { return path < name; });
   if (same != folder->end && below(same) == name) return node_of_entry(same);

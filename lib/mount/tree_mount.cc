@@ -51,17 +51,11 @@ constexpr std::size_t kMaxNameBytes = 255;
 struct Fuse {
   OptionalLibrary library;
 
-  template <typename Function>
-  Function* find(const char* name) {
-    Function* function = nullptr;
-    library.find(function, name);
-    return function;
-  }
 #define P2P_FUSE_FUNCTION(name) \
-  decltype(&fuse_##name) name = find<decltype(fuse_##name)>("fuse_" #name)
+  decltype(&fuse_##name) name = library.find<decltype(&fuse_##name)>("fuse_" #name)  // NOLINT
   // Newer headers have a macro of this name.
   using SessionNew = fuse_session*(fuse_args*, const fuse_lowlevel_ops*, std::size_t, void*);
-  SessionNew* session_new = find<SessionNew>("fuse_session_new");
+  SessionNew* session_new = library.find<SessionNew*>("fuse_session_new");
   P2P_FUSE_FUNCTION(session_mount);
   P2P_FUSE_FUNCTION(session_unmount);
   P2P_FUSE_FUNCTION(session_destroy);

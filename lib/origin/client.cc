@@ -44,15 +44,8 @@ constexpr auto kMultiQuickExit = static_cast<CURLMoption>(CURLOPTTYPE_LONG + 21)
 // OPENSSL_INIT_NO_ATEXIT.
 constexpr std::uint64_t kOpenSslNoAtExit = 0x80000;
 
-template <typename Pointer>
-Pointer find_function(OptionalLibrary& library, const char* name) {
-  Pointer function = nullptr;
-  library.find(function, name);
-  return function;
-}
-
 #define P2P_CURL_FUNCTION(name) \
-  decltype(&curl_##name) name = find_function<decltype(name)>(library, "curl_" #name)
+  decltype(&curl_##name) name = library.find<decltype(name)>("curl_" #name)  // NOLINT
 
 // The functions of libcurl, as its header declares them.
 struct Curl {
@@ -104,9 +97,9 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
   const std::lock_guard lock(starting);
   // By default libcurl's OpenSSL frees its state in exit(), while detached threads may still use it
   // or be about to free their own part. Only its first initialization can turn that off.
-  int (*init_openssl)(std::uint64_t, const void*) = nullptr;
-  curl.library.find(init_openssl, "OPENSSL_init_crypto");
-  if (init_openssl != nullptr) init_openssl(kOpenSslNoAtExit, nullptr);
+  if (const auto init =
+          curl.library.find<int (*)(std::uint64_t, const void*)>("OPENSSL_init_crypto"))
+    init(kOpenSslNoAtExit, nullptr);
   if (curl.global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
     return Error{ErrorCode::kIo, "cannot initialize libcurl"};
   return curl;
