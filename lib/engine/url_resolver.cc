@@ -63,6 +63,7 @@ struct Comparison {
   Bitfield held;           // the objects that the target has
   bool is_cached = false;  // the cache has all of those too, or `held_files` has the others
   std::shared_ptr<const FileSource> held_files = nullptr;
+  std::filesystem::path damaged = {};
 };
 
 // Those of `which` that no source has.
@@ -402,18 +403,25 @@ class UrlResolver::Resolution {
                         source_.retry_key != 0 ? attempts_->missing : std::vector<std::string>()},
          output = serves_target ? request_.only_copy_at : "", client = context_.origins,
          listing = request_.is_trusted ? blob.listing : nullptr, sources,
+         report = context_.on_suspects,
          options = waiting_options()]() mutable -> Result<Comparison> {
           P2P_ASSIGN(const Bitfield held, compare(objects, options.stop));
           const Bitfield missing = missing_in(sources, objects.ids, held);
           if (missing.none() || !output.is_absolute()) return Comparison{held, missing.none()};
           if (listing)
             objects.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options);
+          std::filesystem::path damaged;
           const auto files = source_of_target(intended_place(output, *objects.manifest), objects,
-                                              missing, options.stop);
-          return Comparison{held, files != nullptr, files};
+                                              missing, options.stop, damaged);
+          if (struct stat status{}; lstat(damaged.c_str(), &status) == 0)
+            report({stamp_of(status)});
+          return Comparison{held, files != nullptr, files, damaged};
         },
         [this, blob, find_sources, count = sources.size()](Result<Comparison> found) {
           if (!found) return end(found.error());
+          if (!found->damaged.empty())
+            consumer_->warn(found->damaged.string() +
+                            " fails its checksum; update again to repair it");
           // The command may have had entries evicted for its target.
           found->is_cached &= found->held.none() || find_sources().size() >= count;
           on_compared(blob, *found);

@@ -357,7 +357,8 @@ std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std:
 
 std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
                                                    const ObjectList& objects, const Bitfield& which,
-                                                   const std::stop_token& stop) {
+                                                   const std::stop_token& stop,
+                                                   std::filesystem::path& damaged) {
   const auto manifest = std::make_shared<Manifest>(*objects.manifest);
   const auto index = std::make_shared<FileIndex>();
   std::vector<Entry>& entries = manifest->entries = {};
@@ -386,12 +387,14 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   // The checksums must be those of the very bytes that were hashed.
   const VerifiedChunks verified(
       {layout, [&](ChunkIndex i) { return hashes[i]; }, *std::move(files)});
-  std::atomic<std::size_t> next = 0, matched = 0;
+  std::atomic<std::size_t> next = 0, wrong = entries.size();
   on_threads(0, entries.size(), [&] {
-    for (std::size_t i = next++; i < entries.size() && matches(verified, i); i = next++) ++matched;
-    next = entries.size();
+    for (std::size_t i = next++; i < entries.size() && wrong == entries.size(); i = next++)
+      if (!matches(verified, i)) wrong = i;
   });
-  if (matched < entries.size()) return nullptr;
+  if (wrong < entries.size() && std::ranges::count(hashes, Digest()) == 0 && !stop.stop_requested())
+    damaged = target / entries[wrong].path;
+  if (wrong < entries.size()) return nullptr;
   return std::make_shared<FileSource>(FileSource{target, manifest, index, true, true});
 }
 

@@ -8,6 +8,7 @@
 #include "crypto/digest.h"
 #include "crypto/keys.h"
 #include "os/on_threads.h"
+#include "os/state_file.h"
 #include "storage/folders.h"
 #include "storage/seed_state.h"
 #include "storage/surplus.h"
@@ -68,8 +69,14 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   found_.assign(entries.size(), {});
   Bitfield held(static_cast<ChunkIndex>(entries.size()));
   const Fd root = open_folder(root_path());
+  suspects_ = load_user_suspects();
   FileIndex index = load_index();
   mark_ = mark_of(index);
+  for (const std::string& path : objects.missing)
+    if (!placement_.updates && may_exist(target_ / path))
+      return Error{ErrorCode::kCorrupt, path +
+                                            " is listed, but not found, and --overwrite would "
+                                            "delete its file; --update --delete keeps it"};
   if (!placement_.updates) return held;
   if (placement_.deletes && !deletable_ && objects.manifest->root == Manifest::Root::kFolder) {
     P2P_ASSIGN(
@@ -185,6 +192,7 @@ Status UrlCopy::record(const Manifest& fetched, const std::vector<FileStamp>& ve
     if (now[file].size_bytes > 0 && now[file] == verified[file]) add(number_of(entry), now[file]);
     ++file;
   }
+  Suspects(suspects_).merge(load_user_suspects()).erase_from(index);
   if (const auto cache = open_hash_cache()) cache->save_index(target_, index);
   return outcome;
 }

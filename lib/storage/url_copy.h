@@ -13,6 +13,7 @@
 #include "content/part.h"
 #include "storage/file_index.h"
 #include "storage/place.h"
+#include "storage/suspects.h"
 
 namespace p2p {
 
@@ -62,6 +63,7 @@ class UrlCopy {
   ObjectList objects_;
   std::filesystem::path target_;
   std::optional<std::vector<std::string>> deletable_;
+  Suspects suspects_;                // those that were known before the comparison
   IndexedFile mark_;                 // of the last fetch before compare()
   std::vector<std::uint64_t> seen_;  // the indexed stamps of the files at compare(), sorted
   std::vector<FileStamp> found_;     // by entry; of size 0 if the file is missing or different

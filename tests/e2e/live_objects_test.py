@@ -359,6 +359,15 @@ class Damage(Live):
         self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(".json") else self.respond(request)
         self.sync(host, "--update", "--delete", *flags)
 
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_overwrite_does_not_delete_the_file_of_an_object_that_is_still_listed(self, agent, flags):
+        self.sync(host := self.host(agent), *flags)
+        old = dict(self.files)
+        self.put("d/2.json", b"not found")
+        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith("d/2.json") else self.respond(request)
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--overwrite", *flags), (CORRUPT, "d/2.json is listed"))
+        self.assert_has(host.got, old)
+
     def test_all_objects_that_stay_wrong_are_named(self):
         for name in ("d/1.bin", "d/5.bin"):
             self.damage(name, 9)

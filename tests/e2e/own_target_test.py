@@ -246,9 +246,12 @@ class Confirmed(Sources):
         self.sync(host := self.host(agent=True), *self.UPDATE)
         corrupt(self, host.got / "d/3.bin")
         wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
-        host.run("fetch", PREFIX, "-o", host.got, *self.UPDATE)
+        said = host.run("fetch", PREFIX, "-o", host.got, *self.UPDATE).error_text()
         self.assertNotIn(PREFIX, host.listed())
         self.sync(self.host(agent=True))
+        if has_crcs:
+            self.assertIn("3.bin fails its checksum", said)
+            self.sync(host, *self.UPDATE)
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root, to run a command as another user")
     @cases((True,), (False,))

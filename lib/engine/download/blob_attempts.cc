@@ -4,7 +4,6 @@
 #include <future>
 
 #include "absl/strings/str_cat.h"
-#include "base/counted.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "engine/stored_trees.h"
@@ -102,11 +101,8 @@ bool BlobAttempts::may_retry(const BlobFetch& failed, const std::string& name, c
     if (!signers.empty() || wrong.paths.empty() || reread_.size() < before + wrong.paths.size() ||
         !(listing.is_folder || (listing.bucket && !listing.objects.front().sha256)))
       return false;
-    net::log_warn(absl::StrCat(name, ": reading ",
-                               wrong.paths.size() > 1 ? counted(wrong.paths.size(), "object")
-                               : listing.is_folder    ? *wrong.paths.begin()
-                                                      : "it",
-                               " again after a checksum mismatch"));
+    const std::string which = listing.is_folder ? *wrong.paths.begin() : "the file";
+    net::log_warn(absl::StrCat(name, ": ", which, " has a checksum mismatch; reading it again"));
     return true;
   }
   refused_.insert(
