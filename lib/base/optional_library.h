@@ -26,10 +26,6 @@ class OptionalLibrary {
     if (function == nullptr) missing_ = name;
     return reinterpret_cast<Pointer>(function);
   }
-  template <typename Function>
-  void find(Function*& function, const char* name) {
-    function = find<Function*>(name);
-  }
   // A function that was looked for and is not there; empty: all are.
   const std::string& missing() const { return missing_; }
 

@@ -115,7 +115,9 @@ class BesideRsync(Copies):
         story = f"cp {flags} {excludes}\nsource: {sorted(source)}\nbefore: {sorted(before)}\n{process.error_text()}"
         self.assertIn(process.wait(), (OK, USAGE), story)
         self.assertEqual((before.keys() - after.keys()) & wanted.keys(), set(), story)
-        if not re.search(r"\*\*|\\", "".join(excludes)):
+        if process.wait() == USAGE and "does not begin with a source's name" in story:
+            self.assertEqual(after, before, story)
+        elif not re.search(r"\*\*|\\", "".join(excludes)):
             self.assertEqual(after, wanted, story)
 
 

@@ -102,7 +102,7 @@ TEST_CASE("TLS: libcurl's OpenSSL stays usable for threads that outlive main()")
     // Handlers run in reverse order, so this one follows any that OpenSSL registers.
     std::atexit([] {
       int (*init)(std::uint64_t, const void*) = nullptr;
-      OptionalLibrary({"libcurl.so.4"}).find(init, "OPENSSL_init_crypto");
+      init = OptionalLibrary({"libcurl.so.4"}).find<decltype(init)>("OPENSSL_init_crypto");
       _exit(init != nullptr && init(0, nullptr) == 1 ? 0 : 1);
     });
     (void)test::get_whole(Client(), {.url = "no URL"}, kEnough);  // loads libcurl

@@ -134,15 +134,14 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
              read_tree_flags(options.tree_flags, is_local ? paths : std::vector<std::string>()));
   P2P_ASSIGN(tree.excludes, copy::accept_rsync_spellings(tree.excludes));
   tree.archive = true;
-  if (has_several)
+  if (has_several) {
     for (std::string& pattern : std::exchange(plan.fetch.part.except, {}))
       tree.excludes.push_back(std::move(pattern));
-  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(tree.excludes));
-  if (has_several) {
     P2P_ASSIGN(const std::string warning,
                copy::check_pattern_starts(tree.excludes, paths, plan.fetch.path));
     if (!warning.empty()) net::log_warn(warning);
   }
+  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(tree.excludes));
   for (const std::string& path : paths) {
     const std::string name = copy::typed_name(path);
     copy::SeedJob job{path,
