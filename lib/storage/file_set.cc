@@ -1,6 +1,7 @@
 #include "storage/file_set.h"
 
 #include <fcntl.h>
+#include <sched.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -101,6 +102,8 @@ using SteadyTime = std::chrono::steady_clock::time_point;
 
 // The disk starts on a file's data after this much, and does not wait for the next sync.
 constexpr std::uint64_t kWritebackBytes = std::uint64_t{16} * 1024 * 1024;
+// About as long as a write to the page cache takes. Waking a sleeping writer leaves a core idle.
+constexpr int kWriteLockTries = 100;
 
 // A run of bytes within one file.
 struct Span {
@@ -167,7 +170,7 @@ struct FileSet::Impl {
   mutable std::map<std::size_t, Doubt> doubts;  // by file; guarded by doubts_mutex
   mutable std::mutex checking_mutex;            // one chunk at a time
 
-  // By file. The kernel serialises buffered writes to a file too, but its waiters spin.
+  // By file. The kernel serialises buffered writes to a file too, but spins without a limit.
   std::array<std::mutex, 16> writing;
   std::atomic<std::uint64_t> written_bytes = 0;
 
@@ -562,7 +565,9 @@ Status FileSet::Impl::write(const Span& span, const std::uint8_t* bytes) {
   P2P_ASSIGN(const bool is_needed, needs_write(span, bytes));
   if (!is_needed) return {};
   P2P_ASSIGN(const auto fd, descriptor(span.file, true));
-  std::unique_lock lock(writing[span.file % writing.size()]);
+  std::unique_lock lock(writing[span.file % writing.size()], std::defer_lock);
+  for (int tries = 0; tries < kWriteLockTries && !lock.try_lock(); ++tries) sched_yield();
+  if (!lock) lock.lock();
   std::optional<FileStamp>& written = files[span.file].written;
   const FileStamp before = written ? cached_stamp(*fd) : FileStamp();
   if (before.inode != 0 && before.size_bytes < written->size_bytes)
