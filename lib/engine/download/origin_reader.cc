@@ -82,8 +82,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
       if (job->reader != nullptr) what(*job->reader);  // it is cleared on this thread
     });
   }
-  std::uint64_t range_bytes() const {
-    const double rate = window.expected_rate();
+  std::uint64_t range_bytes(double rate) const {
     const double all = std::clamp(static_cast<double>(ranges.unleased_bytes()) / 2,
                                   rate * kLastRangeSeconds, rate * kRangeSeconds);
     return std::clamp(static_cast<std::uint64_t>(all) / window.size(), kMinRangeBytes,
@@ -102,7 +101,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
     set_wanted(wanted);
   }
   std::optional<Lease> lease() {
-    const auto range = ranges.take(range_bytes());
+    const auto range = ranges.take(range_bytes(window.expected_rate()));
     if (!range) return std::nullopt;
     return Lease{*range, ranges.is_in_order() || (window.size() == 1 && connections <= 1)};
   }
@@ -375,8 +374,10 @@ Status OriginReader::Connection::count(ByteView bytes) {
 // False if the rest of the response is of no use.
 bool OriginReader::Connection::begin_slice() {
   peer::OriginRanges& ranges = job_->ranges;
+  // An estimated rate would lease so much that too little is left for a second connection.
   if (lease_.is_open_ended)
-    ranges.extend(lease_.range, position_ + std::max(job_->range_bytes(), peer::kMaxOriginGap));
+    ranges.extend(lease_.range, position_ + std::max(job_->range_bytes(job_->window.rate()),
+                                                     peer::kMaxOriginGap));
   if (position_ == lease_.range.end || !ranges.is_worth_reading(position_, request_end_))
     return false;
   const auto chunk = static_cast<ChunkIndex>(position_ / config_.layout.chunk_bytes);
