@@ -158,6 +158,7 @@ void Sealer::seal(FrameKind kind, MutableBytes frame) {
   put_u32(parts.header.data(), (kind == FrameKind::kData ? kDataBit : 0) |
                                    static_cast<std::uint32_t>(parts.body.size()));
   key_->encrypt(parts, counter_++);
+  bytes_ += frame.size();
 }
 
 Opener::Opener(Cipher cipher, const Secret& key) : key_(std::make_unique<FrameKey>(cipher, key)) {}
@@ -179,6 +180,7 @@ Result<MutableBytes> Opener::open(MutableBytes frame) {
     return tampered();
   }
   ++counter_;
+  bytes_ += frame.size();
   return parts.body;
 }
 

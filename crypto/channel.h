@@ -47,10 +47,12 @@ Result<FrameHeader> parse_frame_header(ByteView bytes);
 
 class FrameKey;
 
-// One direction's key and frame counter. Movable, not copyable: two copies would reuse nonces. One
-// key may seal 2^64-1 frames; the bound of both AES modes (2^48 blocks with a margin of 2^-33) is 4
-// PiB a connection, so there is no rekeying. No call copies the body. Not thread-safe: it belongs
-// to the lane of its connection.
+// A connection is closed once a key has protected this much: 2^40 blocks, where the birthday bound
+// of both AES modes is about 2^-48. It is twice the largest content, so no single fetch is cut off.
+inline constexpr std::uint64_t kMaxKeyBytes = std::uint64_t{1} << 44;
+
+// One direction's key and frame counter. Movable, not copyable: two copies would reuse nonces. No
+// call copies the body. Not thread-safe: it belongs to the lane of its connection.
 class Sealer {
  public:
   Sealer(Cipher cipher, const Secret& key);
@@ -60,10 +62,11 @@ class Sealer {
   // `frame` is kFrameHeaderBytes, the plaintext body, kFrameTagBytes: header and tag are written,
   // the body becomes ciphertext in place. A body past the limits of its kind is a bug.
   void seal(FrameKind kind, MutableBytes frame);
+  std::uint64_t bytes() const { return bytes_; }
 
  private:
   std::unique_ptr<FrameKey> key_;
-  std::uint64_t counter_ = 0;
+  std::uint64_t counter_ = 0, bytes_ = 0;
 };
 
 class Opener {
@@ -76,10 +79,11 @@ class Opener {
   // means that it was tampered with: the connection must end. Nothing opens after an error, so that
   // a caller who forgets to end it cannot be led past a frame that was cut out.
   Result<MutableBytes> open(MutableBytes frame);
+  std::uint64_t bytes() const { return bytes_; }
 
  private:
   std::unique_ptr<FrameKey> key_;
-  std::uint64_t counter_ = 0;
+  std::uint64_t counter_ = 0, bytes_ = 0;
   bool failed_ = false;
 };
 

@@ -157,6 +157,11 @@ void Connection::on_block(const Reading& reading) {
 bool Connection::can_write() const { return sends_fragments_ ? parallel_->can_send() : !writing_; }
 
 void Connection::pump() {
+  // The receiving key counts too, since senders up to version 0.4.0 have no limit.
+  if (session_ &&
+      std::max(session_->sealer.bytes(), session_->opener.bytes()) >= lane_.max_key_bytes())
+    return close(Error{ErrorCode::kUnreachable, "the connection's key has reached its data limit",
+                       Cause::kConnectionLost});
   begin_fragments();
   while (!closed_ && can_write() && outbox_.ready()) {
     if (outbox_.has_data() && outbox_.gather(session_->sealer, io_->layout)) continue;

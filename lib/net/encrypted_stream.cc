@@ -20,7 +20,8 @@ struct StreamRelay {
   Session session;
 
   void encrypt() {
-    for (Bytes buffer(kFrameOverheadBytes + kStreamFrameBytes);;) {
+    for (Bytes buffer(kFrameOverheadBytes + kStreamFrameBytes);
+         session.sealer.bytes() < kMaxKeyBytes;) {
       const ssize_t count =
           TEMP_FAILURE_RETRY(recv(inner.get(), &buffer[kFrameHeaderBytes], kStreamFrameBytes, 0));
       if (count <= 0) break;

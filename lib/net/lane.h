@@ -45,6 +45,7 @@ struct LaneConfig {
   std::shared_ptr<ParallelPool> parallel_connections =
       nullptr;                   // lanes must share it; null: there are none
   bool paths_hold_back = false;  // as TransportConfig has it
+  std::uint64_t max_key_bytes = kMaxKeyBytes;
 };
 
 class Lane {
@@ -103,6 +104,7 @@ class Lane {
   const std::shared_ptr<Bandwidth>& bandwidth() const { return config_.bandwidth; }
   ParallelPool* parallel_connections() { return config_.parallel_connections.get(); }
   bool paths_hold_back() const { return config_.paths_hold_back; }
+  std::uint64_t max_key_bytes() const { return config_.max_key_bytes; }
   // Calls its on_bandwidth(flow) then, or not at all where the limits change before.
   void wait_for_bandwidth(std::weak_ptr<Connection> connection, Flow flow, Time due);
 

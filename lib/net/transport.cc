@@ -79,6 +79,7 @@ Transport::Transport(Loop& loop, TransportConfig config, std::function<void(cons
   if (parallel_connections > 0)
     lane.parallel_connections = std::make_shared<ParallelPool>(parallel_connections);
   lane.paths_hold_back = config_.paths_hold_back;
+  lane.max_key_bytes = config_.max_key_bytes;
   for (std::size_t i = 0; i < lanes; ++i) {
     try {
       lanes_.push_back(std::make_unique<Lane>(lane, events_, shared));

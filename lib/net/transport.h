@@ -53,6 +53,7 @@ struct TransportConfig {
   bool paths_hold_back = false;
   // For the log, where an address is turned away: the flag that lets in more. Empty: there is none.
   std::string_view limits_flag = {};
+  std::uint64_t max_key_bytes = kMaxKeyBytes;
 };
 
 // Connections that came in and were not let in, since the beginning.
