@@ -59,10 +59,18 @@ bool Authority::is_authorized(const Request& request) const {
          is_signed_by(seal->signer, signed_digest(request, seal->base).view(), seal->signature);
 }
 
+bool Authority::admits(const Request& request, std::int64_t unix_time) const {
+  if (!request.purges &&
+      request.rank() <= kMaxOpenRank + 1000 * static_cast<std::uint64_t>(unix_time))
+    return true;
+  return is_authorized(request) && (operators_.empty() || is_operator(request.seal->signer));
+}
+
 bool Authority::may_follow(const Request& later, const Request& earlier,
                            std::int64_t unix_time) const {
   const bool has_expired = earlier.expires != 0 && earlier.expires <= unix_time;
-  return (!later.purges && (has_expired || !weakens(later, earlier))) || is_authorized(later);
+  return admits(later, unix_time) &&
+         (has_expired || !weakens(later, earlier) || is_authorized(later));
 }
 
 bool Authority::replaces(const Request& next, const Request& known, std::int64_t unix_time) const {

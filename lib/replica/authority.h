@@ -13,6 +13,9 @@ namespace p2p::replica {
 
 // A signed order to retire a host is accepted for this long before and after its time.
 inline constexpr std::int64_t kRetireOrderSeconds = 600;
+// Only operators may exceed this rank plus the Unix time in milliseconds, so they can follow every
+// version. The limit rises with time, so that a request's maker can too.
+inline constexpr std::uint64_t kMaxOpenRank = Request::kMaxRank - (std::uint64_t{1} << 44);
 
 // The id of a request that `maker`, who is no operator, makes in place of the request `base`.
 RequestId request_id(const RequestId& base, const SignerId& maker);
@@ -31,8 +34,8 @@ class Authority {
 
   // Whether its signature lets it weaken any earlier version.
   bool is_authorized(const Request& request) const;
-  // For a request whose id is unknown.
-  bool admits(const Request& request) const { return !request.purges || is_authorized(request); }
+  // Whether it may stand without an earlier version.
+  bool admits(const Request& request, std::int64_t unix_time) const;
   // An earlier version replaces one that had no right to follow it: a host that lacked the request
   // could not tell. At most one of two versions replaces the other.
   bool replaces(const Request& next, const Request& known, std::int64_t unix_time) const;

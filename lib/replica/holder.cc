@@ -212,7 +212,7 @@ void Holder::set_clock(HostClock clock) {
 // A planner that checks no signatures responds to each report with its own version again.
 bool Holder::refuses(Session& session, const RequestPtr& request) {
   const auto known = slots_.find(request->id);
-  if (known == slots_.end()) return !authority_.admits(*request);
+  if (known == slots_.end()) return !authority_.admits(*request, clock_.unix_time);
   const Request& own = *known->second.request;
   if (!request->supersedes(own) || authority_.replaces(*request, own, clock_.unix_time))
     return false;

@@ -252,13 +252,16 @@ void Planner::on_report(HostNumber number, const Report& report) {
   const RequestId& id = report.request->id;
   const bool is_known = ledger_.entries.contains(id);
   // Planners may each have accepted requests up to the limit.
-  if (!is_known && (request_count() >= 2 * kMaxRequests || !authority_.admits(*report.request)))
+  if (!is_known && (request_count() >= 2 * kMaxRequests ||
+                    !authority_.admits(*report.request, clock_.unix_time())))
     return;
   Entry& entry =
       merge(report.request, is_known ? "as " + host.hello.label.text() + " reports" : "");
   if (!is_known) hold(entry, host.hello.grace);
   const bool is_current = *entry.request == *report.request;
-  const bool is_contested = report.request->supersedes(*entry.request);
+  // Holders up to version 0.4.0 keep a version above Request::kMaxRank.
+  const bool is_contested = report.request->supersedes(*entry.request) ||
+                            report.request->version > entry.request->version;
   CopyState state = report.state;
   if (!is_current && has_failed(state)) state = CopyState::kNone;
   // Unless the host checks signatures, it keeps its version, and would be chosen again and again.
@@ -397,7 +400,8 @@ Status Planner::on_submit(const Submit& submit) {
                     (known == ledger_.entries.end() || known->second.request->is_withdrawn());
   if (adds && request_count() >= kMaxRequests) return {};  // the requester sees that it is missing
   const std::string by = "by " + submit.sender;
-  const bool is_admitted = known != ledger_.entries.end() || authority_.admits(request);
+  const bool is_admitted =
+      known != ledger_.entries.end() || authority_.admits(request, clock_.unix_time());
   if (!is_admitted || request.supersedes(*merge(submit.request, by).request)) {
     log_refusal(request, by);
     return {};

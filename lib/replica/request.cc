@@ -104,7 +104,7 @@ bool Request::operator==(const Request& other) const {
 }
 
 bool Request::supersedes(const Request& other) const {
-  if (version != other.version) return version > other.version;
+  if (rank() != other.rank()) return rank() > other.rank();
   const auto without_owner = [](Request request) {
     request.owner.clear();
     request.seal.reset();
@@ -115,7 +115,7 @@ bool Request::supersedes(const Request& other) const {
 
 Request Request::withdrawn() const {
   return {.id = id,
-          .version = version + 1,
+          .version = rank() + 1,
           .name = name,
           .items = items,
           .is_image = is_image,

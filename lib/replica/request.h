@@ -94,6 +94,9 @@ struct Request {
   std::string title() const { return name + " (" + id.short_hex() + ")"; }
   // Whether `text` is its name, or a prefix of its id, its base or its content's id.
   bool matches(const std::string& text) const;
+  // Hardly any version could follow a higher one, so those rank lowest.
+  static constexpr std::uint64_t kMaxRank = (std::uint64_t{1} << 62) - (std::uint64_t{1} << 32);
+  std::uint64_t rank() const { return version > kMaxRank ? 0 : version; }
   // A total order on the requests of one id.
   bool supersedes(const Request& other) const;
   // The withdrawal that directly follows this version.

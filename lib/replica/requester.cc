@@ -253,7 +253,7 @@ Result<Request> Requester::next_version(const Overview& overview) {
   // A withdrawal must not cancel a purge for the hosts that have yet to hear of it.
   if (previous_ && previous_->purges && request.is_withdrawn() && !request.purges)
     return *previous_;
-  request.version = std::max(overview.unix_ms, previous_ ? previous_->version + 1 : 0);
+  request.version = std::max(overview.unix_ms, previous_ ? previous_->rank() + 1 : 0);
   return request;
 }
 

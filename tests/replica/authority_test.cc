@@ -72,6 +72,38 @@ TEST_CASE("only an operator or the maker weakens a request") {
   CHECK_FALSE(authority.completes(keys.version(5, 2, &keys.worker), known));
 }
 
+TEST_CASE("no version puts a request beyond an operator's reach") {
+  const Keys keys;
+  const Authority authority({keys.boss.id()});
+  const std::uint64_t highest = std::uint64_t{1} << 62;
+  const Signer* const signer = GENERATE(true, false) ? &keys.maker : nullptr;
+  const Request usual = keys.version(5, 2, &keys.maker);
+  for (const std::uint64_t number : {kMaxOpenRank + 1, Request::kMaxRank}) {
+    CHECK_FALSE(authority.admits(keys.version(number, 3, signer), 0));
+    CHECK_FALSE(authority.replaces(keys.version(number, 3, signer), usual, 0));
+  }
+  for (const std::uint64_t number :
+       {highest / 2, kMaxOpenRank, Request::kMaxRank + 1, highest - 1, highest}) {
+    const Request huge = keys.version(number, 3, signer);
+    CHECK(authority.admits(huge, 0));
+    Requester requester({.request = keys.version(0, 0, nullptr), .signer = keys.boss}, {});
+    requester.on_connected(1, {});
+    requester.on_message(1, Tally{shared(huge)}, {});
+    requester.on_message(
+        1, Overview{.unix_ms = 9, .is_settled = true, .operators = authority.operators()}, {});
+    std::optional<Message> submit;
+    while (auto message = requester.poll(1))
+      if (std::holds_alternative<Submit>(*message)) submit = std::move(message);
+    REQUIRE(submit);
+    const auto withdrawal = Request::decode(std::get<Submit>(*submit).request->encode());
+    REQUIRE(withdrawal);
+    CHECK(authority.replaces(*withdrawal, huge, 0));
+    CHECK_FALSE(authority.replaces(huge, *withdrawal, 0));
+    CHECK(
+        authority.replaces(keys.version(withdrawal->version + 1, 2, &keys.maker), *withdrawal, 1));
+  }
+}
+
 TEST_CASE("a holder keeps its copy whatever its planner has merged") {
   const Keys keys;
   const Operators operators = {keys.boss.id()};
