@@ -11,4 +11,10 @@ Secret key_of(const Hasher& hasher) {
   return key;
 }
 
+Secret derive_key(const char* context, std::initializer_list<ByteView> parts) {
+  Hasher hasher = Hasher::derive(context);
+  for (const ByteView part : parts) hasher.update(part);
+  return key_of(hasher);
+}
+
 }  // namespace p2p

@@ -8,5 +8,6 @@ namespace p2p {
 
 // The hash as a key; nothing of it stays in memory besides.
 Secret key_of(const Hasher& hasher);
+Secret derive_key(const char* context, std::initializer_list<ByteView> parts);
 
 }  // namespace p2p

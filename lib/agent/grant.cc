@@ -13,15 +13,9 @@ namespace {
 // Begins the secret of an individual grant. Its id follows, and then 128 bits of a MAC.
 constexpr std::array<std::uint8_t, 6> kIndividualMark = {0x82, 0xb6, 0xa7, 0xb7, 0x6f, 0xbe};
 
-Secret grant_hash(const char* context, std::initializer_list<ByteView> parts) {
-  Hasher hasher = Hasher::derive(context);
-  for (const ByteView part : parts) hasher.update(part);
-  return key_of(hasher);
-}
-
 GrantId with_checksum(GrantId id) {
   id.bytes.back() = 0;
-  id.bytes.back() = grant_hash("p2p 1 grant checksum", {id.bytes}).view()[0];
+  id.bytes.back() = derive_key("p2p 1 grant checksum", {id.bytes}).view()[0];
   return id;
 }
 
@@ -54,15 +48,15 @@ std::optional<std::int64_t> GrantId::expiry() const {
 
 GrantId id_of_grant(const Secret& secret) {
   if (!std::ranges::equal(secret.view().first(kIndividualMark.size()), kIndividualMark))
-    return new_grant_id(0, grant_hash("p2p 1 grant id", {secret.view()}));
+    return new_grant_id(0, derive_key("p2p 1 grant id", {secret.view()}));
   GrantId id;
   std::copy_n(secret.view().begin() + kIndividualMark.size(), id.bytes.size(), id.bytes.begin());
   return id;
 }
 
 Secret grant_secret(const ContentId& content, const GrantId& id, const Secret& cluster_key) {
-  if (id.is_shared()) return grant_hash("p2p 1 grant", {cluster_key.view(), content.view()});
-  const Secret mac = grant_hash("p2p 2 grant", {cluster_key.view(), content.view(), id.bytes});
+  if (id.is_shared()) return derive_key("p2p 1 grant", {cluster_key.view(), content.view()});
+  const Secret mac = derive_key("p2p 2 grant", {cluster_key.view(), content.view(), id.bytes});
   Bytes bytes(mac.view().begin(), mac.view().end());
   std::copy(id.bytes.begin(), id.bytes.end(),
             std::copy(kIndividualMark.begin(), kIndividualMark.end(), bytes.begin()));

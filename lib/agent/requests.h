@@ -208,6 +208,7 @@ struct ReplicateRequest {
   bool is_by_operator = false;  // a command before version 0.3 does not say so
   std::string signer = {};      // the seed of the key that signs in a cluster with operators
   bool is_seed = false;
+  std::string own_signer = {};  // takes its place if only this one is an operator
 
   friend void json_fields(auto& f, ReplicateRequest& r) {
     bool all = r.copies == UINT32_MAX;
@@ -218,7 +219,7 @@ struct ReplicateRequest {
     f("timeout", r.timeout_seconds, Presence::kOptional);
     f("operator", r.is_by_operator, Presence::kSparse);
     P2P_KEYS(kOptional, zone, purge, wait, trackers, bytes, name, text, image, resolved);
-    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed);
+    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed, own_signer);
   }
 };
 

@@ -100,7 +100,8 @@ Status PublisherKey::make(const std::filesystem::path& path, const std::string& 
       absl::StrCat(kKeyHead, "\nroot ", appointment.root.hex(), "\nserial ", appointment.serial,
                    "\nappointed ",
                    absl::BytesToHexString(std::string(text_of(appointment.signature.view()))),
-                   "\nsigner ", signer.reveal(), "\nnames ", names.reveal(), "\n"),
+                   "\nsigner ", signer.reveal(), "\nnames ", names.reveal(),
+                   root_path.empty() ? "\n" : "\nid own\n"),
       Replace::kNo);
 }
 
@@ -120,7 +121,11 @@ Result<PublisherKey> PublisherKey::parse(const std::string& text,
   if (!absl::SimpleAtoi(fields["serial"], &appointment.serial)) return damaged(path, "serial");
   appointment.signer = Signer::from_seed(signer).id();
   if (!appointment.is_genuine()) return damaged(path, "appointed");
-  return PublisherKey(appointment, signer, names);
+  PublisherKey key(appointment, signer, names);
+  if (!fields.contains("id")) return key;
+  if (fields["id"] != "own") return damaged(path, "id");
+  key.own_signer_ = derive_key("p2p 2 replica signer", {signer.view()});
+  return key;
 }
 
 NameLink PublisherKey::link_of(const std::string& name, std::vector<HostPort> trackers,
@@ -130,9 +135,7 @@ NameLink PublisherKey::link_of(const std::string& name, std::vector<HostPort> tr
 }
 
 Secret PublisherKey::replica_signer() const {
-  Hasher hasher = Hasher::derive("p2p 1 replica signer");
-  hasher.update(names_.view());
-  return key_of(hasher);
+  return derive_key("p2p 1 replica signer", {names_.view()});
 }
 
 SignedRecord PublisherKey::sign(const NameLink& link, std::uint64_t number, ByteView text) const {

@@ -1,13 +1,14 @@
 // A publisher's key files (crypto/signed_record.h). They are text, with these lines:
 //
 //   publisher.key        "p2p publisher 1", "root HEX", "serial N", "appointed HEX", "signer KEY",
-//                        "names SECRET"
+//                        "names SECRET", and "id own" if it replaces another key
 //   publisher.key.root   "p2p publisher root 1", "key KEY", "names SECRET"
 //
 // The root is needed only to appoint a new signing key, and should be kept offline.
 #pragma once
 
 #include <filesystem>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -34,7 +35,11 @@ class PublisherKey {
   // The seed of the key that signs replica requests. It stays the same when the signing key is
   // replaced, and cannot sign a release, so the agent may have it.
   Secret replica_signer() const;
-  SignerId operator_id() const { return Signer::from_seed(replica_signer()).id(); }
+  // A replacement has a second such key, which the keys before it lack.
+  const std::optional<Secret>& own_signer() const { return own_signer_; }
+  SignerId operator_id() const {
+    return Signer::from_seed(own_signer_.value_or(replica_signer())).id();
+  }
 
  private:
   PublisherKey(Appointment appointment, const Secret& signer, const Secret& names)
@@ -43,6 +48,7 @@ class PublisherKey {
   Appointment appointment_;
   Signer signer_;
   Secret names_;  // each name's secret is derived from it
+  std::optional<Secret> own_signer_;
 };
 
 }  // namespace p2p::release

@@ -70,6 +70,8 @@ Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder
                 .is_by_operator = order.is_by_operator,
                 .is_seed = order.is_seed};
   if (const auto seed = Secret::parse(order.signer)) change.signer = Signer::from_seed(*seed);
+  if (const auto seed = Secret::parse(order.own_signer))
+    change.own_signer = Signer::from_seed(*seed);
   Request& request = change.request;
   P2P_TRY(read_data(engine, order, request));
   change.is_only_source =

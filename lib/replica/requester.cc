@@ -167,6 +167,9 @@ void Requester::decide(Time now) {
       sessions_, [](const auto& each) { return each.second.answer.has_value(); });
   if (!has_all && now - settled_since_ < kAnswerTime) return;
   if (submitted_) return follow(*best, now);
+  if (role_in(best->overview) == Role::kSigner && change_.own_signer &&
+      Authority(best->overview.operators).is_operator(change_.own_signer->id()))
+    change_.signer = change_.own_signer;
   role_ = role_in(best->overview);
   auto next = next_version(best->overview);
   if (!next) {

@@ -33,7 +33,8 @@ struct Change {
   std::string sender = {};      // this host's name
   bool is_by_operator = false;  // a command of an earlier version may be a publisher instead
   bool is_seed = false;         // its user may not know that others have requested the data too
-  std::optional<Signer> signer = std::nullopt;  // used if the cluster has operators
+  std::optional<Signer> signer = std::nullopt;      // used if the cluster has operators
+  std::optional<Signer> own_signer = std::nullopt;  // see agent::ReplicateRequest
 };
 
 // Makes, changes or withdraws one request, and follows its copies. It does no I/O.
@@ -105,7 +106,7 @@ class Requester : public Client {
   void follow(const Answer& answer, Time now);
   void take_back(Error why, Time now);
 
-  const Change change_;
+  Change change_;
   const Time started_;
   std::map<SessionId, Session> sessions_;
   RequestPtr previous_, submitted_;

@@ -159,6 +159,39 @@ class Operators(Cluster):
         self.other.run("publish", "app", self.random_folder("next", 1000), "--key", "ci.key", "--copies", 2, "--start-over")
         self.assertEqual(self.copies(), [2])
 
+    def test_a_replaced_key_ends_with_its_id(self):
+        old, new = self.first.config / "operator.key", self.folder / "new.key"
+        self.first.run("keygen", "--publisher", "--root", f"{old}.root", "-o", new)
+        old_id, new_id = (self.first.run("keys", "list", key).first_line() for key in (old, new))
+        self.assertNotEqual(old_id, new_id)
+        for copies, key in ((1, new), (3, old)):
+            self.other.run("replicate", "app", "--copies", copies, "--operator-key", key, "--wait")
+            self.assertEqual(self.copies(), [copies])
+        address = self.other.run("status", "--json").json_lines()[0]["addresses"][0]
+        hosts = self.first, self.maker, self.other
+        for config in self.folder.glob("*/config/p2p/*.toml"):
+            config.write_text(config.read_text().replace(old_id, new_id))
+        self.tracker_process.stop()
+        self.start_tracker(self.first)
+        for host in hosts:
+            host.agent.stop(signal.SIGKILL)
+            self.run_agent(host)
+        for code, key in ((REFUSED, old), (OK, new)):
+            self.assert_exits(code, self.other, "replicate", self.link, "--copies", 0, "--purge", "--operator-key", key)
+        self.other.agent.stop(signal.SIGKILL)
+        wait_until(lambda: "down" in [row["state"] for row in self.first.run("hosts", "--json").json_lines()], "the host is down")
+        for code, key in ((REFUSED, old), (OK, new)):
+            self.assert_exits(code, self.maker, "drain", address, "--operator-key", key)
+
+    def test_a_new_publisher_key_withdraws_the_requests_of_the_old_one(self):
+        self.maker.run("replicate", self.link, "--copies", 0)
+        self.maker.run("keygen", "--publisher", "-o", "1.key")
+        for copies in (1, 2, 3):
+            self.maker.env["P2P_KEY"] = " ".join((self.folder / f"{copies}.key").read_text().split())
+            self.maker.run("publish", "app", self.random_folder(f"build-{copies}", 1000), "--copies", copies, "--start-over")
+            self.assertEqual(self.copies(), [copies])
+            self.maker.run("keygen", "--publisher", "--root", "1.key.root", "-o", f"{copies + 1}.key")
+
     def test_only_an_operator_retires_a_host(self):
         address = self.other.run("status", "--json").json_lines()[0]["addresses"][0]
         self.other.agent.stop(signal.SIGKILL)

@@ -30,7 +30,7 @@ struct NetworkOptions {
   unsigned origin_connections = engine::kDefaultOriginConnections;
   // For replica requests; see tools/p2p/operator_keys.h.
   std::string operator_key = {};
-  std::optional<Secret> signer = std::nullopt;
+  std::optional<Secret> signer = std::nullopt, own_signer = std::nullopt;
 };
 
 // --agent and, for commands that can do without one, --no-agent.

@@ -5,7 +5,6 @@
 #include <set>
 
 #include "absl/strings/str_cat.h"
-#include "agent/requests.h"
 #include "base/hex_id.h"
 #include "net/log.h"
 #include "os/private_file.h"
@@ -16,7 +15,7 @@
 namespace p2p::cli {
 namespace {
 
-Result<Secret> own_signer() {
+Result<Secret> user_signer() {
   P2P_ASSIGN(const std::filesystem::path folder, make_state_folder());
   const std::filesystem::path path = folder / "request.key";
   if (std::error_code failure; !std::filesystem::exists(path, failure))
@@ -60,22 +59,30 @@ void add_operator_key_option(CommandSpec& command, NetworkOptions& options) {
       ->group(FlagGroup::kReplicas);
 }
 
-Result<std::string> signer_for(const NetworkOptions& options,
-                               const std::optional<agent::Client>& agent) {
-  if (agent && !agent->understands(agent::ReplicateRequest{.signer = "any"})) return std::string();
-  if (options.signer) return options.signer->reveal();
+Status set_signers(agent::ReplicateRequest& order, const NetworkOptions& options,
+                   const std::optional<agent::Client>& agent) {
+  if (agent && !agent->understands(agent::ReplicateRequest{.signer = "any"})) return {};
+  const auto set = [&](const Secret& signer, const std::optional<Secret>& own) {
+    order.signer = signer.reveal();
+    if (own && agent && !agent->understands(agent::ReplicateRequest{.own_signer = "any"}))
+      net::log_warn("this key signs with the id of the key that it replaces; upgrade the agent");
+    else if (own)
+      order.own_signer = own->reveal();
+    return Status();
+  };
+  if (options.signer) return set(*options.signer, options.own_signer);
   std::filesystem::path path = options.operator_key;
   if (const auto folder = joined_folder();
       path.empty() && folder && access((*folder / kOperatorKeyName).c_str(), R_OK) == 0)
     path = *folder / kOperatorKeyName;
   if (!path.empty()) {
     P2P_ASSIGN(const auto key, release::PublisherKey::read(path));
-    return key.replica_signer().reveal();
+    return set(key.replica_signer(), key.own_signer());
   }
   // Only a cluster with operators needs it, and that explains a refusal.
-  const Result<Secret> own = own_signer();
+  const Result<Secret> own = user_signer();
   if (!own) net::log_debug("the request is not signed: " + own.error().message);
-  return own ? own->reveal() : "";
+  return own ? set(*own, std::nullopt) : Status();
 }
 
 }  // namespace p2p::cli

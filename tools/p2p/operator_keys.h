@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "agent/requests.h"
 #include "replica/messages.h"
 #include "tools/p2p/network_options.h"
 
@@ -16,9 +17,9 @@ Result<replica::Operators> operators_of(const std::vector<std::string>& ids, boo
 
 void add_operator_key_option(CommandSpec& command, NetworkOptions& options);
 
-// The key `signer` of a request to the agent. It is that of a publisher, of --operator-key, of
-// `p2p init`, or else this user's own. Empty if there is none, or if the agent is too old for it.
-Result<std::string> signer_for(const NetworkOptions& options,
-                               const std::optional<agent::Client>& agent);
+// Sets the keys that sign the order: those of a publisher, of --operator-key, of `p2p init`, or
+// else this user's own. It stays unsigned if there is none, or if the agent is too old for it.
+Status set_signers(agent::ReplicateRequest& order, const NetworkOptions& options,
+                   const std::optional<agent::Client>& agent);
 
 }  // namespace p2p::cli

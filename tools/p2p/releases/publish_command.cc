@@ -138,7 +138,7 @@ Result<NameLink> link_to_publish(const PublishOptions& options, const release::P
 std::string with_line_breaks(const std::string& key) {
   std::string text = absl::StrReplaceAll(key, {{"\\n", "\n"}});
   if (text.find('#') != std::string::npos) return text;
-  for (const std::string field : {"root ", "serial ", "appointed ", "signer ", "names "})
+  for (const std::string field : {"root ", "serial ", "appointed ", "signer ", "names ", "id "})
     absl::StrReplaceAll({{" " + field, "\n" + field}}, &text);
   return text;
 }
@@ -151,6 +151,7 @@ Result<release::Publisher> open_publisher(PublishOptions& options,
                  ? release::PublisherKey::parse(with_line_breaks(options.key), origin_of("--key"))
                  : release::PublisherKey::read(options.key));
   options.seed.signer = key.replica_signer();
+  options.seed.own_signer = key.own_signer();
   P2P_ASSIGN(const NameLink link, link_to_publish(options, key, agent));
   P2P_ASSIGN(auto owners,
              name_owners(link, options.seed, agent, from_seconds(options.timeout_seconds)));

@@ -116,8 +116,12 @@ Result<int> retire_host(const DrainOptions& options) {
                     Cause::kInUse};
   // A member that is no longer a planner takes every host for dead.
   if (is_running && !is_dead) return is_up;
-  if (!known.cluster.operators.empty()) {
-    P2P_ASSIGN(query.signer, signer_for(options, agent));
+  if (const auto& operators = known.cluster.operators; !operators.empty()) {
+    agent::ReplicateRequest keys;
+    P2P_TRY(set_signers(keys, options, agent));
+    const auto own = Secret::parse(keys.own_signer);
+    const bool is_listed = own && std::ranges::count(operators, Signer::from_seed(*own).id().hex());
+    query.signer = is_listed ? keys.own_signer : keys.signer;
   }
   P2P_ASSIGN(const agent::ClusterListing retired, read_hosts(query, options, agent));
   const auto followers = retired.cluster.retired_followers;

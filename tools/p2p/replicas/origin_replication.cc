@@ -29,7 +29,7 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
     order.wait = true;  // the data goes with this process
   }
   order.trackers = with_tracker_ports(options.trackers);
-  P2P_ASSIGN(order.signer, signer_for(options, agent));
+  P2P_TRY(set_signers(order, options, agent));
   const agent::Callee callee{loop, agent, local};
   std::function<void()> interrupt_read;
   std::unique_ptr<agent::Call> call;

@@ -160,7 +160,7 @@ Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOpt
                                  const std::optional<agent::Client>& agent,
                                  const OnReplicaEvent& on_event) {
   order.trackers = with_tracker_ports(options.trackers);
-  P2P_ASSIGN(order.signer, signer_for(options, agent));
+  P2P_TRY(set_signers(order, options, agent));
   const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
     return replica::start_order(callee, order, std::move(handlers));
   };

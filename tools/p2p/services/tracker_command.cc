@@ -141,8 +141,9 @@ Result<int> make_publisher(const KeygenOptions& options) {
          ".root, the root key that can replace a lost or stolen signing key; keep it offline");
   else
     tell(
-        "the links of its names do not change; earlier signing keys are revoked once this one has "
-        "published");
+        "the links of its names do not change; earlier keys cannot publish once this one has. They "
+        "can still change replicas until `operators` has this key's id (`p2p keys list`), and not "
+        "theirs");
   return kOk;
 }
 

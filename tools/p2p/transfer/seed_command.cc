@@ -253,7 +253,7 @@ class SeedRun {
     order.is_seed = true;
     order.stored = {link.content};
     order.wait = true;
-    P2P_ASSIGN(order.signer, signer_for(options_, callee_.agent));
+    P2P_TRY(set_signers(order, options_, callee_.agent));
     order.trackers = with_tracker_ports(options_.trackers);
     if (order.trackers.empty() && !callee_.agent)
       for (const HostPort& tracker : link.trackers) order.trackers.push_back(tracker.to_string());
