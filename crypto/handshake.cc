@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "crypto/derived_key.h"
 #include "crypto/digest.h"
+#include "crypto/invite_key.h"
 #include "crypto/noise.h"
 
 namespace p2p {
@@ -73,13 +74,6 @@ Secret stream_key(Cipher cipher, const Secret& split_key) {
   return key_of(hasher);
 }
 
-Secret strands_secret(const Secret& initiator_key, const Secret& responder_key) {
-  Hasher hasher = Hasher::derive("p2p 1 strands");
-  hasher.update(initiator_key.view());
-  hasher.update(responder_key.view());
-  return key_of(hasher);
-}
-
 }  // namespace
 
 Bytes handshake_refusal(HandshakeRefusal reason) {
@@ -109,7 +103,9 @@ struct Handshake::State {
   void fail(Error error);
 
   const Role role;
+  const bool trades_invites;
   PskList psks;
+  PskList inviting_keys;  // of each psk, if those are invites
   std::vector<Cipher> ciphers;
   Abilities abilities;
   // Gone, with its keys, as soon as the handshake is complete or has failed.
@@ -127,6 +123,7 @@ struct Handshake::State {
 
 Handshake::State::State(Role the_role, HandshakeConfig config, const KeyPair& ephemeral)
     : role(the_role),
+      trades_invites(config.trades_invites),
       psks(std::move(config.psks)),
       ciphers(std::move(config.ciphers)),
       abilities(config.abilities),
@@ -138,7 +135,10 @@ Handshake::State::State(Role the_role, HandshakeConfig config, const KeyPair& ep
   P2P_CHECK(psks.size() == 1);
   noise->set_psk(psks[0]);
   output.assign(kMagic.begin(), kMagic.end());
-  P2P_CHECK(send(psks.hint(0, ephemeral.public_key)).has_value());
+  const PskHint hint = psks.hint(0, ephemeral.public_key);
+  Bytes payload(hint.begin(), hint.end());
+  if (trades_invites) std::copy_n(psks[0].view().begin(), kInviteIdBytes, back_inserter(payload));
+  P2P_CHECK(send(payload).has_value());
 }
 
 Status Handshake::State::take(ByteView& rest) {
@@ -190,7 +190,14 @@ Status Handshake::State::on_message(ByteView message) {
 }
 
 Status Handshake::State::on_message1(ByteView message) {
-  P2P_ASSIGN(const Bytes hint, noise->read_message(message));
+  P2P_ASSIGN(Bytes hint, noise->read_message(message));
+  if (hint.size() == PskHint{}.size() + kInviteIdBytes) {
+    std::vector<Secret> invites;
+    for (std::size_t i = 0; trades_invites && i < psks.size(); ++i)
+      invites.push_back(invite_key(psks[i], ByteView(hint).last(kInviteIdBytes)));
+    inviting_keys = std::exchange(psks, std::move(invites));
+    hint.resize(PskHint{}.size());
+  }
   if (hint.size() != PskHint{}.size())
     return malformed("the peer's first handshake message has no key hint");
   const std::optional<std::size_t> index = psks.find(hint, noise->remote_ephemeral());
@@ -254,9 +261,10 @@ void Handshake::State::finish(Cipher cipher, const Abilities& theirs) {
       Session{Sealer(cipher, stream_key(cipher, initiator ? initiator_key : responder_key)),
               Opener(cipher, stream_key(cipher, initiator ? responder_key : initiator_key)),
               noise->remote_static(), psks[psk_index], cipher, theirs,
-              strands_secret(initiator_key, responder_key)});
+              derive_key("p2p 1 strands", {initiator_key.view(), responder_key.view()})});
+  if (!inviting_keys.empty()) session->invited_to = inviting_keys[psk_index];
   noise.reset();
-  psks = {};
+  psks = inviting_keys = {};
   awaiting = Awaiting::kNothing;
 }
 

@@ -54,6 +54,9 @@ struct HandshakeConfig {
   std::vector<Cipher> ciphers = available_ciphers();
   // What the other side is told; with none, the handshake is that of the first released version.
   Abilities abilities = Abilities::own();
+  // An initiator's psk is an invite's (crypto/invite_key.h), whose id follows the hint. A responder
+  // also accepts the invites that are derived from its psks.
+  bool trades_invites = false;
 };
 
 // What both sides know when the handshake is complete.
@@ -65,6 +68,9 @@ struct Session {
   Cipher cipher = Cipher::kChaCha20Poly1305;
   Abilities abilities = {};          // of the other side
   Secret parallel_connections = {};  // for a ParallelKey (crypto/parallel_key.h)
+  // At a responder, if `psk` is an invite's: the key from which it is derived. The other side has
+  // not proved to know that key, and the invite may have expired.
+  std::optional<Secret> invited_to = std::nullopt;
 };
 
 class Handshake {

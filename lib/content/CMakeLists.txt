@@ -7,6 +7,7 @@ add_library(p2p_content STATIC
   check_chunks.cc
   checked_record.cc
   chunk_proofs.cc
+  invite.cc
   layout.cc
   link.cc
   manifest.cc

@@ -18,6 +18,7 @@ add_library(p2p_net STATIC
   encrypted_stream.cc
   file_watch.cc
   fragments.cc
+  invite_trade.cc
   key_file_watch.cc
   lane.cc
   line_client.cc

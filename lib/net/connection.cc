@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "net/address.h"
+#include "net/invite_trade.h"
 #include "net/lane.h"
 #include "net/parallel_connections.h"
 #include "net/socket_error.h"
@@ -90,8 +91,14 @@ std::size_t Connection::shake_hands(ByteView data) {
     return 0;
   }
   if (!handshake_->complete()) return *used;
-  session_.emplace(handshake_->take_session());
+  Session session = handshake_->take_session();
   handshake_.reset();
+  if (session.invited_to) {
+    write(respond_to_invite(session, remote_.address));
+    finish();
+    return 0;
+  }
+  session_.emplace(std::move(session));
   tell(Opened{session_->remote, remote_, session_->psk, outbound_, session_->cipher,
               session_->abilities});
   expect_parallel();

@@ -51,10 +51,12 @@ struct StreamRelay {
 
 }  // namespace
 
-Result<Session> shake_hands(const Fd& socket, Handshake::Role role, PskList psks,
-                            Duration timeout) {
+Result<Session> shake_hands(const Fd& socket, Handshake::Role role, PskList psks, Duration timeout,
+                            bool trades_invite) {
   const Time deadline = Loop::now() + timeout;
-  Handshake handshake(role, {KeyPair::random(), std::move(psks)});
+  Handshake handshake(
+      role,
+      {.static_keys = KeyPair::random(), .psks = std::move(psks), .trades_invites = trades_invite});
   Bytes buffer(kMaxHandshakeMessageBytes);
   while (send_all(socket, text_of(handshake.take_output()))) {
     if (handshake.complete()) return handshake.take_session();
@@ -68,6 +70,7 @@ Result<Session> shake_hands(const Fd& socket, Handshake::Role role, PskList psks
     receive_all(socket, {buffer.data(), used ? *used : static_cast<std::size_t>(count)});
     if (used) continue;
     send_all(socket, text_of(handshake.take_output()));
+    if (handshake.refusal() == HandshakeRefusal::kBusy) break;
     return used.error();
   }
   return Error{ErrorCode::kUnreachable, "the handshake did not complete", Cause::kConnectionLost};

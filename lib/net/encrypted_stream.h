@@ -9,7 +9,8 @@
 namespace p2p::net {
 
 // Blocks on the socket, for at most `timeout`. Errors: kRefused, kMalformed, kUnreachable.
-Result<Session> shake_hands(const Fd& socket, Handshake::Role role, PskList psks, Duration timeout);
+Result<Session> shake_hands(const Fd& socket, Handshake::Role role, PskList psks, Duration timeout,
+                            bool trades_invite = false);
 
 // Returns a blocking socket that carries the plain text; or none, if threads or descriptors have
 // run out. Two threads relay it, and hold `socket`, until either side ends or a frame is invalid.

@@ -187,6 +187,7 @@ void Lane::dial(ConnectionId id, Endpoint remote, Secret psk) {
   run([this, id, remote, psk] {
     HandshakeConfig handshake = config_.listen;
     handshake.psks = {psk};
+    handshake.trades_invites = false;
     auto connection = std::make_shared<Connection>(*this, id, remote, true, std::move(handshake));
     add(connection, dialling_);
     connection->dial();

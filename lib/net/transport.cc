@@ -73,6 +73,7 @@ Transport::Transport(Loop& loop, TransportConfig config, std::function<void(cons
   LaneConfig lane;
   lane.listen.static_keys = config_.keys;
   lane.listen.psks = config_.accepted_psks;
+  lane.listen.trades_invites = config_.trades_invites;
   lane.max_half_open = std::max<std::size_t>(half_open / lanes, 1);
   lane.timeouts = config_.timeouts;
   lane.bandwidth = bandwidth_;

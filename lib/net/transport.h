@@ -54,6 +54,8 @@ struct TransportConfig {
   // For the log, where an address is turned away: the flag that lets in more. Empty: there is none.
   std::string_view limits_flag = {};
   std::uint64_t max_key_bytes = kMaxKeyBytes;
+  // Hands out an accepted psk for an invite that is derived from it. That causes no Opened.
+  bool trades_invites = false;
 };
 
 // Connections that came in and were not let in, since the beginning.

@@ -4,6 +4,7 @@
 #include <cstdint>
 
 #include "base/check.h"
+#include "content/invite.h"
 #include "content/link.h"
 #include "content/pasted_link.h"
 #include "crypto/keys.h"
@@ -11,6 +12,8 @@
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   static const bool started = (p2p::init_crypto(), true);
   const std::string_view given = p2p::text_of(p2p::ByteView(data, size));
+  if (const auto invite = p2p::Invite::parse(given))
+    P2P_CHECK(*p2p::Invite::parse(invite->to_string()) == *invite);
   const auto link = p2p::Link::parse(given);
   const auto pasted = p2p::parse_pasted_link(given);
   P2P_CHECK(pasted.has_value() || !link.has_value());

@@ -8,8 +8,10 @@
 #include <catch2/catch.hpp>
 #include <future>
 
+#include "content/invite.h"
 #include "net/address.h"
 #include "net/descriptor_plan.h"
+#include "net/invite_trade.h"
 #include "tests/net/content_io.h"
 
 using namespace p2p;
@@ -91,6 +93,41 @@ TEST_CASE("a connection ends as lost at the data limit of either key") {
   client.send(id, peer::Message(peer::Request{5}));
   pair.run_until([&] { return find<Closed>(pair.client_events) != nullptr; });
   CHECK(find<Closed>(pair.client_events)->why.cause == Cause::kConnectionLost);
+}
+
+TEST_CASE("an invite gets the key from which it is derived, and opens no connection") {
+  init_crypto();
+  Pair pair;
+  TransportConfig config = Pair::config({Secret::random(), pair.psk});
+  config.trades_invites = true;
+  Invite invite{{}, {}, pair.psk};
+  bool is_valid = false;
+  SECTION("valid") {
+    invite.expire_at(UINT32_MAX);
+    is_valid = true;
+  }
+  SECTION("expired") { invite.expire_at(1); }
+  SECTION("with a forged expiry") {
+    invite.expire_at(1);
+    Bytes bytes(invite.key.view().begin(), invite.key.view().end());
+    put_u32(bytes.data(), UINT32_MAX);
+    invite.key = *Secret::from_bytes(bytes);
+  }
+  SECTION("at a host that is no tracker") {
+    invite.expire_at(UINT32_MAX);
+    config.trades_invites = false;
+  }
+  Transport server(pair.loop, config,
+                   [&](const Event& event) { pair.note(pair.server_events, event); });
+  REQUIRE(server.listen(kAnyPort).has_value());
+  auto trade =
+      std::async(std::launch::async, trade_invite, HostPort{"127.0.0.1", server.local().port},
+                 invite.key, std::chrono::minutes(1));
+  pair.run_until([&] { return find<Closed>(pair.server_events) != nullptr; });
+  const Result<Secret> key = trade.get();
+  REQUIRE(key.has_value() == is_valid);
+  CHECK((key ? *key == pair.psk : key.error().code == ErrorCode::kRefused));
+  CHECK(find<net::Opened>(pair.server_events) == nullptr);
 }
 
 TEST_CASE("a dial with the wrong secret ends as refused, and is counted") {

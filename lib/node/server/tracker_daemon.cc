@@ -42,6 +42,7 @@ Result<Endpoint> TrackerDaemon::start() {
   transport.accepted_psks = psks_of(config_.cluster_keys);
   transport.max_connections = kMaxTrackerConnections;
   transport.limits_flag = "--handshakes-per-second";
+  transport.trades_invites = !config_.cluster_keys.empty();
   transport.lanes = 0;
   transport.short_messages = true;
   tracker::OwnerConfig owner;
