@@ -104,7 +104,7 @@ add_e2e_classes(cp Targets Habits Sources Sudo Failures Tunnels Ssh Besidee5ca2e
 add_e2e_classes(cp_rsync BesideRsync)
 add_e2e_classes(credentials Sources Besidee5ca2ea)
 add_e2e_classes(kubernetes Manifests Models Setup Drain Chart Volumes Image)
-add_e2e_classes(init Setup Operators Besidee5ca2ea)
+add_e2e_classes(init Setup Invites Recovery Operators Besidee5ca2ea)
 add_e2e_classes(rollout Pipeline OpenCluster)
 add_e2e_classes(halts Outages Verdicts Fetches Canaries Trackers Publishers)
 add_e2e_classes(orders Waves Numbers History Leases Visibility Beside95243c0 Beside724bd89 Beside6581126 Besidee5ca2ea)

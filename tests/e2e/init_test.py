@@ -4,7 +4,10 @@ import json
 import os
 import re
 import shlex
+import shutil
 import signal
+import subprocess
+import time
 import unittest
 
 from harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
@@ -34,8 +37,8 @@ class Cluster(Hosts):
         (host.config / "tracker.toml").write_text(f'[tracker]\nlisten = "127.0.0.1:{free_port()}"\n')
         return host
 
-    def start_tracker(self, host):
-        tracker = host.start("tracker", "--config", host.config / "tracker.toml")
+    def start_tracker(self, host, *flags):
+        tracker = host.start("tracker", "--config", host.config / "tracker.toml", *flags)
         tracker.first_line()
         return tracker
 
@@ -52,6 +55,9 @@ class Cluster(Hosts):
 
     def files(self, host):
         return {path.name: path.read_text() for path in host.config.iterdir()}
+
+    def expiring_invite(self, host, time="1h"):
+        return host.run("init", "--for", time, "--json").json_lines()[0]["invite"]
 
     def copies(self):
         return sorted(row["wanted"] for row in self.first.run("replicas", "--json").json_lines())
@@ -120,6 +126,119 @@ class Setup(Cluster):
         joined = self.new_host("b")
         joined.run("join", self.invite)
         self.assertCountEqual(re.findall("[0-9a-f]{64}", (joined.config / "agent.toml").read_text()), ids[:32])
+
+
+class Invites(Cluster):
+    def test_join_reads_an_invite_without_the_key_from_stdin(self):
+        key = self.files(self.first)["cluster.key"]
+        self.assertIn("never expires", self.first.run("init").error_text())
+        command, invite = self.first.run("init", "--for", "1h").out
+        self.assertEqual(command.strip(), "p2p join")
+        host = self.new_host("b")
+        joined = subprocess.run([BINARY, "join", "--with-tracker"], input=f"{command}\n{invite}", env=host.env, text=True, capture_output=True)
+        self.assertEqual(joined.returncode, OK, joined.stderr)
+        self.assertEqual(self.files(host)["cluster.key"], key)
+        self.assertNotIn(key.strip(), invite + joined.stdout + joined.stderr)
+        self.start_tracker(host)
+        self.tracker_process.stop()
+        self.invite = joined.stdout.split()[-1]
+        self.worker("c")
+
+    def test_an_invite_ends_with_its_time_its_operator_and_its_key(self):
+        short, invite = self.expiring_invite(self.first, "1s"), self.expiring_invite(self.first)
+        host = self.new_host("b")
+        before = self.files(host)
+        self.assert_exits(MALFORMED, host, "join", invite.replace("127.0.0.1", "127.0.0.2"))
+        time.sleep(2.1)
+        self.assertIn("has expired", self.assert_exits(REFUSED, host, "join", short))
+        self.first.run("join", short)
+
+        keys = self.first.config / "cluster.key"
+        old_key, old_id = keys.read_text(), self.first.run("keys", "list", keys).first_line()[:8]
+        self.first.run("keys", "use", keys, self.first.run("keys", "add", keys).first_line())
+        self.tracker_process.stop()
+        tracker = self.start_tracker(self.first, "--operators", "1" * 64)
+        self.assertIn("lacks the invite's operator", self.assert_exits(REFUSED, host, "join", invite))
+        self.assertEqual(self.files(host), before)
+        tracker.stop()
+        self.start_tracker(self.first)
+        host.run("join", invite)
+        self.assertEqual(self.files(host)["cluster.key"], old_key)
+        self.first.run("keys", "remove", keys, old_id)
+        wait_until(lambda: host.start("join", invite).wait() == REFUSED, "the tracker has dropped the key")
+        self.assertIn("does not have the invite's cluster key", self.assert_exits(REFUSED, self.new_host("c"), "join", invite))
+
+    def test_advertise_replaces_only_the_own_address(self):
+        def trackers(host, *arguments):
+            return re.findall(r"t=([^:]+):", host.run(*arguments, "--json").json_lines()[0]["invite"])
+
+        second = self.new_host("b")
+        self.assertEqual(trackers(second, "join", self.invite, "--with-tracker", "--advertise", "b.example"), ["127.0.0.1", "b.example"])
+        self.assertEqual(trackers(second, "init", "--advertise", "c.example"), ["127.0.0.1", "c.example"])
+        self.assertEqual(trackers(self.first, "init", "--advertise", "a.example"), ["a.example"])
+        (self.first.config / "tracker-address").unlink()  # as after version 0.4.0
+        self.assertEqual(trackers(self.first, "init", "--advertise", "d.example"), ["d.example"])
+        self.assertEqual(trackers(self.first, "init"), ["d.example"])
+
+
+class Recovery(Cluster):
+    """The recipes of docs/clusters.md."""
+
+    def lose_the_first_host(self, *command):
+        self.run_agent(self.first)
+        survivor, other = self.worker("b"), self.worker("c")
+        link = self.first.run("seed", self.source, "--copies", 3).first_line()
+        before, backup = self.files(survivor), self.first.config / "operator.key"
+        for process in (self.tracker_process, self.first.agent, survivor.agent, other.agent):
+            process.stop(signal.SIGKILL)
+        self.invite = survivor.run(*command, "--json").json_lines()[0]["invite"]
+        self.assertEqual(self.files(survivor)["cluster.key"], before["cluster.key"])
+        self.assertNotIn("operator.key", self.files(survivor))
+        self.start_tracker(survivor)
+        other.run("join", self.invite)
+        self.first = self.run_agent(survivor)
+        self.run_agent(other)
+        new = self.worker("d")
+        new.run("fetch", link, "-o", "got")
+        self.assert_same(self.source, self.folder / "got")
+        self.assertEqual(self.copies(), [3])
+        self.assert_exits(REFUSED, survivor, "replicate", link, "--copies", 0)
+        survivor.run("replicate", link, "--copies", 0, "--operator-key", backup)
+
+    def test_init_replaces_a_lost_first_host(self):
+        self.lose_the_first_host("init", "--for", "1h")
+
+    def test_join_with_a_tracker_does_too(self):
+        self.lose_the_first_host("join", self.invite, "--with-tracker")
+
+    def test_a_host_leaves_and_its_replicas_stay(self):
+        host = self.worker("b")
+        link = host.run("seed", self.source, "--copies", 1).first_line()
+        self.run_agent(self.first)
+        host.run("drain")
+        host.agent.stop()
+        shutil.rmtree(host.config)
+        shutil.rmtree(host.folder / "state")
+        self.first.run("fetch", link, "-o", "got")
+        self.assert_same(self.source, self.folder / "got")
+        self.assertNotEqual(host.run("init", "--json").json_lines()[0]["invite"][-43:], self.invite[-43:])
+
+    def test_a_new_key_shuts_out_a_stolen_host(self):
+        self.run_agent(self.first)
+        stolen, other = self.worker("stolen"), self.worker("other")
+        keys = self.first.config / "cluster.key"
+        old, new = (self.first.run("keys", edit, keys).first_line()[:8] for edit in ("list", "add"))
+        self.first.run("keys", "use", keys, new)
+        self.first.run("keys", "remove", keys, old)
+        shutil.copy(keys, other.config)
+        for host in (self.first, other):
+            wait_until(lambda host=host: new in host.run("status", "--json").first_line(), "the agent has the new key")
+        wait_until(lambda: stolen.start("join", self.invite).wait() == REFUSED, "the tracker has the new key")
+        link = self.first.run("seed", self.source).first_line()
+        other.run("fetch", link, "-o", "got")
+        self.assertIn(stolen.start("fetch", link, "-o", "loot", "--stall-timeout", 1).wait(), (REFUSED, UNREACHABLE))
+        self.assert_exits(EXISTS, stolen, "init")
+        self.assert_exits(REFUSED, stolen, "join", self.invite, "--with-tracker")
 
 
 class Operators(Cluster):
@@ -243,6 +362,7 @@ class Besidee5ca2ea(Versions, Cluster):
             self.start_tracker(self.first)
             invite = self.first.run("init", "--json").json_lines()[0]["invite"]
         self.assertEqual(invite, self.invite)
+        self.assertIn("older than", self.assert_exits(UNREACHABLE, self.new_host("late"), "join", self.expiring_invite(self.first)))
         wait_until(lambda: self.first.start("replicas").wait() == OK and self.copies() == [2], "the released tracker has the request")
         wait_until(lambda: maker.run("status", "--json").json_lines()[0]["replicas"]["planners"], "the agent reports again")
         maker.run("replicate", link, "--copies", 0)

@@ -25,15 +25,15 @@ TEST_CASE("completing a service's configuration keeps all that an operator has w
     if (!before) continue;
     const std::string& value = values[random.below(values.size())];
     CAPTURE(seed, text, value);
+    ServiceConfig::Values trackers = before->get("tracker");
+    trackers.push_back(value);
     ServiceConfig config = *before;
-    if (!config.extend("tracker", {value})) {
+    if (!config.set_list("tracker", trackers)) {
       CHECK(config.text() == text);
       continue;
     }
     if (!config.set_default("cluster-key", value)) continue;
     ++completed;
-    ServiceConfig::Values trackers = before->get("tracker");
-    trackers.push_back(value);
     CHECK(config.get("tracker") == trackers);
     CHECK(config.first("cluster-key") == (before->get("cluster-key").empty() ? value : "/k"));
     for (const char* name : {"max-size", "zone", "note"})
@@ -41,7 +41,7 @@ TEST_CASE("completing a service's configuration keeps all that an operator has w
     CHECK(ServiceConfig::parse(config.text(), "tracker")->get("listen") ==
           ServiceConfig::parse(text, "tracker")->get("listen"));
     const std::string once = config.text();
-    CHECK(config.extend("tracker", {value}));
+    CHECK(config.set_list("tracker", trackers));
     CHECK(config.set_default("cluster-key", "other"));
     CHECK(config.text() == once);
   }

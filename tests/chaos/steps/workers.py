@@ -1,4 +1,4 @@
-"""A cluster of its own from `p2p init`, in which a worker tries to destroy the replicas of others."""
+"""Clusters of their own from `p2p init`, whose replicas must outlive hostile workers, old keys and the first host."""
 
 import json
 import shutil
@@ -18,6 +18,44 @@ def configure(host, service, **settings):
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(f"[{service}]\n" + "".join(f'{name} = "{value}"\n' for name, value in settings.items()))
     return Daemon(host, lambda: [service, "--config", file], "an agent with" if service == "agent" else "info")
+
+
+@step(0.2, item=FOLDERS, command=("init", "join"))
+def first_host_is_lost(world, item, command):
+    """A survivor becomes the tracker, and admits a host by an expiring invite. The first host's operator key is then replaced."""
+    first, survivor, newcomer = hosts = [world.new_host() for _ in range(3)]
+    require(all(b"--for " in host.run("init", "--help").out for host in hosts))
+    lost, tracker = (configure(host, "tracker", listen=host.http) for host in (first, survivor))
+    agents = [configure(host, "agent", listen=host.listen, socket=host.socket, store=host.store, **{"replica-space": "8MiB"})
+              for host in (survivor, newcomer)]
+    old_key, new_key, source = first.folder / ".config/p2p/operator.key", first.folder / "new.key", survivor.folder / "app"
+    write_tree(source, CONTENTS[item])
+    invite = json.loads(first.succeed("init", "--for", "1h", "--json").out)["invite"]
+    try:
+        lost.start()
+        survivor.succeed("join", invite)
+        agents[0].start()
+        link = survivor.succeed("seed", source, "--copies", "1", "--operator-key", old_key).out.decode().strip()
+        for daemon in (lost, agents[0]):
+            daemon.stop(signal.SIGKILL)
+        first.succeed("keygen", "--publisher", "--root", f"{old_key}.root", "-o", new_key)
+        config = survivor.folder / ".config/p2p/agent.toml"
+        config.write_bytes(config.read_bytes().replace(*(first.succeed("keys", "list", key).out.strip() for key in (old_key, new_key))))
+        arguments = ("--for", "1h") if command == "init" else (invite, "--with-tracker")
+        invite = json.loads(survivor.succeed(command, *arguments, "--json").out)["invite"]
+        tracker.start()
+        agents[0].start()
+        newcomer.succeed("join", invite)
+        agents[1].start()
+        process = newcomer.run("replicate", link, "--copies", "0", "--purge", "--operator-key", old_key)
+        check(process.code != OK, KEPT, "a replaced key may purge", process)
+        process = newcomer.succeed("fetch", link, "-o", newcomer.folder / "got")
+        check(read_tree(newcomer.folder / "got") == CONTENTS[item], KEPT, "a replica has not outlived the first host", process)
+        newcomer.succeed("replicate", link, "--copies", "0", "--purge", "--operator-key", new_key)
+    finally:
+        for daemon in (*agents, lost, tracker):
+            if daemon.up:
+                daemon.stop(signal.SIGKILL)
 
 
 @step(0.2, item=FOLDERS, attack=tuple(ATTACKS), amnesia=YES_NO)

@@ -52,12 +52,12 @@ Status ServiceConfig::set_default(const std::string& name, const std::string& va
   return insert(name, name + " = " + toml_string(value), {value});
 }
 
-Status ServiceConfig::extend(const std::string& name, const Values& values) {
+Status ServiceConfig::set_list(const std::string& name, const Values& values) {
   const Values before = get(name);
-  Values after = before;
+  Values after;
   for (const std::string& value : values)
     if (std::ranges::count(after, value) == 0) after.push_back(value);
-  if (after == before) return {};
+  if (after == before || values == before) return {};
   if (before.empty()) return insert(name, list_line(name, after), after);
   const std::string old = "\n" + list_line(name, before);
   if (!change_to(absl::StrReplaceAll(text_, {{old, "\n" + list_line(name, after)}}), name, after))
@@ -83,6 +83,7 @@ Status ServiceConfig::change_to(std::string text, const std::string& name, const
   P2P_ASSIGN(ServiceConfig changed, parse(std::move(text), section_));
   if (changed.get(name) != values) return Error{};
   *this = std::move(changed);
+  is_changed_ = true;
   return {};
 }
 

@@ -17,15 +17,15 @@ class ServiceConfig {
   static Result<ServiceConfig> parse(std::string text, std::string section);
 
   const std::string& text() const { return text_; }
+  bool is_changed() const { return is_changed_; }
   // Empty if the name is not set.
   Values get(const std::string& name) const;
   std::string first(const std::string& name) const;
 
   // Does nothing if the name is set.
   Status set_default(const std::string& name, const std::string& value);
-  // Adds the values that the list lacks. kExists if the list does not stand on one line as this
-  // class writes it.
-  Status extend(const std::string& name, const Values& values);
+  // Drops duplicates. kExists if the list does not stand on one line as this class writes it.
+  Status set_list(const std::string& name, const Values& values);
 
  private:
   ServiceConfig(std::string text, std::string section, ConfigText parsed)
@@ -36,6 +36,7 @@ class ServiceConfig {
 
   std::string text_, section_;
   ConfigText parsed_;
+  bool is_changed_ = false;
 };
 
 }  // namespace p2p::cli

@@ -1,16 +1,19 @@
 // p2p init and p2p join: set up a host of a closed cluster that has operators.
+#include <unistd.h>
+
 #include <algorithm>
-#include <memory>
+#include <ctime>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_replace.h"
 #include "base/hex_id.h"
 #include "base/shell_word.h"
 #include "base/units.h"
-#include "content/pasted_link.h"
+#include "content/invite.h"
+#include "crypto/invite_key.h"
 #include "doctor/network_probes.h"
 #include "net/address.h"
+#include "net/invite_trade.h"
 #include "net/log.h"
 #include "node/node.h"
 #include "os/key_file.h"
@@ -23,12 +26,13 @@
 #include "tools/p2p/parser/service_config.h"
 #include "tools/p2p/replicas/replica_call.h"
 #include "tools/p2p/standard_streams.h"
+#include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
 namespace {
 
-// An invite is written as a link: the operator's id, the trackers, and the cluster key.
-constexpr const char* kInviteScheme = "p2p-invite://";
+// This file tells which of the agent's trackers is the host's own.
+constexpr const char* kTrackerAddressName = "tracker-address";
 constexpr const char* kUsualTrackerListen = ":7000";
 constexpr Duration kJoinTimeout = std::chrono::seconds(5);
 constexpr std::size_t kMaxInviteBytes = 2 * kMaxLinkBytes;
@@ -36,6 +40,7 @@ constexpr std::size_t kMaxInviteBytes = 2 * kMaxLinkBytes;
 struct JoinOptions {
   std::string invite, advertised;
   bool with_tracker = false, json = false;
+  double lifetime_seconds = 0;  // of the invite; 0: for ever
 };
 
 // The configuration and keys that this host has already.
@@ -107,12 +112,27 @@ struct Cluster {
   Secret key;
   std::vector<std::string> operators;
   std::vector<HostPort> trackers;
+  std::optional<HostPort> own_tracker = std::nullopt;  // if it is new
+  std::optional<Secret> expiring_key = std::nullopt;   // of the invite by which this host joins
 };
+
+Status replace_own_tracker(HostFiles& host, const HostPort& own) {
+  P2P_ASSIGN(auto before,
+             read_state_file(host.setup.folder() / kTrackerAddressName, kMaxLinkBytes));
+  // Version 0.4.0 has no such file. Its first host has its own address first.
+  if (!before && !host.tracker.get("operators").empty() &&
+      may_exist(host.setup.folder() / kOperatorKeyName))
+    before = host.agent.first("tracker");
+  ServiceConfig::Values listed = host.agent.get("tracker");
+  if (before) std::ranges::replace(listed, *before, own.to_string());
+  const Status set = host.agent.set_list("tracker", listed);
+  return set ? set : set.error().prefixed(host.setup.config_of("agent").string() + ": ");
+}
 
 Status complete_config(ServiceConfig& config, bool is_agent, const HostFiles& host,
                        const Cluster& cluster) {
   const ServiceConfig::Values operators = config.get("operators");
-  if (operators.empty()) P2P_TRY(config.extend("operators", cluster.operators));
+  if (operators.empty()) P2P_TRY(config.set_list("operators", cluster.operators));
   if (!operators.empty() && !std::ranges::is_permutation(operators, cluster.operators))
     net::log_warn(absl::StrCat(host.setup.config_of(is_agent ? "agent" : "tracker").string(),
                                " has other `operators` than the cluster, whose list is: ",
@@ -120,11 +140,11 @@ Status complete_config(ServiceConfig& config, bool is_agent, const HostFiles& ho
   P2P_TRY(config.set_default("cluster-key", host.key_file));
   if (!is_agent) return config.set_default("listen", kUsualTrackerListen);
   P2P_TRY(config.set_default("replica-space", default_replica_space(host)));
-  P2P_ASSIGN(const auto known, parse_trackers(config.get("tracker")));
-  ServiceConfig::Values missing;
+  ServiceConfig::Values listed = config.get("tracker");
+  P2P_ASSIGN(const auto known, parse_trackers(listed));
   for (const HostPort& tracker : cluster.trackers)
-    if (std::ranges::count(known, tracker) == 0) missing.push_back(tracker.to_string());
-  return config.extend("tracker", missing);
+    if (std::ranges::count(known, tracker) == 0) listed.push_back(tracker.to_string());
+  return config.set_list("tracker", listed);
 }
 
 // Prints the invite, if this host has a tracker.
@@ -135,10 +155,9 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
   for (const std::string service : {"tracker", "agent"}) {
     if (service == "tracker" && !options.with_tracker) continue;
     ServiceConfig& config = service == "agent" ? host.agent : host.tracker;
-    const std::string before = config.text();
     if (const Status done = complete_config(config, service == "agent", host, cluster); !done)
       return done.error().prefixed(setup.config_of(service).string() + ": ");
-    services.emplace_back(service, config.text() == before ? "" : config.text());
+    services.emplace_back(service, config.is_changed() ? config.text() : "");
   }
   P2P_TRY(setup.prepare());
   if (host.keys.empty())
@@ -152,19 +171,27 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
     else
       commands.push_back(absl::StrCat("p2p ", service, " --config ", shell_word(file.string())));
   }
+  if (const auto& own = cluster.own_tracker)
+    P2P_TRY(setup.write(setup.folder() / kTrackerAddressName, own->to_string(), Readers::kAll));
   const std::string socket = host.agent.first("socket");
   P2P_TRY(setup.finish(socket.empty() ? "/run/p2p/agent.sock" : socket));
 
   P2P_ASSIGN(const auto trackers, parse_trackers(host.agent.get("tracker")));
-  const auto first_operator = id_of_hex<ContentId>(host.agent.first("operators"));
-  const Link link{first_operator.value_or(ContentId()),
-                  trackers,
-                  {},
-                  host.keys.empty() ? cluster.key : host.keys[0]};
-  const std::string invite = absl::StrReplaceAll(link.to_string(), {{"p2p://", kInviteScheme}});
+  const bool expires = cluster.expiring_key || options.lifetime_seconds > 0;
+  const auto first_operator =
+      id_of_hex<ContentId>((expires ? host.tracker : host.agent).first("operators"));
+  Invite invite{first_operator.value_or(ContentId()), trackers,
+                cluster.expiring_key.value_or(host.keys.empty() ? cluster.key : host.keys[0]),
+                expires};
+  if (options.lifetime_seconds > 0)
+    invite.expire_at(std::time(nullptr) + 1 + static_cast<std::int64_t>(options.lifetime_seconds));
+  if (options.with_tracker && !expires)
+    tell(
+        "the invite has the cluster key, and never expires; `p2p init --for 1h` prints one that "
+        "does");
   if (options.json) {
     nlohmann::json json = {{"folder", setup.folder()}, {"commands", commands}};
-    if (options.with_tracker) json["invite"] = invite;
+    if (options.with_tracker) json["invite"] = invite.to_string();
     print_json(json);
     return {};
   }
@@ -173,11 +200,103 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
                     commands.empty() ? ", which systemd runs" : "; start or restart by:"));
   for (const std::string& command : commands) tell("  " + command);
   if (!options.with_tracker) return {};
-  tell(options.invite.empty()
-           ? "run this on each other host, and keep it secret, since it has the cluster key:"
-           : "run this on each other host, so that it also uses this tracker:");
-  print("p2p join '" + invite + "'\n");
+  tell(expires
+           ? "run this on each other host, and give it the secret invite below, which expires at " +
+                 date_text(invite_expiry(invite.key)) + ":"
+           : "run this on each other host, and keep it secret:");
+  print(expires ? "p2p join\n" + invite.to_string() + "\n"
+                : "p2p join '" + invite.to_string() + "'\n");
   return {};
+}
+
+Result<Invite> read_invite(const std::string& argument) {
+  if (!argument.empty() && argument != "-") return Invite::parse(argument);
+  std::string text;
+  for (bool has_more = true; has_more && text.find('#') == std::string::npos;) {
+    if (isatty(STDIN_FILENO) != 0) tell("paste the invite of `p2p init`, and press Enter:");
+    P2P_ASSIGN(has_more, append_stdin_line(text, kMaxInviteBytes));
+  }
+  if (text.empty() && argument.empty())
+    return Error{ErrorCode::kUsage, "INVITE is required, as an argument or on stdin"};
+  return Invite::parse(text);
+}
+
+// A host of the cluster needs no tracker for it, so it can repeat `join` after the invite's expiry.
+Result<Secret> cluster_key_of(const Invite& invite, const HostFiles& host) {
+  for (const Secret& key : host.keys.secrets())
+    if (invite.is_for(key)) return key;
+  if (!host.keys.empty()) return in_other_cluster(host.key_file);
+  if (!invite.expires) return invite.key;
+  Error why{};
+  for (const HostPort& tracker : invite.trackers) {
+    auto key = net::trade_invite(tracker, invite.key, kJoinTimeout);
+    if (key) return key;
+    if (why.code != ErrorCode::kRefused) why = key.error();
+  }
+  if (why.code == ErrorCode::kRefused) why.message += "; `p2p init --for 1h` prints a new invite";
+  return why;
+}
+
+Error explain_refused_join(const doctor::Contact& tracker) {
+  using enum doctor::Contact::Outcome;
+  const std::string port = tracker.address.substr(tracker.address.rfind(':') + 1);
+  const std::string name = "the tracker " + tracker.address;
+  if (tracker.outcome == kWrongKey || tracker.outcome == kOpenCluster)
+    return {ErrorCode::kRefused,
+            name + " does not accept the invite's key; `p2p init` there prints the current invite"};
+  return {ErrorCode::kUnreachable,
+          absl::StrCat("cannot reach ", name, ": ", tracker.detail,
+                       ". Check that it runs, and that TCP port ", port, " is open there")};
+}
+
+Result<std::vector<doctor::Contact>> contact_trackers(const Cluster& cluster,
+                                                      const HostFiles& host) {
+  doctor::NetworkSetup network{.trackers = cluster.trackers, .timeout = kJoinTimeout};
+  P2P_ASSIGN(network.keys, Keyring::of({cluster.key}));
+  const std::string listen = host.agent.first("listen");
+  P2P_ASSIGN(network.listen,
+             parse_listen(listen.empty() ? absl::StrCat(":", kUsualAgentPort) : listen));
+  net::SteppedLoop loop;
+  P2P_ASSIGN(doctor::NetworkFacts facts, doctor::probe_network(loop, network));
+  return std::move(facts.trackers);
+}
+
+// Whether this host is in a cluster that has lost these trackers. A tracker that refuses the key
+// may have shut this host out.
+bool is_survivor(const HostFiles& host, const std::vector<doctor::Contact>& trackers) {
+  if (host.keys.empty() || host.agent.get("operators").empty() || trackers.empty()) return false;
+  for (const doctor::Contact& tracker : trackers)
+    if (tracker.is_ok() || explain_refused_join(tracker).code == ErrorCode::kRefused) return false;
+  net::log_warn("no tracker of the cluster responds; adding one with the same key and operators");
+  return true;
+}
+
+// Returns the operators that the trackers have now, which may have changed since the invite.
+Result<std::vector<std::string>> check_cluster(const Invite& invite, const Secret& key,
+                                               const std::vector<doctor::Contact>& trackers) {
+  const auto working = std::ranges::find_if(trackers, &doctor::Contact::is_ok);
+  if (working == trackers.end()) return explain_refused_join(trackers.front());
+  for (const doctor::Contact& tracker : trackers)
+    if (!tracker.is_ok()) net::log_warn(explain_refused_join(tracker).message);
+  if (const auto& back = working->connect_back; back && !back->reached)
+    net::log_warn(absl::StrCat("the cluster cannot connect to this host at ",
+                               back->dialled.to_string(), "; open TCP port ", back->dialled.port,
+                               " here, or this host serves only those that it can reach"));
+
+  P2P_ASSIGN(const auto folder, TemporaryFolder::make("join"));
+  NetworkOptions asking{.cluster_key = folder->path() / kClusterKeyName,
+                        .trackers = {working->address}};
+  P2P_TRY(write_private_file(asking.cluster_key, key.reveal(), Replace::kNo));
+  P2P_ASSIGN(const agent::ClusterListing listing, read_hosts({}, asking, std::nullopt));
+  const std::vector<std::string>& operators = listing.cluster.operators;
+  if (invite.expires && std::ranges::count(operators, invite.operator_id.hex()) == 0)
+    return Error{
+        ErrorCode::kRefused,
+        absl::StrCat(
+            "the tracker ", working->address, " lacks the invite's operator ",
+            invite.operator_id.short_hex(),
+            "; if its `operators` were changed on purpose, restart it, and make a new invite")};
+  return operators.empty() ? std::vector{invite.operator_id.hex()} : operators;
 }
 
 Result<int> init_cluster(const JoinOptions& given) {
@@ -188,14 +307,25 @@ Result<int> init_cluster(const JoinOptions& given) {
   P2P_ASSIGN(const bool has_operator_key, path_exists(operator_key));
   Cluster cluster{host.keys.empty() ? Secret::random() : host.keys[0],
                   host.tracker.get("operators")};
+  bool needs_address = host.agent.get("tracker").empty() || !options.advertised.empty();
   // The operator's key is written first, so it tells an interrupted run from another cluster.
-  if (!host.keys.empty() && !has_operator_key && cluster.operators.empty())
-    return Error{ErrorCode::kExists,
-                 absl::StrCat("this host is in a cluster already, by ", host.key_file.string(),
-                              "; nothing was changed. `p2p init` prints the invite on a host whose "
-                              "tracker.toml has `operators`")};
-  if (host.agent.get("tracker").empty() || !options.advertised.empty()) {
-    P2P_ASSIGN(cluster.trackers.emplace_back(), own_tracker(options, host));
+  if (!host.keys.empty() && cluster.operators.empty() &&
+      (!has_operator_key || !host.agent.get("operators").empty())) {
+    P2P_ASSIGN(cluster.trackers, parse_trackers(host.agent.get("tracker")));
+    P2P_ASSIGN(const auto trackers, contact_trackers(cluster, host));
+    if (!has_operator_key && !is_survivor(host, trackers))
+      return Error{
+          ErrorCode::kExists,
+          absl::StrCat("this host is in a cluster already, by ", host.key_file.string(),
+                       "; nothing was changed. `p2p init` prints the invite on a host whose "
+                       "tracker.toml has `operators`")};
+    cluster.operators = host.agent.get("operators");
+    needs_address = true;
+  }
+  if (needs_address) {
+    P2P_ASSIGN(cluster.own_tracker, own_tracker(options, host));
+    cluster.trackers = {*cluster.own_tracker};
+    P2P_TRY(replace_own_tracker(host, *cluster.own_tracker));
   }
   if (cluster.operators.empty()) {
     if (!has_operator_key) {
@@ -216,74 +346,19 @@ Result<int> init_cluster(const JoinOptions& given) {
   return kOk;
 }
 
-Result<Link> read_invite(const std::string& argument) {
-  std::string text = argument;
-  if (argument == "-") {
-    text.clear();
-    for (bool has_more = true; has_more && text.find('#') == std::string::npos;) {
-      P2P_ASSIGN(has_more, append_stdin_line(text, kMaxInviteBytes));
-    }
-  }
-  const std::size_t start = text.find(kInviteScheme);
-  const auto link =
-      start == std::string::npos
-          ? Error{}
-          : parse_pasted_link(absl::StrReplaceAll(text.substr(start), {{kInviteScheme, "p2p://"}}));
-  if (link && link->secret && !link->trackers.empty()) return link;
-  return Error{ErrorCode::kMalformed,
-               "this is not a whole invite; `p2p init` on the first host prints it again"};
-}
-
-Error explain_refused_join(const doctor::Contact& tracker) {
-  using enum doctor::Contact::Outcome;
-  const std::string port = tracker.address.substr(tracker.address.rfind(':') + 1);
-  const std::string name = "the tracker " + tracker.address;
-  if (tracker.outcome == kWrongKey || tracker.outcome == kOpenCluster)
-    return {ErrorCode::kRefused,
-            name + " does not accept the invite's key; `p2p init` there prints the current invite"};
-  return {ErrorCode::kUnreachable,
-          absl::StrCat("cannot reach ", name, ": ", tracker.detail,
-                       ". Check that it runs, and that TCP port ", port, " is open there")};
-}
-
-// Returns the operators that the trackers have now, which may have changed since the invite.
-Result<std::vector<std::string>> check_cluster(const Link& invite, const HostFiles& host) {
-  doctor::NetworkSetup network{.trackers = invite.trackers, .timeout = kJoinTimeout};
-  P2P_ASSIGN(network.keys, Keyring::of({*invite.secret}));
-  const std::string listen = host.agent.first("listen");
-  P2P_ASSIGN(network.listen,
-             parse_listen(listen.empty() ? absl::StrCat(":", kUsualAgentPort) : listen));
-  auto loop = std::make_unique<net::SteppedLoop>();
-  P2P_ASSIGN(const doctor::NetworkFacts facts, doctor::probe_network(*loop, network));
-  loop.reset();
-  const auto working = std::ranges::find_if(facts.trackers, &doctor::Contact::is_ok);
-  if (working == facts.trackers.end()) return explain_refused_join(facts.trackers.front());
-  for (const doctor::Contact& tracker : facts.trackers)
-    if (!tracker.is_ok()) net::log_warn(explain_refused_join(tracker).message);
-  if (const auto& back = working->connect_back; back && !back->reached)
-    net::log_warn(absl::StrCat("the cluster cannot connect to this host at ",
-                               back->dialled.to_string(), "; open TCP port ", back->dialled.port,
-                               " here, or this host serves only those that it can reach"));
-
-  P2P_ASSIGN(const auto folder, TemporaryFolder::make("join"));
-  NetworkOptions asking{.cluster_key = folder->path() / kClusterKeyName,
-                        .trackers = {working->address}};
-  P2P_TRY(write_private_file(asking.cluster_key, invite.secret->reveal(), Replace::kNo));
-  P2P_ASSIGN(const agent::ClusterListing listing, read_hosts({}, asking, std::nullopt));
-  if (listing.cluster.operators.empty()) return std::vector{invite.content.hex()};
-  return listing.cluster.operators;
-}
-
 Result<int> join_cluster(const JoinOptions& options) {
-  P2P_ASSIGN(const Link invite, read_invite(options.invite));
+  P2P_ASSIGN(const Invite invite, read_invite(options.invite));
   P2P_ASSIGN(HostFiles host, read_host_files());
-  if (!host.keys.empty() && !host.keys.find(key_hint_of(*invite.secret)))
-    return in_other_cluster(host.key_file);
-  Cluster cluster{*invite.secret, {}, invite.trackers};
-  P2P_ASSIGN(cluster.operators, check_cluster(invite, host));
+  Cluster cluster{{}, host.agent.get("operators"), invite.trackers};
+  P2P_ASSIGN(cluster.key, cluster_key_of(invite, host));
+  if (invite.expires) cluster.expiring_key = invite.key;
+  P2P_ASSIGN(const auto trackers, contact_trackers(cluster, host));
+  if (!options.with_tracker || !is_survivor(host, trackers)) {
+    P2P_ASSIGN(cluster.operators, check_cluster(invite, cluster.key, trackers));
+  }
   if (options.with_tracker) {
-    P2P_ASSIGN(const HostPort own, own_tracker(options, host));
-    add_addresses(cluster.trackers, {own});
+    P2P_ASSIGN(cluster.own_tracker, own_tracker(options, host));
+    add_addresses(cluster.trackers, {*cluster.own_tracker});
   }
   P2P_TRY(set_up_host(options, host, cluster));
   return kOk;
@@ -303,18 +378,25 @@ void add_init(CommandSpec& app, Run& run) {
       add_command(app, run, "init", init_cluster,
                   "Make a secure cluster with this host as its first, and print an invite");
   add_join_options(*command, *options);
-  command->footer("Example:\n  sudo p2p init\n\nRun it again to print the invite again.");
+  command
+      ->add_option("--for", options->lifetime_seconds,
+                   "Print an invite that expires after this time, like 1h, and holds no key")
+      ->time(seconds_from(1));
+  command->footer(
+      "Example:\n  sudo p2p init --for 1h\n\nRun it again for another invite. If the cluster's "
+      "trackers are lost, it sets one up on this host.");
 }
 
 void add_join(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "join", join_cluster, "Add this host to the cluster of an invite");
-  command->add_option("INVITE", options->invite, "From `p2p init`, or - to read it from stdin")
-      ->required();
+  command->add_option(
+      "INVITE", options->invite,
+      "From `p2p init`; by default, or with -, it is read from stdin, where `ps` cannot see it");
   command->add_flag("--with-tracker", options->with_tracker,
                     "Also run a tracker here, for failover, and print an invite that names it");
   add_join_options(*command, *options);
-  command->footer("Example:\n  sudo p2p join 'p2p-invite://...'\n  sudo p2p join - <invite.txt");
+  command->footer("Example:\n  sudo p2p join\n  sudo p2p join <invite.txt");
 }
 
 }  // namespace p2p::cli
