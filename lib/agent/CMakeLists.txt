@@ -7,6 +7,7 @@ add_library(p2p_agent STATIC
   command_target.cc
   control.cc
   copy_out.cc
+  default_store.cc
   detached_urls.cc
   early_copy.cc
   fetch_json.cc

@@ -15,6 +15,7 @@
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "net/stepped_loop.h"
+#include "os/state_folder.h"
 #include "storage/suspects.h"
 
 namespace p2p::agent {
@@ -191,14 +192,14 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
     if (failure == EKEYREJECTED) return invalid_grant();
     const Cause cause = cause_of_errno(failure);
     const bool is_local = cause == Cause::kPermissionDenied || cause == Cause::kOutOfResources;
-    return Error{
-        ErrorCode::kUnreachable,
-        absl::StrCat("cannot connect to the agent at ", socket_.string(), ": ",
-                     std::strerror(failure),
-                     remote_             ? "; check that it runs with --grants"
-                     : failure == EACCES ? "; only the agent's user and group may use its socket"
-                                         : "; check that `p2p agent` is running"),
-        is_local ? cause : Cause::kNoAgent};
+    return Error{ErrorCode::kUnreachable,
+                 absl::StrCat("cannot connect to the agent at ", socket_.string(), ": ",
+                              std::strerror(failure),
+                              remote_ ? "; check that it runs with --grants"
+                              : failure == EACCES
+                                  ? "; only the agent's user and group may use its socket"
+                                  : "; check that `" + service_command("agent") + "` is running"),
+                 is_local ? cause : Cause::kNoAgent};
   }
   auto connection = std::make_unique<Connection>(loop, std::move(socket), std::move(on_event));
   connection->send(request);

@@ -8,6 +8,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "agent/default_store.h"
 #include "net/line_client.h"
 #include "os/state_folder.h"
 
@@ -25,7 +26,9 @@ std::filesystem::path user_socket() {
 // Where a user without a session has one (cron, su, containers).
 std::filesystem::path state_socket() {
   const auto folder = state_folder();
-  return folder ? *folder / "agent.sock" : std::filesystem::path();
+  if (!folder) return {};
+  const std::filesystem::path own = host_folder(*folder);
+  return (access(own.c_str(), F_OK) == 0 ? own : *folder) / "agent.sock";
 }
 
 // The last resort: a service's user may have no home. Where somebody else made the folder, none.
@@ -82,12 +85,12 @@ Error no_agent_error() {
             absl::StrCat("no agent found that this user can access; for ", kSystemSocket,
                          ", run `sudo usermod -aG p2p $USER` and log in again"),
             Cause::kNoAgent};
-  return Error{ErrorCode::kUnreachable,
-               absl::StrCat("no agent found that this user can access; start `p2p agent`, or pass "
-                            "its socket with --agent (tried ",
-                            kSystemSocket,
-                            user_socket().empty() ? "" : " and " + user_socket().string(), ")"),
-               Cause::kNoAgent};
+  return Error{
+      ErrorCode::kUnreachable,
+      absl::StrCat("no agent found that this user can access; start `", service_command("agent"),
+                   "`, or pass its socket with --agent (tried ", kSystemSocket,
+                   user_socket().empty() ? "" : " and " + user_socket().string(), ")"),
+      Cause::kNoAgent};
 }
 
 }  // namespace p2p::agent

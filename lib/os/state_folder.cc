@@ -2,6 +2,7 @@
 
 #include <cstdlib>
 
+#include "base/shell_word.h"
 #include "os/private_file.h"
 
 namespace p2p {
@@ -33,6 +34,26 @@ Result<std::filesystem::path> make_state_folder(const std::string& name) {
   P2P_ASSIGN(const std::filesystem::path folder, make_state_folder());
   P2P_TRY(make_private_folder(folder / name));
   return folder / name;
+}
+
+std::filesystem::path user_config_folder() {
+  if (const char* xdg = std::getenv("XDG_CONFIG_HOME"); xdg && *xdg == '/')
+    return std::filesystem::path(xdg) / "p2p";
+  const char* const home = std::getenv("HOME");
+  return home && *home == '/' ? std::filesystem::path(home) / ".config/p2p" : "";
+}
+
+std::optional<std::filesystem::path> joined_user_folder() {
+  std::filesystem::path folder = user_config_folder();
+  if (std::error_code ignored; !folder.empty() && exists(folder / kJoinedName, ignored))
+    return folder;
+  return std::nullopt;
+}
+
+std::string service_command(const std::string& service) {
+  const auto folder = joined_user_folder();
+  return "p2p " + service +
+         (folder ? " --config " + shell_word((*folder / service).string() + ".toml") : "");
 }
 
 }  // namespace p2p

@@ -114,6 +114,40 @@ class Setup(Cluster):
         seed = self.first.start("seed", self.source, "--listen", "127.0.0.1:0")
         seed.wait_line(seed.err, lambda line: "without the cluster key" in line)
 
+    def test_doctor_and_hints_name_the_commands_of_stopped_services(self):
+        self.tracker_process.stop()
+        commands = self.first.run("init", "--json").json_lines()[0]["commands"]
+        self.assertIn(commands[1], self.assert_exits(UNREACHABLE, self.first, "status"))
+        del self.first.env["P2P_AGENT"]
+        doctor = self.first.start("doctor", "--json")
+        self.assertNotEqual(doctor.wait(), OK)
+        advice = {row["check"]: row["advice"] for row in doctor.json_lines() if row["status"] == "problem"}
+        self.assertIn(commands[0], advice["tracker"])
+        self.assertIn(commands[1], advice["agent"])
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_hosts_that_share_a_home_keep_separate_stores(self):
+        def start(name):
+            return self.first.start("--uts", "sh", "-c", 'hostname "$0" && exec "$@"', name, BINARY, "agent", "--listen", "127.0.0.1:0",
+                                    "--socket", f"{name}.sock", binary="unshare")
+
+        def stores(*names):
+            agents, found = [], {}
+            for name in names:
+                agents.append(start(name))
+                agents[-1].wait_line(agents[-1].err, lambda line: "started an agent" in line)
+                found[name] = self.first.run("status", "--json", "--agent", f"{name}.sock").json_lines()[0]["store"]
+            self.assertEqual(start(names[0]).wait(), EXISTS)
+            for agent in agents:
+                agent.stop()
+            return found
+
+        first = stores("a", "b")
+        self.assertEqual(first["a"], str(self.first.folder / "state/p2p/agent/store"))
+        self.assertNotEqual(first["a"], first["b"])
+        self.assertEqual(stores("b", "a"), first)
+        self.assertEqual(stores("renamed")["renamed"], first["a"])
+
     def test_a_cluster_has_at_most_32_operators(self):
         ids = [f"{number + 1:064x}" for number in range(33)]
         self.tracker_process.stop()

@@ -26,20 +26,12 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr const char* kJoinedName = "joined";
 constexpr const char* kSystemFolder = "/etc/p2p";
 constexpr const char* kTarballFolder = "/usr/local/etc/p2p";
 constexpr const char* kServiceUser = "p2p";
 constexpr std::uint64_t kMaxUnitBytes = std::uint64_t{1} << 20;
 
 bool is_there(const fs::path& path) { return access(path.c_str(), F_OK) == 0; }
-
-fs::path user_config_folder() {
-  if (const char* xdg = std::getenv("XDG_CONFIG_HOME"); xdg && *xdg == '/')
-    return fs::path(xdg) / "p2p";
-  const char* const home = std::getenv("HOME");
-  return home && *home == '/' ? fs::path(home) / ".config/p2p" : fs::path();
-}
 
 // In systemd's order of precedence.
 std::optional<fs::path> installed_unit(const std::string& service) {
@@ -89,9 +81,9 @@ bool allow_as_group(const fs::path& path, uid_t user, bool for_successors = fals
 }  // namespace
 
 std::optional<fs::path> joined_folder() {
-  for (const fs::path& folder :
-       {user_config_folder(), fs::path(kSystemFolder), fs::path(kTarballFolder)})
-    if (!folder.empty() && is_there(folder / kJoinedName)) return folder;
+  if (auto folder = joined_user_folder()) return folder;
+  for (fs::path folder : {kSystemFolder, kTarballFolder})
+    if (is_there(folder / kJoinedName)) return folder;
   return std::nullopt;
 }
 

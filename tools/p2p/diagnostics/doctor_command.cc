@@ -21,9 +21,12 @@
 #include "net/log.h"
 #include "origin/url.h"
 #include "os/key_file.h"
+#include "os/state_file.h"
+#include "os/state_folder.h"
 #include "release/known_names.h"
 #include "tools/p2p/diagnostics/doctor_source.h"
 #include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/host_setup.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/pod.h"
@@ -39,7 +42,7 @@ using doctor::Finding;
 using doctor::Findings;
 using doctor::Level;
 
-constexpr const char* kPackagedAgentConfig = "/etc/p2p/agent.toml";
+constexpr const char* kPackagedConfigFolder = "/etc/p2p";
 constexpr const char* kUsualMirror = "127.0.0.1:7949";
 // The whole command may take so many times --timeout, and kDoctorSlack, which covers a
 // connect-back and the measurement of fetches.
@@ -399,12 +402,31 @@ Findings adapted_to_pod(Findings findings) {
   return findings;
 }
 
+// Replaces the advice for systemd, if the user runs the services of `p2p init` or `p2p join`.
+Findings adapted_to_user_services(Findings findings) {
+  const auto folder = joined_user_folder();
+  if (!folder) return findings;
+  for (Finding& finding : findings) {
+    const auto is = [&](const char* check, const char* cause) {
+      return finding.check == check && finding.cause == cause;
+    };
+    if (is("agent", "not_running") || is("agent", "stale_socket"))
+      finding.advice = "start it by `" + service_command("agent") + "`";
+    if (is("agent", "older") || is("config", "needs_restart"))
+      finding.advice = "stop the agent, and start it by `" + service_command("agent") + "`";
+    if (is("tracker", "refused") && may_exist(*folder / "tracker.toml"))
+      finding.advice += "; this host's tracker starts by `" + service_command("tracker") + "`";
+  }
+  return findings;
+}
+
 Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorContext& context,
                          const SourceOptions& source) {
   std::string config_file = options.agent.never ? "" : origins().config_file;
+  const auto usual = joined_folder().value_or(kPackagedConfigFolder) / "agent.toml";
   if (config_file.empty() && !options.agent.never && options.agent.socket.empty() &&
-      access(kPackagedAgentConfig, F_OK) == 0)
-    config_file = kPackagedAgentConfig;
+      access(usual.c_str(), F_OK) == 0)
+    config_file = usual;
   CheckedConfig config = check_agent_config(config_file);
   const FoundAgent agent = find_agent(checkup, options, config.config);
   const AgentFacts::State state = agent.facts.state;
@@ -449,7 +471,8 @@ Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorC
   else if (is_alone)
     checkup.add({"fetch", Level::kInfo, "no_agent", "",
                  "fetches are measured only if they go through an agent"});
-  return is_in_pod() ? adapted_to_pod(checkup.finish()) : checkup.finish();
+  return is_in_pod() ? adapted_to_pod(checkup.finish())
+                     : adapted_to_user_services(checkup.finish());
 }
 
 Result<int> run_doctor(const DoctorOptions& options) {

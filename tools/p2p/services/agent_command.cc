@@ -9,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/control.h"
+#include "agent/default_store.h"
 #include "agent/fetch_service.h"
 #include "agent/grant_service.h"
 #include "agent/http.h"
@@ -27,7 +28,6 @@
 #include "os/private_file.h"
 #include "os/rooted.h"
 #include "os/service_notify.h"
-#include "os/state_folder.h"
 #include "release/agent_names.h"
 #include "replica/holder_service.h"
 #include "tools/p2p/commands.h"
@@ -108,7 +108,7 @@ std::string read_idle_time(std::string& text) {
   return "";
 }
 
-Result<std::filesystem::path> store_of(const AgentDaemonOptions& options) {
+Result<std::filesystem::path> store_of(const AgentDaemonOptions& options, Fd& claim) {
   if (!options.store.empty()) {
     // Commands that run in other folders are told of paths in it.
     std::error_code failure;
@@ -118,10 +118,9 @@ Result<std::filesystem::path> store_of(const AgentDaemonOptions& options) {
   }
   if (const char* folder = std::getenv("STATE_DIRECTORY"); folder && *folder == '/')
     return std::filesystem::path(folder) / "store";
-  const auto state = make_state_folder("agent");
-  if (!state)
-    return state.error().reworded(state.error().message + "; choose a folder with --store");
-  return *state / "store";
+  auto store = agent::claim_default_store(claim);
+  if (store) return store;
+  return store.error().reworded(store.error().message + "; choose a folder with --store");
 }
 
 Status make_parent_folders(const std::filesystem::path& path) {
@@ -211,6 +210,7 @@ class AgentDaemon {
   net::Loop& loop_;
   const AgentDaemonOptions& options_;
   std::filesystem::path store_, socket_;
+  Fd store_claim_;
   // In the order in which they start. Each may use those above it until it is destroyed.
   std::unique_ptr<engine::LocalEngine> engine_;
   std::optional<release::NameService> names_;
@@ -227,7 +227,7 @@ Status AgentDaemon::start() {
   P2P_ASSIGN(const HttpAddresses where, parse_http_addresses(options_.http, options_.metrics));
   engine::EngineConfig config;
   config.is_daemon = true;
-  P2P_ASSIGN(store_, store_of(options_));
+  P2P_ASSIGN(store_, store_of(options_, store_claim_));
   config.cache = store_;
   P2P_ASSIGN(config.limits, policy_of(options_));
   P2P_TRY(make_parent_folders(store_));

@@ -1,0 +1,54 @@
+#include "agent/default_store.h"
+
+#include <sys/vfs.h>
+
+#include <algorithm>
+#include <thread>
+
+#include "os/host_name.h"
+#include "os/private_file.h"
+#include "os/state_file.h"
+#include "os/state_folder.h"
+
+namespace p2p::agent {
+namespace {
+
+// An agent that has just taken the lock gets this long to write its host's name.
+constexpr std::chrono::seconds kClaimTime{1};
+
+bool is_on_network(const std::filesystem::path& folder) {
+  // NFS, CephFS, Lustre, GPFS and BeeGFS.
+  constexpr std::array kTypes = {0x6969, 0xc36400, 0xbd00bd0, 0x47504653, 0x19830326};
+  struct statfs status {};
+  return statfs(folder.c_str(), &status) == 0 && std::ranges::count(kTypes, status.f_type) > 0;
+}
+
+}  // namespace
+
+std::filesystem::path host_folder(const std::filesystem::path& state) {
+  return state / "agent" / ("host-" + host_name());
+}
+
+Result<std::filesystem::path> claim_default_store(Fd& claim) {
+  P2P_ASSIGN(const auto folder, make_state_folder("agent"));
+  const std::filesystem::path own = host_folder(folder.parent_path());
+  P2P_ASSIGN(const bool has_own, path_exists(own));
+  if (has_own) return own / "store";
+  auto lock = lock_file(folder / "lock");
+  const bool is_taken = !lock && lock.error().cause == Cause::kInUse;
+  if (is_taken) std::this_thread::sleep_for(kClaimTime);
+  P2P_ASSIGN(const auto user, read_state_file(folder / "host", HOST_NAME_MAX));
+  // Another name alone is no evidence of another host: laptops and containers change theirs.
+  if (user && user != host_name() &&
+      (is_taken || (joined_user_folder() && is_on_network(folder)))) {
+    P2P_TRY(make_folder(own, 0700));
+    return own / "store";
+  }
+  // The store has a lock of its own, so an agent can start without the claim, as on a full disk.
+  if (lock) claim = *std::move(lock);
+  if (claim && user != host_name())
+    (void)write_private_file(folder / "host", host_name(), Replace::kYes);
+  return folder / "store";
+}
+
+}  // namespace p2p::agent
