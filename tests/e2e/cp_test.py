@@ -312,6 +312,7 @@ class Sources(Copies):
             self.cp("model", "web", *deleting, "--except", pattern, code=USAGE)
             self.assertIn("write '/model/own'", self.process.error_text())
         self.cp("model/", "web/", *deleting, "--exclude", "/own")
+        self.cp("model", "web", *deleting, "--exclude", "/own", code=USAGE)
         self.assertTrue(own.exists())
         self.cp("model", "web", *deleting, "--exclude", "/own", "--dry-run")
         self.assertIn("matches nothing", self.process.error_text())
@@ -419,7 +420,7 @@ class Ssh(Copies):
 
     def test_the_flags_of_rsync_are_refused(self):
         for flags in (["-ai", "key"], ["-avP", "22"], ["-i", "config"], ["-P", "model"], ["-o", "model"], ["-J", "model"], ["-F", "model"],
-                      ["-F", "key"], ["-P", "22", "--rsh", "ssh"]):
+                      ["-F", "key"], ["-avh"], ["-a", "-h"], ["-P", "22", "--rsh", "ssh"]):
             self.assertEqual(self.run_p2p("cp", *flags, "model", "a:").wait(), USAGE, flags)
         self.assertFalse((self.folder / "logins").exists())
 

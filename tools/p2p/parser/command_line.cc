@@ -503,6 +503,10 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
   if (!lacks_value && typed.unmatched().empty()) {
     if (!typed.values(*app.find_flag("--help-all")).empty())
       return help_text(chosen, help_columns());
+    // `rsync -avh` copies, so a script that was changed to cp must not succeed without a copy.
+    if (help && chosen.back()->name == "cp" && std::ranges::count(words, "--help") == 0 &&
+        !typed.values(*chosen.back()->find_flag("SOURCE")).empty())
+      return usage_error("-h shows the help, so nothing was copied; omit rsync's -h.");
     if (help) return short_help_text(chosen, help_columns());
   }
   auto config = read_config(typed.values(*app.find_flag("--config")));

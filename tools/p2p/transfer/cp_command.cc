@@ -139,6 +139,8 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
       tree.excludes.push_back(std::move(pattern));
     P2P_ASSIGN(const std::string warning,
                copy::check_pattern_starts(tree.excludes, paths, plan.fetch.path));
+    if (!warning.empty() && !options.dry_run && (options.overwrite || options.placement.deletes))
+      return Error{ErrorCode::kUsage, warning + ", and would protect no file from deletion"};
     if (!warning.empty()) net::log_warn(warning);
   }
   P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(tree.excludes));
