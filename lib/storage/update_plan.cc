@@ -146,6 +146,14 @@ std::vector<std::string> UpdatePlan::notes() const {
   std::vector<std::string> all = surplus_.notes, opened;
   for (std::size_t i = 0; i < entries_.size(); ++i)
     if (opens(i)) opened.push_back(shown_root_ / path_of(i));
+  // A folder's mode also protects the files that only the target has.
+  for (const ContentFolder& folder : folders_)
+    if (struct stat status{}; folder.metadata != nullptr && !folder.path.empty() &&
+                              placement_.restore != Restore::kNothing && !placement_.only_adds &&
+                              lstat((target_ / folder.path).c_str(), &status) == 0 &&
+                              S_ISDIR(status.st_mode) &&
+                              (folder.metadata->mode & ~status.st_mode & S_IXOTH) != 0)
+      opened.push_back(shown_root_ / folder.path);
   if (!opened.empty())
     all.push_back(absl::StrCat(
         opened.front(), opened.size() > 1 ? absl::StrCat(" and ", opened.size() - 1, " more") : "",

@@ -217,6 +217,17 @@ class Habits(Copies):
         self.assertIn("only their group", self.said("model", "a:", "--update"))
         self.assertEqual((self.hosts / "a/model/sub/new").stat().st_gid, 3000)
 
+    def test_opening_a_private_inner_folder_gets_a_warning(self):
+        self.cp("model", "a:")
+        (self.source / "sub").chmod(0o755)
+        (self.hosts / "a/model/sub").chmod(0o700)
+        self.assertIn("sub will be readable by all users", self.said("model", "a:", "--update"))
+
+    def test_a_path_for_each_host_is_refused(self):
+        for destination in ("a:dir,b:dir", "a:,b:", "a:dir,b:/dir"):
+            self.cp("model", destination, code=USAGE)
+        self.cp("model", "a:monday,10:30")
+
     def test_an_existing_top_folder_keeps_its_group_and_is_never_opened(self):
         top = self.hosts / "a/project"
         top.mkdir(parents=True)

@@ -91,6 +91,10 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
 }
 
 Status check_remote_path(const std::string& path) {
+  if (const std::size_t comma = path.rfind(','); comma != path.npos)
+    if (const auto next = copy::split_remote_path(path.substr(comma + 1));
+        next && (next->path.starts_with('/') || path.starts_with(next->path + ",")))
+      return Error{ErrorCode::kUsage, "all hosts go before one path, as in a,b:" + next->path};
   if (!path.starts_with('~') || path == "~" || path.starts_with("~/")) return {};
   return Error{ErrorCode::kUsage, "'" + path + "': only ~/ is expanded; write the whole path"};
 }
