@@ -215,6 +215,8 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
   const bool is_first =
       list.fallback() == nullptr && known.stage != kRolloutComplete &&
       std::ranges::all_of(hosts_, [](const auto& one) { return one.second.report.is_newcomer; });
+  // An outage looks the same, so such evidence ends with its hosts once any other is healthy.
+  bool is_uncompared = plan == nullptr;
   std::vector<std::optional<Duration>> ages[2];  // by HostReport::has_just_joined
   for (const auto& [id, host] : hosts_) {
     using enum HostStanding;
@@ -222,6 +224,7 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
     if (plan != nullptr && !is_canary_of(report, release)) continue;
     HostStanding its = standing(host, release, now);
     if (is_first && its == kFailed) its = kEvidence;
+    is_uncompared &= its != kEvidence || report.was_healthy;
     if (count(plan != nullptr && report.stage != known.stage ? earlier : tally, host, its, release,
               now))
       ages[report.has_just_joined].push_back(its < kSilent ? age_on(release, host, now)
@@ -264,7 +267,8 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
   tally.has_failed |= blocks_queue(tally.evidence + earlier.evidence);
   if (const std::size_t needed = tally.running + (tally.evidence + 1) / 2;
       tally.has_failed && needed > tally.running && needed <= kSureSample)
-    tally.needed = static_cast<std::uint16_t>(needed);
+    tally.needed =
+        is_uncompared && !blocks_queue(tally.evidence) ? 1 : static_cast<std::uint16_t>(needed);
   tally.has_failed |= tally.running < known.needed || release.state == ReleaseState::kFailed;
   tally.evidence += earlier.evidence;
   tally.has_passed &= !tally.has_failed && (plan == nullptr || tally.may_go_on());

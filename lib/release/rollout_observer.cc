@@ -100,7 +100,7 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
   if (progress.outcome == Outcome::kFailed && tally.has_failed) {
     progress.release.apply(ReleaseEvent::kFailed);
     // An outage looks the same, so only a rollback ends a release that most hosts have run healthy.
-    if (release_.canary || (release_.state == ReleaseState::kPromoted &&
+    if (release_.canary || (release_.state == ReleaseState::kPromoted && release_.restores == 0 &&
                             fleet_.is_established(list, release_, now) != true))
       progress.unsigned_event = ReleaseEvent::kFailed;
   }

@@ -56,7 +56,11 @@ std::string closing_text(const std::string& name, const RolloutProgress& progres
   else if (ending.code == kRolloutFailed && !progress.failed.empty() &&
            (progress.current > 0 || !progress.failed.front().has_just_joined) &&
            std::ranges::all_of(progress.failed, &HostReport::is_newcomer))
-    absl::StrAppend(&text, ". The failed hosts were not healthy before it either");
+    absl::StrAppend(
+        &text, ". The failed hosts were not healthy before it either",
+        progress.release.restores != 0 || progress.release.state != ReleaseState::kPromoted
+            ? ""
+            : ", so it stays promoted; unless they recover, publish a fix or roll back");
   else if (ending.code == kRolloutFailed && progress.release.restores != 0)
     absl::StrAppend(
         &text, ". It restores an earlier release, so look for an outage; the hosts stay on it");

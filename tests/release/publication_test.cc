@@ -174,6 +174,31 @@ TEST_CASE("a wait does not succeed while a live host has not reacted to the rele
   CHECK(outcome_with(*list.newest(), Time() + 2s) == RolloutProgress::Outcome::kRolledOut);
 }
 
+TEST_CASE("hosts that are replaced during an outage do not keep a release failed") {
+  const ReleaseList list = list_of("pp");
+  const Release& release = *list.newest();
+  const bool was_healthy = GENERATE(false, true);
+  FleetView during, after;
+  for (const std::uint32_t number : {1, 2, 3}) {
+    HostReport host = report_on(release, number, FollowerState::kFailed);
+    host.was_healthy = was_healthy;
+    during.add(host, {});
+  }
+  after.add_outcome({release.attempt(), kFleetStage, during.tally(list, {}).needed});
+  CHECK(after.tally(list, {}).has_failed);
+  after.add(report_on(release, 3, FollowerState::kCurrent), {});
+  CHECK(after.tally(list, {}).has_failed == !was_healthy);
+}
+
+TEST_CASE("a wait does not fail a rollback for good") {
+  ReleaseList list = list_of("pfp");
+  list.releases.back().restores = 1;
+  RolloutObserver observer(list, *list.newest(), {});
+  const auto progress = poll(observer, {report_on(*list.newest(), 1, FollowerState::kFailed)}, {});
+  CHECK(progress.outcome == RolloutProgress::Outcome::kFailed);
+  CHECK_FALSE(progress.unsigned_event);
+}
+
 TEST_CASE("only a rollback ends a release that most hosts run, and have been healthy on") {
   ReleaseList list = list_of("pp");
   list.confirmed_ms = kUnixMs - 1000;
