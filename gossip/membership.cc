@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/take_front.h"
 #include "crypto/digest.h"
 
 namespace p2p::gossip {
@@ -486,11 +487,6 @@ std::vector<const Membership::Member*> Membership::random_contacts(std::size_t c
   return contacts;
 }
 
-std::optional<MembershipAction> Membership::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  MembershipAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<MembershipAction> Membership::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p::gossip

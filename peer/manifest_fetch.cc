@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/take_front.h"
 #include "crypto/digest.h"
 
 namespace p2p::peer {
@@ -137,11 +138,6 @@ void ManifestFetch::on_timeout(Time now) {
   }
 }
 
-std::optional<ManifestAction> ManifestFetch::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  ManifestAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<ManifestAction> ManifestFetch::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p::peer

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/take_front.h"
+
 namespace p2p::peer {
 namespace {
 
@@ -65,11 +67,6 @@ void OriginLeases::revoke() {
     messages_.push_back({helper, Lease{}});
 }
 
-std::optional<SendMessage> OriginLeases::poll_message() {
-  if (messages_.empty()) return std::nullopt;
-  SendMessage first = std::move(messages_.front());
-  messages_.pop_front();
-  return first;
-}
+std::optional<SendMessage> OriginLeases::poll_message() { return take_front(messages_); }
 
 }  // namespace p2p::peer

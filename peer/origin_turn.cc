@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/take_front.h"
+
 namespace p2p::peer {
 namespace {
 
@@ -152,13 +154,6 @@ void OriginTurn::on_timeout(Time now) {
   tell({self_, beat_});
 }
 
-std::optional<TurnAction> OriginTurn::poll_action() {
-  if (next_action_ == actions_.size()) {
-    actions_.clear();
-    next_action_ = 0;
-    return std::nullopt;
-  }
-  return std::move(actions_[next_action_++]);
-}
+std::optional<TurnAction> OriginTurn::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p::peer

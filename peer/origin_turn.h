@@ -12,6 +12,7 @@
 // failed is told by on_failed().
 #pragma once
 
+#include <deque>
 #include <map>
 #include <optional>
 #include <set>
@@ -102,8 +103,7 @@ class OriginTurn {
   bool is_first_ = false;        // this peer was alone, and no peer has been a source since
   Time vacant_;                  // since then, or from then on, there is no source
   Time progress_;
-  std::vector<TurnAction> actions_;
-  std::size_t next_action_ = 0;
+  std::deque<TurnAction> actions_;
 };
 
 }  // namespace p2p::peer

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/take_front.h"
 
 namespace p2p::peer {
 
@@ -191,11 +192,6 @@ void OutlineFetch::on_timeout(Time now) {
   if (!asked_ && now >= hope_until_) give_up();
 }
 
-std::optional<OutlineAction> OutlineFetch::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  OutlineAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<OutlineAction> OutlineFetch::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p::peer

@@ -5,6 +5,7 @@
 
 #include "base/backoff.h"
 #include "base/private_address.h"
+#include "base/take_front.h"
 
 namespace p2p::peer {
 namespace {
@@ -619,11 +620,6 @@ void PeerBook::on_timeout(Time now) {
   dial(now);
 }
 
-std::optional<PeerBookAction> PeerBook::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  PeerBookAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<PeerBookAction> PeerBook::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p::peer

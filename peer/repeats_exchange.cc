@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/take_front.h"
+
 namespace p2p::peer {
 
 Duration repeats_timeout(std::size_t files) {
@@ -108,11 +110,6 @@ void RepeatsExchange::ask_next(Time now) {
   actions_.emplace_back(SendMessage{best->first, RepeatsRequest{}});
 }
 
-std::optional<RepeatsAction> RepeatsExchange::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  RepeatsAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<RepeatsAction> RepeatsExchange::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p::peer

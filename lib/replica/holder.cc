@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "base/take_front.h"
 #include "base/units.h"
 
 namespace p2p::replica {
@@ -412,11 +413,7 @@ void Holder::report(const RequestId& id) {
 }
 
 std::optional<HolderAction> Holder::poll_action() {
-  if (!actions_.empty()) {
-    HolderAction action = std::move(actions_.front());
-    actions_.pop_front();
-    return action;
-  }
+  if (!actions_.empty()) return take_front(actions_);
   if (auto start = next_start()) return *std::move(start);
   if (!unchecked_.empty() && checking_.size() < kChecksAtOnce)
     return start_of(slots_.at(*checking_.insert(unchecked_.extract(unchecked_.begin())).position));

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/counted.h"
+#include "base/take_front.h"
 #include "crypto/rendezvous.h"
 #include "replica/targets.h"
 
@@ -109,11 +110,7 @@ std::optional<Message> Planner::poll(SessionId id) {
   const auto found = sessions_.find(id);
   if (found == sessions_.end()) return std::nullopt;
   Session& session = found->second;
-  if (!session.replies.empty()) {
-    Message reply = std::move(session.replies.front());
-    session.replies.pop_front();
-    return reply;
-  }
+  if (!session.replies.empty()) return take_front(session.replies);
   if (!session.host) return std::nullopt;
   if (std::exchange(session.owes_pong, false)) return pong_for(*session.host);
   std::set<RequestId>& outbox = ledger_.hosts.at(*session.host).outbox;
