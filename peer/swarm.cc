@@ -428,11 +428,8 @@ bool Swarm::is_busy_with(ConnectionId connection, Time now) const {
 
 SwarmStats Swarm::stats() const {
   SwarmStats stats = parts_->state.stats;
-  for (const auto& neighbour : parts_->state.neighbours.all()) {
-    if (neighbour->use != ConnectionUse::kFirst) continue;
-    ++stats.neighbours;
-    stats.complete_neighbours += neighbour->ready && neighbour->have.all();
-  }
+  for (const auto& neighbour : parts_->state.neighbours.all())
+    stats.neighbours += neighbour->use == ConnectionUse::kFirst;
   return stats;
 }
 

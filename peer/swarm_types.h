@@ -105,7 +105,6 @@ struct SwarmStats {
   std::uint32_t corrupt_chunks = 0;
   std::uint32_t misfit_chunks = 0;  // put together with what was known of them, in vain
   std::uint32_t neighbours = 0;
-  std::uint32_t complete_neighbours = 0;
 };
 
 // Up to this many seeders may choose the chunks that they send.

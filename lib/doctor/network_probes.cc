@@ -257,7 +257,6 @@ Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Key
   std::string problem;
   node::SessionHandlers handlers;
   handlers.on_manifest = [&](Bytes received) { encoded = std::move(received); };
-  handlers.on_completed = [] {};
   handlers.on_store_failed = [&](const Error&) { facts.has_chunk = true; };
   handlers.on_source_failed = [](const Error&) {};
   handlers.on_problem = [&](const std::string& who, peer::Problem kind, ChunkIndex chunk) {

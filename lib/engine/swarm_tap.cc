@@ -143,11 +143,7 @@ SwarmTap::SwarmTap(Context& context, ObjectTable table, std::string topic,
   node::SessionConfig config = network.session_config(record);
   config.keeps_chunks = false;
   node::SessionHandlers handlers;
-  handlers.on_manifest = [](const Bytes&) {};
-  handlers.on_completed = [] {};
-  handlers.on_store_failed = handlers.on_source_failed = [](const Error&) {};
-  handlers.on_problem = [](const std::string&, peer::Problem, ChunkIndex) {};
-  handlers.on_turn = [](bool) {};
+  handlers.on_source_failed = [](const Error&) {};
   swarm_ = &network.node().host(std::move(config), std::move(handlers));
 
   const auto manifest = std::make_shared<const Manifest>(blob_manifest(table_.bytes));

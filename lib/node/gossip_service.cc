@@ -296,7 +296,6 @@ void GossipService::on_datagram(const Endpoint& from, MutableBytes datagram) {
 }
 
 void GossipService::note_refusal(const Endpoint& from, DatagramRefusal why) {
-  ++refusals_[static_cast<std::size_t>(why)];
   if (from == last_sender_ && net::Loop::now() < last_opened_at_ + kCopiesWithin) return;
   if (why != DatagramRefusal::kUnknownKey || std::exchange(warned_of_key_, true)) return;
   net::log_warn(absl::StrCat(

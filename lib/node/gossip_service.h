@@ -90,8 +90,6 @@ class GossipService {
   const gossip::Membership& membership() const { return *membership_; }
   Endpoint local() const { return socket_.local(); }
   const net::UdpCounts& counts() const { return socket_.counts(); }
-  // Datagrams that did not open, by DatagramRefusal.
-  const std::array<std::uint64_t, kDatagramRefusals>& refusals() const { return refusals_; }
 
  private:
   void on_datagram(const Endpoint& from, MutableBytes datagram);
@@ -134,7 +132,6 @@ class GossipService {
   Endpoint last_sender_;     // of the last datagram that opened
   Time last_opened_at_ = Time::min();
   Time renewed_at_ = Time::min(), hurried_at_ = Time::min();
-  std::array<std::uint64_t, kDatagramRefusals> refusals_{};
   net::Lifetime lifetime_;
 };
 

@@ -62,17 +62,10 @@ Status keep_identity(const std::filesystem::path& file, const MemberState& state
 }  // namespace
 
 std::uint64_t clock_ms() {
-  const auto since_1970 = std::chrono::system_clock::now().time_since_epoch();
-  return static_cast<std::uint64_t>(
-      std::chrono::duration_cast<std::chrono::milliseconds>(since_1970).count());
+  return std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
 }
 
-MemberState passing_member() {
-  MemberState state;
-  state.identity = KeyPair::random();
-  state.epoch = clock_ms();
-  return state;
-}
+MemberState passing_member() { return {KeyPair::random(), clock_ms()}; }
 
 MemberState renewed_member(const std::filesystem::path& identity_file) {
   MemberState state = passing_member();

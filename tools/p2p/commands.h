@@ -19,7 +19,6 @@
 #include "tools/p2p/progress_line.h"
 
 namespace p2p {
-struct Manifest;
 struct PartPatterns;
 struct ScanOptions;
 }  // namespace p2p

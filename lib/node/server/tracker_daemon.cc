@@ -5,13 +5,6 @@
 #include "base/check.h"
 
 namespace p2p::node {
-namespace {
-
-std::vector<Secret> psks_of(const Keyring& keys) {
-  return keys.empty() ? std::vector<Secret>{open_tracker_key()} : keys.secrets();
-}
-
-}  // namespace
 
 void set_address_limits(unsigned handshakes_per_second, net::TransportConfig& transport,
                         tracker::OwnerConfig& owner) {
@@ -39,7 +32,8 @@ TrackerDaemon::TrackerDaemon(net::Loop& loop, TrackerDaemonConfig config)
 
 Result<Endpoint> TrackerDaemon::start() {
   net::TransportConfig transport;
-  transport.accepted_psks = psks_of(config_.cluster_keys);
+  transport.accepted_psks = config_.cluster_keys.empty() ? std::vector{open_tracker_key()}
+                                                         : config_.cluster_keys.secrets();
   transport.max_connections = kMaxTrackerConnections;
   transport.limits_flag = "--handshakes-per-second";
   transport.trades_invites = !config_.cluster_keys.empty();

@@ -33,10 +33,6 @@ class TrackerDaemon {
   TrackerDaemon(net::Loop& loop, TrackerDaemonConfig config);
   // The endpoint it listens on.
   Result<Endpoint> start();
-  // Where it answers HTTP; nothing where that was not asked for.
-  std::optional<Endpoint> http() const {
-    return http_ ? std::optional(http_->local()) : std::nullopt;
-  }
   // From now on holders of these may connect; others are cut off. A closed tracker stays
   // closed and an open one open: neither ring is empty, or both.
   void set_cluster_keys(const Keyring& keys);

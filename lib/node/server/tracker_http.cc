@@ -34,11 +34,9 @@ Result<std::unique_ptr<TrackerHttp>> TrackerHttp::start(net::Loop& loop, Node& n
   http->more_metrics_ = std::move(config.more_metrics);
   if (config.listen) {
     http->api_.emplace(loop, node);
-    auto handler = [raw = http.get()](const http::HttpRequest& request, http::HttpReply reply) {
-      raw->answer(request, std::move(reply));
-    };
+    auto handler = std::bind_front(&TrackerHttp::answer, http.get());
     P2P_ASSIGN(http->server_,
-               http::HttpServer::start(loop, *config.listen, std::move(handler), config.limits));
+               http::HttpServer::start(loop, *config.listen, handler, config.limits));
     net::log_info(absl::StrCat("web page at http://", http->server_->local().to_string(),
                                "/, metrics at /metrics"));
   }

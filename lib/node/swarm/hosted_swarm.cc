@@ -120,7 +120,7 @@ AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<Owne
   AnnounceClient& added = announcers_.emplace_back(
       loop_, owners_, ranked, std::move(config),
       random_.fork("announcer " + std::to_string(announcers_.size())),
-      [this](const std::vector<tracker::PeerRecord>& found) { add_candidates(found); });
+      [this](const std::vector<tracker::PeerRecord>& found) { session_.add_found(found); });
   added.set_on_report([this](bool trusted) { return report(trusted); });
   added.set_on_news([this] { tell_whether_alone(); });
   listing.clients.push_back(&added);
@@ -187,22 +187,6 @@ void HostedSwarm::stop() {
 void HostedSwarm::stop_announcing() {
   announced_at_.reset();
   for (AnnounceClient& announcer : announcers_) announcer.stop();
-}
-
-void HostedSwarm::add_candidates(const std::vector<tracker::PeerRecord>& found) {
-  std::vector<Endpoint> near, far, local, seekers;
-  for (const tracker::PeerRecord& peer : found) {
-    if (peer.local) {
-      local.push_back(peer.endpoint);
-      continue;
-    }
-    (peer.far ? far : near).push_back(peer.endpoint);
-    if (!peer.complete) seekers.push_back(peer.endpoint);
-  }
-  if (!local.empty()) session_.add_local_candidates(local);
-  session_.add_candidates(near, false);
-  session_.add_far_candidates(far);
-  session_.add_seekers(seekers);
 }
 
 Bytes columns_of(const Bitfield& have) {

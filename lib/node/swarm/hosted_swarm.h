@@ -102,7 +102,6 @@ class HostedSwarm {
   AnnounceClient& add_client(Listing& listing, const std::vector<OwnerAddress>& ranked,
                              std::size_t spread);
   Secret owner_psk(const Listing& listing) const;
-  void add_candidates(const std::vector<tracker::PeerRecord>& found);
   void tell_own_table(OwnerService& table);
   tracker::Report report(bool with_name);
 

@@ -7,13 +7,8 @@
 namespace p2p::node {
 
 HostedSwarm& host_offer(Node& node, SessionConfig config, SessionHandlers handlers) {
-  handlers.on_manifest = [](const Bytes&) {};
-  handlers.on_completed = [] {};
-  handlers.on_store_failed = [](const Error&) {};
   if (!handlers.on_source_failed)
     handlers.on_source_failed = [](const Error& why) { net::log_warn(why.message); };
-  handlers.on_turn = [](bool) {};
-  handlers.on_problem = [](const std::string&, peer::Problem, ChunkIndex) {};
   HostedSwarm& swarm = node.host(std::move(config), std::move(handlers));
   swarm.session().set_manifest_known();
   return swarm;

@@ -153,18 +153,24 @@ void SwarmSession::set_priority(peer::Priority priority) {
   if (swarm_) swarm_->set_priority(priority);
 }
 
-void SwarmSession::add_far_candidates(const std::vector<Endpoint>& endpoints) {
-  book_.on_far_candidates(endpoints, net::Loop::now());
+void SwarmSession::add_found(const std::vector<tracker::PeerRecord>& found) {
+  std::vector<Endpoint> near, far, local, seekers;
+  for (const tracker::PeerRecord& peer : found) {
+    if (peer.local) {
+      local.push_back(peer.endpoint);
+      continue;
+    }
+    (peer.far ? far : near).push_back(peer.endpoint);
+    if (!peer.complete) seekers.push_back(peer.endpoint);
+  }
+  if (!local.empty()) {
+    book_.on_local_candidates(local, net::Loop::now());
+    drain();
+  }
+  add_candidates(near, false);
+  book_.on_far_candidates(far, net::Loop::now());
   drain();
-}
-
-void SwarmSession::add_local_candidates(const std::vector<Endpoint>& endpoints) {
-  book_.on_local_candidates(endpoints, net::Loop::now());
-  drain();
-}
-
-void SwarmSession::add_seekers(const std::vector<Endpoint>& endpoints) {
-  book_.on_seekers(endpoints, net::Loop::now());
+  book_.on_seekers(seekers, net::Loop::now());
   drain();
 }
 
@@ -758,9 +764,7 @@ void SwarmSession::say_bye(net::ConnectionId id, peer::Bye bye) {
 
 void SwarmSession::stop() {
   stopped_ = true;
-  std::vector<net::ConnectionId> ids;
-  for (const auto& [id, neighbour] : neighbours_) ids.push_back(id);
-  for (net::ConnectionId id : ids) say_bye(id, {peer::ByeReason::kStopping, ""});
+  for (const auto& [id, neighbour] : neighbours_) say_bye(id, {peer::ByeReason::kStopping, ""});
   for (const auto& [id, endpoint] : dials_) transport_.close(id);
   timer_.arm(kNever);
 }

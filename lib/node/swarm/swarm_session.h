@@ -23,6 +23,7 @@
 #include "peer/peer_book.h"
 #include "peer/repeats_exchange.h"
 #include "peer/swarm.h"
+#include "tracker/messages.h"
 
 namespace p2p::node {
 
@@ -61,19 +62,20 @@ struct PeerSample {
 struct SessionHandlers {
   // The encoded manifest, checked against the content id and nothing else. Answered by start(),
   // some time.
-  std::function<void(Bytes encoded)> on_manifest;
-  std::function<void()> on_completed;
+  std::function<void(Bytes encoded)> on_manifest = [](const Bytes&) {};
+  std::function<void()> on_completed = [] {};
   // Where not null: a chunk is verified and on disk.
   std::function<void(ChunkIndex)> on_chunk = nullptr;
   // A chunk could not be written: the fetch cannot go on.
-  std::function<void(const Error&)> on_store_failed;
+  std::function<void(const Error&)> on_store_failed = [](const Error&) {};
   // `who` is the other side's address.
-  std::function<void(const std::string& who, peer::Problem problem, ChunkIndex chunk)> on_problem;
+  std::function<void(const std::string& who, peer::Problem problem, ChunkIndex chunk)> on_problem =
+      [](const std::string&, peer::Problem, ChunkIndex) {};
   // A source of ours changed under us (kCorrupt), or cannot be read now. Not for each chunk.
   std::function<void(const Error&)> on_source_failed;
   // Of a blob: this host is to read it from its origin from now on; or no more. What it reads is
   // told by on_chunk_read().
-  std::function<void(bool reads)> on_turn = nullptr;
+  std::function<void(bool reads)> on_turn = [](bool) {};
   // Where not null: a neighbour that lacked something has all of it now, or is gone before that.
   std::function<void(const Fetcher&, bool complete)> on_fetcher_gone = nullptr;
   // This optional handler runs when the owners know no other peer of a blob.
@@ -117,10 +119,8 @@ class SwarmSession {
   void set_limits(const net::BandwidthLimits& limits);
   // For reads from its origin.
   const std::shared_ptr<net::Bandwidth>& bandwidth() const { return bandwidth_; }
-  void add_far_candidates(const std::vector<Endpoint>& endpoints);
-  void add_local_candidates(const std::vector<Endpoint>& endpoints);
-  // Of owners: peers that lack chunks. They count while this side is complete.
-  void add_seekers(const std::vector<Endpoint>& endpoints);
+  // Peers that a tracker or member has listed. Incomplete ones are also seekers: see PeerBook.
+  void add_found(const std::vector<tracker::PeerRecord>& found);
   // `wanted`: see Swarm().
   void start(std::shared_ptr<const net::ContentIo> io, Bitfield have, Bitfield wanted = {});
   // As Swarm::drop_chunks().

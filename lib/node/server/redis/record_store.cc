@@ -71,16 +71,13 @@ void RecordStore::read_more() {
   while (being_read_ < kMaxRecordsRead && !to_read_.empty()) {
     const SwarmId name = to_read_.pop();
     ++being_read_;
-    commands_->call({"HSCAN", key_of(name), "0"},
-                    [this, name](const redisReply& reply) { on_read(name, reply); });
+    commands_->call({"HSCAN", key_of(name), "0"}, [this, name](const redisReply& reply) {
+      --being_read_;
+      tell(name, word_in(reply));
+      if (commands_) read_more();
+    });
   }
   commands_->flush();
-}
-
-void RecordStore::on_read(const SwarmId& name, const redisReply& reply) {
-  --being_read_;
-  tell(name, word_in(reply));
-  if (commands_) read_more();
 }
 
 void RecordStore::write(const SwarmId& name, ByteView signed_record) {

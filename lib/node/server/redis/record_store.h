@@ -40,7 +40,6 @@ class RecordStore {
  private:
   void read_all();
   void read_more();
-  void on_read(const SwarmId& name, const redisReply& reply);
   void tell(const SwarmId& name, std::string_view signed_record);
 
   tracker::Owner& owner_;

@@ -59,7 +59,9 @@ RedisStore::~RedisStore() { disconnect(); }
 void RedisStore::connect() {
   const auto open = [this](RedisConnection::OnReply on_message) {
     RedisConnection::Handlers handlers;
-    handlers.on_ready = [this] { on_ready(); };
+    handlers.on_ready = [this] {
+      if (commands_->ready() && news_->ready()) ask_time();
+    };
     handlers.on_message = std::move(on_message);
     handlers.on_lost = [this](const Error& why) { on_lost(why); };
     return std::make_shared<RedisConnection>(loop_, address_, std::move(handlers));
@@ -68,10 +70,6 @@ void RedisStore::connect() {
   news_ = open([this](const redisReply& reply) { on_news(reply); });
   commands_->start(attempts_);
   news_->start(attempts_++);
-}
-
-void RedisStore::on_ready() {
-  if (commands_->ready() && news_->ready()) ask_time();
 }
 
 // A connection that hangs without a word is found out, and the clocks do not drift apart.
@@ -245,7 +243,9 @@ void RedisStore::write_hash(const SwarmId& swarm, const Changes& changes, bool o
     // Its grace may have passed while the server was away.
     if (put && put->expires > net::Loop::now()) {
       if (of_sites && !put->peer.site) continue;
-      news.push_back(record_of(*put, of_sites));
+      tracker::StoreRecord record{writer_, put->swarm, put->peer, unix_ms(put->expires)};
+      if (!of_sites) record.peer.site.reset();
+      news.push_back(encode(record));
       kept.push_back(text_of(peer.view()));
       kept.push_back(text_of(news.back()));
     } else {
@@ -273,12 +273,6 @@ void RedisStore::on_written(const SwarmId& swarm, const redisReply& reply) {
                                key_of(swarm), "): ", shown(reply)));
   }
   if (held_up_ && commands_->unanswered() < kMaxUnansweredCommands / 2) write_changes();
-}
-
-Bytes RedisStore::record_of(const tracker::StorePut& put, bool with_site) const {
-  tracker::StoreRecord record{writer_, put.swarm, put.peer, unix_ms(put.expires)};
-  if (!with_site) record.peer.site.reset();
-  return encode(record);
 }
 
 // ---- reading ----

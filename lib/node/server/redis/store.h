@@ -95,7 +95,6 @@ class RedisStore {
   };
 
   void connect();
-  void on_ready();
   void on_check();
   void ask_time();
   void on_time(const redisReply& reply);
@@ -110,7 +109,6 @@ class RedisStore {
   void write_swarm(const SwarmId& swarm, const Changes& changes);
   void write_hash(const SwarmId& swarm, const Changes& changes, bool of_sites);
   void on_written(const SwarmId& swarm, const redisReply& reply);
-  Bytes record_of(const tracker::StorePut& put, bool with_site) const;
 
   void on_tick();
   void read_more();
