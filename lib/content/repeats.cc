@@ -134,11 +134,9 @@ std::vector<std::uint32_t> first_copies(const Manifest& manifest, const RepeatLi
 }
 
 std::vector<std::uint64_t> entry_offsets(const Manifest& manifest) {
-  std::vector<std::uint64_t> offsets;
-  offsets.reserve(manifest.entries.size());
-  std::uint64_t offset = 0;
-  for (const Entry& entry : manifest.entries)
-    offsets.push_back(std::exchange(offset, offset + entry.size_bytes));
+  std::vector<std::uint64_t> offsets{0};
+  offsets.reserve(manifest.entries.size() + 1);
+  for (const Entry& entry : manifest.entries) offsets.push_back(offsets.back() + entry.size_bytes);
   return offsets;
 }
 

@@ -36,7 +36,7 @@ RepeatList find_repeats(const Manifest& manifest, const ChunkReader& reader,
 // that the manifest contradicts.
 std::vector<std::uint32_t> first_copies(const Manifest& manifest, const RepeatList& list);
 
-// The offset of each entry in the content.
+// The offset of each entry in the content, followed by the size of the content.
 std::vector<std::uint64_t> entry_offsets(const Manifest& manifest);
 
 // An estimate of the repeats, from the file sizes alone.

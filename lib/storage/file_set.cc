@@ -666,13 +666,10 @@ Result<bool> FileSet::Impl::trim_file(int folder, std::size_t index, const Bitfi
         chunk <= last ? layout.offset_of(chunk) - file.start : file.size + layout.chunk_bytes;
     if (!opened.fd) opened = try_open(folder, index, false);
     if (!opened.fd) return open_error(shown_path(index), opened.error_number);
-    while (fallocate(opened.fd.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                     static_cast<off_t>(from), static_cast<off_t>(to - from)) != 0) {
-      // Splitting an extent can itself need space.
-      if (errno == EOPNOTSUPP || errno == ENOSYS || errno == ENOSPC || errno == EDQUOT)
-        return false;
-      if (errno != EINTR) return system_error("punch a hole in", shown_path(index), errno);
-    }
+    const int why = punch_hole(opened.fd.get(), from, to - from);
+    // Splitting an extent can itself need space.
+    if (why == EOPNOTSUPP || why == ENOSYS || why == ENOSPC || why == EDQUOT) return false;
+    if (why != 0) return system_error("punch a hole in", shown_path(index), why);
   }
   return true;
 }

@@ -36,13 +36,6 @@ bool reaches(int fd, std::uint64_t end) {
   return fstat(fd, &status) == 0 && static_cast<std::uint64_t>(status.st_size) >= end;
 }
 
-int punch_hole(int fd, std::uint64_t offset, std::uint64_t bytes) {
-  while (fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(offset),
-                   static_cast<off_t>(bytes)) != 0)
-    if (errno != EINTR) return errno;
-  return 0;
-}
-
 // An earlier run may have left other bytes there.
 int clear_range(int fd, std::uint64_t offset, std::uint64_t bytes) {
   if (!has_data_in(fd, offset, bytes) || punch_hole(fd, offset, bytes) == 0) return 0;
@@ -50,6 +43,13 @@ int clear_range(int fd, std::uint64_t offset, std::uint64_t bytes) {
 }
 
 }  // namespace
+
+int punch_hole(int fd, std::uint64_t offset, std::uint64_t bytes) {
+  while (fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(offset),
+                   static_cast<off_t>(bytes)) != 0)
+    if (errno != EINTR) return errno;
+  return 0;
+}
 
 bool is_hole_at(int fd, std::uint64_t offset, std::uint64_t bytes) {
   return !has_data_in(fd, offset, bytes) && reaches(fd, offset + bytes);

@@ -25,5 +25,7 @@ int try_allocate(int fd, std::uint64_t size_bytes);
 
 // Makes a new, synced file with the same bytes: a clone if possible, else a sparse copy.
 int try_copy_file(const Opened& file, int folder, const char* name, mode_t mode);
+// Keeps the size of the file. Returns 0 or an errno.
+int punch_hole(int fd, std::uint64_t offset, std::uint64_t bytes);
 
 }  // namespace p2p

@@ -9,6 +9,7 @@
 #include <unordered_map>
 
 #include "content/hash_chunks.h"
+#include "content/repeats.h"
 #include "content/verified_chunks.h"
 #include "content/zeros.h"
 #include "crypto/digest.h"
@@ -26,13 +27,6 @@ constexpr std::size_t kMaxCandidates = 256;
 constexpr std::size_t kMaxChecksumTries = 2;
 // A thread takes this many chunks in a row, so that it reads each chunk of a source once.
 constexpr ChunkIndex kSharedRunChunks = 32;
-
-// By entry, and then the total.
-std::vector<std::uint64_t> entry_starts(const Manifest& manifest) {
-  std::vector<std::uint64_t> starts{0};
-  for (const Entry& entry : manifest.entries) starts.push_back(starts.back() + entry.size_bytes);
-  return starts;
-}
 
 std::string stored_path(const Entry& entry, const std::string& data) {
   return entry.path.empty() ? data : data + "/" + entry.path;
@@ -180,7 +174,7 @@ class FileSharer {
     if (!opened_.contains(&source)) {
       auto files = FileSet::open(source.manifest, source.data, FileSet::Mode::kRead);
       if (!files) return false;
-      opened_[&source] = {*std::move(files), entry_starts(*source.manifest)};
+      opened_[&source] = {*std::move(files), entry_offsets(*source.manifest)};
     }
     matches_[entry].from = candidate;
     matches_[entry].stamp = stamp_of(file.status);
@@ -327,7 +321,7 @@ class FileSharer {
   const std::vector<Entry>& entries_ = job_.manifest->entries;
   const Layout layout_ = job_.manifest->layout();
   const std::uint64_t chunk_bytes_ = layout_.chunk_bytes;
-  const std::vector<std::uint64_t> starts_ = entry_starts(*job_.manifest);
+  const std::vector<std::uint64_t> starts_ = entry_offsets(*job_.manifest);
   const std::vector<bool> is_private_ = private_entries(*job_.manifest);
   std::vector<Match> matches_ = std::vector<Match>(entries_.size());
   std::map<const FileSource*, OpenSource> opened_;
@@ -338,7 +332,7 @@ class FileSharer {
 
 std::shared_ptr<const ReusePlan> SharedFiles::plan(const Manifest& manifest,
                                                    std::shared_ptr<const ChunkReader> store) const {
-  const std::vector<std::uint64_t> starts = entry_starts(manifest);
+  const std::vector<std::uint64_t> starts = entry_offsets(manifest);
   std::vector<ReusePlan::Known> known;
   for (std::size_t i = 0; i < index.size(); ++i)
     if (index[i].stamp != 0)
@@ -369,7 +363,7 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
     index->push_back({.key = (*objects.ids)[i].key});
   }
   const Layout layout = manifest->layout();
-  const std::vector<std::uint64_t> starts = entry_starts(*manifest);
+  const std::vector<std::uint64_t> starts = entry_offsets(*manifest);
   const auto matches = [&](const ChunkReader& reader, std::size_t entry) {
     const auto read = [&](std::uint64_t at, MutableBytes out) {
       return read_run(layout, reader, starts[entry] + at, out).has_value();
@@ -404,7 +398,7 @@ Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolde
 }
 
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>& stamps) {
-  const std::vector<std::uint64_t> starts = entry_starts(manifest);
+  const std::vector<std::uint64_t> starts = entry_offsets(manifest);
   const Bitfield zeros = zero_chunks(manifest);
   FileIndex index(manifest.entries.size());
   for (std::size_t i = 0, file = 0; i < index.size() && file < stamps.size(); ++i) {

@@ -61,8 +61,7 @@ class Store::Impl::Copier {
     from_ = open_folder(folder);
     if (!from_) return damaged(folder);
     const Manifest& manifest = *impl_.manifest;
-    const Bitfield chunks =
-        impl_.part ? impl_.part->chunks(manifest) : Bitfield(manifest.layout().chunk_count(), true);
+    const Bitfield chunks = Part{impl_.chosen_entries()}.chunks(manifest);
     const auto is_hashed = [&](std::uint64_t offset) {
       return chunks.test(static_cast<ChunkIndex>(offset / manifest.chunk_bytes));
     };

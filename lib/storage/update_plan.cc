@@ -136,9 +136,8 @@ Status UpdatePlan::review_surplus() {
 }
 
 bool UpdatePlan::opens(std::size_t entry) const {
-  return manifest_->archive && placement_.restore != Restore::kNothing && !placement_.only_adds &&
-         part_.chosen[entry] && S_ISREG(found(entry).st_mode) &&
-         manifest_->entries[entry].is_file() &&
+  return restores_ && !placement_.only_adds && part_.chosen[entry] &&
+         S_ISREG(found(entry).st_mode) && manifest_->entries[entry].is_file() &&
          (manifest_->archive->entries[entry].mode & ~found(entry).st_mode & S_IROTH) != 0;
 }
 

@@ -16,6 +16,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/substitute.h"
+#include "base/counted.h"
 #include "content/name_pattern.h"
 #include "content/path_rules.h"
 #include "os/rooted.h"
@@ -109,8 +110,8 @@ std::vector<std::string> WalkReport::notes() const {
     if (count > examples.size())
       absl::StrAppend(&listed, " and ", count - examples.size(), " more");
     const NoteWording& wording = kNoteWordings[topic];
-    notes.push_back(absl::Substitute(
-        wording.text, absl::StrCat(count, " ", count == 1 ? wording.one : wording.many), listed));
+    notes.push_back(
+        absl::Substitute(wording.text, counted(count, wording.one, wording.many), listed));
   }
   return notes;
 }
@@ -436,8 +437,7 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
 Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions& options) {
   std::vector<fs::path> real;
   for (const fs::path& path : paths) {
-    P2P_ASSIGN(fs::path one, real_path(path));
-    real.push_back(std::move(one));
+    P2P_ASSIGN(real.emplace_back(), real_path(path));
   }
   Walked walked;
   const bool single = paths.size() == 1;

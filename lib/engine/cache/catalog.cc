@@ -88,21 +88,16 @@ Status set_folder_access(const fs::path& folder, ByteView encoded_manifest) {
   return {};
 }
 
-std::string_view text_of(ByteView bytes) {
-  return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
-}
-
 }  // namespace
 
 std::uint64_t disk_bytes_of(const fs::path& tree) {
-  constexpr std::uint64_t kBlockBytes = 512;  // of st_blocks, whatever those of the disk have
   std::uint64_t bytes = 0;
   std::error_code failure;
   for (fs::recursive_directory_iterator each(tree, failure), end; !failure && each != end;
        each.increment(failure)) {
     struct stat status {};
     if (lstat(each->path().c_str(), &status) == 0 && S_ISREG(status.st_mode))
-      bytes += static_cast<std::uint64_t>(status.st_blocks) * kBlockBytes;
+      bytes += static_cast<std::uint64_t>(status.st_blocks) * S_BLKSIZE;
   }
   return bytes;
 }
@@ -206,9 +201,8 @@ Status Catalog::make_place(const ContentId& content) const {
 }
 
 Status Catalog::save(const EntryRecord& record) const {
-  const fs::path folder = folder_of(record.content);
   P2P_TRY(make_place(record.content));
-  return write_private_file(folder / kRecord, encode_record(record), Replace::kYes);
+  return write_file_atomically(folder_of(record.content) / kRecord, encode_record(record));
 }
 
 fs::path Catalog::manifest_path(const ContentId& content) const {
@@ -219,7 +213,7 @@ Status Catalog::save_manifest(const ContentId& content, ByteView encoded) const 
   const fs::path path = manifest_path(content);
   P2P_TRY(make_place(content));
   P2P_TRY(set_folder_access(folder_of(content), encoded));
-  P2P_TRY(write_private_file(path, std::string(text_of(encoded)), Replace::kYes));
+  P2P_TRY(write_file_atomically(path, text_of(encoded)));
   // Who may read the store may take contents out of it, and needs it for that.
   if (chmod(path.c_str(), 0644) != 0) return system_error("set the mode of", path, errno);
   return {};
@@ -243,8 +237,7 @@ Result<Held> Catalog::load_manifest(const EntryRecord& record) const {
 }
 
 Status Catalog::save_proofs(const ContentId& content, const ChunkProofs& proofs) const {
-  return write_private_file(path_in(folder_, content, kProofs),
-                            std::string(text_of(proofs.encode())), Replace::kYes);
+  return write_file_atomically(path_in(folder_, content, kProofs), text_of(proofs.encode()));
 }
 
 // `manifest_id` is that of the content, unless this is a blob.
@@ -314,16 +307,15 @@ std::shared_ptr<const FileIndex> Catalog::update_index(const EntryRecord& record
       index[i].key = (*old)[i].key;
   // It only saves downloads, and its checksum reveals the damage of a crash.
   if (!old || *old != index)
-    (void)write_file_atomically(
-        path_in(folder_, record.content, kIndex),
-        p2p::text_of(encode_file_index(index, subject_of_index(record).view())), {.sync = false});
+    (void)write_file_atomically(path_in(folder_, record.content, kIndex),
+                                text_of(encode_file_index(index, subject_of_index(record).view())),
+                                {.sync = false});
   return std::make_shared<const FileIndex>(std::move(index));
 }
 
 Status Catalog::save_hashes(const ContentId& content, const HashRecord& record) const {
   const Bytes bytes = encode_hash_record(record, key_of(content));
-  return write_private_file(path_in(folder_, content, kFiles), std::string(text_of(bytes)),
-                            Replace::kYes);
+  return write_file_atomically(path_in(folder_, content, kFiles), text_of(bytes));
 }
 
 Result<HashRecord> Catalog::load_hashes(const ContentId& content) const {
@@ -342,8 +334,7 @@ bool Catalog::distrust(const ContentId& content, const Suspects& suspects) const
 
 Result<std::unique_ptr<FileSet>> Catalog::open_files(
     const EntryRecord& record, std::shared_ptr<const Manifest> manifest) const {
-  const auto files = std::count_if(manifest->entries.begin(), manifest->entries.end(),
-                                   [](const auto& each) { return each.is_file(); });
+  const auto files = std::ranges::count_if(manifest->entries, &p2p::Entry::is_file);
   P2P_ASSIGN(auto opened, FileSet::open(std::move(manifest), data_of(record),
                                         read_mode(record.tree()), record.parts()));
   if (record.target() != nullptr) opened->keep_no_descriptors();
