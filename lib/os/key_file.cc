@@ -21,18 +21,13 @@ namespace {
 
 // One byte more than a key file may have, if there are so many.
 Result<std::string> read_text(const std::filesystem::path& path) {
-  std::ifstream file(path, std::ios::binary);
-  if (!file && is_key_text(path.native())) return Error{ErrorCode::kUsage, kKeyInsteadOfPath};
-  std::string text(kMaxKeyFileBytes + 1, '\0');
-  if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
-  if (!file.is_open() || file.bad() || (file.fail() && !file.eof()))
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("cannot read ", path.string(), ": ", std::strerror(errno),
-                              "; copy the cluster's key file to this host, or create one for a new "
-                              "cluster with `p2p keygen -o FILE`"),
-                 cause_of_errno(errno)};
-  text.resize(static_cast<std::size_t>(file.gcount()));
-  auto plain = plain_text(text);
+  const auto text = read_file_start(path, kMaxKeyFileBytes + 1);
+  if (!text && is_key_text(path.native())) return Error{ErrorCode::kUsage, kKeyInsteadOfPath};
+  if (!text)
+    return text.error().reworded(text.error().message +
+                                 "; copy the cluster's key file to this host, or create one for a "
+                                 "new cluster with `p2p keygen -o FILE`");
+  auto plain = plain_text(*text);
   if (!plain)
     return Error{ErrorCode::kUsage,
                  absl::StrCat("cannot read ", path.string(), ": ", plain.error().message)};

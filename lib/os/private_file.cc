@@ -8,6 +8,8 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstring>
+#include <fstream>
 #include <utility>
 
 #include "os/atomic_file.h"
@@ -47,6 +49,17 @@ Result<std::string> read_whole_file(const std::filesystem::path& path, std::uint
     if (held > max_bytes) return Error{ErrorCode::kMalformed, path.string() + " is too large"};
     if (count == 0) return text;
   }
+}
+
+Result<std::string> read_file_start(const std::string& path, std::size_t bytes) {
+  std::string text(bytes, '\0');
+  std::ifstream file(path, std::ios::binary);
+  if (file) file.read(text.data(), std::ssize(text));
+  if (!file.is_open() || file.bad())
+    return Error{ErrorCode::kUsage, "cannot read " + path + ": " + std::strerror(errno),
+                 cause_of_errno(errno)};
+  text.resize(static_cast<std::size_t>(file.gcount()));
+  return text;
 }
 
 Status make_folder(const std::filesystem::path& path, mode_t mode) {

@@ -23,6 +23,9 @@ Status write_private_file(const std::filesystem::path& path, const std::string& 
 
 // All of a file. Errors: kIo, kMalformed where it has more than `max_bytes`.
 Result<std::string> read_whole_file(const std::filesystem::path& path, std::uint64_t max_bytes);
+// Up to `bytes` from the start of a file that the user has named, which may be a pipe. Fails with
+// kUsage.
+Result<std::string> read_file_start(const std::string& path, std::size_t bytes);
 
 // Makes the folder where it is missing, and syncs its parent, which must exist.
 Status make_folder(const std::filesystem::path& path, mode_t mode);

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "content/name_pattern.h"
 #include "net/log.h"
+#include "os/private_file.h"
 #include "tools/p2p/flag_warnings.h"
 
 namespace p2p::cli {
@@ -44,15 +45,8 @@ void warn_of_patterns_with_root(const std::vector<std::string>& patterns, const 
 
 Result<std::string> read_flag_file(const char* flag, const std::string& path,
                                    std::size_t max_bytes) {
-  std::string text(max_bytes + 1, '\0');
-  std::ifstream file(path, std::ios::binary);
-  if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
-  if (!file.is_open() || file.bad())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(flag, ": cannot read ", path, ": ", std::strerror(errno)),
-                 cause_of_errno(errno)};
-  text.resize(static_cast<std::size_t>(file.gcount()));
-  return text;
+  const auto text = read_file_start(path, max_bytes + 1);
+  return text ? text : text.error().prefixed(absl::StrCat(flag, ": "));
 }
 
 void add_selection_flags(CommandSpec& command, TreeFlags& flags) {

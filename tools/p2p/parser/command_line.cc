@@ -23,6 +23,7 @@
 #include "base/redact.h"
 #include "content/pasted_link.h"
 #include "crypto/keyring.h"
+#include "os/private_file.h"
 #include "os/rooted.h"
 #include "tools/p2p/parser/config_text.h"
 #include "tools/p2p/parser/help_text.h"
@@ -156,20 +157,9 @@ struct ConfigFile {
 };
 
 Result<std::string> read_file(const std::string& path, const std::string& named_by) {
-  std::error_code ignored;
-  errno = 0;
-  std::ifstream file(path, std::ios::binary);
-  std::string text(kMaxConfigBytes + 1, '\0');
-  if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
-  const int failure = std::filesystem::is_directory(path, ignored) ? EISDIR : errno;
-  // A file that is read in part would leave out what stands further down: a tracker's key.
-  if (!file.is_open() || file.bad() || (file.fail() && !file.eof()) || failure == EISDIR)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(named_by, ": cannot read ", path, ": ",
-                              failure == 0 ? "cannot open the file" : std::strerror(failure)),
-                 cause_of_errno(failure)};
-  text.resize(static_cast<std::size_t>(file.gcount()));
-  if (text.size() > kMaxConfigBytes)
+  auto text = read_file_start(path, kMaxConfigBytes + 1);
+  if (!text) return text.error().prefixed(named_by + ": ");
+  if (text->size() > kMaxConfigBytes)
     return usage_error(
         absl::StrCat(named_by, ": the file is larger than ", kMaxConfigBytes, " bytes: ", path));
   return text;
