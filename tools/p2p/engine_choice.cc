@@ -81,10 +81,9 @@ void check_agent(Job& job, AgentUse use) {
   if ((use == AgentUse::kIfCompatible || job.may_bypass_agent) &&
       !agent::AgentEngine::supports(*job.agent, job.request))
     return job.bypass_agent("it is too old for this request");
-  const auto settings = job.agent->status().settings.value_or(std::vector<std::string>());
   const auto* const link = std::get_if<Link>(&job.request.source);
   if (job.may_bypass_agent && link != nullptr && link->secret && link->trackers.empty() &&
-      !link->members.empty() && std::ranges::count(settings, "gossip") == 0)
+      !link->members.empty() && !job.agent->status().has_setting("gossip"))
     job.bypass_agent("it is not a member of the link's gossip cluster");
 }
 

@@ -16,13 +16,10 @@
 #include "release/name_link.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
 namespace {
-
-bool is_among(std::string_view word, std::initializer_list<std::string_view> words) {
-  return std::find(words.begin(), words.end(), word) != words.end();
-}
 
 std::string no_effect_text(const std::string& flag, const std::string& reason) {
   return absl::StrCat(flag, " has no effect ", reason);
@@ -33,31 +30,31 @@ std::string why_ineffective(const std::string& command, const std::string& flag,
                             const GivenFlags& given) {
   const auto has = [&](const char* other) { return !given(other).empty(); };
   if (flag == "--verbose" && has("--quiet")) return "with --quiet";
-  if (is_among(flag, {"--verbose", "--quiet", "--config", "--log-format", "--json"})) return "";
+  if (is_one_of(flag, {"--verbose", "--quiet", "--config", "--log-format", "--json"})) return "";
   if (flag == "--agent" && has("--no-agent")) return "with --no-agent";
   if (command == "publish") {
-    if (is_among(flag, {"--canary", "--bake-time", "--max-unavailable", "--note"}) &&
+    if (is_one_of(flag, {"--canary", "--bake-time", "--max-unavailable", "--note"}) &&
         has("--confirm"))
       return "with --confirm, which adds no release";
     if (flag == "--bake-time" && !has("--canary"))
       return "without --canary: all hosts get the release at once";
     if ((!has("PATH") || has("--rollback") || has("--promote")) &&
         (flag.ends_with("-limit") ||
-         is_among(flag, {"--chunk-size", "--rehash", "--listen", "--advertise", "--gossip",
-                         "--zone", "--threads"})))
+         is_one_of(flag, {"--chunk-size", "--rehash", "--listen", "--advertise", "--gossip",
+                          "--zone", "--threads"})))
       return "without a PATH to seed";
   } else if (command == "fetch") {
     if (flag == "--linger" && has("--detach")) return "with --detach";
-    if (is_among(flag, {"--overwrite", "--copy"}) &&
+    if (is_one_of(flag, {"--overwrite", "--copy"}) &&
         (has("--detach") || has("--store-only") || given("--output") == "-"))
       return "when nothing is written to a path";
   } else if (command == "deploy") {
     // release.sh passes --keep to a rollback too.
     const std::string action = given("ACTION");
-    if (action != "release" && !(action == "rollback" && is_among(flag, {"--then", "--keep"})))
+    if (action != "release" && !(action == "rollback" && is_one_of(flag, {"--then", "--keep"})))
       return "on " + action;
   } else if (command == "agent") {
-    if (is_among(flag, {"--hub", "--no-remembered-tags"}) && !has("--images"))
+    if (is_one_of(flag, {"--hub", "--no-remembered-tags"}) && !has("--images"))
       return "without --images";
     if (flag == "--http-host" && !has("--http") && !has("--metrics"))
       return "without --http or --metrics";
@@ -107,9 +104,9 @@ std::string unrelated_to_source(const std::string& flag, const std::string& valu
 
 std::string unrelated_variable(const std::string& command, const std::string& flag,
                                const std::string& value, const GivenFlags& given) {
-  if (command == "fetch" && is_among(flag, {"--release", "--sha256"}))
+  if (command == "fetch" && is_one_of(flag, {"--release", "--sha256"}))
     return unrelated_to_source(flag, value, given("LINK"));
-  if (is_among(flag, {"--metrics", "--images"}) && !parse_place(flag, value))
+  if (is_one_of(flag, {"--metrics", "--images"}) && !parse_place(flag, value))
     return "it is not an ADDR:PORT to listen on";
   if (command == "agent" && flag == "--registry" && given("--images").empty())
     return "--images is not set";

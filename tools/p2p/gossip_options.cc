@@ -12,20 +12,6 @@
 #include "os/key_file.h"
 
 namespace p2p::cli {
-namespace {
-
-Result<node::GossipConfig> config_of(const std::vector<std::string>& join,
-                                     const std::vector<HostPort>& of_link, const Keyring& keys) {
-  node::GossipConfig config;
-  P2P_ASSIGN(config.join, parse_join(join, of_link));
-  config.keys = keys;
-  config.is_closed = !config.keys.empty();
-  if (!config.is_closed) config.keys = Keyring::of({open_tracker_key()}).value();
-  config.listen = node::default_listen_endpoint();
-  return config;
-}
-
-}  // namespace
 
 Result<std::vector<HostPort>> parse_join(const std::vector<std::string>& texts,
                                          const std::vector<HostPort>& of_link) {
@@ -63,8 +49,11 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
   if (!options.given() && of_link.empty()) return std::optional<Membership>();
   Membership membership;
   P2P_ASSIGN(const Keyring keys, read_cluster_keys(cluster_key));
-  P2P_ASSIGN(membership.config, config_of(options.join, of_link, keys));
   node::GossipConfig& config = membership.config;
+  P2P_ASSIGN(config.join, parse_join(options.join, of_link));
+  config.is_closed = !keys.empty();
+  config.keys = config.is_closed ? keys : Keyring::of({open_tracker_key()}).value();
+  config.listen = node::default_listen_endpoint();
   if (!options.gossip.empty()) {
     P2P_ASSIGN(config.listen, parse_place("--gossip", options.gossip));
   }
@@ -76,11 +65,7 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
   membership.identity = state.identity;
   config.epoch = state.epoch;
   config.known = state.known;
-  if (!state.known_file.empty()) {
-    config.keep = [file = state.known_file](const std::vector<Endpoint>& members) {
-      node::keep_known(file, members);
-    };
-  }
+  if (!state.known_file.empty()) config.keep = std::bind_front(node::keep_known, state.known_file);
   if (!state.identity_file.empty()) {
     config.renew = [file = state.identity_file] {
       const node::MemberState renewed = node::renewed_member(file);

@@ -65,7 +65,8 @@ Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptio
   release::OpenSession fallback;
   if (agent && release::serves_names(*agent) && !demands_agent(options.agent))
     if (auto direct = direct_sessions(options)) fallback = *std::move(direct);
-  const bool has_key = !options.cluster_key.empty() || (agent && !key_ids(*agent).empty());
+  const bool has_key =
+      !options.cluster_key.empty() || (agent && !agent->status().key_hints().empty());
   const Duration refusal_timeout = !has_key                               ? Duration::zero()
                                    : origin_of("--stall-timeout").empty() ? release::kKeyReloadTime
                                                                           : timeout;
@@ -76,9 +77,7 @@ Result<release::NameOwners> name_reader(const NameLink& link, const NetworkOptio
                                         const std::optional<agent::Client>& agent,
                                         Duration timeout) {
   P2P_ASSIGN(auto owners, name_owners(link, options, agent, timeout));
-  if (!agent) return owners;
-  P2P_ASSIGN(const auto trackers, Result(agent->status().trackers));
-  owners.set_spare_trackers(node::new_trackers(link.trackers, trackers));
+  if (agent) owners.set_spare_trackers(node::new_trackers(link.trackers, agent->status().trackers));
   return owners;
 }
 

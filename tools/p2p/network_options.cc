@@ -45,7 +45,7 @@ void warn_of_other_key(const agent::Client& agent, const std::string& key) {
   const auto keys =
       std::filesystem::is_regular_file(key, ignored) ? read_cluster_keys(key) : Keyring::parse(key);
   if (!keys || keys->empty() || !agent.status().cluster_keys || shares_key(agent, *keys)) return;
-  const std::vector<std::string> ids = key_ids(agent);
+  const std::vector<std::string> ids = agent.status().key_hints();
   net::log_warn(absl::StrCat(
       "P2P_CLUSTER_KEY has the cluster key ", hint_text(keys->hint(0)), ", but the agent uses ",
       ids.empty() ? "none" : "its own, " + ids.front(), "; to use yours, pass --no-agent"));
@@ -106,10 +106,8 @@ void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_
       ->group(FlagGroup::kAgent);
 }
 
-std::vector<std::string> key_ids(const agent::Client& agent) { return agent.status().key_hints(); }
-
 bool shares_key(const agent::Client& agent, const Keyring& keys) {
-  const std::vector<std::string> ids = key_ids(agent);
+  const std::vector<std::string> ids = agent.status().key_hints();
   return std::ranges::any_of(keys.secrets(), [&](const Secret& key) {
     return std::ranges::count(ids, hint_text(key_hint_of(key))) > 0;
   });
@@ -211,10 +209,7 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
   if (!agent && use == AgentUse::kRequired) return agent::no_agent_error();
   if (!agent) return agent;
   // The first release does not report its settings.
-  const Flags settings = agent->status().settings.value_or(Flags());
-  const auto agent_has = [&](const std::string& flag) {
-    return std::ranges::count(settings, flag.substr(2)) > 0;
-  };
+  const agent::AgentStatus& status = agent->status();
   const auto is_own = [](const char* flag) {
     return !origin_of(flag).empty() && !is_host_wide(flag);
   };
@@ -224,7 +219,7 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
     scope = LimitScope::kProcess;
   }
   for (const std::string& flag : process_flags(options, scope)) {
-    if (is_host_wide(flag) && agent_has(flag)) continue;
+    if (is_host_wide(flag) && status.has_setting(flag.substr(2))) continue;
     // Earlier releases used a named or required agent in spite of such a variable.
     if (!is_host_wide(flag) || std::ranges::count(flags, flag) > 0 ||
         (use != AgentUse::kRequired && options.agent.socket.empty()))
@@ -236,11 +231,10 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
   warn_of_other_key(*agent, variable("P2P_CLUSTER_KEY"));
   if (scope == LimitScope::kProcess && is_own("--origin-connections"))
     warn_of_agents_setting("--origin-connections");
-  if (!options.zone.empty() && options.zone != agent->status().zone)
-    warn_of_agents_setting("--zone");
+  if (!options.zone.empty() && options.zone != status.zone) warn_of_agents_setting("--zone");
   if (is_own("--threads")) warn_of_agents_setting("--threads");
-  if (options.trusts_peers && is_own("--trust-peers") && !agent_has("--trust-peers") &&
-      !agent_has("--cluster-key"))
+  if (options.trusts_peers && is_own("--trust-peers") && !status.has_setting("trust-peers") &&
+      !status.has_setting("cluster-key"))
     warn_of_agents_setting("--trust-peers");
   return agent;
 }

@@ -52,8 +52,6 @@ void add_copy_option(CommandSpec& command, CopyMode& mode, bool allows_none = fa
 bool demands_agent(const AgentOptions& options);
 // Sends no request, so that a hung agent does not block a command that bypasses it.
 bool agent_listens(const AgentOptions& options);
-// The ids of the agent's cluster keys, as `p2p keys list` prints them; the first is in use.
-std::vector<std::string> key_ids(const agent::Client& agent);
 bool shares_key(const agent::Client& agent, const Keyring& keys);
 
 enum class AgentUse {

@@ -193,8 +193,7 @@ Result<std::vector<HostPort>> parse_trackers(const std::vector<std::string>& tex
 Result<std::vector<HostPort>> parse_advertised(const std::vector<std::string>& texts) {
   std::vector<HostPort> advertised;
   for (const std::string& text : texts) {
-    P2P_ASSIGN(HostPort one, parse_one_advertised(text));
-    advertised.push_back(std::move(one));
+    P2P_ASSIGN(advertised.emplace_back(), parse_one_advertised(text));
   }
   return advertised;
 }

@@ -18,11 +18,6 @@ ProgressLine* drawn_line = nullptr;
 // Less than the intervals at which progress is told.
 constexpr Duration kRedrawInterval = std::chrono::milliseconds(80);
 
-std::size_t terminal_columns() {
-  winsize size{};
-  return ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : 80;
-}
-
 }  // namespace
 
 ProgressLine::ProgressLine()
@@ -51,7 +46,10 @@ void ProgressLine::draw(const std::string& text) {
 }
 
 // The last column stays empty: a terminal may wrap after it.
-std::size_t ProgressLine::columns() const { return terminal_columns() - 1; }
+std::size_t ProgressLine::columns() const {
+  winsize size{};
+  return (ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : 80) - 1;
+}
 
 void ProgressLine::wipe() {
   if (!drawn_) return;

@@ -196,10 +196,6 @@ std::string plain_name(const std::string& name) {
   return small.substr(std::min(small.find_first_not_of('-'), small.size()));
 }
 
-const CommandSpec* command_called(const CommandSpec& app, const std::string& name) {
-  return app.find_subcommand(plain_name(name));
-}
-
 const FlagSpec* option_called(const CommandSpec& app, const std::string& name) {
   for (const FlagSpec& flag : app.flags) {
     if (flag.is_builtin() || flag.name == "--config") continue;
@@ -244,7 +240,7 @@ Result<Found> find_settings(const Chain& chosen, const ConfigFile& file) {
     const CommandSpec* at = &app;
     std::string named;
     for (std::size_t i = 0; i + 1 < setting.path.size(); ++i) {
-      const CommandSpec* const below = command_called(*at, setting.path[i]);
+      const CommandSpec* const below = at->find_subcommand(plain_name(setting.path[i]));
       absl::StrAppend(&named, named.empty() ? "" : ".", setting.path[i]);
       if (!below)
         return usage_error(

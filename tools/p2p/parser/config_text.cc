@@ -17,6 +17,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "base/plain_text.h"
+#include "base/text.h"
 #include "tools/p2p/parser/parser.h"
 
 namespace p2p::cli {
@@ -24,11 +25,7 @@ namespace {
 
 constexpr std::string_view kBlanks = " \t\r\n\v\f";
 
-std::string_view trimmed(std::string_view text) {
-  const std::size_t first = text.find_first_not_of(kBlanks);
-  if (first == text.npos) return {};
-  return text.substr(first, text.find_last_not_of(kBlanks) + 1 - first);
-}
+std::string_view trimmed(std::string_view text) { return p2p::trimmed(text, kBlanks); }
 
 // ---- letters beyond ASCII ----
 

@@ -16,10 +16,6 @@ std::string in_capitals(const std::string& name) {
   return absl::AsciiStrToUpper(absl::StrReplaceAll(name, {{"-", "_"}}));
 }
 
-bool is_one_of(const std::string& flag, std::initializer_list<const char*> flags) {
-  return std::find(flags.begin(), flags.end(), flag) != flags.end();
-}
-
 // Flags of a fetch or seed that an agent does not take from a command.
 bool is_for_own_process(const std::string& command, const std::string& flag) {
   return is_one_of(command, {"fetch", "seed", "deploy"}) &&
@@ -60,6 +56,10 @@ bool makes_sense(const std::string& command, const std::string& flag, const std:
 }
 
 }  // namespace
+
+bool is_one_of(std::string_view word, std::initializer_list<std::string_view> words) {
+  return std::ranges::count(words, word) > 0;
+}
 
 std::string shared_name(const std::string& flag) { return "P2P_" + in_capitals(flag.substr(2)); }
 

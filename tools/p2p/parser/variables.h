@@ -41,4 +41,6 @@ int dependency_of(const std::string& command, const std::string& flag);
 std::optional<VariableValue> value_of_variable(const std::string& command, const FlagSpec& flag,
                                                const GivenFlags& given);
 
+bool is_one_of(std::string_view word, std::initializer_list<std::string_view> words);
+
 }  // namespace p2p::cli

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "agent/fetch_json.h"
 #include "base/hex_id.h"
+#include "base/json_fields.h"
 #include "net/log.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
@@ -38,10 +39,6 @@ bool prints_only_json(const DeployCommandOptions& options) {
          !origins().host_wide.contains("--json");
 }
 
-nlohmann::json id_or_null(const std::optional<ContentId>& id) {
-  return id ? nlohmann::json(id->hex()) : nlohmann::json();
-}
-
 struct NamedRelease {
   ContentId id;
   std::optional<Link> link;
@@ -59,9 +56,7 @@ Result<NamedRelease> read_release(const std::string& argument) {
 Status print_history(const release::ReleasesFolder& folder, bool json) {
   P2P_ASSIGN(const auto previous, folder.previous());
   if (json) {
-    nlohmann::json ids = nlohmann::json::array();
-    for (const ContentId& id : previous) ids.push_back(id.hex());
-    print_json({{"current", id_or_null(folder.current())}, {"previous", std::move(ids)}});
+    print_json({{"current", folder.current()}, {"previous", previous}});
     return {};
   }
   for (const ContentId& id : previous) print(absl::StrCat("before ", id.hex(), "\n"));
@@ -153,7 +148,7 @@ class DeployRun {
                          {"outcome", !has_switched ? "unchanged"
                                      : is_rollback ? "rolled_back"
                                                    : "released"},
-                         {"current", id_or_null(current)}});
+                         {"current", current}});
     print(absl::StrCat(!has_switched ? "unchanged "
                        : is_rollback ? "rolled back to "
                                      : "released ",

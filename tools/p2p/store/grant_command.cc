@@ -146,7 +146,7 @@ Result<Link> grant_of(const Link& link, const GrantOptions& options) {
                    Cause::kNoAgent};
     P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
     P2P_ASSIGN(grant, agent::request_grant(agent, link, expiry));
-    if (const auto ids = key_ids(agent); !ids.empty()) key_id = ids.front();
+    if (const auto ids = agent.status().key_hints(); !ids.empty()) key_id = ids.front();
   }
   record_grant(agent::id_of_grant(*grant.secret), link.content, key_id);
   return grant;
@@ -192,7 +192,7 @@ Result<int> list_grants(const GrantOptions& options) {
     return Error{ErrorCode::kUsage, "--list takes no CONTENT, and cannot be used with --revoke"};
   P2P_ASSIGN(GrantHistory grants, read_grant_history());
   P2P_ASSIGN(const auto agent, agent_for_revocations(options));
-  std::vector<std::string> keys = agent ? key_ids(*agent) : std::vector<std::string>();
+  std::vector<std::string> keys = agent ? agent->status().key_hints() : std::vector<std::string>();
   if (!agent) {
     P2P_ASSIGN(const Keyring own, read_cluster_keys(options.cluster_key));
     for (std::size_t i = 0; i < own.size(); ++i) keys.push_back(hint_text(own.hint(i)));
