@@ -20,8 +20,7 @@ void ManifestFetch::on_connected(ConnectionId connection, Time now) {
 void ManifestFetch::ask_next(Time now) {
   if (done_ || asked_) return;
   deadline_ = kNever;
-  auto next = std::find_if(waiting_.begin(), waiting_.end(),
-                           [](const Neighbour& neighbour) { return neighbour.untried; });
+  auto next = std::ranges::find_if(waiting_, &Neighbour::untried);
   if (next == waiting_.end())
     next = std::find_if(waiting_.begin(), waiting_.end(),
                         [&](const Neighbour& neighbour) { return neighbour.not_before <= now; });
@@ -65,9 +64,7 @@ void ManifestFetch::pass_over(unsigned owes, Duration patience, Time now) {
 void ManifestFetch::on_part(ConnectionId connection, const ManifestPart& part, Time now) {
   if (done_) return;
   if (asked_ != connection) {
-    const auto late = std::find_if(waiting_.begin(), waiting_.end(), [&](const Neighbour& other) {
-      return other.connection == connection;
-    });
+    const auto late = std::ranges::find(waiting_, connection, &Neighbour::connection);
     if (late == waiting_.end()) return;  // it crossed with our Disconnect
     if (late->owes == 0)
       return disconnect(connection, ByeReason::kViolation, "unrequested manifest part", false, now);
@@ -103,9 +100,7 @@ void ManifestFetch::on_part(ConnectionId connection, const ManifestPart& part, T
 }
 
 void ManifestFetch::on_has_manifest(ConnectionId connection, Time now) {
-  const auto found = std::find_if(waiting_.begin(), waiting_.end(), [&](const Neighbour& other) {
-    return other.connection == connection;
-  });
+  const auto found = std::ranges::find(waiting_, connection, &Neighbour::connection);
   if (found == waiting_.end()) return;
   found->not_before = now;
   found->untried = true;
@@ -123,9 +118,8 @@ void ManifestFetch::on_disconnected(ConnectionId connection, Time now) {
 }
 
 Time ManifestFetch::next_timeout() const {
-  const bool another = asked_ && collected_.empty() &&
-                       std::any_of(waiting_.begin(), waiting_.end(),
-                                   [](const Neighbour& neighbour) { return neighbour.untried; });
+  const bool another =
+      asked_ && collected_.empty() && std::ranges::any_of(waiting_, &Neighbour::untried);
   return another ? deadline_ - patience_ + kManifestPartTimeout : deadline_;
 }
 

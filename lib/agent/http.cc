@@ -117,12 +117,8 @@ Result<std::unique_ptr<Http>> Http::start(net::Loop& loop, engine::LocalEngine& 
   limits.host_names = std::move(names);
   if (serves == Serves::kMetrics) limits.connections = net::own_descriptor_plan().monitoring;
   P2P_ASSIGN(made->server_,
-             http::HttpServer::start(
-                 loop, where,
-                 [http = made.get()](const http::HttpRequest& request, http::HttpReply reply) {
-                   http->handle(request, std::move(reply));
-                 },
-                 std::move(limits)));
+             http::HttpServer::start(loop, where, std::bind_front(&Http::handle, made.get()),
+                                     std::move(limits)));
   return made;
 }
 

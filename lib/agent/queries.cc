@@ -148,13 +148,9 @@ Result<QueryResult> answer_query(net::SteppedLoop& loop, const QueryRequest& req
                 request.host_trackers.size(), request.members.size()}) > kMaxQueryAddresses)
     return Error{ErrorCode::kMalformed, absl::StrCat("a list of the query has more than ",
                                                      kMaxQueryAddresses, " addresses")};
-  node::QueryConfig config;
-  config.keys = keys;
   // With the same bounds as --patience.
   P2P_ASSIGN(const double seconds, parse_seconds(std::to_string(request.timeout)));
-  config.timeout = from_seconds(seconds);
-  config.join = request.join;
-  config.known = request.known;
+  const node::QueryConfig config{keys, request.join, request.known, from_seconds(seconds)};
   if (request.op == "lookup") return query_peers(loop, config, request);
   if (config.join.empty() && config.known.empty())
     return Error{ErrorCode::kMalformed, "the query has no member address"};

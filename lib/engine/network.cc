@@ -17,8 +17,6 @@ constexpr Duration kStorePoll = std::chrono::milliseconds(2);
 
 Network::Network(net::Loop& loop, NetworkConfig config) : loop_(loop), config_(std::move(config)) {}
 
-Network::~Network() = default;
-
 Status Network::listen(const Endpoint& where) {
   if (where.port == 0 && config_.preferred_port != 0) {
     if (node_->transport().listen({where.address, config_.preferred_port})) return {};

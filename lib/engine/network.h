@@ -16,7 +16,6 @@ namespace p2p::engine {
 class Network {
  public:
   Network(net::Loop& loop, NetworkConfig config);
-  ~Network();
   // Listens, and joins the cluster.
   Status start(bool is_daemon);
 

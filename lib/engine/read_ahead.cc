@@ -17,15 +17,11 @@ constexpr std::uint64_t kMostAhead = 64 * 1024 * 1024;
 
 }  // namespace
 
-bool ReadAhead::is_next_of(const Reader& reader, std::uint64_t offset, std::uint64_t end) const {
-  return offset <= reader.end + kNear && reader.first <= end + kNear;
-}
-
 void ReadAhead::on_read(std::uint64_t offset, std::size_t bytes, Time now) {
   const std::uint64_t end = offset + bytes;
   // The last that fits, since it was there last.
   const auto found = std::find_if(readers_.rbegin(), readers_.rend(), [&](const Reader& reader) {
-    return is_next_of(reader, offset, end);
+    return offset <= reader.end + kNear && reader.first <= end + kNear;
   });
   Reader reader{offset, end, 0, 0, now};
   if (found != readers_.rend()) {

@@ -32,7 +32,6 @@ class ReadAhead {
     int backward;              // above 1: it reads so
     Time read_at;
   };
-  bool is_next_of(const Reader& reader, std::uint64_t offset, std::uint64_t end) const;
 
   Layout layout_;
   std::vector<Reader> readers_;  // whoever read last is last

@@ -31,8 +31,7 @@ OlderVersions older_at(std::vector<std::filesystem::path> paths) {
   return [paths = std::move(paths)]() -> Result<std::vector<OldSource>> {
     std::vector<OldSource> sources;
     for (const std::filesystem::path& path : paths) {
-      P2P_ASSIGN(OldSource source, OldContents::source_at(path));
-      sources.push_back(std::move(source));
+      P2P_ASSIGN(sources.emplace_back(), OldContents::source_at(path));
     }
     return sources;
   };

@@ -55,11 +55,9 @@ EntryRecord record_for(const SeedRequest& request, const Manifest& manifest,
   record.psk = before.record.psk;
   record.has_link_secret = before.record.has_link_secret;
   if (!keeps_secret) set_access(record, link, network);
-  if (request.link) {
-    record.trackers = request.link->trackers;
-    record.seeders = request.link->seeders;
-    record.members = request.link->members;
-  }
+  record.trackers = link.trackers;
+  record.seeders = link.seeders;
+  record.members = link.members;
   add_addresses(record.trackers, request.trackers);
   record.name = manifest.name;
   record.bytes = manifest.layout().total_bytes;

@@ -8,6 +8,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "os/private_file.h"
 
 namespace p2p::mount {
 namespace {
@@ -43,10 +44,8 @@ bool tells_of_death(std::string_view status) {
 
 bool is_dying(pid_t thread) {
   if (thread <= 0) return false;  // of another pid namespace
-  std::ifstream file(absl::StrCat("/proc/", thread, "/status"));
-  if (!file) return false;
-  const std::string status{std::istreambuf_iterator<char>(file), {}};
-  return tells_of_death(status);
+  const auto status = read_whole_file(absl::StrCat("/proc/", thread, "/status"), UINT64_MAX);
+  return status && tells_of_death(*status);
 }
 
 }  // namespace p2p::mount

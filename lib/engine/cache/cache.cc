@@ -215,14 +215,12 @@ std::uint64_t Cache::forget_files(const CacheEntry& entry) {
 
 void Cache::empty_removed(std::uint64_t bytes) {
   removals_->begin(bytes);
-  threads_->remove(
-      [catalog = catalog_, removals = removals_] {
-        const Status done =
-            catalog->empty_removed([&](std::uint64_t freed) { removals->freed(freed); });
-        if (!done) net::log_error(done.error().message);
-        removals->end();
-      },
-      [] {});
+  threads_->remove([catalog = catalog_, removals = removals_] {
+    const Status done =
+        catalog->empty_removed([&](std::uint64_t freed) { removals->freed(freed); });
+    if (!done) net::log_error(done.error().message);
+    removals->end();
+  });
 }
 
 void Cache::evict_chunks(EntryEditor& edit, const Bitfield& chunks,
@@ -231,20 +229,19 @@ void Cache::evict_chunks(EntryEditor& edit, const Bitfield& chunks,
   const std::uint64_t bytes = bytes_of_chunks(entry.manifest->layout(), chunks);
   edit.set_stored(entry.partial_bytes - std::min(bytes, entry.partial_bytes));
   removals_->begin(bytes);
-  threads_->remove(
-      [manifest = entry.manifest, id = entry.record.content, path = data_of(entry.record), chunks,
-       bytes, removals = removals_, wait = std::move(wait_until_closed)] {
-        wait();
-        StoreOptions options;
-        options.checks_space = false;
-        options.keeps_links = true;
-        const auto store = Store::open(manifest, id, path, options);
-        const Status evicted = store ? (*store)->evict(chunks) : store.error();
-        if (!evicted) net::log_warn("cannot evict chunks: " + evicted.error().message);
-        removals->freed(bytes);
-        removals->end();
-      },
-      [] {});
+  threads_->remove([manifest = entry.manifest, id = entry.record.content,
+                    path = data_of(entry.record), chunks, bytes, removals = removals_,
+                    wait = std::move(wait_until_closed)] {
+    wait();
+    StoreOptions options;
+    options.checks_space = false;
+    options.keeps_links = true;
+    const auto store = Store::open(manifest, id, path, options);
+    const Status evicted = store ? (*store)->evict(chunks) : store.error();
+    if (!evicted) net::log_warn("cannot evict chunks: " + evicted.error().message);
+    removals->freed(bytes);
+    removals->end();
+  });
 }
 
 std::uint64_t Cache::disk_bytes(const CacheEntry& entry) const {

@@ -89,9 +89,8 @@ class StoreThreads {
     changes_.post(std::move(job), std::move(then));
   }
   // After all changes that were posted so far.
-  void remove(std::function<void()> job, std::function<void()> then) {
-    changes_.post(
-        [] {}, [this, job = std::move(job), then = std::move(then)] { removal_.post(job, then); });
+  void remove(std::function<void()> job) {
+    changes_.post([] {}, [this, job = std::move(job)] { removal_.post(job, [] {}); });
   }
   // Waits for all jobs; false after `time`. Must not be called on one of these threads.
   bool finish(Duration time) {
