@@ -56,6 +56,7 @@ struct AgentStatus {
   bool has_setting(std::string_view flag) const {
     return settings && std::ranges::count(*settings, flag) > 0;
   }
+  // As `p2p keys list` prints them; the first is in use.
   std::vector<std::string> key_hints() const {
     return cluster_keys.value_or(std::vector<std::string>());
   }

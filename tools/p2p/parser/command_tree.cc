@@ -40,22 +40,14 @@ std::string placeholder_of(const FlagSpec& flag, const std::vector<std::string>&
 }
 
 Parameter describe_option(const std::string& command, const FlagSpec& flag) {
-  Parameter parameter;
+  Parameter parameter{flag};
   if (!flag.short_name.empty()) parameter.names.push_back(flag.short_name);
   if (!flag.is_positional()) parameter.names.push_back(flag.name);
-  for (const auto& choice : flag.choices) parameter.choices.emplace_back(choice.name);
-  parameter.value = placeholder_of(flag, parameter.choices);
-  parameter.help = flag.help;
-  parameter.old_name = flag.old_name;
+  for (const auto& choice : flag.choices) parameter.choice_names.emplace_back(choice.name);
+  parameter.value = placeholder_of(flag, parameter.choice_names);
   if (!flag.variable.empty() && !flag.old_name.empty())
     parameter.variables.push_back(own_name(command, shared_name(flag.name)));
   if (!flag.variable.empty()) parameter.variables.push_back(flag.variable);
-  parameter.group = flag.in_group;
-  parameter.is_frequent = flag.is_frequent;
-  parameter.fallback = flag.default_text;
-  parameter.kind = flag.value_kind();
-  parameter.required = flag.is_required;
-  parameter.repeats = flag.repeats();
   return parameter;
 }
 
@@ -86,7 +78,7 @@ std::vector<FlagSection> flag_sections(const Command& command) {
   std::rotate(flags.begin(), flags.begin() + 1, flags.end());  // --help is declared first
   if (flags.size() <= kMaxUngroupedFlags) return {{"Flags", std::move(flags)}};
   std::map<FlagGroup, std::vector<Parameter>> groups;
-  for (Parameter& flag : flags) groups[flag.group].push_back(std::move(flag));
+  for (Parameter& flag : flags) groups[flag.in_group].push_back(std::move(flag));
   std::vector<FlagSection> sections;
   sections.reserve(groups.size());
   for (auto& [group, members] : groups)

@@ -10,19 +10,11 @@
 namespace p2p::cli {
 
 // A flag, or an argument that is known by its place.
-struct Parameter {
+struct Parameter : FlagSpec {
   std::vector<std::string> names;  // "-o", "--output"; none for one known by its place
   std::string value;               // what stands for its value, like FILE; empty: it takes none
-  std::string old_name;            // see FlagSpec::formerly()
-  std::string help;
   std::vector<std::string> variables;
-  std::string fallback;              // its default, where the parser tells it
-  std::vector<std::string> choices;  // all values that are possible; empty: others are
-  ValueKind kind = ValueKind::kText;
-  FlagGroup group = FlagGroup::kCommon;
-  bool is_frequent = false;
-  bool required = false;
-  bool repeats = false;
+  std::vector<std::string> choice_names;  // all values that are possible; empty: others are
 };
 
 // What is hidden from --help is in none of these.

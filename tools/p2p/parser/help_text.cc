@@ -79,8 +79,8 @@ void write_parameter(HelpWriter& writer, const Parameter& parameter) {
   absl::StrAppend(&head, absl::StrJoin(parameter.names, ", "),
                   has_name && !parameter.value.empty() ? " " : "", parameter.value);
   Words notes;
-  if (has_name && parameter.repeats) notes.emplace_back("[repeatable]");
-  if (!parameter.fallback.empty()) notes.push_back("[default: " + parameter.fallback + "]");
+  if (has_name && parameter.repeats()) notes.emplace_back("[repeatable]");
+  if (!parameter.default_text.empty()) notes.push_back("[default: " + parameter.default_text + "]");
   if (!parameter.old_name.empty()) notes.push_back("[old name: " + parameter.old_name + "]");
   if (!parameter.variables.empty())
     notes.push_back("[env: " + absl::StrJoin(parameter.variables, ", ") + "]");
@@ -115,8 +115,8 @@ std::string usage_of(const Chain& chain, const Command& command) {
   std::string line = name_of(chain) + " [FLAG]...";
   if (!command.commands.empty()) line += command.is_runnable ? " [COMMAND]" : " COMMAND";
   for (const Parameter& argument : command.arguments)
-    absl::StrAppend(&line, argument.required ? " " : " [", argument.value,
-                    argument.required ? "" : "]", argument.repeats ? "..." : "");
+    absl::StrAppend(&line, argument.is_required ? " " : " [", argument.value,
+                    argument.is_required ? "" : "]", argument.repeats() ? "..." : "");
   return line;
 }
 
@@ -175,7 +175,7 @@ std::string short_help_text(const Chain& chain, std::size_t columns) {
       const std::string& name = flag.names.back();
       if (name == "--help") continue;
       flag.variables.clear();
-      if (flag.group == FlagGroup::kCommon || flag.is_frequent)
+      if (flag.in_group == FlagGroup::kCommon || flag.is_frequent)
         write_parameter(writer, flag);
       else
         others.push_back(name);

@@ -103,9 +103,9 @@ complete -F _p2p p2p
 )";
 
 std::string bash_value(const Parameter& parameter) {
-  if (parameter.kind == ValueKind::kFile) return "@file";
-  if (parameter.kind == ValueKind::kFolder) return "@folder";
-  return absl::StrJoin(parameter.choices, " ");
+  if (parameter.value_kind() == ValueKind::kFile) return "@file";
+  if (parameter.value_kind() == ValueKind::kFolder) return "@folder";
+  return absl::StrJoin(parameter.choice_names, " ");
 }
 
 std::string bash_script(const Command& program) {
@@ -154,10 +154,10 @@ std::string zsh_escaped(const std::string& text) {
 // then no flag could be completed in the place of an argument.
 std::string zsh_value(const Parameter& parameter) {
   std::string action = "()";
-  if (parameter.kind == ValueKind::kFile) action = "_files";
-  if (parameter.kind == ValueKind::kFolder) action = "_files -/";
-  if (!parameter.choices.empty())
-    action = absl::StrCat("(", absl::StrJoin(parameter.choices, " "), ")");
+  if (parameter.value_kind() == ValueKind::kFile) action = "_files";
+  if (parameter.value_kind() == ValueKind::kFolder) action = "_files -/";
+  if (!parameter.choice_names.empty())
+    action = absl::StrCat("(", absl::StrJoin(parameter.choice_names, " "), ")");
   return absl::StrCat(":", zsh_escaped(parameter.value), ":", action);
 }
 
@@ -168,7 +168,7 @@ std::string zsh_flag(const Parameter& flag) {
     const bool is_long = name.compare(0, 2, "--") == 0;
     const char* joint = flag.value.empty() ? "" : is_long ? "=" : "+";
     const std::string once =
-        flag.repeats ? "*" : absl::StrCat("(", absl::StrJoin(flag.names, " "), ")");
+        flag.repeats() ? "*" : absl::StrCat("(", absl::StrJoin(flag.names, " "), ")");
     absl::StrAppend(&lines, " \\\n    ",
                     shell_quoted(absl::StrCat(once, name, joint, "[", zsh_escaped(flag.help), "]",
                                               flag.value.empty() ? "" : zsh_value(flag))));
@@ -219,9 +219,9 @@ std::string zsh_script(const Command& program) {
       const Parameter& argument = command->arguments[i];
       absl::StrAppend(
           &script, " \\\n    ",
-          shell_quoted(argument.repeats ? absl::StrCat("*", zsh_value(argument))
-                                        : absl::StrCat(i + 1, argument.required ? "" : ":",
-                                                       zsh_value(argument))));
+          shell_quoted(argument.repeats() ? absl::StrCat("*", zsh_value(argument))
+                                          : absl::StrCat(i + 1, argument.is_required ? "" : ":",
+                                                         zsh_value(argument))));
     }
     script += command->commands.empty() ? "\n" : zsh_commands(*command);
     script += "}\n";
@@ -271,10 +271,10 @@ complete -c p2p -f
 )";
 
 std::string fish_value(const Parameter& parameter) {
-  if (!parameter.choices.empty())
-    return " -x -a " + fish_quoted(absl::StrJoin(parameter.choices, " "));
-  if (parameter.kind == ValueKind::kFile) return " -r -F";
-  if (parameter.kind == ValueKind::kFolder) return " -x -a '(__fish_complete_directories)'";
+  if (!parameter.choice_names.empty())
+    return " -x -a " + fish_quoted(absl::StrJoin(parameter.choice_names, " "));
+  if (parameter.value_kind() == ValueKind::kFile) return " -r -F";
+  if (parameter.value_kind() == ValueKind::kFolder) return " -x -a '(__fish_complete_directories)'";
   return " -x";
 }
 
@@ -295,10 +295,8 @@ std::string fish_command(const Command& command, const Command& program) {
   std::string script = absl::StrCat("\n# ", command.name(), "\n");
   const std::vector<Parameter> common = common_flags(program);
   for (const Parameter& flag : command.flags) {
-    const bool anywhere = &command == &program &&
-                          std::any_of(common.begin(), common.end(), [&](const Parameter& other) {
-                            return other.names == flag.names;
-                          });
+    const bool anywhere =
+        &command == &program && std::ranges::count(common, flag.names, &Parameter::names) > 0;
     script += fish_flag(flag, anywhere        ? ""
                               : words.empty() ? at(1)
                                               : " -n '__p2p_in " + words + "'");
@@ -308,9 +306,10 @@ std::string fish_command(const Command& command, const Command& program) {
                     fish_quoted(one.help), "\n");
   for (std::size_t i = 0; i < command.arguments.size(); ++i) {
     const Parameter& argument = command.arguments[i];
-    if (!argument.choices.empty() || argument.kind != ValueKind::kText)
+    if (!argument.choice_names.empty() || argument.value_kind() != ValueKind::kText)
       absl::StrAppend(&script, "complete -c p2p", at(i + 1),
-                      argument.kind == ValueKind::kFile ? " -F" : fish_value(argument), "\n");
+                      argument.value_kind() == ValueKind::kFile ? " -F" : fish_value(argument),
+                      "\n");
   }
   return script;
 }

@@ -95,8 +95,8 @@ std::string usage_line(const Command& command) {
   std::string line = bold(command.name()) + " [" + italic("FLAG") + "]...";
   if (!command.is_runnable) return line + " " + italic("COMMAND") + " ...";
   for (const Parameter& argument : command.arguments)
-    absl::StrAppend(&line, argument.required ? " " : " [", italic(argument.value),
-                    argument.required ? "" : "]", argument.repeats ? "..." : "");
+    absl::StrAppend(&line, argument.is_required ? " " : " [", italic(argument.value),
+                    argument.is_required ? "" : "]", argument.repeats() ? "..." : "");
   return line;
 }
 
@@ -126,11 +126,11 @@ std::string flag_head(const Parameter& flag) {
 
 std::string parameter_text(const Parameter& parameter) {
   std::string text = sentence(parameter.help);
-  if (!parameter.choices.empty() && parameter.value.find('|') == std::string::npos)
-    absl::StrAppend(&text, "\nOne of: ", bold(absl::StrJoin(parameter.choices, ", ")), ".");
-  if (parameter.repeats && !parameter.names.empty()) text += "\nMay be repeated.";
-  if (!parameter.fallback.empty())
-    absl::StrAppend(&text, "\nDefault: ", bold(parameter.fallback), ".");
+  if (!parameter.choice_names.empty() && parameter.value.find('|') == std::string::npos)
+    absl::StrAppend(&text, "\nOne of: ", bold(absl::StrJoin(parameter.choice_names, ", ")), ".");
+  if (parameter.repeats() && !parameter.names.empty()) text += "\nMay be repeated.";
+  if (!parameter.default_text.empty())
+    absl::StrAppend(&text, "\nDefault: ", bold(parameter.default_text), ".");
   if (!parameter.old_name.empty())
     absl::StrAppend(&text, "\nIts old name ", bold(parameter.old_name), " works too.");
   return text;
@@ -198,7 +198,7 @@ std::string environment_section(const Command& command, bool is_program) {
                     "Sets " +
                         (parameter.names.empty() ? italic(parameter.value)
                                                  : bold(parameter.names.back())) +
-                        (parameter.repeats ? "; separate several values with commas." : "."));
+                        (parameter.repeats() ? "; separate several values with commas." : "."));
   }
   return entries.empty() ? "" : section("ENVIRONMENT") + entries;
 }
