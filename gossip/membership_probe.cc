@@ -236,8 +236,7 @@ void Membership::on(const Sender& sender, const Ack& ack) {
     ask_absent_page();
   }
   if (pinged.purpose == Purpose::kRelay) {
-    const auto job = std::find_if(relay_jobs_.begin(), relay_jobs_.end(),
-                                  [&](const RelayJob& j) { return j.ping_number == ack.number; });
+    const auto job = std::ranges::find(relay_jobs_, ack.number, &RelayJob::ping_number);
     if (job != relay_jobs_.end()) {
       send(job->asker_at, job->asker, RelayAnswer{job->answer_number, true});
       relay_jobs_.erase(job);

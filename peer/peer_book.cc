@@ -409,9 +409,7 @@ void PeerBook::dial_seekers(Time now) {
 // --- neighbours
 
 PeerBook::Neighbour* PeerBook::find_neighbour(ConnectionId connection) {
-  const auto found =
-      std::find_if(neighbours_.begin(), neighbours_.end(),
-                   [&](const Neighbour& other) { return other.connection == connection; });
+  const auto found = std::ranges::find(neighbours_, connection, &Neighbour::connection);
   return found == neighbours_.end() ? nullptr : &*found;
 }
 
@@ -457,9 +455,7 @@ void PeerBook::leave(std::size_t index, Time now) {
 
 // Of two connections to one peer, which goes? Returns whether the newcomer stays.
 bool PeerBook::settle_duplicate(const Neighbour& newcomer, Time now) {
-  const auto old =
-      std::find_if(neighbours_.begin(), neighbours_.end(),
-                   [&](const Neighbour& other) { return other.peer == newcomer.peer; });
+  const auto old = std::ranges::find(neighbours_, newcomer.peer, &Neighbour::peer);
   if (old == neighbours_.end()) return true;
   const bool new_is_ours = newcomer.dialled.has_value();
   const bool old_is_ours = old->dialled.has_value();

@@ -31,8 +31,7 @@ constexpr std::uint32_t kSharedSourceSlots = 3;
 constexpr std::uint64_t kTurnsPerFairTurn = 4;
 
 auto find_send(UploadClient& client, ChunkIndex chunk) {
-  return std::find_if(client.sends.begin(), client.sends.end(),
-                      [&](const UploadClient::Send& send) { return send.chunk == chunk; });
+  return std::ranges::find(client.sends, chunk, &UploadClient::Send::chunk);
 }
 
 // A dry client can be served only the chunks that it names.

@@ -155,8 +155,7 @@ Result<double> parse_seconds(std::string_view text) {
           rest.find_first_of("0123456789.", rest.find_first_not_of("0123456789.")), rest.size());
       const auto [number, name] = split_unit(rest.substr(0, end));
       const std::string unit = lower_case(name);
-      const auto found = std::find_if(kTimeUnits.begin(), kTimeUnits.end(),
-                                      [&](const Unit& each) { return each.name == unit; });
+      const auto found = std::ranges::find(kTimeUnits, unit, &Unit::name);
       if (!number || found == kTimeUnits.end()) return refusal();
       seconds += *number * found->factor;
       rest.remove_prefix(end);

@@ -25,11 +25,6 @@ class TrackerHttp {
   static Result<std::unique_ptr<TrackerHttp>> start(net::Loop& loop, Node& node,
                                                     TrackerHttpConfig config);
 
-  // Where the page is, with the real port; nothing where only metrics are served.
-  std::optional<Endpoint> local() const {
-    return server_ ? std::optional(server_->local()) : std::nullopt;
-  }
-
  private:
   explicit TrackerHttp(Node& node) : node_(node) {}
 

@@ -410,8 +410,7 @@ std::vector<Fetcher> SwarmSession::fetchers() const {
   std::vector<Fetcher> found;
   for (const auto& [id, neighbour] : neighbours_)
     if (neighbour.fetches) found.push_back(shown(neighbour));
-  std::stable_sort(found.begin(), found.end(),
-                   [](const Fetcher& a, const Fetcher& b) { return a.share > b.share; });
+  std::ranges::stable_sort(found, std::greater(), &Fetcher::share);
   return found;
 }
 
