@@ -44,8 +44,6 @@ class Neighbourhood {
     return fetchers_ == 0 ? 0 : static_cast<std::uint32_t>(settled_sum_ / fetchers_);
   }
 
-  void prefetch(ConnectionId connection) const { by_connection_.prefetch(connection); }
-
  private:
   void count_as_fetcher(Neighbour& neighbour);
 

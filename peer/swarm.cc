@@ -435,31 +435,4 @@ SwarmStats Swarm::stats() const {
 
 void Swarm::fetch() const { fetch_into_cache(parts_.get(), sizeof(Parts)); }
 
-void Swarm::fetch_index(ConnectionId connection) const {
-  const Neighbourhood& neighbours = parts_->state.neighbours;
-  neighbours.prefetch(connection);
-  fetch_into_cache(parts_->state.actions.data(), sizeof(SwarmAction));
-  neighbours.availability().fetch();
-  parts_->uploader.prefetch();
-  if (parts_->requester.has_space())
-    fetch_into_cache(neighbours.all().data(), neighbours.all().size() * sizeof(Neighbour*));
-}
-
-void Swarm::fetch_neighbour(ConnectionId connection, ChunkIndex chunk) const {
-  const Neighbourhood& neighbours = parts_->state.neighbours;
-  neighbours.availability().fetch(chunk);
-  if (const Neighbour* const found = neighbours.find(connection))
-    fetch_into_cache(found, offsetof(Neighbour, untold));
-  if (!parts_->requester.has_space()) return;
-  for (const auto& neighbour : neighbours.all())
-    fetch_into_cache(neighbour.get(), offsetof(Neighbour, uploads));
-}
-
-void Swarm::fetch_bits(ConnectionId connection, ChunkIndex chunk) const {
-  const Neighbour* const neighbour = parts_->state.neighbours.find(connection);
-  if (neighbour == nullptr) return;
-  neighbour->have.fetch(chunk);
-  neighbour->uploads.settled.fetch(chunk);
-}
-
 }  // namespace p2p::peer

@@ -111,12 +111,8 @@ class Swarm {
   void on_timeout(Time now);
   std::optional<SwarmAction> poll_action();
 
-  // Hints for who drives so many swarms that none is in the cache: fetch what an input of this
-  // connection, about this chunk, needs; each after the one before it. They change nothing.
+  // Loads the swarm into the CPU cache, for a simulator that drives thousands of them.
   void fetch() const;
-  void fetch_index(ConnectionId connection) const;
-  void fetch_neighbour(ConnectionId connection, ChunkIndex chunk) const;
-  void fetch_bits(ConnectionId connection, ChunkIndex chunk) const;
 
   const Bitfield& have() const;
   bool complete() const;

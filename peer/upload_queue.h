@@ -17,7 +17,6 @@
 #include <optional>
 #include <vector>
 
-#include "base/cache.h"
 #include "base/random.h"
 #include "base/time.h"
 #include "content/bitfield.h"
@@ -140,12 +139,6 @@ class UploadQueue {
   void on_timeout(Time now);
   // When that is due; kNever while no slot is used.
   Time next_timeout() const;
-
-  // A hint: it is going to be used.
-  void fetch() const {
-    fetch_into_cache(waiting_.data(), sizeof(waiting_[0]));
-    fetch_into_cache(slots_used_.data(), sizeof(slots_used_[0]));
-  }
 
   const std::vector<UploadClient*>& waiting() const { return waiting_; }
   Duration mean_send() const { return mean_send_; }

@@ -60,7 +60,6 @@ class Uploader {
   bool is_sending_to(const Neighbour& neighbour, Time now) const;
 
   bool has_rival() const { return claim_.has_rival(); }
-  void prefetch() const { queue_.fetch(); }
 
  private:
   bool start_next(Time now);

@@ -291,7 +291,6 @@ class World {
   // world_fetch.cc
   void fetch_ahead() const;
   const peer::Swarm* swarm_of(EndIndex end) const;
-  ChunkIndex chunk_of(const Event& event) const;
 
   // world_sessions.cc
   void dial(SessionIndex index, const Endpoint& endpoint);

@@ -12,9 +12,6 @@ constexpr std::size_t kSessionAhead = 15;
 constexpr std::size_t kCoreAhead = 12;
 constexpr std::size_t kHandleAhead = 10;
 constexpr std::size_t kSwarmAhead = 8;
-constexpr std::size_t kIndexAhead = 6;
-constexpr std::size_t kNeighbourAhead = 3;
-constexpr std::size_t kBitsAhead = 1;
 static_assert(kEndAhead < EventQueue::kAhead);
 
 bool is_of_end(const Event& event) {
@@ -22,13 +19,6 @@ bool is_of_end(const Event& event) {
 }
 
 }  // namespace
-
-// That the event is about; kAnyChunk where it is about none.
-ChunkIndex World::chunk_of(const Event& event) const {
-  if (event.kind() != EventKind::kMessage) return event.b;
-  const auto* have = std::get_if<peer::Have>(&in_flight_[event.b]);
-  return have != nullptr && !have->chunks.empty() ? have->chunks.front() : peer::kAnyChunk;
-}
 
 const peer::Swarm* World::swarm_of(EndIndex end) const {
   const Session& session = sessions_[ends_[end].session];
@@ -71,18 +61,6 @@ void World::fetch_ahead() const {
   });
   with_end(kSwarmAhead, [&](EndIndex end, const Event&) {
     if (const peer::Swarm* swarm = swarm_of(end)) swarm->fetch();
-  });
-  with_end(kIndexAhead, [&](EndIndex end, const Event&) {
-    if (const peer::Swarm* swarm = swarm_of(end)) swarm->fetch_index(end + 1);
-  });
-  with_end(kNeighbourAhead, [&](EndIndex end, const Event& event) {
-    if (const peer::Swarm* swarm = swarm_of(end)) swarm->fetch_neighbour(end + 1, chunk_of(event));
-  });
-  with_end(kBitsAhead, [&](EndIndex end, const Event& event) {
-    const peer::Swarm* swarm = swarm_of(end);
-    if (swarm == nullptr) return;
-    swarm->fetch_bits(end + 1, chunk_of(event));
-    sessions_[ends_[end].session].verified.fetch(chunk_of(event));
   });
 }
 
