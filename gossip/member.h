@@ -5,7 +5,6 @@
 #include <compare>
 #include <cstdint>
 #include <memory>
-#include <tuple>
 
 #include "base/endpoint.h"
 #include "base/id.h"

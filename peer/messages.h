@@ -10,7 +10,6 @@
 #include "base/bytes.h"
 #include "base/endpoint.h"
 #include "base/id.h"
-#include "base/limits.h"
 #include "base/result.h"
 #include "base/zone.h"
 #include "content/bitfield.h"

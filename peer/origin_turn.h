@@ -17,7 +17,6 @@
 #include <optional>
 #include <set>
 #include <variant>
-#include <vector>
 
 #include "base/id.h"
 #include "base/time.h"

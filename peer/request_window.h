@@ -19,7 +19,6 @@
 #include <cstdint>
 
 #include "base/time.h"
-#include "peer/messages.h"
 #include "peer/rate_meter.h"
 
 namespace p2p::peer {

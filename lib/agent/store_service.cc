@@ -7,9 +7,7 @@
 #include "agent/responses.h"
 #include "agent/service_status.h"
 #include "base/redact.h"
-#include "crypto/digest.h"
 #include "engine/cache/store_suspects.h"
-#include "engine/network.h"
 #include "engine/seeder.h"
 
 namespace p2p::agent {

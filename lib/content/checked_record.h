@@ -9,7 +9,6 @@
 #include <cstdint>
 
 #include "base/bytes.h"
-#include "base/id.h"
 #include "base/result.h"
 
 namespace p2p {

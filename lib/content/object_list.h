@@ -7,7 +7,6 @@
 
 #include "content/manifest.h"
 #include "crypto/checksum.h"
-#include "crypto/sha256.h"
 
 namespace p2p {
 

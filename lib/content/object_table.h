@@ -6,7 +6,6 @@
 #include <vector>
 
 #include "content/blob.h"
-#include "crypto/sha256.h"
 
 namespace p2p {
 

@@ -7,7 +7,6 @@
 #include <optional>
 #include <vector>
 
-#include "engine/cache/limits.h"
 #include "engine/contents.h"
 #include "node/peer_question.h"
 

@@ -2,7 +2,6 @@
 #pragma once
 
 #include "engine/consumers.h"
-#include "engine/entry_editor.h"
 #include "engine/swarm_choice.h"
 
 namespace p2p::engine {

@@ -9,7 +9,6 @@
 #include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
-#include "engine/network.h"
 #include "engine/storage.h"
 #include "net/jobs.h"
 #include "net/log.h"

@@ -6,7 +6,6 @@
 #include <set>
 
 #include "base/units.h"
-#include "crypto/digest.h"
 #include "engine/network.h"
 
 namespace p2p::engine {

@@ -11,7 +11,6 @@
 #include "content/verified_chunks.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
-#include "engine/url_blob.h"
 #include "net/jobs.h"
 #include "net/log.h"
 #include "os/state_file.h"

@@ -4,8 +4,6 @@
 #include <functional>
 #include <list>
 #include <memory>
-#include <string>
-#include <vector>
 
 #include "engine/allowed_reads.h"
 #include "engine/changed_objects.h"

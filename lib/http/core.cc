@@ -20,7 +20,6 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
-#include "net/address.h"
 #include "net/log.h"
 #include "net/plain_tcp.h"
 

@@ -3,9 +3,7 @@
 #include <charconv>
 #include <csignal>
 #include <cstdint>
-#include <fstream>
 #include <iterator>
-#include <string>
 
 #include "absl/strings/str_cat.h"
 #include "os/private_file.h"

@@ -4,10 +4,8 @@
 // one. So its id in the cluster is that of the transport only at first.
 #pragma once
 
-#include <array>
 #include <functional>
 #include <map>
-#include <memory>
 #include <optional>
 #include <vector>
 

@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
-#include <fstream>
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
@@ -14,7 +13,6 @@
 #include "base/redact.h"
 #include "base/text.h"
 #include "os/private_file.h"
-#include "os/rooted.h"
 
 namespace p2p {
 namespace {

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
-#include "base/counted.h"
 #include "base/take_front.h"
 #include "crypto/rendezvous.h"
 #include "replica/targets.h"

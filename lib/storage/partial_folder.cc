@@ -1,7 +1,6 @@
 #include "storage/partial_folder.h"
 
 #include <fcntl.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include <cerrno>

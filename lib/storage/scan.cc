@@ -6,7 +6,6 @@
 #include "absl/strings/str_cat.h"
 #include "content/hash_chunks.h"
 #include "crypto/digest.h"
-#include "os/rooted.h"
 #include "os/state_file.h"
 #include "storage/folders.h"
 

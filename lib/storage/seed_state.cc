@@ -6,7 +6,6 @@
 #include "absl/strings/str_cat.h"
 #include "base/json.h"
 #include "os/private_file.h"
-#include "os/rooted.h"
 #include "os/state_folder.h"
 
 namespace p2p {

@@ -22,7 +22,6 @@
 #include "content/part.h"
 #include "storage/download_store.h"
 #include "storage/file_set.h"
-#include "storage/metadata.h"
 #include "storage/place.h"
 #include "storage/update_counts.h"
 

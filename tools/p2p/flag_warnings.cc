@@ -1,9 +1,7 @@
 #include "tools/p2p/flag_warnings.h"
 
-#include <algorithm>
 #include <filesystem>
 #include <initializer_list>
-#include <string_view>
 #include <system_error>
 
 #include "absl/strings/ascii.h"

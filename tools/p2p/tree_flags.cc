@@ -1,9 +1,7 @@
 #include "tools/p2p/tree_flags.h"
 
-#include <cerrno>
 #include <cstring>
 #include <filesystem>
-#include <fstream>
 
 #include "absl/strings/str_cat.h"
 #include "content/name_pattern.h"

@@ -1,6 +1,5 @@
 #include "engine/cache/file_ledger.h"
 
-#include <algorithm>
 #include <utility>
 
 namespace p2p::engine {

@@ -4,7 +4,6 @@
 #include <map>
 #include <memory>
 #include <unordered_map>
-#include <vector>
 
 #include "engine/cache/retention.h"
 #include "storage/file_index.h"

@@ -7,14 +7,12 @@
 #include <cstdlib>
 #include <optional>
 #include <string>
-#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "agent/fetch_json.h"
 #include "base/exit_code.h"
 #include "base/units.h"
-#include "crypto/sha256.h"
 #include "engine/durable_handle.h"
 #include "engine/stream.h"
 #include "net/log.h"
