@@ -128,7 +128,6 @@ enum class DatagramRefusal : std::uint8_t {
   kReplayed,    // was here before, or is too old to tell
   kForged,      // does not open: changed, or meant for another session
 };
-inline constexpr std::size_t kDatagramRefusals = 7;
 
 class DatagramOpener {
  public:

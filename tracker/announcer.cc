@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/take_front.h"
+
 namespace p2p::tracker {
 namespace {
 
@@ -292,11 +294,6 @@ void Announcer::fail(OwnerLink& link) {
   settle();
 }
 
-std::optional<AnnouncerAction> Announcer::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  AnnouncerAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<AnnouncerAction> Announcer::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p::tracker

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
+#include "base/take_front.h"
 
 namespace p2p::tracker {
 namespace {
@@ -492,11 +493,6 @@ Duration Owner::draw_interval() {
   return std::chrono::duration_cast<std::chrono::milliseconds>(interval);
 }
 
-std::optional<OwnerAction> Owner::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  OwnerAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<OwnerAction> Owner::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p::tracker

@@ -19,11 +19,7 @@ PeerQuestion::PeerQuestion(Node& node, const QuestionConfig& config,
   session.interim_note = config.own_note;
   SessionHandlers handlers;
   handlers.on_manifest = [this](Bytes encoded) { end(std::move(encoded)); };
-  handlers.on_completed = [] {};
-  handlers.on_store_failed = [](const Error&) {};
   handlers.on_source_failed = [](const Error&) {};
-  handlers.on_problem = [](const std::string&, peer::Problem, ChunkIndex) {};
-  handlers.on_turn = [](bool) {};
   if (config.ends_if_alone) handlers.on_alone = [this] { end(std::nullopt); };
   HostedSwarm& swarm = node.host(std::move(session), std::move(handlers));
   timer_.arm(net::Loop::now() + config.time);

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/counted.h"
+#include "base/take_front.h"
 #include "base/units.h"
 #include "release/earlier_versions.h"
 
@@ -543,11 +544,6 @@ void Publication::finish(Result<Published> result) {
   actions_.push_back(PublicationEnd{std::move(result)});
 }
 
-std::optional<PublicationAction> Publication::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  PublicationAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<PublicationAction> Publication::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p

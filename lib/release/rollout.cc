@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "base/take_front.h"
 #include "release/earlier_versions.h"
 
 namespace p2p {
@@ -686,11 +687,6 @@ void HostRollout::on_timeout(Time now) {
   }
 }
 
-std::optional<RolloutAction> HostRollout::poll_action() {
-  if (actions_.empty()) return std::nullopt;
-  RolloutAction action = std::move(actions_.front());
-  actions_.pop_front();
-  return action;
-}
+std::optional<RolloutAction> HostRollout::poll_action() { return take_front(actions_); }
 
 }  // namespace p2p
