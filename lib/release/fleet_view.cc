@@ -343,7 +343,11 @@ void FleetView::apply_progress(ReleaseList& list, Time now,
 ReleaseList FleetView::assess(ReleaseList list, Time now, std::int64_t unix_time) const {
   if (list.newest() == nullptr) return list;
   apply_progress(list, now, unix_time);
-  if (tally(list, now).has_failed) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
+  const StageTally hosts = tally(list, now);
+  if (hosts.has_failed) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
+  // Hosts that were failing before cannot fail it, but a fetch must not take it for good.
+  if (hosts.hosts == 0 && hosts.stage == kFleetStage && list.fallback() != nullptr)
+    list.releases.back().is_unproven |= is_established(list, *list.newest(), now) == false;
   return list;
 }
 

@@ -91,7 +91,9 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
     return absl::StrCat("release ", one.number, " of ", link_.name, " ",
                         one.canary                           ? "is in its canary stage"
                         : one.state == ReleaseState::kFailed ? "has failed"
-                                                             : "was replaced in its canary stage");
+                        : one.state == ReleaseState::kPromoted
+                            ? "has not been healthy on any host"
+                            : "was replaced in its canary stage");
   };
   if (release == nullptr && number == 0)
     return Error{

@@ -64,6 +64,7 @@ class Verdicts(Checked):
         wait_until(lambda: self.states() == ["failed"] * 3 and self.release_states()[-1] == "failed", "it shows as failed")
         self.assert_ends(self.job("--confirm", "--wait"), FAILED)
         self.assert_ends(self.job(self.build("three"), "--wait"), FAILED, "stays the fallback", "not healthy before it either")
+        self.assertIn("release 2", self.publisher.run("fetch", self.link, "-o", "good", *self.key_flags).error_text())
         self.end_outage(3)
         wait_until(lambda: self.states() == ["current"] * 3, "all have recovered")
         wait_release(self.join("new"), 3)
