@@ -87,9 +87,15 @@ class Containerd : public Role {
         break;
     }
     std::string reasons = text_at(result, "error") + text_at(result, "message");
+    // A registry that the node's policy keeps from the mirror is still pulled from directly.
     for (const nlohmann::json& runtime : field_at(result, "runtimes"))
-      for (const nlohmann::json& skipped : field_at(runtime, "skipped"))
-        absl::StrAppend(&reasons, reasons.empty() ? "" : "; ", skipped.get<std::string>());
+      for (const nlohmann::json& skipped : field_at(runtime, "skipped")) {
+        const auto text = skipped.get<std::string>();
+        if (field_at(runtime, "may_ignore_mirror") == true)
+          absl::StrAppend(&reasons, reasons.empty() ? "" : "; ", text);
+        else if (warned_.insert(text).second)
+          net::log_warn(text);
+      }
     return reasons.empty() ? Status() : problem(reasons);
   }
 
@@ -119,6 +125,7 @@ class Containerd : public Role {
   const std::vector<std::string> flags_;
   const std::stop_token stop_;
   RestartPlan restart_;
+  std::set<std::string> warned_;
   Status setup_;
   Time setup_at_ = Time::min();
 };

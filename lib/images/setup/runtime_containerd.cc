@@ -428,6 +428,7 @@ Status set_up_endpoints(RuntimeFiles& files, const ConfigFile& file, const Mirro
 }
 
 void note_unset_path(RuntimeNotes& notes, const Config& config, const std::string& obstacle) {
+  notes.may_ignore_mirror = true;
   notes.skipped.push_back(
       absl::StrCat("Kubernetes may not use the mirror until you set config_path in ",
                    config.decides().toml.shown(),
@@ -435,6 +436,7 @@ void note_unset_path(RuntimeNotes& notes, const Config& config, const std::strin
 }
 
 void note_several_roots(RuntimeNotes& notes, const Config& config) {
+  notes.may_ignore_mirror = true;
   notes.skipped.push_back(absl::StrCat(config.decides().toml.shown(),
                                        ": config_path lists several folders (", config.config_path,
                                        "), and containerd 2.1 and later then read none; ",
@@ -519,10 +521,11 @@ void note_unread_hosts(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNot
   const auto is_named = [&](const fs::path& root) {
     return (root / "").lexically_normal() == (setup.containerd_hosts / "").lexically_normal();
   };
-  if (config->config_path.empty() || std::ranges::none_of(roots_of(*config), is_named))
-    notes.skipped.push_back(absl::StrCat("Kubernetes may not use the mirror until config_path in ",
-                                         config->decides().toml.shown(), " is ",
-                                         setup.containerd_hosts.string()));
+  if (!config->config_path.empty() && std::ranges::any_of(roots_of(*config), is_named)) return;
+  notes.may_ignore_mirror = true;
+  notes.skipped.push_back(absl::StrCat("Kubernetes may not use the mirror until config_path in ",
+                                       config->decides().toml.shown(), " is ",
+                                       setup.containerd_hosts.string()));
 }
 
 Status note_generated_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,

@@ -43,6 +43,7 @@ struct RuntimeNotes {
   std::vector<std::string> lines;
   std::string command;               // which makes it read them; empty: it reads them at each pull
   std::vector<std::string> skipped;  // what was not set up because it would weaken a policy
+  bool may_ignore_mirror = false;    // an entry of `skipped` concerns all registries
 };
 
 // Prepares the changes in `files`; none where the runtime is set up already. An error names the
