@@ -25,6 +25,7 @@ namespace fs = std::filesystem;
 constexpr const char* kWithdrawn = ".withdrawn";
 constexpr const char* kTrashPrefix = ".old-";
 constexpr std::size_t kMaxRecordBytes = 4096;
+constexpr std::size_t kMaxSecretBytes = std::size_t{1024} * 1024;  // Kubernetes' own limit
 
 // Sorted. Empty if the path is missing, or no folder.
 Result<std::set<std::string>> names_in(const fs::path& folder) {
@@ -107,7 +108,7 @@ bool ModelFolder::is_root_deleted() const {
 }
 
 Result<Fd> ModelFolder::lock() const {
-  for (const char* name : {".versions", ".stamps", ".pins", ".sources"}) {
+  for (const char* name : {".versions", ".stamps", ".pins", ".sources", ".failing"}) {
     std::error_code error;
     fs::create_directories(folder_ / name, error);
     if (error) return system_error("create", folder_ / name, error.value());
@@ -117,6 +118,21 @@ Result<Fd> ModelFolder::lock() const {
 
 Result<Fd> ModelFolder::hold(const std::string& model) const {
   return open_locked(folder_ / ".sources" / model, LOCK_SH);
+}
+
+Result<Fd> ModelFolder::mark_failing(const std::string& model) const {
+  return open_locked(folder_ / ".failing" / model, LOCK_SH);
+}
+
+void ModelFolder::add_metrics(http::MetricsText& metrics) const {
+  metrics.gauge("p2p_agent_model_failing", "1 while a model of the Helm chart cannot be fetched.");
+  const auto models = names_in(folder_ / ".failing");
+  if (!models) return;  // the models' pods report an unusable folder
+  for (const std::string& model : *models) {
+    const fs::path path = folder_ / ".failing" / model;
+    const Fd file(open(path.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+    metrics.sample(file && flock(file.get(), LOCK_EX | LOCK_NB) == 0 ? 0 : 1, {{"model", model}});
+  }
 }
 
 Result<ModelState> ModelFolder::state_of(const std::string& model,
@@ -211,6 +227,7 @@ Result<ModelInventory> ModelFolder::inventory() const {
 Status ModelFolder::remove_model(const std::string& model) const {
   P2P_TRY(remove_tree(staging(model)));
   P2P_TRY(remove_tree(folder_ / model));
+  P2P_TRY(remove_tree(folder_ / ".failing" / model));
   return remove_tree(folder_ / ".sources" / model);
 }
 
@@ -230,6 +247,17 @@ Status ModelFolder::empty_trash() const {
   for (const std::string& name : names)
     if (name.starts_with(kTrashPrefix)) P2P_TRY(remove_tree(folder_ / name));
   return {};
+}
+
+Result<Variables> read_secret(const fs::path& folder) {
+  P2P_ASSIGN(const auto names, names_in(folder));
+  Variables entries;
+  for (const std::string& name : names) {
+    if (name.starts_with("..")) continue;  // the kubelet's own
+    P2P_ASSIGN(const auto text, read_state_file(folder / name, kMaxSecretBytes));
+    if (text) entries[name] = *text;
+  }
+  return entries;
 }
 
 Result<bool> is_pinned(const agent::Client& agent, const std::string& version) {

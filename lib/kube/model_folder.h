@@ -6,6 +6,7 @@
 //   .stamps/ID     a fingerprint of that folder and of the store's copy, from their verification
 //   .pins/ID       exists if the content's pin is ours, and not an operator's
 //   .sources/NAME  a hash of the version's source. The model's pod holds a shared lock on it
+//   .failing/NAME  the model's pod holds a shared lock on it while its last fetch has failed
 //   .new-NAME      the next version, until it is complete
 //
 // Version 0.3.0 has no stamps, and can use the same folder at the same time.
@@ -16,8 +17,10 @@
 #include <string>
 
 #include "agent/client.h"
+#include "http/metrics.h"
 #include "kube/model_plan.h"
 #include "kube/node_plan.h"
+#include "kube/own_command.h"
 #include "os/rooted.h"
 
 namespace p2p::kube {
@@ -31,12 +34,15 @@ class ModelFolder {
   bool exists() const;
   // Whether the root was deleted on the node. A container's mount then stays empty and unwritable.
   bool is_root_deleted() const;
+  void add_metrics(http::MetricsText& metrics) const;
   // Creates the missing folders, and excludes all other users until the result is closed. The
   // functions below need the lock, except for the last two.
   Result<Fd> lock() const;
 
   // Tells the collector that the model is wanted, until the result is closed.
   Result<Fd> hold(const std::string& model) const;
+  // Shows the model as failing in the agent's metrics, until the result is closed.
+  Result<Fd> mark_failing(const std::string& model) const;
   Result<ModelState> state_of(const std::string& model, const std::string& source_hash) const;
   Result<Integrity> integrity_of(const std::string& version) const;
   // New pods wait until the next publish(). Running pods keep their files.
@@ -64,6 +70,9 @@ class ModelFolder {
 
   std::filesystem::path folder_, contents_;
 };
+
+// The entries of a mounted Secret.
+Result<Variables> read_secret(const std::filesystem::path& folder);
 
 // False also if the agent does not have the content.
 Result<bool> is_pinned(const agent::Client& agent, const std::string& version);

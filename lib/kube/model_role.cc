@@ -25,15 +25,18 @@ constexpr double kRepairTimeoutSeconds = 5;
 struct ModelSettings {
   std::string name, root, socket;
   Duration refresh{};
+  std::string secret;           // the folder where it is mounted, if the model has one
+  std::set<std::string> fixed;  // variables that the Secret cannot override
   friend void json_fields(auto& f, ModelSettings& r) {
     P2P_KEYS(kRequired, name, root, socket, refresh);
+    P2P_KEYS(kOptional, secret, fixed);
   }
 };
 
 // The format is that of `sha256sum` in version 0.3.0, so an upgraded pod is Ready without its
 // origin.
-std::string hash_of_source(const std::vector<std::string>& flags) {
-  std::string lines = origin::first_variable({"P2P_LINK"}) + "\n";
+std::string hash_of_source(const std::string& source, const std::vector<std::string>& flags) {
+  std::string lines = source + "\n";
   for (const std::string& flag : flags) lines += flag + "\n";
   return sha256_of(bytes_of(lines)).hex() + "  -\n";
 }
@@ -44,7 +47,7 @@ class Model : public Role {
   explicit Model(const RoleContext& context)
       : settings_(context.settings),
         flags_(context.arguments),
-        source_hash_(hash_of_source(flags_)),
+        source_hash_(hash_of_source(origin::first_variable({"P2P_LINK"}), flags_)),
         wakeup_(context.wakeup),
         stop_(context.stop),
         folder_(settings_.root),
@@ -56,17 +59,37 @@ class Model : public Role {
     if (job_.valid() && job_.wait_for(Duration::zero()) == std::future_status::ready) {
       const Status result = job_.get();
       if (!result) net::log_warn(redact_secrets(result.error().message));
+      has_failed_ = !result;
       plan_.on_job_ended(result, now);
     }
     Pass pass{.pause = kFileCheckInterval};
+    if (!job_.valid() && !settings_.secret.empty()) pass.add(follow_secret());
     pass.add(check(now, pass));
     return pass;
   }
 
  private:
+  // The environment has the Secret as of the container's start, so later changes override it. They
+  // are tried at once. No job may be running.
+  Status follow_secret() {
+    P2P_ASSIGN(Variables entries, read_secret(settings_.secret));
+    if (!secret_) secret_ = entries;
+    for (const auto& [name, value] : *secret_) entries.try_emplace(name);  // empty counts as unset
+    for (const auto& [name, value] : entries) {
+      if (settings_.fixed.contains(name) || (*secret_)[name] == value) continue;
+      rotated_[name] = (*secret_)[name] = value;
+      if (name == "P2P_LINK") source_hash_ = hash_of_source(value, flags_);
+      plan_ = ModelPlan(settings_.refresh);
+    }
+    return {};
+  }
+
   Status check(Time now, Pass& pass) {
     P2P_ASSIGN(const Fd lock, folder_.lock());
     P2P_ASSIGN(hold_, folder_.hold(settings_.name));  // the file may have been deleted
+    // On a full disk this fails, which must not prevent the retry.
+    Result<Fd> mark = has_failed_ ? folder_.mark_failing(settings_.name) : Fd();
+    mark ? void(failing_ = *std::move(mark)) : pass.add(mark.error());
     const Time start = net::Loop::now();
     P2P_ASSIGN(ModelState state, folder_.state_of(settings_.name, source_hash_));
     pass.pause = std::max(pass.pause, kFileCheckPauseRatio * (net::Loop::now() - start));
@@ -108,7 +131,7 @@ class Model : public Role {
   }
 
   Result<nlohmann::json> fetch(std::vector<std::string> words) const {
-    P2P_ASSIGN(nlohmann::json last, run_own_command(std::move(words), stop_));
+    P2P_ASSIGN(nlohmann::json last, run_own_command(std::move(words), stop_, rotated_));
     if (text_at(last, "event") == "done") return last;
     const std::string reason = text_at(last, "message");
     return Error{ErrorCode::kIo, reason.empty() ? "p2p fetch was killed" : reason};
@@ -146,12 +169,15 @@ class Model : public Role {
 
   const ModelSettings settings_;
   const std::vector<std::string> flags_;
-  const std::string source_hash_;
+  std::string source_hash_;
+  std::optional<Variables> secret_;
+  Variables rotated_;
   Wakeup& wakeup_;
   const std::stop_token stop_;
   const ModelFolder folder_;
   ModelPlan plan_;
-  Fd hold_;
+  Fd hold_, failing_;
+  bool has_failed_ = false;
   Time pin_check_at_ = Time::min();
   std::future<Status> job_;
   std::jthread worker_;

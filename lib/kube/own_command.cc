@@ -14,8 +14,8 @@
 
 namespace p2p::kube {
 
-Result<nlohmann::json> run_own_command(std::vector<std::string> words,
-                                       const std::stop_token& stop) {
+Result<nlohmann::json> run_own_command(std::vector<std::string> words, const std::stop_token& stop,
+                                       const Variables& variables) {
   const std::string name = "p2p " + words.front();
   std::error_code ignored;
   words.insert(words.begin(), std::filesystem::read_symlink("/proc/self/exe", ignored));
@@ -24,7 +24,8 @@ Result<nlohmann::json> run_own_command(std::vector<std::string> words,
   if (pipe2(ends.data(), O_CLOEXEC) != 0) return system_error("run", name, errno);
   const Fd reading(ends[0]);
   Fd writing(ends[1]);
-  P2P_ASSIGN(ChildProcess child, ChildProcess::start(words, {.output = writing.get()}));
+  P2P_ASSIGN(ChildProcess child,
+             ChildProcess::start(words, {.environment = variables, .output = writing.get()}));
   writing = Fd();
   // A download prints progress for hours, so only the last line is kept.
   std::string last;

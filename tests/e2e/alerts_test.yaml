@@ -72,6 +72,19 @@ tests:
             exp_annotations: {summary: "A fetch failed on a. The agent's log says why."}
       - {alertname: P2pFetchFailed, eval_time: 70m, exp_alerts: []}
 
+  - name: a model's token is refused until it is rotated
+    interval: 1m
+    input_series:
+      - {series: 'p2p_agent_model_failing{instance="a", model="llama"}', values: 1x15 0x5}
+    alert_rule_test:
+      - {alertname: P2pModelFailing, eval_time: 14m, exp_alerts: []}
+      - alertname: P2pModelFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, model: llama}
+            exp_annotations: {summary: "a cannot fetch or refresh the model llama. Check its token, and its pod's log."}
+      - {alertname: P2pModelFailing, eval_time: 16m, exp_alerts: []}
+
   - name: copies are missing, which only one of two planners sees
     interval: 1m
     input_series:

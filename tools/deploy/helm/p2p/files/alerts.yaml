@@ -26,6 +26,11 @@ groups:
         expr: increase(p2p_agent_fetches_total{outcome="failed"}[1h]) > 0
         labels: {severity: info}
         annotations: {summary: "A fetch failed on {{ $labels.instance }}. The agent's log says why."}
+      - alert: P2pModelFailing
+        expr: p2p_agent_model_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot fetch or refresh the model {{ $labels.model }}. Check its token, and its pod's log."}
       - alert: P2pReplicasMissing
         expr: max(p2p_replica_requests_short) > 0
         for: 20m

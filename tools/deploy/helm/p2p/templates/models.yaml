@@ -39,6 +39,9 @@ spec:
         - name: model
           {{- include "p2p.image" $ | nindent 10 }}
           {{- $settings := dict "name" .name "refresh" (.refreshSeconds | default 600 | int) "root" "/var/lib/p2p" "socket" "/run/p2p/agent.sock" "report" "/state/status" }}
+          {{- if .secret }}
+          {{- $_ := merge $settings (dict "secret" "/secret" "fixed" (list "P2P_AGENT" "XDG_STATE_HOME" (and .source "P2P_LINK") | compact)) }}
+          {{- end }}
           args: [{{ include "p2p.role" (list "model" $settings (.extraArgs | default list)) }}]
           {{- with .secret }}
           envFrom: [{secretRef: {name: {{ quote . }}}}]
@@ -61,7 +64,14 @@ spec:
             - {name: store, mountPath: /var/lib/p2p} # one mount, since hard links cannot cross two
             - {name: socket, mountPath: /run/p2p}
             - {name: state, mountPath: /state}
+            {{- if .secret }}
+            - {name: secret, mountPath: /secret, readOnly: true} # unlike the variables, it follows a rotation
+            {{- end }}
       volumes:
+        {{- with .secret }}
+        - name: secret
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
         - name: store
           hostPath: {path: {{ quote $.Values.store.path }}, type: DirectoryOrCreate}
         - name: socket
