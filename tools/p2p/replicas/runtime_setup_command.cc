@@ -120,6 +120,7 @@ nlohmann::json setup_json(const SetupOptions& options, const SetupOutcome& outco
                                  : runtime == Runtime::kPodman   ? "podman"
                                                                  : "docker"},
                         {"notes", notes.lines},
+                        {"may_ignore_mirror", notes.may_ignore_mirror},
                         {"skipped", notes.skipped}});
   return {{"ok", true},
           {"dry_run", options.dry_run},

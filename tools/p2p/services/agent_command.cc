@@ -23,6 +23,7 @@
 #include "doctor/agent_checks.h"
 #include "engine/network.h"
 #include "images/mirror.h"
+#include "kube/model_folder.h"
 #include "net/log.h"
 #include "node/node.h"
 #include "os/private_file.h"
@@ -301,6 +302,7 @@ Status AgentDaemon::start_replicas(const engine::CacheLimits& limits) {
 Status AgentDaemon::start_http(const HttpAddresses& where) {
   const auto more_metrics = [this](http::MetricsText& text) {
     replicas_->add_metrics(text);
+    kube::ModelFolder(store_.parent_path()).add_metrics(text);
     if (mirror_) mirror_->add_metrics(text);
   };
   if (where.all) {
