@@ -11,7 +11,6 @@
 namespace p2p::kube {
 namespace {
 
-constexpr Duration kRequestTimeout = std::chrono::seconds(5);
 // The server ends each watch after this time, so a longer silence shows a dead connection.
 constexpr int kWatchSeconds = 60;
 // A Node with its list of images has up to some 50 KiB.
@@ -24,8 +23,10 @@ origin::ClientOptions client_options(const std::filesystem::path& credentials, D
           .uses_proxies = false};
 }
 
-Error refusal(int status, std::string_view body) {
-  const auto parsed = parse_json(body);
+Error refusal(const origin::Document& response, Attempt& attempt) {
+  attempt.retry_after = origin::retry_after(response.answer).value_or(Duration::zero());
+  const int status = response.answer.status;
+  const auto parsed = parse_json(response.body);
   return {origin::error_code_for_status(status),
           absl::StrCat("the API server responded with ", status, ": ",
                        origin::quote_server(parsed ? text_at(*parsed, "message") : "", {})),
@@ -35,33 +36,39 @@ Error refusal(int status, std::string_view body) {
 }  // namespace
 
 Api::Api(const std::filesystem::path& credentials)
-    : token_(credentials / "token"),
+    : credentials_(credentials),
       client_(client_options(credentials, 3 * kRequestTimeout)),
-      watch_client_(
+      slow_client_(
           client_options(credentials, std::chrono::seconds(kWatchSeconds) + 3 * kRequestTimeout)) {}
 
-Result<origin::Request> Api::request_for(const std::string& path) const {
+Result<origin::Request> Api::request_for(const std::string& path) {
   std::string host = origin::first_variable({"KUBERNETES_SERVICE_HOST"});
   if (host.empty()) return Error{ErrorCode::kUsage, "KUBERNETES_SERVICE_HOST is not set"};
   if (host.find(':') != std::string::npos) host = "[" + host + "]";
-  P2P_ASSIGN(const std::string token, origin::read_settings(token_));  // the kubelet renews it
+  // The kubelet renews both. libcurl caches a CA file, but new certificates get new sessions.
+  P2P_ASSIGN(const std::string token, origin::read_settings(credentials_ / "token"));
+  P2P_ASSIGN(const std::string pem, origin::read_settings(credentials_ / "ca.crt"));
+  const std::lock_guard lock(mutex_);
+  if (!certificates_ || *certificates_ != pem) certificates_ = std::make_shared<std::string>(pem);
   const std::string port = origin::first_variable({"KUBERNETES_SERVICE_PORT"}, "443");
   return origin::Request{
       .url = absl::StrCat("https://", host, ":", port, path),
       .headers = {{"Authorization", "Bearer " + std::string(origin::trim_spaces(token))}},
-      .follows_redirects = false};
+      .follows_redirects = false,
+      .certificates = certificates_};
 }
 
-Result<Observed> Api::get(const std::string& path, const std::stop_token& stop) {
+Result<Observed> Api::get(const std::string& path, Attempt& attempt) {
   P2P_ASSIGN(const origin::Request request, request_for(path));
-  P2P_ASSIGN(const auto document, origin::get_document(client_, request, kRequestTimeout, stop));
+  P2P_ASSIGN(const auto document,
+             origin::get_document(client_, request, attempt.retry_time, attempt.stop));
   if (document.answer.status == 404) return Observed();
-  if (document.answer.status != 200) return refusal(document.answer.status, document.body);
+  if (document.answer.status != 200) return refusal(document, attempt);
   P2P_ASSIGN(nlohmann::json object, parse_json(document.body));
   return Observed(std::in_place, std::move(object));
 }
 
-Result<bool> Api::apply(const Change& change, const std::stop_token& stop) {
+Result<bool> Api::apply(const Change& change, Attempt& attempt) {
   using enum Change::Kind;
   // RBAC can limit a server-side apply to certain names, but not a POST.
   P2P_ASSIGN(origin::Request request,
@@ -73,23 +80,22 @@ Result<bool> Api::apply(const Change& change, const std::stop_token& stop) {
                                : change.kind == kMergePatch ? "application/merge-patch+json"
                                : change.kind == kJsonPatch  ? "application/json-patch+json"
                                                             : "application/json");
-  P2P_ASSIGN(const auto document, origin::get_document(client_, request, kRequestTimeout, stop));
+  P2P_ASSIGN(const auto document, origin::get_document(slow_client_, request, {}, attempt.stop));
   const int status = document.answer.status;
   if (status / 100 == 2) return true;
   // For kCreate, 404 means that the namespace is missing.
   if (change.kind != kCreate && (status == 404 || status == 409)) return false;
-  return refusal(status, document.body);
+  return refusal(document, attempt);
 }
 
 Status Api::watch(const std::string& path, const std::function<Status(std::string_view)>& on_bytes,
-                  const std::stop_token& stop) {
+                  Attempt& attempt) {
   P2P_ASSIGN(const origin::Request request,
              request_for(absl::StrCat(
                  path, "&watch=true&allowWatchBookmarks=true&timeoutSeconds=", kWatchSeconds)));
-  P2P_ASSIGN(const auto response, watch_client_.open(request, stop));
-  const int status = response->answer().status;
-  if (status != 200) return refusal(status, "");
-  return response->read([&](ByteView bytes) { return on_bytes(text_of(bytes)); }, stop);
+  P2P_ASSIGN(const auto response, slow_client_.open(request, attempt.stop));
+  if (response->answer().status != 200) return refusal({response->answer(), ""}, attempt);
+  return response->read([&](ByteView bytes) { return on_bytes(text_of(bytes)); }, attempt.stop);
 }
 
 template <typename Object>
@@ -116,26 +122,28 @@ void Watch<Object>::run(const std::stop_token& stop) {
   using Clock = std::chrono::steady_clock;
   Random random(static_cast<std::uint64_t>(Clock::now().time_since_epoch().count()));
   Backoff backoff(std::chrono::milliseconds(500), std::chrono::seconds(15));
+  Attempt attempt;
   do {
+    attempt = {stop, kRequestTimeout};
     const auto start = Clock::now();
-    const Status ended = list_and_watch(stop);
+    const Status ended = list_and_watch(attempt);
     if (Clock::now() - start > kRequestTimeout) backoff.reset();
     if (ended || ended.error().cause == Cause::kSourceChanged) continue;
     const std::lock_guard lock(mutex_);
     health_ = ended;
     wakeup_.notify();
-  } while (origin::pause_for(with_jitter(backoff.next(), random), stop));
+  } while (origin::pause_for(attempt.retry_after + with_jitter(backoff.next(), random), stop));
 }
 
 template <typename Object>
-Status Watch<Object>::list_and_watch(const std::stop_token& stop) {
+Status Watch<Object>::list_and_watch(Attempt& attempt) {
   ObjectCache<Object> listed;
   std::string token;
   do {
     P2P_ASSIGN(const Observed page,
                api_.get(absl::StrCat(path_, "&limit=", kPageObjects,
                                      "&continue=", origin::encode_component(token)),
-                        stop));
+                        attempt));
     P2P_ASSIGN(token, listed.add_page(page.value_or(nlohmann::json())));
   } while (!token.empty());
   {
@@ -157,8 +165,8 @@ Status Watch<Object>::list_and_watch(const std::stop_token& stop) {
   do {
     cache_.on_new_watch();
     P2P_TRY(api_.watch(path_ + "&resourceVersion=" + origin::encode_component(cache_.version()),
-                       on_bytes, stop));
-  } while (origin::pause_for(std::chrono::milliseconds(200), stop));
+                       on_bytes, attempt));
+  } while (origin::pause_for(std::chrono::milliseconds(200), attempt.stop));
   return {};
 }
 

@@ -12,23 +12,34 @@
 
 namespace p2p::kube {
 
+inline constexpr Duration kRequestTimeout = std::chrono::seconds(5);
+
+// The requests of one job.
+struct Attempt {
+  std::stop_token stop;
+  Duration retry_time{};   // for how long a request is repeated after a transient failure
+  Duration retry_after{};  // set to the pause that a refusal asks for
+};
+
 class Api {
  public:
   // `credentials` is a folder with the files token and ca.crt.
   explicit Api(const std::filesystem::path& credentials);
 
-  Result<Observed> get(const std::string& path, const std::stop_token& stop);
+  Result<Observed> get(const std::string& path, Attempt& attempt);
   // Returns false if the object has changed or gone since it was read.
-  Result<bool> apply(const Change& change, const std::stop_token& stop);
+  Result<bool> apply(const Change& change, Attempt& attempt);
   // Passes on the events of a watch until the server ends it.
   Status watch(const std::string& path, const std::function<Status(std::string_view)>& on_bytes,
-               const std::stop_token& stop);
+               Attempt& attempt);
 
  private:
-  Result<origin::Request> request_for(const std::string& path) const;
+  Result<origin::Request> request_for(const std::string& path);
 
-  std::filesystem::path token_;
-  origin::Client client_, watch_client_;
+  const std::filesystem::path credentials_;
+  origin::Client client_, slow_client_;  // the second for watches, and writes that await webhooks
+  std::mutex mutex_;
+  std::shared_ptr<const std::string> certificates_;
 };
 
 // Keeps a collection of objects current on a thread of its own, and wakes the loop when it changes.
@@ -45,7 +56,7 @@ class Watch {
 
  private:
   void run(const std::stop_token& stop);
-  Status list_and_watch(const std::stop_token& stop);
+  Status list_and_watch(Attempt& attempt);
 
   Api& api_;
   const std::string collection_, path_;

@@ -2,6 +2,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/json.h"
+#include "crypto/sha256.h"
 
 namespace p2p::kube {
 namespace {
@@ -83,11 +84,8 @@ Change remove_taint(const std::string& name, const Node& node, const std::string
           absl::StrCat("remove the taint ", key, " from the node ", name)};
 }
 
-// The pods of one workload on one node.
-struct PodState {
-  bool has_started = false, is_ready = false;
-};
-using NodePods = std::map<std::string, PodState>;
+// Whether each workload on one node has a pod that is ready.
+using NodePods = std::map<std::string, bool>;
 
 json label_changes(const std::vector<ModelVolume>& models, const Node& node, const NodePods& pods) {
   json changes = json::object();
@@ -95,7 +93,7 @@ json label_changes(const std::vector<ModelVolume>& models, const Node& node, con
     if (key.starts_with(kModelLabelPrefix)) changes[key] = nullptr;
   for (const ModelVolume& model : models) {
     const auto pod = pods.find("p2p-model-" + model.name);
-    const char* state = pod == pods.end() ? "absent" : pod->second.is_ready ? "ready" : "pending";
+    const char* state = pod == pods.end() ? "absent" : pod->second ? "ready" : "pending";
     const std::string key = std::string(kModelLabelPrefix) + model.name;
     const auto label = node.labels.find(key);
     if (label != node.labels.end() && label->second == state)
@@ -122,7 +120,8 @@ Plan plan_claim(const ClaimPlace& place, const Observed& claim, const Observed& 
   const std::string claim_title = absl::StrCat("the claim ", place.space, "/", place.model.name);
   const std::string volume_title = "the volume " + place.volume_name();
   if (claim && text_at(*claim, "spec.volumeName") != place.volume_name())
-    return {.problems = {claim_title + " is not p2p's; delete it, or rename the model"}};
+    return {
+        .problems = {claim_title + " is not p2p's; rename the model, or unlist that namespace"}};
   if (claim && is_being_deleted(*claim))
     return finish_deletion(*claim, place.claim_path(), claim_title, "kubernetes.io/pvc-protection");
   if (volume && is_being_deleted(*volume))
@@ -142,6 +141,10 @@ Plan plan_claim(const ClaimPlace& place, const Observed& claim, const Observed& 
   // A volume's path and node affinity are immutable. A policy may set the fields that do not
   // matter.
   for (const char* key : {"capacity", "persistentVolumeReclaimPolicy"}) wanted["spec"].erase(key);
+  // A volume from the chart of version 0.3.0 belongs to Helm, which needs it for a rollback. The
+  // chart drops it when the values call for another affinity.
+  if (field_at(*volume, "metadata.annotations").contains("meta.helm.sh/release-name"))
+    wanted["spec"].erase("nodeAffinity");
   if (!has_fields(field_at(*volume, "spec"), wanted["spec"]) ||
       !text_at(*volume, "spec.storageClassName").empty() ||
       (!claim && !text_at(*volume, "spec.claimRef.uid").empty()))
@@ -164,28 +167,39 @@ void set_owner(json& object, const json& owner) {
                                             {"uid", text_at(owner, "metadata.uid")}}};
 }
 
-Plan plan_nodes(const std::vector<ModelVolume>& models, const std::string& startup_taint,
-                const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>& pods) {
-  std::map<std::string, NodePods> by_node;
-  for (const auto& [name, pod] : pods) {
-    PodState& state = by_node[pod.node][pod.workload];
-    state.has_started |= pod.has_started;
-    state.is_ready |= pod.is_ready;
-  }
-  // Taints go first, since pods are waiting for them.
+Plan plan_taints(const std::string& taint, absl::Time overdue,
+                 const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>* pods) {
+  // That pod's start-up probe passes once the node pulls through the mirror. It may not be Ready
+  // until the taint is gone, since the trackers and the cluster's DNS may be waiting for a node.
+  std::map<std::string, bool> has_started;
+  if (pods != nullptr)
+    for (const auto& [name, pod] : *pods)
+      if (pod.workload == "p2p-containerd") has_started[pod.node] |= pod.has_started;
   Plan plan;
   for (const auto& [name, node] : nodes) {
-    if (startup_taint.empty() || std::ranges::count(node.taints, startup_taint) == 0) continue;
-    // That pod's start-up probe passes once the node pulls through the mirror. It may not be Ready
-    // until the taint is gone, since the trackers and the cluster's DNS may be waiting for a node.
-    const auto setup = by_node[name].find("p2p-containerd");
-    if (setup == by_node[name].end())
-      plan.problems.push_back(absl::StrCat(
-          "the node ", name, " keeps the taint ", startup_taint,
-          ", since it has no p2p-containerd pod; check agent.nodeSelector and agent.tolerations"));
-    else if (setup->second.has_started)
-      plan.changes.push_back(remove_taint(name, node, startup_taint));
+    if (taint.empty() || std::ranges::count(node.taints, taint) == 0) continue;
+    const bool has_pod = has_started.contains(name);
+    const char* why =
+        "it has no p2p-containerd pod; check agent.nodeSelector and agent.tolerations";
+    if (has_pod) why = "its p2p-containerd pod has not set up the mirror; see that pod's events";
+    if (pods == nullptr) why = "its pods cannot be read";
+    if (has_started[name])
+      plan.changes.push_back(remove_taint(name, node, taint));
+    else if (node.created < overdue)
+      plan.changes.emplace_back(remove_taint(name, node, taint)).warning =
+          absl::StrCat("the node ", name, " lost the taint ", taint, " at its time limit: ", why);
+    else if (!has_pod)
+      plan.problems.push_back(
+          absl::StrCat("the node ", name, " keeps the taint ", taint, ", since ", why));
   }
+  return plan;
+}
+
+Plan plan_labels(const std::vector<ModelVolume>& models, const std::map<std::string, Node>& nodes,
+                 const std::map<std::string, Pod>& pods) {
+  std::map<std::string, NodePods> by_node;
+  for (const auto& [name, pod] : pods) by_node[pod.node][pod.workload] |= pod.is_ready;
+  Plan plan;
   for (const auto& [name, node] : nodes)
     if (const json labels = label_changes(models, node, by_node[name]); !labels.empty())
       plan.changes.push_back({Change::Kind::kMergePatch,
@@ -204,6 +218,11 @@ std::string check_chart_object(const ChartObject& wanted, const Observed& object
         found != value && !(found.empty() && value.empty()))
       return absl::StrCat(title, " has the ", path, " ", json_line(found),
                           ", and not that of the values; delete it, and run helm upgrade");
+  const json& pod = field_at(*object, "spec.template.spec");
+  for (const auto& [path, hash] : wanted.hashes)
+    if (!sha256_of(bytes_of(text_at(pod, path))).hex().starts_with(hash))
+      return absl::StrCat(title, " differs from the values in ", path,
+                          "; undo the edit, or put it into the values");
   const auto count = [&](const char* path) {
     const json& number = field_at(*object, path);
     return number.is_number_unsigned() ? number.get<std::uint64_t>() : 0;

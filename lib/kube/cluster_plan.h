@@ -19,7 +19,8 @@ struct Change {
   Kind kind;
   std::string path;
   nlohmann::json body;
-  std::string what;  // such as "create the claim default/llama"
+  std::string what;          // such as "create the claim default/llama"
+  std::string warning = {};  // reported once the change is made
 };
 
 struct Plan {
@@ -58,15 +59,22 @@ Plan plan_claim(const ClaimPlace& place, const Observed& claim, const Observed& 
 // Call it on the body of a kCreate change.
 void set_owner(nlohmann::json& object, const nlohmann::json& owner);
 
-// Labels each node with the state of the models, and removes the start-up taint, if one is given,
-// from the nodes that pull through the mirror.
-Plan plan_nodes(const std::vector<ModelVolume>& models, const std::string& startup_taint,
-                const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>& pods);
+// Removes the start-up taint from the nodes that pull through the mirror, and from those that were
+// created before `overdue`. `pods` is null if they cannot be read.
+Plan plan_taints(const std::string& taint, absl::Time overdue,
+                 const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>* pods);
+// Labels each node with the state of the models.
+Plan plan_labels(const std::vector<ModelVolume>& models, const std::map<std::string, Node>& nodes,
+                 const std::map<std::string, Pod>& pods);
 
 struct ChartObject {
   std::string title, path;                            // the title is like "DaemonSet p2p-agent"
   std::map<std::string, nlohmann::json> fields = {};  // that it must have, by their paths
-  friend void json_fields(auto& f, ChartObject& r) { P2P_KEYS(kRequired, title, path, fields); }
+  // The start of the SHA-256 of texts in its pod's spec. A model's source may hold a secret.
+  std::map<std::string, std::string> hashes = {};
+  friend void json_fields(auto& f, ChartObject& r) {
+    P2P_KEYS(kOptional, title, path, fields, hashes);
+  }
 };
 
 // Returns the problem of a chart's object, or "". The controller does not restore

@@ -1,6 +1,10 @@
 // The roles that act on the whole cluster.
+#include <future>
+
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "kube/api.h"
+#include "kube/work_queue.h"
 #include "net/log.h"
 #include "net/loop.h"
 
@@ -11,153 +15,155 @@ namespace {
 constexpr Duration kPollInterval = std::chrono::seconds(3);
 // With many claims the interval grows by this much for each.
 constexpr Duration kPollTimePerClaim = std::chrono::milliseconds(200);
+// A warning stays in the report for several probes, so that it becomes an event.
+constexpr Duration kWarningTime = std::chrono::seconds(30);
 
 struct ControllerSettings {
   std::string credentials, pods, startup_taint;  // `pods` is the path of that collection
+  Duration taint_timeout{};                      // 0: none
   bool edits_nodes = false;
   std::vector<ModelVolume> models;
   std::vector<ChartObject> objects;
+  std::string cleanup;  // for an uninstall: the path of that DaemonSet, if there is one
+  Duration timeout{};   // of an uninstall
   friend void json_fields(auto& f, ControllerSettings& r) {
-    P2P_KEYS(kRequired, credentials, pods, startup_taint, edits_nodes, models, objects);
+    P2P_KEYS(kRequired, credentials, pods, edits_nodes);
+    P2P_KEYS(kOptional, startup_taint, taint_timeout, models, objects, cleanup, timeout);
   }
 };
 
-// Returns whether the plan had changes, and none has failed.
-bool carry_out(const Plan& plan, Api& api, Pass& pass, const std::stop_token& stop) {
-  pass.problems.insert(pass.problems.end(), plan.problems.begin(), plan.problems.end());
-  for (const Change& change : plan.changes) {
-    const Result<bool> applied = api.apply(change, stop);
-    if (applied && *applied) net::log_info("done: " + change.what);
-    if (applied) continue;
-    pass.add(applied.error().prefixed("cannot " + change.what + ": "));
-    // One node that is refused must not hold up the others, but a server that is down does.
-    if (applied.error().code == ErrorCode::kUnreachable) break;
-  }
-  return !plan.changes.empty() && pass.problems.empty();
-}
-
-class NodeEditor {
- public:
-  NodeEditor(Api& api, const std::string& pods, Wakeup& wakeup)
-      : api_(api),
-        nodes_(api, "/api/v1/nodes", "", wakeup),
-        pods_(api, pods, "labelSelector=app.kubernetes.io/part-of%3Dp2p", wakeup) {}
-
-  // Returns whether the nodes were as wanted.
-  Result<bool> edit(const std::vector<ModelVolume>& models, const std::string& taint, Pass& pass,
-                    const std::stop_token& stop) {
-    P2P_ASSIGN(const auto nodes, nodes_.objects());
-    P2P_ASSIGN(const auto pods, pods_.objects());
-    const Plan plan = plan_nodes(models, taint, *nodes, *pods);
-    carry_out(plan, api_, pass, stop);
-    return plan.changes.empty();
-  }
-
- private:
-  Api& api_;
-  Watch<Node> nodes_;
-  Watch<Pod> pods_;
-};
-
+// A pass only plans. Each job has a thread of its own, so that no request waits for another.
 class Controller : public Role {
  public:
   explicit Controller(const RoleContext& context)
       : settings_(context.settings), stop_(context.stop), api_(settings_.credentials) {
-    if (settings_.edits_nodes) nodes_.emplace(api_, settings_.pods, context.wakeup);
+    for (const ChartObject& object : settings_.objects)
+      polls_[{Priority::kPoll, object.path}] = job(&Controller::check_object, object);
+    for (const ModelVolume& model : settings_.models)
+      for (const std::string& space : model.namespaces) {
+        const ClaimPlace place{model, space};
+        polls_[{Priority::kPoll, place.volume_name()}] = job(&Controller::reconcile_claim, place);
+        poll_interval_ += kPollTimePerClaim;
+      }
+    if (!settings_.edits_nodes) return;
+    nodes_.emplace(api_, "/api/v1/nodes", "", context.wakeup);
+    pods_.emplace(api_, settings_.pods, "labelSelector=app.kubernetes.io/part-of%3Dp2p",
+                  context.wakeup);
   }
 
   Pass reconcile(Time now) override {
-    Pass pass;
-    if (nodes_)
-      if (const auto edited = nodes_->edit(settings_.models, settings_.startup_taint, pass, stop_);
-          !edited)
-        pass.add(edited.error());
-    if (now >= poll_at_) poll();
-    pass.problems.insert(pass.problems.begin(), polled_.problems.begin(), polled_.problems.end());
-    pass.pause = poll_at_ - net::Loop::now();
+    for (auto& [key, result] : running_)
+      if (result.wait_for(Duration::zero()) == std::future_status::ready)
+        queue_.on_ended(key, result.get(), now);
+    std::erase_if(running_, [](const auto& each) { return !each.second.valid(); });
+    Jobs wanted = polls_;
+    Pass pass{.pause = std::chrono::seconds(1)};
+    if (nodes_) pass.add(plan_nodes(wanted, pass));
+    is_done_ = wanted.empty() && pass.problems.empty();
+    for (const JobKey& key : queue_.next(wanted, now)) {
+      running_[key] = std::async(std::launch::async, wanted.at(key));
+      pass.pause = {};
+    }
+    const std::vector<std::string> problems = queue_.problems(wanted);
+    pass.problems.insert(pass.problems.begin(), problems.begin(), problems.end());
     return pass;
   }
 
+ protected:
+  const ControllerSettings settings_;
+  const std::stop_token stop_;
+  Api api_;
+  bool is_done_ = false;
+
  private:
-  void poll() {
-    polled_ = {.pause = kPollInterval};
-    polled_.add(check_objects());
-    for (const ModelVolume& model : settings_.models)
-      for (const std::string& space : model.namespaces) {
-        polled_.add(reconcile_claim({model, space}));
-        polled_.pause += kPollTimePerClaim;
-      }
-    poll_at_ = net::Loop::now() + polled_.pause;
+  Jobs::mapped_type job(auto method, const auto& subject) {
+    return [this, method, subject] {
+      Attempt attempt{stop_};
+      const Result<JobResult> result = (this->*method)(subject, attempt);
+      return result ? *result : JobResult{result.error().message, attempt.retry_after, true};
+    };
   }
 
-  Status check_objects() {
-    for (const ChartObject& wanted : settings_.objects) {
-      const Result<Observed> object = api_.get(wanted.path, stop_);
-      if (!object) return object.error().prefixed("cannot read " + wanted.title + ": ");
-      if (const std::string problem = check_chart_object(wanted, *object); !problem.empty())
-        polled_.problems.push_back(problem);
-    }
+  Status plan_nodes(Jobs& wanted, Pass& pass) {
+    const auto add = [&](Priority priority, const Plan& plan) {
+      for (const Change& change : plan.changes)
+        wanted[{priority, change.path}] = job(&Controller::apply, change);
+      pass.problems.insert(pass.problems.end(), plan.problems.begin(), plan.problems.end());
+    };
+    P2P_ASSIGN(const auto nodes, nodes_->objects());
+    const auto pods = pods_->objects();
+    const absl::Time overdue = settings_.taint_timeout > Duration::zero()
+                                   ? absl::Now() - absl::FromChrono(settings_.taint_timeout)
+                                   : absl::InfinitePast();
+    add(Priority::kTaint,
+        plan_taints(settings_.startup_taint, overdue, *nodes, pods ? pods->get() : nullptr));
+    if (!pods) return pods.error();
+    add(Priority::kLabel, plan_labels(settings_.models, *nodes, **pods));
     return {};
   }
 
+  Result<JobResult> apply(const Change& change, Attempt& attempt) {
+    const Result<bool> applied = api_.apply(change, attempt);
+    if (!applied) return applied.error().prefixed("cannot " + change.what + ": ");
+    if (*applied) net::log_info("done: " + change.what);
+    if (!*applied || change.warning.empty()) return JobResult();
+    net::log_warn(change.warning);  // the report has room for only a few
+    return JobResult{change.warning, kWarningTime};
+  }
+
+  Result<JobResult> check_object(const ChartObject& wanted, Attempt& attempt) {
+    const Result<Observed> object = api_.get(wanted.path, attempt);
+    if (!object) return object.error().prefixed("cannot read " + wanted.title + ": ");
+    return JobResult{check_chart_object(wanted, *object), poll_interval_};
+  }
+
   // Takes all steps at once, so that the claim is unusable only briefly.
-  Status reconcile_claim(const ClaimPlace& place) {
+  Result<JobResult> reconcile_claim(const ClaimPlace& place, Attempt& attempt) {
     constexpr int kMostSteps = 8;  // five replace both objects; the rest allows for conflicts
     for (int step = 0; step < kMostSteps; ++step) {
-      P2P_ASSIGN(const Observed claim, api_.get(place.claim_path(), stop_));
-      P2P_ASSIGN(const Observed volume, api_.get(place.volume_path(), stop_));
-      Plan plan = plan_claim(place, claim, volume);
-      for (Change& change : plan.changes) {
-        if (change.kind != Change::Kind::kCreate) continue;
-        P2P_ASSIGN(const Observed owner, api_.get(place.owner_path(), stop_));
+      const Result<Observed> claim = api_.get(place.claim_path(), attempt);
+      if (!claim && claim.error().code == ErrorCode::kRefused)
+        return claim.error().prefixed(
+            absl::StrCat("no access to the claim ", place.space, "/", place.model.name,
+                         "; once its namespace exists, run helm upgrade, or sync the chart: "));
+      if (!claim) return claim.error();
+      P2P_ASSIGN(const Observed volume, api_.get(place.volume_path(), attempt));
+      Plan plan = plan_claim(place, *claim, volume);
+      if (plan.changes.empty())
+        return JobResult{plan.problems.empty() ? "" : plan.problems.front(), poll_interval_};
+      Change& change = plan.changes.front();
+      if (change.kind == Change::Kind::kCreate) {
+        P2P_ASSIGN(const Observed owner, api_.get(place.owner_path(), attempt));
         if (!owner)
           return Error{ErrorCode::kIo,
                        check_chart_object({"ClusterRole " + place.volume_name(), ""}, {})};
         set_owner(change.body, *owner);
       }
-      Pass own;
-      if (carry_out(plan, api_, own, stop_)) continue;
-      return own.problems.empty() ? Status() : Error{ErrorCode::kIo, own.problems.front()};
+      P2P_TRY(apply(change, attempt));
     }
     return Error{ErrorCode::kIo,
                  "another controller or a webhook keeps changing " + place.volume_name()};
   }
 
-  const ControllerSettings settings_;
-  const std::stop_token stop_;
-  Api api_;
-  std::optional<NodeEditor> nodes_;
-  Pass polled_;
-  Time poll_at_ = Time::min();
+  std::optional<Watch<Node>> nodes_;
+  std::optional<Watch<Pod>> pods_;
+  Jobs polls_;
+  Duration poll_interval_ = kPollInterval;
+  WorkQueue queue_;
+  std::map<JobKey, std::future<JobResult>> running_;  // last, since its destructor awaits the jobs
 };
 
-struct UninstallSettings {
-  std::string credentials, pods;
-  std::string cleanup;  // the path of that DaemonSet, if there is one
-  bool edits_nodes = false;
-  Duration timeout{};
-  friend void json_fields(auto& f, UninstallSettings& r) {
-    P2P_KEYS(kRequired, credentials, pods, cleanup, edits_nodes, timeout);
-  }
-};
-
-// A node that is down is reported, and does not block the uninstall.
-class Uninstall : public Role {
+// A controller without models removes their labels. A node that is down is reported, and does not
+// block the uninstall.
+class Uninstall : public Controller {
  public:
-  explicit Uninstall(const RoleContext& context)
-      : settings_(context.settings),
-        stop_(context.stop),
-        api_(settings_.credentials),
-        deadline_(net::Loop::now() + settings_.timeout) {
-    if (settings_.edits_nodes) nodes_.emplace(api_, settings_.pods, context.wakeup);
-  }
+  using Controller::Controller;
 
   Pass reconcile(Time now) override {
-    Pass pass;
-    const Result<bool> unlabelled = nodes_ ? nodes_->edit({}, "", pass, stop_) : true;
-    const bool has_labels = !unlabelled || !*unlabelled, is_restored = has_cleaned_up();
-    if ((has_labels || !is_restored) && now < deadline_) return {.pause = std::chrono::seconds(2)};
-    if (has_labels) std::puts("WARNING: some nodes may still have labels p2p-model/NAME.");
+    const Duration pause = Controller::reconcile(now).pause;
+    const bool is_restored = has_cleaned_up();
+    if ((!is_done_ || !is_restored) && now < deadline_) return {.pause = pause};
+    if (!is_done_) std::puts("WARNING: some nodes may still have labels p2p-model/NAME.");
     is_restored ? void(std::puts("all nodes are restored")) : print_unrestored();
     return {.is_last = true};
   }
@@ -165,7 +171,7 @@ class Uninstall : public Role {
  private:
   bool has_cleaned_up() {
     if (settings_.cleanup.empty()) return true;
-    const auto found = api_.get(settings_.cleanup, stop_);
+    const auto found = api_.get(settings_.cleanup, reads_);
     if (!found || !*found) return false;
     const nlohmann::json& status = field_at(**found, "status");
     return status.contains("observedGeneration") &&
@@ -178,17 +184,14 @@ class Uninstall : public Role {
                            " s. Their pulls still work, and go to the registries.")
                   .c_str());
     const auto pods =
-        api_.get(settings_.pods + "?labelSelector=app.kubernetes.io/name%3Dp2p-cleanup", stop_);
+        api_.get(settings_.pods + "?labelSelector=app.kubernetes.io/name%3Dp2p-cleanup", reads_);
     if (!pods || !*pods) return void(std::puts("(their names cannot be read)"));
     for (const nlohmann::json& item : field_at(**pods, "items"))
       if (const Pod pod = Pod::of(item); !pod.is_ready) std::puts(pod.node.c_str());
   }
 
-  const UninstallSettings settings_;
-  const std::stop_token stop_;
-  Api api_;
-  const Time deadline_;
-  std::optional<NodeEditor> nodes_;
+  Attempt reads_{stop_, kRequestTimeout};
+  const Time deadline_ = net::Loop::now() + settings_.timeout;
 };
 
 }  // namespace

@@ -40,7 +40,8 @@ std::string own_node_name() { return origin::first_variable({"NODE_NAME"}); }
 // Nothing if the node was deleted.
 Result<std::optional<Node>> read_own_node(const NodeSettings& settings,
                                           const std::stop_token& stop) {
-  const auto found = Api(settings.credentials).get("/api/v1/nodes/" + own_node_name(), stop);
+  Attempt attempt{stop, kRequestTimeout};
+  const auto found = Api(settings.credentials).get("/api/v1/nodes/" + own_node_name(), attempt);
   if (!found) return found.error().prefixed("cannot read the node " + own_node_name() + ": ");
   return *found ? std::optional(Node::of(**found)) : std::nullopt;
 }

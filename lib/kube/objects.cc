@@ -53,8 +53,11 @@ Result<json> parse_json(std::string_view text) {
 
 const json& field_at(const json& object, std::string_view path) {
   const std::size_t dot = path.find('.');
-  const json& member = json_member(object, path.substr(0, dot));
-  return dot == std::string_view::npos ? member : field_at(member, path.substr(dot + 1));
+  const json* member = &json_member(object, path.substr(0, dot));
+  if (object.is_array())
+    for (const json& item : object)
+      if (json_member(item, "name") == path.substr(0, dot)) member = &item;
+  return dot == std::string_view::npos ? *member : field_at(*member, path.substr(dot + 1));
 }
 
 std::string text_at(const json& object, std::string_view path) {
@@ -78,6 +81,8 @@ Node Node::of(const json& object) {
   node.is_leaving = field_at(object, "spec.unschedulable") == true || shuts_down ||
                     is_being_deleted(object) || has_taint("ToBeDeletedByClusterAutoscaler") ||
                     has_taint("karpenter.sh/disrupted");
+  const std::string created = text_at(object, "metadata.creationTimestamp");
+  absl::ParseTime(absl::RFC3339_full, created, &node.created, nullptr);
   return node;
 }
 

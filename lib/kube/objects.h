@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/time/time.h"
 #include "base/result.h"
 
 namespace p2p::kube {
@@ -17,7 +18,8 @@ namespace p2p::kube {
 inline constexpr std::size_t kMaxWatchEventBytes = std::size_t{16} * 1024 * 1024;
 
 Result<nlohmann::json> parse_json(std::string_view text);
-// `path` has keys with dots between them, like "metadata.name". Null if there is no such field.
+// `path` has keys with dots between them, like "metadata.name". In a list, a key selects the item
+// with that name. Null if there is no such field.
 const nlohmann::json& field_at(const nlohmann::json& object, std::string_view path);
 std::string text_at(const nlohmann::json& object, std::string_view path);
 bool is_being_deleted(const nlohmann::json& object);
@@ -30,6 +32,7 @@ struct Node {
   std::vector<std::string> taints = {};  // their keys, in order
   // Cordoned, being deleted, shutting down, or chosen for removal by an autoscaler.
   bool is_leaving = false;
+  absl::Time created = absl::InfiniteFuture();
 };
 
 struct Pod {

@@ -13,11 +13,14 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   (void)nodes.add_events(text);
   (void)pods.add_events(text);
   const std::vector<ModelVolume> models = {{"m", "/p", {"ns"}, {}}};
-  std::vector<Plan> plans = {plan_nodes(models, "start", nodes.objects(), pods.objects())};
+  std::vector<Plan> plans = {
+      plan_labels(models, nodes.objects(), pods.objects()),
+      plan_taints("start", absl::UnixEpoch(), nodes.objects(), &pods.objects())};
   if (const auto event = parse_json(text.substr(0, text.find('\n')))) {
     const Observed object(std::in_place, field_at(*event, "object"));
     (void)nodes.add_page(*object);
-    (void)check_chart_object({"it", "", {{"spec.selector", {}}}}, object);
+    (void)check_chart_object({"it", "", {{"spec.selector", {}}}, {{"containers.a.image", "e3"}}},
+                             object);
     plans.push_back(plan_claim({models[0], "ns"}, object, object));
     plans.push_back(plan_claim({models[0], "ns"}, {}, object));
   }

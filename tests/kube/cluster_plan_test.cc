@@ -108,6 +108,7 @@ TEST_CASE("the claims and finalizers of others are reported and left alone") {
   (*cluster.claim)["spec"]["volumeName"] = "database";
   CHECK(cluster.plan().changes.empty());
   CHECK_THAT(cluster.plan().problems.at(0), Catch::Matchers::Contains("ns/m is not p2p's"));
+  CHECK_THAT(cluster.plan().problems.at(0), !Catch::Matchers::Contains("delete"));
 }
 
 TEST_CASE("labels follow the pods of the models, and go with their model") {
@@ -117,29 +118,56 @@ TEST_CASE("labels follow the pods of the models, and go with their model") {
                                            {"b", {"p2p-model-b", "n", true, false}},
                                            {"c", {"p2p-model-c", "other", true, true}}};
   Node node{.labels = {{"pool", "x"}, {"p2p-model/b", "ready"}, {"p2p-model/gone", "ready"}}};
-  json labels =
-      plan_nodes(models, "", {{"n", node}}, pods).changes.at(0).body["metadata"]["labels"];
+  json labels = plan_labels(models, {{"n", node}}, pods).changes.at(0).body["metadata"]["labels"];
   CHECK(labels == json{{"p2p-model/a", "ready"},
                        {"p2p-model/b", "pending"},
                        {"p2p-model/c", "absent"},
                        {"p2p-model/gone", nullptr}});
   labels.erase("p2p-model/gone");
   node.labels = labels;
-  CHECK(plan_nodes(models, "", {{"n", node}}, pods).changes.empty());
+  CHECK(plan_labels(models, {{"n", node}}, pods).changes.empty());
 }
 
 TEST_CASE("the start-up taint goes once the node pulls through the mirror, and no other") {
   const std::map<std::string, Node> nodes = {{"n", {.taints = {"start", "gpu", "start"}}}};
-  CHECK(plan_nodes({}, "start", nodes, {}).problems.size() == 1);
-  const Plan waiting = plan_nodes({}, "start", nodes, {{"p", {"p2p-containerd", "n"}}});
+  const auto plan = [&](const std::map<std::string, Pod>& pods) {
+    return plan_taints("start", absl::UnixEpoch(), nodes, &pods);
+  };
+  CHECK(plan({}).problems.size() == 1);
+  const Plan waiting = plan({{"p", {"p2p-containerd", "n"}}});
   CHECK((waiting.changes.empty() && waiting.problems.empty()));
-  const json patch =
-      plan_nodes({}, "start", nodes, {{"p", {"p2p-containerd", "n", true}}}).changes.at(0).body;
+  const json patch = plan({{"p", {"p2p-containerd", "n", true}}}).changes.at(0).body;
   const json before =
       json::parse(R"({"spec": {"taints": [{"key": "start"}, {"key": "gpu"}, {"key": "start"}]}})");
   CHECK(before.patch(patch) == json::parse(R"({"spec": {"taints": [{"key": "gpu"}]}})"));
   CHECK_THROWS(json::parse(R"({"spec": {"taints": [{"key": "a"}, {"key": "b"}, {"key": "c"}]}})")
                    .patch(patch));
+}
+
+TEST_CASE("the start-up taint goes at its time limit, with the reason") {
+  const std::map<std::string, Node> nodes = {{"n", Node::of(json::parse(R"({
+    "metadata": {"creationTimestamp": "1970-01-01T00:01:00Z"},
+    "spec": {"taints": [{"key": "start"}]}})"))}};
+  std::map<std::string, Pod> pods;
+  CHECK(plan_taints("start", absl::FromUnixSeconds(60), nodes, &pods).changes.empty());
+  const auto warning = [&](const std::map<std::string, Pod>* known) {
+    return plan_taints("start", absl::FromUnixSeconds(61), nodes, known).changes.at(0).warning;
+  };
+  CHECK_THAT(warning(nullptr), Catch::Matchers::Contains("cannot be read"));
+  CHECK_THAT(warning(&pods), Catch::Matchers::Contains("has no p2p-containerd pod"));
+  pods["p"] = {"p2p-containerd", "n"};
+  CHECK_THAT(warning(&pods), Catch::Matchers::Contains("has not set up the mirror"));
+  pods["p"].has_started = true;
+  CHECK(warning(&pods).empty());
+}
+
+TEST_CASE("the affinity of a volume in Helm's release is left to Helm") {
+  FakeCluster cluster;
+  cluster.converge();
+  cluster.model.node_terms.push_back("more");
+  CHECK(cluster.plan().changes.size() == 1);
+  (*cluster.volume)["metadata"]["annotations"]["meta.helm.sh/release-name"] = "p2p";
+  CHECK(cluster.plan().changes.empty());
 }
 
 TEST_CASE("an object of the chart is reported if it is gone, was edited or lacks pods") {
