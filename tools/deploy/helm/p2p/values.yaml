@@ -15,6 +15,9 @@ operators: []
 # The registries to mirror, each as HOST, or HOST=URL if it is reached elsewhere or by plain HTTP. There is no wildcard.
 # Empty: the well-known public registries, and that of `image`.
 registries: []
+# Mirrored registries, each as HOST, whose private images are served without a login while that registry is down.
+# Every pod can then run any such image that a node has pulled before. It needs the cluster key.
+servePrivate: []
 
 # The agents trust the public roots, and those in the node's system bundle, for which an init container reads the node's /etc.
 trustNodeCertificates: true
@@ -50,7 +53,7 @@ grants:
 models: []
 #  - name: llama
 #    source: hf://org/model@REVISION # or s3://, gs://, az://, a link, or the link of a name
-#    namespaces: [default] # that get the claim
+#    namespaces: [default] # that get the claim; upgrade again after you create one
 #    nodeSelector: {pool: gpu}
 #    secret: hub-token # in the chart's namespace. Its keys become variables: HF_TOKEN, AWS_..., AZURE_..., or P2P_LINK in place of source
 #    serviceAccount: "" # in the chart's namespace, for a cloud role or workload identity
@@ -59,6 +62,8 @@ models: []
 
 # The key of a taint that your node pools give to new nodes. It is removed once the node pulls through the mirror.
 startupTaint: ""
+# The taint is removed anyway this long after the Node was created. 0: never, for nodes that cannot pull without the mirror.
+startupTaintTimeoutSeconds: 600
 
 containerd:
   setup: true # false: you configure the runtime yourself

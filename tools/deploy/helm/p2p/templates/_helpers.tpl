@@ -108,10 +108,7 @@ the model has arrived, so that an autoscaler can add a node for a pod that needs
 {{- define "p2p.modelVolume" -}}
 {{- $agent := (first .).Values.agent }}
 {{- $model := last . }}
-{{- $common := list }}
-{{- range $key, $value := include "p2p.modelSelector" . | fromJson }}
-{{- $common = append $common (dict "key" $key "operator" "In" "values" (list $value)) }}
-{{- end }}
+{{- $common := include "p2p.modelExpressions" . | fromJsonArray }}
 {{- $required := dig "requiredDuringSchedulingIgnoredDuringExecution" "nodeSelectorTerms" list ($agent.nodeAffinity | default dict) }}
 {{- /* A volume can name neither taints nor a node's fields, so the controller labels the nodes that these exclude. */}}
 {{- if or $required (not (has (dict "operator" "Exists") ($agent.tolerations | default list))) }}
@@ -127,6 +124,14 @@ the model has arrived, so that an autoscaler can add a node for a pod that needs
 {{- end }}
 {{- $path := printf "%s/claims/%s" (first .).Values.store.path $model.name }}
 {{- dict "name" $model.name "path" $path "namespaces" ($model.namespaces | default (list "default")) "node_terms" $terms | toJson }}
+{{- end }}
+
+{{- define "p2p.modelExpressions" -}}
+{{- $all := list }}
+{{- range $key, $value := include "p2p.modelSelector" . | fromJson }}
+{{- $all = append $all (dict "key" $key "operator" "In" "values" (list $value)) }}
+{{- end }}
+{{- toJson $all }}
 {{- end }}
 
 {{- define "p2p.modelSelector" -}}

@@ -99,6 +99,9 @@ spec:
             {{- if .Values.mirror.enabled }}
             --images, "127.0.0.1:{{ $ports.mirror }}",
             --registry, {{ include "p2p.registries" . }},
+            {{- range .Values.servePrivate }}
+            --serve-private, {{ quote . }},
+            {{- end }}
             {{- end }}
             {{- with .Values.operators }}
             --operators, {{ join "," . | quote }},

@@ -1,7 +1,8 @@
 {{- /*
 The controller creates the models' claims and volumes: their fields are immutable, and their namespaces may come and go. It may touch only
-those that a role here names. The role also owns them, so Kubernetes deletes them with it.
+those that a role here names. The ClusterRole also owns them, so Kubernetes deletes them with it.
 */}}
+{{- $hasLookups := and .Values.models (lookup "v1" "Namespace" "" "kube-system") }}
 {{- range $model := .Values.models }}
 {{- $wanted := include "p2p.modelVolume" (list $ $model) | fromJson }}
 {{- $labels := include "p2p.labels" (print "p2p-model-" .name) }}
@@ -15,7 +16,6 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [persistentvolumes], resourceNames: [{{ $name }}], verbs: [get, create, patch, delete]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [{{ quote $model.name }}], verbs: [get, create, patch]}
   - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], resourceNames: [{{ $name }}], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -27,16 +27,47 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name
 subjects:
   - {kind: ServiceAccount, name: p2p-controller, namespace: {{ quote $.Release.Namespace }}}
 
-{{- /* The chart of version 0.3.0 had these two. They stay in the release while they need no change, so that Helm does not delete them. */}}
+{{- /* A missing namespace must not fail the release. The controller reports it. */}}
+{{- $isActive := lookup "v1" "Namespace" "" $namespace | dig "status" "phase" "" | eq "Active" }}
+{{- if or $isActive (not $hasLookups) (eq $namespace $.Release.Namespace) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote $namespace }}
+  labels: {{- $labels | nindent 4 }}
+rules:
+  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [{{ quote $model.name }}], verbs: [get, create, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote $namespace }}
+  labels: {{- $labels | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: p2p-controller, namespace: {{ quote $.Release.Namespace }}}
+{{- end }}
+
+{{- /*
+The chart of version 0.3.0 had these two. They stay in the release while their values stay, so that Helm does not delete them.
+That volume's affinity has only the selectors, so an annotation records the placement for which it was kept.
+*/}}
 {{- $volume := lookup "v1" "PersistentVolume" "" $name }}
 {{- if and (include "p2p.isInRelease" (list $ $volume)) (eq (dig "spec" "local" "path" "" $volume) $wanted.path) }}
-{{- if deepEqual (dig "spec" "nodeAffinity" "required" "nodeSelectorTerms" list $volume) $wanted.node_terms }}
+{{- $terms := list (dict "matchExpressions" (include "p2p.modelExpressions" (list $ $model) | fromJsonArray)) }}
+{{- $placement := toJson $wanted.node_terms | sha256sum }}
+{{- $isUnchanged := dig "metadata" "annotations" "checksum/placement" $placement $volume | eq $placement }}
+{{- if and $isUnchanged (deepEqual (dig "spec" "nodeAffinity" "required" "nodeSelectorTerms" list $volume) $terms) }}
 ---
 apiVersion: v1
 kind: PersistentVolume
 metadata:
   name: {{ $name }}
   labels: {{- $labels | nindent 4 }}
+  annotations: {checksum/placement: {{ quote $placement }}}
 spec:
   accessModes: [ReadOnlyMany]
   capacity: {storage: 1Gi}
@@ -45,7 +76,7 @@ spec:
   claimRef: {namespace: {{ quote $namespace }}, name: {{ quote $model.name }}}
   local: {path: {{ quote $wanted.path }}}
   mountOptions: [ro]
-  nodeAffinity: {required: {nodeSelectorTerms: {{ toJson $wanted.node_terms }}}}
+  nodeAffinity: {required: {nodeSelectorTerms: {{ toJson $terms }}}}
 {{- end }}
 {{- end }}
 {{- if include "p2p.isInRelease" (list $ (lookup "v1" "PersistentVolumeClaim" $namespace $model.name)) }}

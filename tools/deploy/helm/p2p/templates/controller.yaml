@@ -22,14 +22,28 @@
 {{- $fields = dict "spec.template.spec.nodeSelector" .spec.template.spec.nodeSelector }}
 {{- if not .spec.template.spec.affinity }}{{ $_ := set $fields "spec.template.spec.affinity" dict }}{{ end }}
 {{- end }}
+{{- $hashes := dict }}
+{{- range $list, $containers := pick (dig "spec" "template" "spec" dict .) "containers" "initContainers" }}
+{{- range $containers }}
+{{- $_ := set $hashes (printf "%s.%s.image" $list .name) (sha256sum .image | trunc 16) }}
+{{- if eq .name "model" }}
+{{- $source := "" }}
+{{- range .env }}{{ if eq .name "P2P_LINK" }}{{ $source = .value }}{{ end }}{{ end }}
+{{- $_ := set $hashes "containers.model.env.P2P_LINK.value" (sha256sum $source | trunc 16) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $path := printf "/%s/%s/%s/%s" ($isCore | ternary "api" "apis") .apiVersion $resource .metadata.name }}
-{{- $objects = append $objects (dict "title" (print .kind " " .metadata.name) "path" $path "fields" $fields) }}
+{{- $objects = append $objects (dict "title" (print .kind " " .metadata.name) "path" $path "fields" $fields "hashes" $hashes) }}
 {{- end }}
 {{- end }}
 {{- $models := list }}
 {{- range .Values.models }}{{ $models = append $models (include "p2p.modelVolume" (list $ .) | fromJson) }}{{ end }}
 {{- $settings := dict "models" $models "objects" $objects "startup_taint" (.Values.startupTaint | default "") "edits_nodes" $editsNodes }}
 {{- $_ := merge $settings (dict "pods" (printf "/api/v1/namespaces/%s/pods" $namespace) "credentials" "/credentials" "report" "/state/status") }}
+{{- /* After `helm upgrade --reuse-values` from version 0.4, the timeout is missing. */}}
+{{- $timeout := .Values.startupTaintTimeoutSeconds }}
+{{- $_ := set $settings "taint_timeout" (kindIs "invalid" $timeout | ternary 600 (int $timeout)) }}
 {{- if gt (len (toJson $settings)) 131000 }}
 {{- fail "models: too many models and namespaces; their description must fit into one argument of 128 KiB" }}
 {{- end }}

@@ -27,6 +27,19 @@ spec:
 {{- end }}
 {{- end }}
 
+{{- /* Helm deletes by name what leaves the release, and another claim may have replaced one from the chart of version 0.3.0. */}}
+{{- if and .Release.IsUpgrade .Values.models }}
+{{- range $volume := (lookup "v1" "PersistentVolume" "" "").items }}
+{{- with and (include "p2p.isInRelease" (list $ $volume)) .spec.claimRef }}
+{{- with lookup "v1" "PersistentVolumeClaim" .namespace .name }}
+{{- if and (ne (dig "spec" "volumeName" "" .) $volume.metadata.name) (ne (dig "metadata" "annotations" "helm.sh/resource-policy" "" .) "keep") }}
+{{- fail (printf "the claim %s/%s is not p2p's, but Helm might delete it; first annotate it with helm.sh/resource-policy=keep" .metadata.namespace .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- /* Immutable fields. */}}
 {{- with .Values.priorityClass }}
 {{- if .create }}

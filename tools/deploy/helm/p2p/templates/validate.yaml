@@ -32,6 +32,20 @@
 {{- end }}
 {{- end }}
 
+{{- with .Values.servePrivate }}
+{{- if not $.Values.mirror.enabled }}{{ fail "servePrivate needs mirror.enabled" }}{{ end }}
+{{- $mirrored := regexReplaceAll "=[^,]*|\"" (include "p2p.registries" $) "" | splitList "," }}
+{{- range $index, $registry := . }}
+{{- if not (has $registry $mirrored) }}{{ fail (printf "servePrivate[%d] must be the host of a mirrored registry; add it to registries" $index) }}{{ end }}
+{{- end }}
+{{- /* A missing Secret is generated or may come later, and no agent starts without it. */}}
+{{- with lookup "v1" "Secret" $.Release.Namespace (include "p2p.keySecret" $ | trimAll "\"") }}
+{{- if not (dig "data" "cluster.key" "" .) }}
+{{- fail (printf "servePrivate needs a cluster key, but the Secret %s has no entry cluster.key" .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- with .Values.caCertificates }}
 {{- if contains "PRIVATE KEY" . }}{{ fail "caCertificates contains a private key; pass only certificates" }}{{ end }}
 {{- if not (contains "-----BEGIN CERTIFICATE-----" .) }}{{ fail "caCertificates must be PEM text; pass a file by --set-file caCertificates=FILE" }}{{ end }}
