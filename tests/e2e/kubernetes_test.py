@@ -15,6 +15,7 @@ import stat
 import subprocess
 import sys
 import threading
+import time
 import unittest
 
 import yaml
@@ -24,7 +25,7 @@ from harness import BINARY, DEADLINE, FAILED, OK, REFUSED, EndToEnd, free_port, 
 from hosts import wait_until
 from http_test import get
 from mount_test import what_is_missing
-from wire import Origin
+from wire import Origin, OriginHandler
 
 try:
     import kubernetes.client
@@ -84,6 +85,18 @@ def value_of(flag, pod):
     return arguments[arguments.index(flag) + 1]
 
 
+def serve(test, handler, tls=None):
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
+    server.test = test
+    server.socket.listen(64)
+    if tls:
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+    test.addCleanup(server.server_close)
+    test.addCleanup(server.shutdown)
+    return server
+
+
 class Kubernetes(EndToEnd):
     """Runs a container as a process. Its volumes are folders, and the ports of p2p are replaced by free ones."""
 
@@ -123,6 +136,8 @@ class Kubernetes(EndToEnd):
             text = re.sub(r"p2p-tracker\.p2p\.svc(?=:)", "127.0.0.1", text)
             return re.sub(rf"(^|:)({'|'.join(map(str, self.ports))})$", lambda found: f"{found[1]}{self.ports[int(found[2])]}", text)
 
+        for each in container.get("envFrom", []):
+            variables |= {path.name: path.read_text() for path in (self.secrets / each["secretRef"]["name"]).iterdir()}
         for each in container.get("env", []):
             if secret := each.get("valueFrom", {}).get("secretKeyRef"):
                 variables[each["name"]] = (self.secrets / secret["name"] / secret["key"]).read_text()
@@ -315,6 +330,22 @@ class Setup(Kubernetes):
         self.assertIn(f"127.0.0.1:{self.ports[7949]}", (self.config.parent / "certs.d/registry.example/hosts.toml").read_text())
         self.assertEqual(self.start_container(pod_of(manifest("uninstall/cleanup.yaml")[0]), "containerd").wait(), OK)
         self.assertEqual((os.listdir(self.config.parent), self.config.read_text()), (["config.toml"], self.CONFIG))
+
+    def test_a_skipped_registry_is_only_a_warning(self):
+        self.CONFIG += '[plugins."io.containerd.grpc.v1.cri".registry]\nconfig_path = "/etc/containerd/certs.d"\n'
+        self.write("node/etc/containerd/certs.d/docker.io/hosts.toml", 'server = "https://cache.example"\n')
+        self.start_tracker()
+        self.start_agent()
+        setup = self.start_setup("false")
+        self.await_report(setup, "^ok$", "setup/state")
+        self.assertTrue((self.folder / "setup/state/started").exists())
+        setup.wait_line(setup.err, lambda line: "docker.io do not use the mirror" in line)
+
+    def test_a_node_that_may_not_use_the_mirror_at_all_is_a_problem(self):
+        self.write("node/etc/docker/certs.d/docker.io/hosts.toml", 'server = "https://cache.example"\n')
+        self.start_agent()
+        self.await_report(self.start_setup("false"), "until you set config_path", "setup/state")
+        self.assertFalse((self.folder / "setup/state/started").exists())
 
     def test_setup_rolls_back_if_containerd_does_not_start(self):
         setup = self.start_setup("! grep -q config_path node/etc/containerd/config.toml")
@@ -536,6 +567,20 @@ class Chart(Rendering):
         self.assertEqual(writes, {("p2p-controller", *each) for each in (
             ["nodes"], ["persistentvolumeclaims", "a"], ["persistentvolumes", "p2p-model-a.x"], ["persistentvolumes", "p2p-model-a.7"])})
 
+    def test_rights_on_claims_are_only_in_the_listed_namespaces(self):
+        roles = [each for each in self.render({"models": EVERYTHING["models"]}) if "persistentvolumeclaims" in str(each.get("rules"))]
+        self.assertCountEqual([(each["kind"], each["metadata"].get("namespace")) for each in roles], [("Role", "x"), ("Role", "7")])
+
+    def test_the_taint_has_ten_minutes_also_after_reuse_values(self):
+        for flags, seconds in (([], 600), (["--set=startupTaintTimeoutSeconds=null"], 600), (["--set=startupTaintTimeoutSeconds=0"], 0)):
+            self.assertEqual(json.loads(value_of("controller", pod_named(self.render({}, *flags), "p2p-controller")))["taint_timeout"], seconds)
+
+    def test_private_images_are_served_only_for_the_listed_registries_and_with_a_key(self):
+        for listed in ([], ["a.example", "b.example:5000"]):
+            words = pod_named(self.render({"registries": EVERYTHING["registries"], "servePrivate": listed}), "p2p-agent")["containers"][0]["args"]
+            self.assertEqual([value for flag, value in zip(words, words[1:]) if flag == "--serve-private"], listed)
+            self.assertIn("--cluster-key", words)
+
     def test_models_change_no_pod_of_an_agent_and_no_immutable_object(self):
         without, with_model = (self.render({"models": models}) for models in ([], EVERYTHING["models"]))
         self.assertEqual(pod_named(without, "p2p-agent"), pod_named(with_model, "p2p-agent"))
@@ -607,6 +652,8 @@ class Chart(Rendering):
         for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.3.0"}, "needs an image of version"),
                                  ({"models": [{"name": "m", "secret": "s", "namespaces": [f"{n:063}" for n in range(2000)]}]}, "too many"),
                                  ({"priorityClass": {"name": "system-p2p"}}, "reserved"),
+                                 ({"servePrivate": ["a.example"]}, "add it to registries"), ({"startupTaintTimeoutSeconds": -1}, "startupTaint"),
+                                 ({"servePrivate": ["ghcr.io"], "mirror": {"enabled": False}}, "needs mirror.enabled"),
                                  ({"registry": []}, "registry"), ({"store": {"path": "/"}}, "path"),
                                  ({"registries": ["https://a.example"]}, "without a scheme"), ({"store": {"maxSize": "much"}}, "maxSize"),
                                  ({"tracker": {"count": 0}}, "tracker.external"), ({"caCertificates": "ca.crt"}, "caCertificates"),
@@ -626,6 +673,103 @@ class Chart(Rendering):
                 done = self.helm(values)
                 self.assertNotEqual(done.returncode, 0)
                 self.assertIn(expected, done.stderr)
+
+
+class MockCluster(http.server.BaseHTTPRequestHandler):
+    """Has the `objects` of its test, by the end of their paths, and Nodes that never change. The name of a Node says what a patch does."""
+
+    def do_GET(self):
+        test = self.server.test
+        if "watch=true" in self.path:
+            test.ended.wait()
+        elif "?" in self.path:
+            self.respond(200, {"metadata": {"resourceVersion": "1"}, "items": test.nodes if "/nodes?" in self.path else []})
+        else:
+            self.respond(200, test.objects.get(tuple(self.path.split("/")[-2:]), {}))
+
+    def do_PATCH(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        name = self.path.split("/")[-1]
+        self.server.test.patches.append(name)
+        if name == "hanging":
+            self.server.test.ended.wait()
+        self.respond({"failing": 500, "busy": 429}.get(name, 200), {})
+
+    def respond(self, status, body):
+        with contextlib.suppress(OSError):
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(json.dumps(body))))
+            if status == 429:
+                self.send_header("Retry-After", "3600")
+            self.end_headers()
+            self.wfile.write(json.dumps(body).encode())
+
+    def log_message(self, *_):
+        pass
+
+
+@needs("helm", "openssl")
+class Controller(Rendering):
+    def setUp(self):
+        super().setUp()
+        self.nodes, self.patches, self.ended = [], [], threading.Event()
+        self.trusted = self.write("pod/credentials/token", "token").with_name("ca.crt")
+        make_certificate(self.trusted, self.folder / "api.key")
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(self.trusted, self.folder / "api.key")
+        server = serve(self, MockCluster, tls)
+        self.addCleanup(self.ended.set)
+        self.env.update(KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=str(server.server_port))
+
+    def add_node(self, name, age):
+        created = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - age))
+        self.nodes.append({"metadata": {"name": name, "creationTimestamp": created}, "spec": {"taints": [{"key": "start"}]}})
+
+    def start_controller(self, **values):
+        documents = self.render({"startupTaint": "start", **values})
+        self.objects = {(f"{each['kind'].lower()}s", each["metadata"]["name"]): {**each, "status": {"replicas": 1}} for each in documents}
+        return self.start_container(pod_named(documents, "p2p-controller"), "controller")
+
+    def test_a_node_loses_its_taint_at_the_time_limit_whatever_happens_to_others(self):
+        for name in ("busy", "failing", "hanging", "working", "young"):
+            self.add_node(name, 0 if name == "young" else 601)
+        controller = self.start_controller()
+        self.await_report(controller, "failing: .* 500.*working lost the taint start at its time limit: it has no p2p-containerd", "pod/state")
+        wait_until(lambda: self.patches.count("failing") >= 3, "the failing node is retried", controller)
+        self.assertEqual([self.patches.count(name) for name in ("busy", "hanging", "young")], [1, 1, 0])
+        self.assertEqual(controller.stop(), OK)
+
+    def test_without_a_time_limit_the_taint_stays(self):
+        self.add_node("old", 10**8)
+        self.await_report(self.start_controller(startupTaintTimeoutSeconds=0), "^the node old keeps the taint", "pod/state")
+        self.assertEqual(self.patches, [])
+
+    def test_a_renewed_ca_is_read(self):
+        renewed = self.trusted.rename(self.folder / "renewed.crt")
+        make_certificate(self.trusted, self.folder / "old.key")
+        controller = self.start_controller()
+        self.await_report(controller, "certificate verification failed", "pod/state")
+        renewed.rename(self.trusted)
+        self.await_report(controller, "^ok$", "pod/state")
+
+    def test_an_edited_image_or_source_is_reported_and_a_sidecar_is_not(self):
+        controller = self.start_controller(models=[{"name": "m", "source": "hf://org/m"}])
+        self.await_report(controller, "^the claim default/m is not p2p's", "pod/state")
+        pod_of(self.objects["deployments", "p2p-tracker"])["containers"].insert(0, {"name": "sidecar", "image": "other"})
+        pod_of(self.objects["daemonsets", "p2p-agent"])["containers"][0]["image"] = "edited"
+        pod_of(self.objects["daemonsets", "p2p-model-m"])["containers"][0]["env"][0]["value"] = "hf://org/edited"
+        self.await_report(controller, "DaemonSet p2p-agent differs .*agent.image.*DaemonSet p2p-model-m differs .*P2P_LINK", "pod/state")
+        self.assertNotRegex((self.folder / "pod/state/status").read_text(), "p2p-tracker|hf://")
+
+    def test_an_uninstall_removes_labels_and_ends_in_spite_of_a_hanging_node(self):
+        self.nodes = [{"metadata": {"name": name, "labels": {"p2p-model/m": "ready"}}} for name in ("hanging", "working")]
+        values = {"uninstallHooks": True, "containerd": {"setup": False}, "models": EVERYTHING["models"]}
+        for seconds, expected in ((5, "may still have labels"), (3600, "all nodes are restored")):
+            hook = self.start_container(pod_named(self.render({**values, "uninstallTimeoutSeconds": seconds}), "p2p-await-cleanup"), "await")
+            self.assertEqual(hook.wait(), OK)
+            self.assertIn(expected, hook.first_line())
+            self.nodes = []
+        self.assertIn("working", self.patches)
 
 
 @needs("helm")
@@ -666,6 +810,35 @@ class Volumes(Rendering):
         self.assertEqual(loop.stop(), OK)
         self.assertEqual([name for name in os.listdir(self.claims) if not name.startswith(".")] + os.listdir(self.claims / ".pins"), [])
         self.assertIn("\np2p_agent_contents_pinned 0\n", get(self.ports[7948], "/metrics")[1])
+
+    def test_a_refused_token_shows_in_a_metric_until_the_secret_is_rotated(self):
+        class Guarded(OriginHandler):
+            def do_GET(self):
+                super().do_GET() if self.path.endswith(self.server.token) else self.send_error(401)
+
+            do_HEAD = do_GET
+
+        def publish(token):
+            server.token, server.data, server.headers = token, self.random_file("weights", 1000).read_bytes(), {"ETag": f'"{token}"'}
+
+        def rotate(token):
+            self.write("link", f"http://127.0.0.1:{server.server_port}/weights?token={token}").rename(entry)
+
+        def await_metric(value):
+            wait_until(lambda: f'p2p_agent_model_failing{{model="llama"}} {value}' in get(self.ports[7948], "/metrics")[1], f"it is {value}", model)
+
+        server, entry = serve(self, Guarded), self.write("secrets/login/P2P_LINK", "")
+        publish("first")
+        rotate("first")
+        documents = self.render({"models": [{"name": "llama", "secret": "login", "refreshSeconds": 1}]})
+        model = self.start_container(pod_named(documents, "p2p-model-llama"), "model", "model")
+        self.await_file(model, self.folder / "weights")
+        publish("second")
+        await_metric(1)
+        self.await_report(model, "^ok$", "model/state")
+        rotate("second")
+        self.await_file(model, self.folder / "weights")
+        await_metric(0)
 
     def test_new_pods_wait_while_a_corrupt_model_cannot_be_repaired(self):
         source, port = self.random_file("model-v1/weights", 300_000), free_port()

@@ -8,29 +8,36 @@ Needs root. Exit code 0: no violation. 1: a violation. 77: the lab cannot run he
 
 import argparse
 import collections
+import contextlib
 import copy
 import json
 import os
 import pathlib
 import random
+import re
 import shutil
+import socket
 import stat
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 sys.dont_write_bytecode = True
 
 import network  # noqa: E402
 from kube_control import CHART, CONTROL, ROOT, ControlPlane, extract_chart, search_path  # noqa: E402
 from kube_kubelet import Api, Json, Kubelet, path_of  # noqa: E402
-from kube_rule import DEDICATED, LEAVING_TAINTS, STARTUP_TAINT, ZONE, Files, Rule, is_deleted, read_files  # noqa: E402
+from kube_rule import DEDICATED, LEAVING_TAINTS, STARTUP_TAINT, ZONE, Files, Rule, is_deleted, read_files, taints_of  # noqa: E402
 from testbed import Command, Failed, executable, run_lab  # noqa: E402
 
 NODES, NAMESPACES, MODELS = ("n1", "n2", "n3"), ("default", "red", "blue"), ("llama", "bert")
 SETTLE_S = 90
 TICK_S = 0.1
 MOST_APPS = 3
+CROWD = 500
+# Whether the webhook hangs, and its failurePolicy. The API server lets a write pass a slow one after the timeout.
+WEBHOOKS = {"failing": (False, "Fail"), "hanging": (True, "Fail"), "slow": (True, "Ignore")}
+WEBHOOK_TIMEOUT_S = 10
 AFFINITY = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [
     {"matchExpressions": [{"key": "pool", "operator": "NotIn", "values": ["b"]}]}]}}
 CHOICES: dict[tuple[str, str], list[object]] = {
@@ -57,6 +64,8 @@ class Driver:
             "store": {"minFree": 0}, "tracker": {}}
         for (section, key), choices in CHOICES.items():
             self.values[section][key] = choices[0]
+        if not options.released:
+            self.values["startupTaintTimeoutSeconds"] = 0  # a time limit would hide a taint that is stuck
         self.rule = Rule(self.kubelet, self.values, self.sources, has_labels=not options.released)
         self.applied: set[str] = set()
         self.apps = 0
@@ -120,7 +129,9 @@ class Driver:
         rendered = self.plane.folder / "rendered.yaml"
         rendered.write_text(self.plane.output_of(Command(CONTROL, ("helm", "template", *common))))
         code, output = self.run("kubectl", "apply", "--output=name", f"--filename={rendered}")
-        names = set(output.split())
+        names = {line for line in output.splitlines() if " " not in line}
+        if errors := [line for line in output.splitlines() if line.startswith("Error")]:
+            code = int(not all(re.search(r'namespaces "\w+" not found', line) for line in errors))  # a later sync adds their Roles
         if code == 0 and (gone := self.applied - names):
             self.plane.kubectl("--namespace=p2p", "delete", "--ignore-not-found", "--wait=false", *gone)
         self.applied = names
@@ -178,10 +189,17 @@ class Driver:
         return f"{kind} {name}"
 
     def edit_object(self) -> str:
-        kind, name, patch = self.random.choice([("Service", "p2p-tracker", {"selector": {"x": "y"}}),
-                                                ("DaemonSet", "p2p-agent", {"template": {"spec": {"nodeSelector": {"gpu": "yes"}}}})])
-        self.plane.kubectl("--namespace=p2p", "patch", kind, name, "--type=merge", f"--patch={json.dumps({'spec': patch})}")
-        self.await_event(f"{kind} {name} has the spec.")
+        def in_pod(**spec: Json) -> Json:
+            return {"template": {"spec": spec}}
+
+        source = in_pod(containers=[{"name": "model", "env": [{"name": "P2P_LINK", "value": "p2p://" + "A" * 43}]}])
+        kind, name, patch, text = self.random.choice([
+            ("Service", "p2p-tracker", {"selector": {"x": "y"}}, "has the spec."),
+            ("DaemonSet", "p2p-agent", in_pod(nodeSelector={"gpu": "yes"}), "has the spec."),
+            ("DaemonSet", "p2p-agent", in_pod(containers=[{"name": "agent", "image": "edited"}]), "differs"),
+            *(("DaemonSet", f"p2p-model-{model['name']}", source, "differs") for model in self.values["models"])])
+        self.plane.kubectl("--namespace=p2p", "patch", kind, name, f"--patch={json.dumps({'spec': patch})}")
+        self.await_event(f"{kind} {name} {text}")
         self.plane.kubectl("--namespace=p2p", "delete", kind, name)
         self.must_upgrade()
         return f"{kind} {name}"
@@ -216,6 +234,7 @@ class Driver:
             if self.random.random() < 0.5:
                 return f"{name} deleted"
         self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
+        self.must_upgrade()  # for the controller's rights there
         return f"{name} created"
 
     def start_app(self) -> str:
@@ -264,6 +283,69 @@ class Driver:
             self.api.call("DELETE", path_of(pod), {"gracePeriodSeconds": 0})
         self.add_node(name)
         return name
+
+    @contextlib.contextmanager
+    def webhook(self, kind: str, labels: dict[str, str]) -> Iterator[None]:
+        """Intercepts p2p's changes of the Nodes with these labels."""
+        hangs, policy = WEBHOOKS[kind]
+        path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
+        with socket.socket() as server:
+            server.bind(("127.0.0.1", 0))
+            if hangs:
+                server.listen(CROWD)
+            self.api.call("POST", path, {"metadata": {"name": "lab"}, "webhooks": [{
+                "name": "lab.p2p.example", "admissionReviewVersions": ["v1"], "sideEffects": "None", "failurePolicy": policy,
+                "timeoutSeconds": WEBHOOK_TIMEOUT_S, "clientConfig": {"url": f"https://127.0.0.1:{server.getsockname()[1]}/"},
+                "objectSelector": {"matchLabels": labels},
+                "matchConditions": [{"name": "p2p", "expression": "request.userInfo.username != 'admin'"}],
+                "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["nodes"]}]}]})
+            time.sleep(1)  # the API server loads it in the background
+            yield
+            self.api.call("DELETE", f"{path}/lab")
+
+    def await_untainted(self, selector: str) -> None:
+        self.wait(lambda: [f"{node['metadata']['name']} keeps the start-up taint" for node in self.api.items(
+            f"/api/v1/nodes?labelSelector={selector}") if STARTUP_TAINT in taints_of(node)][:5])
+
+    def break_webhook(self) -> str:
+        """All nodes get the start-up taint again, and a webhook covers one of them."""
+        nodes = {node["metadata"]["name"]: node for node in self.api.items("/api/v1/nodes") if self.rule.has_agent(node)}
+        kind, covered = self.random.choice(list(WEBHOOKS)), self.random.choice(list(nodes))
+        with self.webhook(kind, {"kubernetes.io/hostname": covered}):
+            for name, node in nodes.items():
+                taints = [*node["spec"].get("taints", []), {"key": STARTUP_TAINT, "effect": "NoSchedule"}]
+                self.api.call("PATCH", f"/api/v1/nodes/{name}", {"spec": {"taints": taints}})
+            for name in nodes:
+                if name != covered or kind == "slow":
+                    self.await_untainted(f"kubernetes.io/hostname={name}")
+                else:
+                    self.await_event(f"from the node {name}: ")
+        return f"{kind} for {covered}"
+
+    def add_crowd(self) -> str:
+        """Nodes without pods join, so only the time limit frees them. A webhook covers every tenth."""
+        if self.options.released:
+            return "the taint has no time limit"
+        kind = self.random.choice(list(WEBHOOKS))
+        self.values["startupTaintTimeoutSeconds"] = 1
+        self.must_upgrade()
+        self.settle()
+        with self.webhook(kind, {"crowd": "covered"}):
+            for number in range(CROWD):
+                self.api.call("POST", "/api/v1/nodes", {
+                    "metadata": {"name": f"crowd-{number}", "labels": {"crowd": "free" if number % 10 else "covered"}},
+                    "spec": {"taints": [{"key": STARTUP_TAINT, "effect": "NoSchedule"}]}})
+            start = time.monotonic()
+            self.await_untainted("crowd=free")
+            seconds = time.monotonic() - start
+            for model in self.values["models"]:
+                unlabelled = f"/api/v1/nodes?labelSelector=crowd=free,!p2p-model/{model['name']}"
+                self.wait(lambda: ["nodes lack a label"] * bool(self.api.items(unlabelled)))
+        self.await_untainted("crowd")
+        self.api.call("DELETE", "/api/v1/nodes?labelSelector=crowd")
+        self.values["startupTaintTimeoutSeconds"] = 0
+        self.must_upgrade()
+        return f"{CROWD} nodes and a {kind} webhook; the others were free {seconds:.1f} s after the last had joined"
 
     def relabel_node(self) -> str:
         name = self.random.choice(NODES)
@@ -338,7 +420,7 @@ class Driver:
 WEIGHTS: dict[Callable[[Driver], str], int] = {
     Driver.change_value: 3, Driver.change_model: 4, Driver.reject_value: 1, Driver.delete_object: 3, Driver.delete_claim: 3, Driver.delete_pod: 3,
     Driver.toggle_namespace: 1, Driver.start_app: 3, Driver.replace_node: 2, Driver.relabel_node: 5, Driver.taint_node: 6, Driver.corrupt_file: 5,
-    Driver.edit_object: 1, Driver.delete_store: 1}
+    Driver.edit_object: 1, Driver.delete_store: 1, Driver.break_webhook: 1, Driver.add_crowd: 1}
 
 
 def drive(driver: Driver, steps: int) -> int:

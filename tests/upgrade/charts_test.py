@@ -1,0 +1,135 @@
+"""The released Helm charts that have models, beside the new one, on a real control plane without nodes."""
+
+import contextlib
+import json
+import os
+import shutil
+import sys
+import unittest
+
+from shared import ROOT
+
+sys.path.insert(0, str(ROOT / "tools/lab/cluster"))
+
+import network  # noqa: E402
+from kube_control import CHART, CONTROL, CONTROL_PROGRAMS, ControlPlane, extract_chart  # noqa: E402
+from testbed import Command, Failed  # noqa: E402
+
+PATH = os.pathsep.join([str(ROOT / "build/lab/kubernetes/bin"), os.environ["PATH"]])
+VERSION_0_3, VERSION_0_4 = "6581126", "e5ca2ea"
+AFFINITY = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "gpu", "operator": "Exists"}]}]}}
+PLACEMENTS = ({}, {"tolerations": [{"key": "gpu", "operator": "Exists"}]}, {"nodeAffinity": AFFINITY, "nodeSelector": {"pool": "a"}})
+
+
+class Charts(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        if missing := [name for name in CONTROL_PROGRAMS if not shutil.which(name, path=PATH)]:
+            raise unittest.SkipTest(f"there is no {', '.join(missing)} here (./dev lab kubernetes random --steps 1 installs them)")
+        try:
+            network.check_possible()
+            cls.plane = cls.enterClassContext(ControlPlane(PATH, (), ROOT / "build/lab/kubernetes-logs/charts"))
+            cls.charts = {}
+            for commit in (VERSION_0_3, VERSION_0_4):
+                (cls.plane.folder / commit).mkdir()
+                cls.charts[commit] = extract_chart(commit, cls.plane.folder / commit)
+        except network.CannotRun as reason:
+            raise unittest.SkipTest(str(reason))
+        cls.plane.start_control_plane(manager_flags=["--pvclaimbinder-sync-period=1s"])
+        shutil.copy(cls.plane.folder / "api.crt", cls.plane.folder / "ca.crt")
+
+    def helm(self, command, *words):
+        self.plane.output_of(Command(CONTROL, ("helm", command, "p2p", "--namespace=p2p", *words)))
+
+    def upgrade(self, *flags):
+        self.helm("upgrade", ROOT / CHART, "--reuse-values", "--set=image=registry.example/p2p:new", *flags)
+
+    @contextlib.contextmanager
+    def installed(self, chart, agent, namespaces=("default",)):
+        values = {"image": "registry.example/p2p:old", "agent": agent, "tracker": {"count": 1, "persistence": {"enabled": True}},
+                  "models": [{"name": "llama", "source": "hf://org/model@v1", "namespaces": namespaces}]}
+        self.helm("install", chart, "--create-namespace", f"--values={self.plane.write_json('values.json', values)}")
+        try:
+            yield
+        finally:
+            self.helm("uninstall", "--no-hooks")
+            self.plane.wait_for("the model's volume to go", lambda: "llama" not in str(self.volumes()))
+
+    def volumes(self):
+        items = self.plane.get("persistentvolumes,persistentvolumeclaims", "--all-namespaces")["items"]
+        return {each["metadata"]["name"]: (each["metadata"]["uid"], each["metadata"].get("deletionTimestamp")) for each in items}
+
+    def run_controller(self, report="ok\n"):
+        """Runs the new binary with the release's settings and account, until its report has that text."""
+        plane, status = self.plane, self.plane.folder / "status"
+        status.write_text("")
+        (plane.folder / "token").write_text(plane.kubectl("--namespace=p2p", "create", "token", "p2p-controller"))
+        *words, settings = plane.get("--namespace=p2p", "deployment/p2p-controller")["spec"]["template"]["spec"]["containers"][0]["args"]
+        settings = {**json.loads(settings), "credentials": str(plane.folder), "report": str(status)}
+        plane.start("p2p", CONTROL, os.environ["P2P_BINARY"], *words, json.dumps(settings),
+                    variables={"KUBERNETES_SERVICE_HOST": plane.address(CONTROL), "KUBERNETES_SERVICE_PORT": "6443"})
+        try:
+            plane.wait_until("p2p", lambda: report in status.read_text(), 120)
+        finally:
+            plane.kill("p2p")
+
+    def test_unchanged_values_keep_all_volumes_through_upgrades_and_a_rollback(self):
+        for commit, chart in self.charts.items():
+            for agent in PLACEMENTS:
+                with self.subTest(commit=commit, agent=agent), self.installed(chart, agent):
+                    if commit != VERSION_0_3:
+                        self.run_controller()
+                    before = self.volumes()
+                    self.assertEqual(set(before), {"llama", "p2p-model-llama.default", "p2p-tracker"})
+                    self.upgrade()
+                    self.run_controller()
+                    self.upgrade()
+                    self.assertEqual(self.volumes(), before)
+                    self.helm("rollback", 1)
+                    self.assertEqual(self.volumes(), before)
+
+    def test_a_kept_volume_is_replaced_once_the_placement_changes(self):
+        with self.installed(self.charts[VERSION_0_3], PLACEMENTS[1]):
+            self.upgrade()
+            self.upgrade(f"--set-json=agent.nodeAffinity={json.dumps(AFFINITY)}")
+            self.run_controller()
+            self.assertIn("gpu", str(self.plane.get("persistentvolume/p2p-model-llama.default")["spec"]["nodeAffinity"]))
+
+    def test_an_upgrade_ends_the_rights_in_other_namespaces_and_tolerates_a_missing_one(self):
+        def may_patch(namespace):
+            return self.plane.run_on(CONTROL, "kubectl", "auth", "can-i", "patch", "persistentvolumeclaims/llama", f"--namespace={namespace}",
+                                     "--as=system:serviceaccount:p2p:p2p-controller").returncode == 0
+
+        with self.installed(self.charts[VERSION_0_4], {}, ("default", "later")):
+            self.upgrade()
+            self.run_controller("later/llama; once its namespace exists, run helm upgrade")
+            self.plane.kubectl("create", "namespace", "later")
+            self.upgrade()
+            self.run_controller()
+            self.assertEqual([may_patch(each) for each in ("default", "later", "kube-system")], [True, True, False])
+
+    def test_renaming_a_model_keeps_another_claim_that_took_its_name(self):
+        with self.installed(self.charts[VERSION_0_3], {}):
+            self.plane.wait_for("the binding", lambda: self.plane.get("pvc/llama")["status"]["phase"] == "Bound")
+            self.plane.kubectl("delete", "pvc/llama")
+            self.plane.kubectl("create", "--filename", self.plane.write_json("claim.json", {
+                "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "llama"},
+                "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "5Gi"}}}}))
+            before, renamed = self.volumes()["llama"], "--set=models[0].name=other,models[0].source=hf://org/model@v1"
+            with self.assertRaisesRegex(Failed, "default/llama is not p2p's"):
+                self.upgrade(renamed)
+            self.plane.kubectl("annotate", "pvc/llama", "helm.sh/resource-policy=keep")
+            self.upgrade(renamed)
+            self.assertEqual(self.volumes()["llama"], before)
+            self.plane.kubectl("delete", "pvc/llama")
+
+    def test_private_images_are_refused_without_a_cluster_key(self):
+        with self.installed(self.charts[VERSION_0_4], {}):
+            self.upgrade("--set=servePrivate={ghcr.io}")
+            self.plane.kubectl("--namespace=p2p", "create", "secret", "generic", "empty")
+            with self.assertRaisesRegex(Failed, "servePrivate needs a cluster key"):
+                self.upgrade("--set=clusterKey.existingSecret=empty")
+
+
+if __name__ == "__main__":
+    unittest.main()
