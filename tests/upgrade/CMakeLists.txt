@@ -1,4 +1,6 @@
 p2p_python_test("upgrade: scripts and verdicts" verdicts_test.py LABELS upgrade)
+p2p_python_test("upgrade: the released charts" charts_test.py)
+set_tests_properties("upgrade: the released charts" PROPERTIES LABELS "upgrade;slow;extended" TIMEOUT 900 PROCESSORS ${P2P_CORE})
 
 # The host's agent runs under libfaketime, which cannot be loaded before a sanitizer's runtime.
 if(NOT P2P_SANITIZE)
