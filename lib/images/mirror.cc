@@ -113,8 +113,11 @@ class RegistryCall {
     const std::string& repository = route_.name.repository;
     const std::string url = absl::StrCat(registry_->address().api(), repository, "/", route_.rest,
                                          route_.query.empty() ? "" : "?", route_.query);
-    UpstreamReply reply = registry_->forward(forwarded_request(call_.request, url), caller_,
-                                             repository, {wait, route_.kind == Route::Kind::kBlob});
+    const bool is_blob = route_.kind == Route::Kind::kBlob;
+    origin::Request request = forwarded_request(call_.request, url);
+    request.follows_to_plain_http = is_blob;
+    UpstreamReply reply =
+        registry_->forward(std::move(request), caller_, repository, {wait, is_blob});
     if (!reply.response || reply.status() >= 400) return refuse(std::move(reply).refusal());
     Relay how{urls(), route_.name.digest};
     // The digest of a signed schema 1 manifest leaves out its signatures.

@@ -76,7 +76,7 @@ bool Registry::proves_not_public(const UpstreamReply& reply, const std::string& 
 
 origin::Request Registry::request_for(const Item& item, const Caller& caller) const {
   const ImageName& name = item.name;
-  origin::Request request{.follows_to_registry = true};
+  origin::Request request{.follows_to_registry = true, .follows_to_plain_http = !item.is_manifest};
   request.url =
       absl::StrCat(address_.api(), name.repository, item.is_manifest ? "/manifests/" : "/blobs/",
                    name.digest ? "sha256:" + name.digest->hex() : name.tag);

@@ -209,9 +209,6 @@ Result<Url> redirect_target(const Curl& curl, const Url& first, const Url& url,
     return Error{ErrorCode::kMalformed,
                  absl::StrCat("it redirects to '", shown_url(target),
                               "', but only http:// and https:// are supported")};
-  if (url.is_https() && !next->is_https())
-    return Error{ErrorCode::kRefused, absl::StrCat("it redirects to ", shown_url(next->text),
-                                                   ", which is not encrypted")};
   if (next->host == first.host && next->user.empty()) {
     next->user = first.user;
     next->password = first.password;
@@ -664,6 +661,7 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
   auto exchange = std::make_unique<Exchange>(client, std::move(session));
   Url url = *first;
   std::optional<Request> without_login;  // for the redirects
+  bool has_left_tls = false;             // anybody on the path may have written the responses since
   for (int redirects = 0;; ++redirects) {
     exchange->shown_ = shown_url(request.url);
     if (redirects > 0)
@@ -674,7 +672,10 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
       without_login->uses_default_login = false;
     }
     P2P_TRY(exchange->begin_hop(without_login ? *without_login : request, url,
-                                url.host == first->host, stop));
+                                url.host == first->host && !has_left_tls, stop));
+    if (has_left_tls)
+      std::erase_if(exchange->answer_.headers,
+                    [](const auto& header) { return header.first == "www-authenticate"; });
     exchange->answer_.is_redirected = redirects > 0;
     const Answer& answer = exchange->answer();
     if (!request.follows_redirects || !request.method.empty() || !is_redirect(answer))
@@ -683,6 +684,12 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
     if (on_redirect) on_redirect(answer);
     Result<Url> next = redirect_target(*curl, *first, url, answer);
     if (!next) return exchange->with_url(next.error());
+    has_left_tls |= url.is_https() && !next->is_https();
+    if (has_left_tls && !request.follows_to_plain_http)
+      return exchange->with_url(
+          {ErrorCode::kRefused,
+           absl::StrCat("it redirects to ", shown_url(next->text), ", which is not encrypted")});
+    if (has_left_tls) next->user = next->password = "";
     if (redirects == kMaxRedirects)
       return exchange->with_url(
           {ErrorCode::kLimit, absl::StrCat("it redirects more than ", kMaxRedirects, " times")});

@@ -23,7 +23,7 @@
 
 namespace p2p::origin {
 
-// From https to http none is followed.
+// From https to http none is followed, except by Request::follows_to_plain_http.
 inline constexpr int kMaxRedirects = 10;
 
 using Headers = std::vector<std::pair<std::string, std::string>>;
@@ -64,6 +64,8 @@ struct Request {
   // If the server redirects anonymous callers to a registry, that one stands in for it: it gets a
   // bearer token, and its response does not count as redirected.
   bool follows_to_registry = false;
+  // Only for a file that a digest checks. From that redirect on, no server gets credentials.
+  bool follows_to_plain_http = false;
   // For the authorizer of an object store: the object's key or the listed prefix, and the ETag that
   // the object must have, if that is known.
   std::string key = {}, version = {};
