@@ -33,6 +33,9 @@ struct NameRecord {
   bool is_withdrawal() const { return digest == Sha256() && fields.empty(); }
 };
 
+// Begins the names of --serve-private, followed by "REGISTRY/". No public name has a space there.
+inline constexpr char kPrivateNamePrefix[] = "private ";
+
 class Blobs {
  public:
   virtual ~Blobs() = default;
@@ -43,15 +46,15 @@ class Blobs {
   // somebody keeps the readable.
   virtual void open(engine::BlobSource order, OnOpen done) = 0;
 
-  // A blob that is here, or that peers have, and that everybody may have: how long it is. For
-  // answers while its origin is down; open() then gets it without one (an empty url).
+  // The length of a blob that is here or at a peer. For responses while its origin is down; open()
+  // then gets it without one (an empty url).
   using OnFound = std::function<void(std::optional<std::uint64_t> bytes)>;
-  virtual void find(const Sha256& digest, OnFound done) = 0;
+  virtual void find(const Sha256& digest, BlobKind kind, OnFound done) = 0;
 
   // The verified bytes of a blob in the store. They grow while a download makes progress.
   virtual std::uint64_t stored_bytes(const ContentId& blob) const = 0;
 
-  // Names that everybody may ask for, as "docker.io/library/debian:12". The newest record counts.
+  // Public names, as "docker.io/library/debian:12", and private ones. The newest record counts.
   virtual void remember(const std::string& name, const NameRecord& record) = 0;
   using OnName = std::function<void(std::optional<NameRecord>)>;
   virtual void look_up(const std::string& name, OnName done) = 0;

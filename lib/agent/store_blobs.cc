@@ -35,6 +35,15 @@ std::string note_name(const std::string& name, bool is_withdrawal) {
   return is_withdrawal ? note_id(name, true).hex() : name;
 }
 
+bool is_private_record(const std::string& name, const NameRecord& record) {
+  return name.starts_with(kPrivateNamePrefix) && !record.is_withdrawal();
+}
+
+// Earlier versions skip a record without "name". They would offer it even without a cluster key.
+const char* key_of_name(const std::string& name, const NameRecord& record) {
+  return is_private_record(name, record) ? "private" : "name";
+}
+
 // Within one second, a withdrawal wins.
 bool is_newer(const NameRecord& record, const NameRecord& other) {
   return std::pair(record.told, record.is_withdrawal()) >
@@ -56,7 +65,7 @@ std::string checksum_of(const std::string& name, const NameRecord& record) {
 }  // namespace
 
 Bytes encode_name_record(const std::string& name, const NameRecord& record) {
-  nlohmann::json json = {{"name", name},
+  nlohmann::json json = {{key_of_name(name, record), name},
                          {"sha256", record.digest.hex()},
                          {"bytes", record.bytes},
                          {"check", checksum_of(name, record)},
@@ -72,10 +81,11 @@ std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& 
   if (!json.is_object()) return std::nullopt;
   try {
     const auto digest = parse_sha256(json.at("sha256").get<std::string>());
-    if (!digest || json.at("name") != name) return std::nullopt;
+    if (!digest) return std::nullopt;
     const NameRecord record{
         *digest, json.at("bytes").get<std::uint64_t>(), json.at("told").get<std::int64_t>(),
         json.value("fields", std::map<std::string, std::string>()), json.value("fixed", false)};
+    if (json.at(key_of_name(name, record)) != name) return std::nullopt;
     // Earlier versions write no checksum.
     if (json.contains("check") && json.at("check") != checksum_of(name, record))
       return std::nullopt;
@@ -86,9 +96,11 @@ std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& 
   }
 }
 
-StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent)
+StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent,
+                       std::vector<std::string> private_registries)
     : loop_(loop),
       agent_(agent),
+      private_registries_(std::move(private_registries)),
       file_(loop, agent.store_folder() / "names", kMaxNamesBytes),
       timer_(loop, [this] { end_questions(); }) {
   file_.load(std::bind_front(&StoreBlobs::restore, this), [this] { save(); });
@@ -97,8 +109,14 @@ StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent)
 Status StoreBlobs::restore(std::string_view text) {
   for (const absl::string_view line : absl::StrSplit(std::string(text), '\n', absl::SkipEmpty())) {
     const auto json = parse_untrusted_json({line.data(), line.size()});
-    if (!json_member(json, "name").is_string()) continue;
-    const std::string name = json.at("name");
+    const bool is_private = json.contains("private");
+    const nlohmann::json& stated = json_member(json, is_private ? "private" : "name");
+    if (!stated.is_string()) continue;
+    const std::string name = stated;
+    const auto has_name = [&](const std::string& registry) {
+      return name.starts_with(absl::StrCat(kPrivateNamePrefix, registry, "/"));
+    };
+    if (is_private && std::ranges::none_of(private_registries_, has_name)) continue;
     if (const auto record = decode_name_record(bytes_of({line.data(), line.size()}), name);
         record && !names_.contains(name))
       learn(name, *record);
@@ -121,8 +139,8 @@ void StoreBlobs::open(engine::BlobSource blob, OnOpen done) {
               [done = std::move(done)](auto reader, const auto&) { done(std::move(reader)); });
 }
 
-void StoreBlobs::find(const Sha256& digest, OnFound done) {
-  agent_.notes().find_blob(digest, std::move(done));
+void StoreBlobs::find(const Sha256& digest, BlobKind kind, OnFound done) {
+  agent_.notes().find_blob(blob_id(digest, kind), std::move(done));
 }
 
 std::uint64_t StoreBlobs::stored_bytes(const ContentId& blob) const {
@@ -160,22 +178,23 @@ void StoreBlobs::offer(const std::string& name, const Name& known) {
                        known.replica);
 }
 
-// A model has many records and an image has one, so each kind may keep half of the space. Every
-// private pull leaves a withdrawal, so those displace only half of the tags.
+// A model has many records and a public image has one, so models may keep half of the space. Of the
+// other kinds the most numerous gives way, so that private pulls cannot displace all public tags.
 void StoreBlobs::evict() {
-  enum Kind { kHubResponse, kTag, kWithdrawal };
-  const auto kind_of = [](const Name& known) {
-    return known.own.is_withdrawal() ? kWithdrawal : known.own.fields.empty() ? kTag : kHubResponse;
+  enum Kind { kTag, kPrivate, kWithdrawal, kHubResponse };
+  const auto kind_of = [](const std::string& name, const NameRecord& record) {
+    if (is_private_record(name, record)) return kPrivate;
+    return record.is_withdrawal() ? kWithdrawal : record.fields.empty() ? kTag : kHubResponse;
   };
-  std::array<std::size_t, 3> counts{};
-  for (const auto& [name, known] : names_) ++counts.at(kind_of(known));
-  const Kind evicted = 2 * counts[kHubResponse] >= names_.size() ? kHubResponse
-                       : counts[kWithdrawal] > counts[kTag]      ? kWithdrawal
-                                                                 : kTag;
+  std::array<std::size_t, 4> counts{};
+  for (const auto& [name, known] : names_) ++counts.at(kind_of(name, known.own));
+  const Kind most = std::ranges::max({kTag, kPrivate, kWithdrawal}, {},
+                                     [&](Kind kind) { return counts.at(kind); });
+  const Kind evicted = 2 * counts[kHubResponse] >= names_.size() ? kHubResponse : most;
   const auto oldest = std::ranges::min_element(names_, {}, [&](const auto& each) {
     const Name& known = each.second;
-    return std::tuple(agent_.notes().is_replica(known.replica), kind_of(known) != evicted,
-                      known.own.told);
+    return std::tuple(agent_.notes().is_replica(known.replica),
+                      kind_of(each.first, known.own) != evicted, known.own.told);
   });
   agent_.notes().withdraw(note_id(oldest->first, oldest->second.own.is_withdrawal()));
   names_.erase(oldest);
@@ -226,9 +245,13 @@ void StoreBlobs::ask_peers(const std::string& name, OnName done) {
   };
   // This goes first, since the tracker may delay the second announce.
   ask(true, &Question::awaits_withdrawal, Wait::kOnlyForKnownPeers);
-  // A host cannot offer a note and ask for it at once. It goes on offering a withdrawal.
-  agent_.notes().withdraw(note_id(name, false));
+  // A host cannot offer a note and ask for it at once. It goes on offering a withdrawal, and the
+  // record of a digest, which cannot have moved.
+  if (const auto known = newest_of(name); !known || !name.ends_with(known->digest.hex()))
+    agent_.notes().withdraw(note_id(name, false));
   ask(false, &Question::awaits_record, Wait::kForNewPeers);
+  // Each private layer has a record, so a new host would exceed its announce rate.
+  if (name.starts_with(kPrivateNamePrefix)) agent_.notes().linger(note_id(name, false));
   end_questions();
 }
 
@@ -243,20 +266,32 @@ void StoreBlobs::on_response(const std::string& name, bool Question::*awaited,
   end_questions();
 }
 
-// Once there is any record, a question ends at its deadline even if a response is missing.
+// Once there is any record, a question ends at its deadline even if a response is missing. But
+// the withdrawal of a private name ends access, so it gets the full timeout of a question.
 void StoreBlobs::end_questions() {
+  const auto offer_again = [this](const std::string& name) {
+    const auto known = names_.find(name);
+    if (known != names_.end() && !known->second.own.is_withdrawal() &&
+        !agent_.notes().is_offering(note_id(name, false)))
+      offer(name, known->second);
+  };
   std::vector<std::string> ended;
   Time next = kNever;
   for (const auto& [name, question] : questions_) {
     const bool is_late = question.until <= net::Loop::now();
+    const bool must_wait = question.awaits_withdrawal && name.starts_with(kPrivateNamePrefix);
+    if (is_late && must_wait) offer_again(name);
     if ((!question.awaits_record && !question.awaits_withdrawal) ||
-        (is_late && (question.newest || newest_of(name))))
+        (is_late && !must_wait && (question.newest || newest_of(name))))
       ended.push_back(name);
     else if (!is_late)
       next = std::min(next, question.until);
   }
   timer_.arm(next);
-  for (const std::string& name : ended) end_question(name);
+  for (const std::string& name : ended) {
+    offer_again(name);
+    end_question(name);
+  }
 }
 
 void StoreBlobs::end_question(const std::string& name) {
@@ -264,8 +299,6 @@ void StoreBlobs::end_question(const std::string& name) {
   const auto record = newer_of(newest_of(name), question.mapped().newest);
   if (record && !record->is_fixed)
     heard_.put(name, {record, net::Loop::now() + kNewerRecordInterval});
-  const auto known = names_.find(name);
-  if (known != names_.end() && !known->second.own.is_withdrawal()) offer(name, known->second);
   for (const OnName& done : question.mapped().waiting) done(record);
 }
 

@@ -20,11 +20,13 @@ inline constexpr Duration kNewerRecordInterval = std::chrono::seconds(10);
 
 class StoreBlobs : public Blobs {
  public:
-  // The agent must outlive it.
-  StoreBlobs(net::Loop& loop, engine::LocalEngine& agent);
+  // The agent must outlive it. Saved private records of any other registry are dropped, since their
+  // deletion would go unnoticed.
+  StoreBlobs(net::Loop& loop, engine::LocalEngine& agent,
+             std::vector<std::string> private_registries = {});
 
   void open(engine::BlobSource order, OnOpen done) override;
-  void find(const Sha256& digest, OnFound done) override;
+  void find(const Sha256& digest, BlobKind kind, OnFound done) override;
   std::uint64_t stored_bytes(const ContentId& blob) const override;
   void remember(const std::string& name, const NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;
@@ -64,6 +66,7 @@ class StoreBlobs : public Blobs {
 
   net::Loop& loop_;
   engine::LocalEngine& agent_;
+  const std::vector<std::string> private_registries_;
   net::SavedState file_;
   std::map<std::string, Name> names_;
   Recent<std::string, Heard> heard_{engine::kMaxNotes};

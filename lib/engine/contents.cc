@@ -255,8 +255,8 @@ Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const
   return std::vector<ContentId>{one};
 }
 
-std::optional<std::uint64_t> Contents::bytes_of_blob(const Sha256& digest) const {
-  const Transfer* const transfer = get(blob_id(digest, BlobKind::kOpen));
+std::optional<std::uint64_t> Contents::bytes_of_blob(const ContentId& id) const {
+  const Transfer* const transfer = get(id);
   if (transfer == nullptr) return std::nullopt;
   const CacheEntry& entry = transfer->entry();
   const bool is_intact = entry.is_complete() && entry.problem.kind == Problem::Kind::kNone;
@@ -264,7 +264,7 @@ std::optional<std::uint64_t> Contents::bytes_of_blob(const Sha256& digest) const
 }
 
 std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const {
-  if (const auto bytes = bytes_of_blob(digest)) return bytes;
+  if (const auto bytes = bytes_of_blob(blob_id(digest, BlobKind::kOpen))) return bytes;
   EntryRecord wanted;
   wanted.kind = StoredBlob{digest};
   const Digest key = FileId::of_digest(digest).key;

@@ -53,8 +53,8 @@ class Contents {
   Result<ContentId> find(const std::string& given) const;
   // The same, but the name of an image gives all its blobs.
   Result<std::vector<ContentId>> find_all(const std::string& text) const;
-  // The length of a public blob that is stored or being fetched.
-  std::optional<std::uint64_t> bytes_of_blob(const Sha256& digest) const;
+  // The length of a blob that is stored or being fetched.
+  std::optional<std::uint64_t> bytes_of_blob(const ContentId& id) const;
   // The same for a public file in any entry.
   std::optional<std::uint64_t> bytes_of_file(const Sha256& digest) const;
   // The entries whose files an entry with this record may share, the newest first. The files of

@@ -132,16 +132,19 @@ void Notes::find_manifest(const ContentId& id,
   });
 }
 
-void Notes::find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
+void Notes::find_blob(const ContentId& id, std::function<void(std::optional<std::uint64_t>)> done,
                       const std::vector<HostPort>& trackers) {
-  if (const auto bytes = contents_.bytes_of_blob(digest))
+  if (const auto bytes = contents_.bytes_of_blob(id))
     return context_.loop.post(lifetime_.guard([done, bytes] { done(bytes); }));
-  const auto on_note = [this, digest, done](const std::optional<Bytes>& answer) {
+  const auto on_note = [this, id, done](const std::optional<Bytes>& answer) {
     const auto manifest = answer ? decode_manifest(*answer) : Error{};
-    done(manifest ? manifest->layout().total_bytes : contents_.bytes_of_blob(digest));
+    done(manifest ? manifest->layout().total_bytes : contents_.bytes_of_blob(id));
   };
-  const ContentId id = blob_id(digest, BlobKind::kOpen);
   ask(id, on_note, trackers);
+  linger(id);
+}
+
+void Notes::linger(const ContentId& id) {
   if (const auto question = questions_.find(id); question != questions_.end())
     question->second.lingers = true;
 }

@@ -41,8 +41,10 @@ class Notes {
   // `subject` is for the log.
   void ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done,
                  Wait wait = Wait::kForNewPeers);
-  // The length of a public blob that this engine or a peer has.
-  void find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
+  // Keeps an open question announced after its answer; see Question::lingers.
+  void linger(const ContentId& id);
+  // The length of a blob that this engine or a peer has.
+  void find_blob(const ContentId& id, std::function<void(std::optional<std::uint64_t>)> done,
                  const std::vector<HostPort>& trackers = {});
   // A peer's manifest of a blob, which nothing proves. Null if no peer has offered one in time.
   void find_manifest(const ContentId& id,

@@ -203,8 +203,8 @@ class UrlResolver::Resolution {
   }
 
   void ask_peers(std::function<void(std::optional<std::uint64_t>)> then) {
-    resolver_.notes_.find_blob(*source_.sha256, lifetime_.guard(std::move(then)),
-                               request_.trackers);
+    resolver_.notes_.find_blob(blob_id(*source_.sha256, BlobKind::kOpen),
+                               lifetime_.guard(std::move(then)), request_.trackers);
   }
 
   // The hub is still asked, since the repository may have become private.

@@ -138,7 +138,8 @@ bool Hub::send_recalled(Call& call, const HubMemory::Recalled& recalled, const s
                response.bytes};
   const bool has_body = response.status == 200 && !call.request.head && response.bytes > 0;
   if (has_body &&
-      !parts_.waiting->find({response.digest}, net::Loop::now() + kOutageSearchTime).front())
+      !parts_.waiting->find({{.digest = response.digest}}, net::Loop::now() + kOutageSearchTime)
+           .front())
     return false;
   if (!recalled.movable_name.empty())
     parts_.counter->add_remembered(recalled.movable_name, recalled.told, why);

@@ -23,8 +23,9 @@ inline constexpr char kAllPlatforms[] = "all";
 class ImageService {
  public:
   // The engine must have a cache, and outlive the service and its sessions.
-  explicit ImageService(engine::LocalEngine& engine)
-      : engine_(engine), blobs_(engine.loop(), engine) {}
+  explicit ImageService(engine::LocalEngine& engine,
+                        std::vector<std::string> private_registries = {})
+      : engine_(engine), blobs_(engine.loop(), engine, std::move(private_registries)) {}
 
   // The service must outlive `control`.
   void serve(agent::Control& control);

@@ -25,7 +25,12 @@ constexpr Duration kRecheckTick = std::chrono::seconds(1);
 
 // `code`: an error code of the distribution specification.
 void send_registry_error(http::HttpReply& reply, int status, std::string_view code,
-                         std::string_view message);
+                         std::string_view message) {
+  reply.send(status, "application/json",
+             absl::StrCat(R"({"errors":[{"code":)", json_quoted(code), R"(,"message":)",
+                          json_quoted(message), "}]}\n"),
+             {{kRegistryVersionHeader, kRegistryVersion}});
+}
 
 // Several Accept headers count as one list. A bare "*/*" counts as none: many registries would
 // refuse it an OCI manifest.
@@ -58,6 +63,8 @@ FileAnswer answer_by_digest(const Sha256& digest, const std::string& type) {
            {"Content-Security-Policy", "sandbox"}}};
 }
 
+// Responds to one request for a registry's manifest, blob or list.
+// answer() blocks until the response is sent.
 class RegistryCall {
  public:
   RegistryCall(Call& call, const Route& route, Source& source, const MirrorParts& parts)
@@ -89,6 +96,7 @@ class RegistryCall {
     const auto& found = std::get<FoundManifest>(outcome);
     count_answer(found.is_remembered);
     send_file(call_, answer_by_digest(found.digest, found.type), *found.text, *parts_.counter);
+    if (!caller_.head) source_.record_layers(route_.name, found, caller_);
     return std::nullopt;
   }
 
@@ -183,21 +191,6 @@ class RegistryCall {
   const Wait wait_;
 };
 
-// Responds to one request for a registry's manifest, blob or list.
-// Blocks until the response is sent.
-void answer_registry_call(Call& call, const Route& route, Source& source,
-                          const MirrorParts& parts) {
-  RegistryCall(call, route, source, parts).answer();
-}
-
-void send_registry_error(http::HttpReply& reply, int status, std::string_view code,
-                         std::string_view message) {
-  reply.send(status, "application/json",
-             absl::StrCat(R"({"errors":[{"code":)", json_quoted(code), R"(,"message":)",
-                          json_quoted(message), "}]}\n"),
-             {{kRegistryVersionHeader, kRegistryVersion}});
-}
-
 }  // namespace
 
 Mirror::Mirror(net::Loop& loop, MirrorParts parts, const MirrorConfig& config)
@@ -278,7 +271,7 @@ void Mirror::handle(const http::HttpRequest& request, http::HttpReply reply) {
   }
   parts_.counter->add_request();
   threads_.post([call, route = *route, source = source_,
-                 parts = parts_] { answer_registry_call(*call, route, *source, parts); },
+                 parts = parts_] { RegistryCall(*call, route, *source, parts).answer(); },
                 [] {});
 }
 
@@ -289,6 +282,8 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
                                                             MirrorConfig config) {
   std::unique_ptr<MirrorService> service(new MirrorService());
   for (const auto& registry : config.registries) {
+    if (registry.serves_private && agent.network().config().cluster_keys.empty())
+      return Error{ErrorCode::kUsage, "--serve-private needs --cluster-key"};
     service->registries_.push_back(registry.name);
     service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
   }

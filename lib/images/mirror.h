@@ -4,7 +4,7 @@
 // the paths.
 //
 // What everybody may have is given to whoever reaches the address. For the rest each request needs
-// credentials that the upstream accepts at that moment.
+// credentials that the upstream accepts at that moment, except in an outage with --serve-private.
 #pragma once
 
 #include <memory>

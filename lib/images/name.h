@@ -44,8 +44,9 @@ bool looks_like_registry(std::string_view first_part);
 // Which registries may be asked, and where each is really reached.
 
 struct RegistryAddress {
-  std::string name;  // as names of images have it: "docker.io"
-  std::string url;   // "https://registry-1.docker.io", without a slash at its end
+  std::string name;             // as names of images have it: "docker.io"
+  std::string url;              // "https://registry-1.docker.io", without a slash at its end
+  bool serves_private = false;  // --serve-private
 
   // Repositories lie below it. That is URL/v2/, unless the URL's path has a /v2 already, as that of
   // a Harbor project does.

@@ -222,6 +222,17 @@ std::optional<Described> Registry::describe_public(const Item& item, const Calle
   return described;
 }
 
+bool Registry::is_down(const Item& item, const std::stop_token& stop) {
+  bool have_all_failed = true;
+  const auto open = [&](origin::Request request) {
+    UpstreamReply reply = upstream_.open(std::move(request), {Wait::kUntilDown}, stop);
+    have_all_failed &= reply.is_down();
+    return reply;
+  };
+  describe_by(open, item, {.stop = stop});
+  return have_all_failed;
+}
+
 UpstreamReply Registry::forward(origin::Request request, const Caller& caller,
                                 const std::string& repository, const Upstream::Options& options) {
   std::erase_if(request.headers, [](const auto& each) { return each.first == "authorization"; });

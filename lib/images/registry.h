@@ -72,6 +72,9 @@ class Registry {
   // Without a request: nothing unless the repository is known to be public and the registry to be
   // up. The item needs a digest.
   std::optional<Described> describe_public(const Item& item, const Caller& caller) const;
+  // Asks with none of a caller's headers, which might provoke a failure. A challenge counts as a
+  // response even while the token server fails.
+  bool is_down(const Item& item, const std::stop_token& stop);
   // After a refusal, the repository no longer counts as public.
   void on_response(const std::string& repository, int status);
   // Sends a client's request. If it has no credentials, an anonymous token is tried first.

@@ -72,6 +72,32 @@ bool accepts_all_formats(const Caller& caller) {
          });
 }
 
+// Replaces kQueuedSearchTime, since a private copy takes two searches: for its record, and for it.
+constexpr Duration kPrivateSearchTime = 2 * kQueuedSearchTime;
+
+// A registry may have a digest as a blob but not as a manifest, so each has its own record.
+std::string private_name(const Item& item, const std::optional<Sha256>& digest) {
+  return absl::StrCat(agent::kPrivateNamePrefix, item.name.registry, "/", item.name.repository,
+                      item.is_manifest ? "/manifests/" : "/blobs/",
+                      digest ? "sha256:" + digest->hex() : item.name.tag);
+}
+
+// Keeps the records of --serve-private in line with the registry's response.
+void record_private(Waiting& records, const Item& item, const Caller& caller,
+                    const std::variant<Described, UpstreamReply>& told) {
+  const std::int64_t now = engine::wall_clock_seconds();
+  const std::string requested = private_name(item, item.name.digest);
+  if (const auto* const failure = std::get_if<UpstreamReply>(&told)) {
+    // A 404 may only hide the item from this caller. In doubt, access ends.
+    if (failure->status() == 404 && (!item.is_manifest || accepts_all_formats(caller)))
+      records.remember(requested, agent::NameRecord::withdrawal(now));
+  } else if (const auto& found = std::get<Described>(told); found.is_closed && found.digest) {
+    const agent::NameRecord record{*found.digest, found.bytes.value_or(0), now};
+    records.remember(private_name(item, found.digest), record);
+    if (!item.name.digest && accepts_index(caller)) records.remember(requested, record);
+  }
+}
+
 Refused to_be_forwarded(const std::string& why) {
   return {Refusal::kFailed, why, nullptr, "", true};
 }
@@ -134,11 +160,30 @@ std::variant<Described, UpstreamReply> Source::describe(Registry& registry, Item
   if (before) item.bytes = before->bytes;
   if (before && !before->is_closed)
     if (auto described = registry.describe_public(item, caller)) return *std::move(described);
-  return registry.describe(item, caller, wait, [&] {
+  const bool serves_private = registry.address().serves_private;
+  if (serves_private) wait = Wait::kUntilDown;  // mere silence opens no private image
+  auto told = registry.describe(item, caller, wait, [&] {
     if (!item.name.digest && accepts_all_formats(caller))
       parts_.waiting->remember(item.name.to_string(),
                                agent::NameRecord::withdrawal(engine::wall_clock_seconds()));
   });
+  if (serves_private) record_private(*parts_.waiting, item, caller, told);
+  return told;
+}
+
+void Source::record_layers(ImageName name, const FoundManifest& found, Caller caller) {
+  Registry& listed = *registry(name.registry);
+  if (!listed.address().serves_private || !found.is_closed || found.is_remembered ||
+      found.manifest->is_index)
+    return;
+  caller.stop = parts_.waiting->ended();  // the client has its response, and may be gone
+  const std::vector<BlobInfo>& blobs = found.manifest->blobs;
+  for (std::size_t i = 0; i < std::min(blobs.size(), kMaxRecordedLayers); ++i) {
+    if (blobs[i].is_elsewhere) continue;
+    name.digest = blobs[i].digest;
+    const auto told = describe(listed, {false, name}, caller, Wait::kUntilDown);
+    if (!std::holds_alternative<Described>(told)) return;
+  }
 }
 
 std::optional<FoundManifest> Source::cached(const engine::BlobSource& blob) {
@@ -235,20 +280,37 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& cal
   return outcome;
 }
 
+// The one place that opens private images to a caller whom the registry has not accepted.
+Source::Search Source::begin_search(const Item& item, const UpstreamReply& failure,
+                                    const Caller& caller) const {
+  Registry& listed = *registry(item.name.registry);
+  if (!listed.address().serves_private || !failure.is_down() || !listed.is_down(item, caller.stop))
+    return {item.name, false, search_deadline(item.name, failure)};
+  return {item.name, true,
+          net::Loop::now() + (known(item.name) ? kPrivateSearchTime : kOutageSearchTime)};
+}
+
 Outcome<FoundManifest> Source::from_cluster(const ImageName& name,
-                                            const std::optional<agent::NameRecord>& tag,
+                                            std::optional<agent::NameRecord> tag,
                                             UpstreamReply failure, const Caller& caller) {
   // A digest means the same bytes whatever the registry would say, so a rate limit will do too.
   if (!failure.is_unavailable()) return std::move(failure).refusal();
-  if (!name.digest && !(tag && failure.is_down())) return missed(name, std::move(failure));
-  const Time until = search_deadline(name, failure, tag.has_value());
-  auto found =
-      read_from_cluster(name.digest ? *name.digest : tag->digest, image_of(name), until, caller);
+  Search search = begin_search({true, name}, failure, caller);
+  if (!name.digest) {
+    // The only host with the record does not offer it while it asks for a newer one itself.
+    const int attempts = search.takes_private && parts_.serves_remembered_tags ? 2 : 0;
+    for (int i = 0; !tag && i < attempts; ++i)
+      tag = parts_.waiting->look_up(private_name({true, name}, std::nullopt),
+                                    net::Loop::now() + kOutageSearchTime);
+    if (!tag || tag->is_withdrawal() || !failure.is_down()) return missed(name, std::move(failure));
+    search.until = net::Loop::now() + kQueuedSearchTime;
+  }
+  auto found = read_from_cluster(name.digest ? *name.digest : tag->digest, search, caller);
   if (!found) return missed(name, std::move(failure));
   // A runtime that stays with the mirror must not lose its own way to a registry that may be up.
   // Otherwise layers may be missing here: the runtime often has them already.
   const bool is_proven_down = failure.response && failure.is_down();
-  if (!caller.retries_upstream && !is_proven_down && !is_complete(*found, until, caller)) {
+  if (!caller.retries_upstream && !is_proven_down && !is_complete(*found, search, caller)) {
     failure.why += ", and the cluster lacks parts of " + found->image;
     Refused refused = std::move(failure).refusal();
     refused.reason = Refusal::kIncomplete;
@@ -259,57 +321,59 @@ Outcome<FoundManifest> Source::from_cluster(const ImageName& name,
   return *std::move(found);
 }
 
-std::optional<FoundManifest> Source::read_from_cluster(const Sha256& digest,
-                                                       const std::string& image, Time until,
+std::optional<FoundManifest> Source::read_from_cluster(const Sha256& digest, const Search& search,
                                                        const Caller& caller) {
-  engine::BlobSource blob{digest, 0, {}, image};
-  if (auto found = cached(blob)) return found;
-  const auto bytes = find({digest}, until).front();
-  if (!bytes || *bytes > kMaxImageManifestBytes) return std::nullopt;
-  blob.bytes = *bytes;
-  return parse(blob, parts_.sender->read(blob, kPeersOnlyTime, caller.stop), "");
+  const std::string image = image_of(search.name);
+  if (auto found = cached({digest, 0, {}, image})) return found;
+  auto blob = find({digest}, true, search).front();
+  if (!blob || blob->bytes > kMaxImageManifestBytes) return std::nullopt;
+  blob->name = image;
+  return parse(*blob, parts_.sender->read(*blob, kPeersOnlyTime, caller.stop), "");
 }
 
 // A question that has timed out may never have left the queue, so it is repeated if time allows.
-std::vector<std::optional<std::uint64_t>> Source::find(const std::vector<Sha256>& digests,
-                                                       Time until) {
+Waiting::Copies Source::find(const std::vector<Sha256>& digests, bool are_manifests,
+                             const Search& search) {
+  std::vector<WantedBlob> wanted;
+  wanted.reserve(digests.size());
+  for (const Sha256& digest : digests)
+    wanted.push_back(
+        {digest, search.takes_private ? private_name({are_manifests, search.name}, digest) : ""});
   for (;;) {
     const Time began = net::Loop::now();
-    auto sizes = parts_.waiting->find(digests, until);
+    auto copies = parts_.waiting->find(wanted, search.until);
     const Time now = net::Loop::now();
-    if (std::ranges::all_of(sizes, [](const auto& size) { return size.has_value(); })) {
+    if (std::ranges::all_of(copies, [](const auto& copy) { return copy.has_value(); })) {
       const std::lock_guard lock(mutex_);
       last_found_ = now;
-      return sizes;
+      return copies;
     }
-    if (now - began < engine::kQuestionTimeout / 2 || now + engine::kQuestionTimeout > until)
-      return sizes;
+    if (now - began < engine::kQuestionTimeout / 2 || now + engine::kQuestionTimeout > search.until)
+      return copies;
   }
 }
 
 // Whether the cluster has all that this host needs of the image.
-bool Source::is_complete(FoundManifest image, Time until, const Caller& caller) {
+bool Source::is_complete(FoundManifest image, const Search& search, const Caller& caller) {
   for (int depth = 0; image.manifest->is_index; ++depth) {
     const BlobInfo* own = image.manifest->find(Platform::of_this_host());
     if (own == nullptr || depth == kMaxIndexDepth) return false;
-    auto part = read_from_cluster(own->digest, image.image, until, caller);
+    auto part = read_from_cluster(own->digest, search, caller);
     if (!part) return false;
     image = *std::move(part);
   }
   std::vector<Sha256> digests;
   for (const BlobInfo& blob : image.manifest->blobs)
     if (!blob.is_elsewhere) digests.push_back(blob.digest);
-  const auto sizes = find(digests, until);
+  const auto copies = find(digests, false, search);
   return !image.manifest->names_others &&
-         std::ranges::all_of(sizes, [](const auto& size) { return size.has_value(); });
+         std::ranges::all_of(copies, [](const auto& copy) { return copy.has_value(); });
 }
 
-Time Source::search_deadline(const ImageName& name, const UpstreamReply& failure,
-                             bool has_tag) const {
+Time Source::search_deadline(const ImageName& name, const UpstreamReply& failure) const {
   const Time now = net::Loop::now();
   const auto before = known(name);
-  if (failure.is_down() && (has_tag || (before && !before->is_closed)))
-    return now + kQueuedSearchTime;
+  if (failure.is_down() && before && !before->is_closed) return now + kQueuedSearchTime;
   const std::lock_guard lock(mutex_);
   if (failure.is_down() && (failure.response || now < last_found_ + kQueuedSearchTime))
     return now + kOutageSearchTime;
@@ -339,13 +403,14 @@ Outcome<FoundBlob> Source::blob(const ImageName& name, const Caller& caller, Wai
   if (!failure.is_unavailable()) return std::move(failure).refusal();
   const auto before = known(name);
   // A runtime that got the manifest here may have no other way.
-  Time until = search_deadline(name, failure);
+  Search search = begin_search({false, name}, failure, caller);
   if (before && !before->is_closed && !caller.retries_upstream)
-    until = std::max(until, net::Loop::now() + kOutageSearchTime);
-  const auto bytes = find({*name.digest}, until).front();
-  if (!bytes) return missed(name, std::move(failure));
-  // A manifest's length counts before a peer's.
-  return FoundBlob{{*name.digest, before ? before->bytes : *bytes, {}, image_of(name)}, true};
+    search.until = std::max(search.until, net::Loop::now() + kOutageSearchTime);
+  auto copy = find({*name.digest}, false, search).front();
+  if (!copy) return missed(name, std::move(failure));
+  if (before) copy->bytes = before->bytes;  // a manifest's length counts before a peer's
+  copy->name = image_of(name);
+  return FoundBlob{*std::move(copy), true};
 }
 
 }  // namespace p2p::images

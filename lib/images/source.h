@@ -1,6 +1,6 @@
 // Source: finds the manifests and blobs of images, for the mirror and for `p2p images fetch`. The
 // registry says what a tag names and who may have it. While it is down, the cluster's public copies
-// stand in. Calls block; thread-safe.
+// stand in, and with --serve-private its recorded private ones. Calls block; thread-safe.
 #pragma once
 
 #include <map>
@@ -22,6 +22,8 @@ inline constexpr std::size_t kMaxKeptManifestBytes = 32 * 1024 * 1024;
 inline constexpr std::size_t kMaxKnownBlobs = 50'000;
 // An index may name another one.
 inline constexpr int kMaxIndexDepth = 3;
+// Source::record_layers() sends a request for each. Runtimes stack 128 layers at most.
+inline constexpr std::size_t kMaxRecordedLayers = 128;
 // A manifest that the swarm has not delivered in this time is read from the registry.
 inline constexpr Duration kSwarmManifestTime = std::chrono::seconds(1);
 // How long peers are searched while the registry fails. If it cannot be reached, the fault may be
@@ -77,6 +79,9 @@ class Source {
   Outcome<FoundManifest> manifest(const ImageName& name, const Caller& caller, Wait wait);
   // What is needed to open the blob with the name's digest.
   Outcome<FoundBlob> blob(const ImageName& name, const Caller& caller, Wait wait);
+  // For --serve-private, asks the registry for each layer of a private image. A runtime does not
+  // request those that it has from another image, so they would lack a record in this repository.
+  void record_layers(ImageName name, const FoundManifest& found, Caller caller);
 
   // The name by which people know the image that this is a part of.
   std::string image_of(const ImageName& name) const;
@@ -86,6 +91,13 @@ class Source {
     std::uint64_t bytes = 0;
     std::string image;
     bool is_closed = false;  // named by a private manifest
+  };
+
+  // A search of the cluster, on behalf of one request.
+  struct Search {
+    ImageName name;
+    bool takes_private = false;
+    Time until{};
   };
 
   static std::string key_of(const ImageName& name, const Sha256& digest);
@@ -102,15 +114,15 @@ class Source {
                                      const std::string& type);
 
   // While the registry fails.
-  Outcome<FoundManifest> from_cluster(const ImageName& name,
-                                      const std::optional<agent::NameRecord>& tag,
+  Search begin_search(const Item& item, const UpstreamReply& failure, const Caller& caller) const;
+  Outcome<FoundManifest> from_cluster(const ImageName& name, std::optional<agent::NameRecord> tag,
                                       UpstreamReply failure, const Caller& caller);
-  std::optional<FoundManifest> read_from_cluster(const Sha256& digest, const std::string& image,
-                                                 Time until, const Caller& caller);
-  std::vector<std::optional<std::uint64_t>> find(const std::vector<Sha256>& digests, Time until);
-  bool is_complete(FoundManifest image, Time until, const Caller& caller);
-  Time search_deadline(const ImageName& name, const UpstreamReply& failure,
-                       bool has_tag = false) const;
+  std::optional<FoundManifest> read_from_cluster(const Sha256& digest, const Search& search,
+                                                 const Caller& caller);
+  Waiting::Copies find(const std::vector<Sha256>& digests, bool are_manifests,
+                       const Search& search);
+  bool is_complete(FoundManifest image, const Search& search, const Caller& caller);
+  Time search_deadline(const ImageName& name, const UpstreamReply& failure) const;
   Refused missed(const ImageName& name, UpstreamReply failure);
 
   const MirrorParts parts_;

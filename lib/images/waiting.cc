@@ -59,9 +59,10 @@ Result<std::shared_ptr<engine::Reader>> Waiting::open(engine::BlobSource order, 
     if (on_found && order.origin.url.empty())
       on_found();
     else if (on_found && !order.is_closed)
-      blobs_->find(order.digest, [on_found = std::move(on_found)](const auto& bytes) {
-        if (bytes) on_found();
-      });
+      blobs_->find(order.digest, BlobKind::kOpen,
+                   [on_found = std::move(on_found)](const auto& bytes) {
+                     if (bytes) on_found();
+                   });
     blobs_->open(std::move(order), [answer](Opened opened) { answer->give(std::move(opened)); });
   });
   std::stop_source either;
@@ -73,25 +74,41 @@ Result<std::shared_ptr<engine::Reader>> Waiting::open(engine::BlobSource order, 
   return *std::move(opened);
 }
 
-std::vector<std::optional<std::uint64_t>> Waiting::find(const std::vector<Sha256>& digests,
-                                                        Time until) {
-  using Found = std::vector<std::optional<std::uint64_t>>;
+void Waiting::find_private(const WantedBlob& blob, const agent::Blobs::OnFound& done) {
+  if (blob.private_name.empty()) return done(std::nullopt);
+  blobs_->look_up(blob.private_name, [self = shared_from_this(), blob, done](const auto& record) {
+    if (self->blobs_ == nullptr || !record || record->digest != blob.digest)
+      return done(std::nullopt);
+    self->blobs_->find(blob.digest, BlobKind::kClosed, done);
+  });
+}
+
+// Both kinds are searched at once: a miss takes seconds, and a private image may have public
+// layers.
+Waiting::Copies Waiting::find(const std::vector<WantedBlob>& blobs, Time until) {
   struct Search {
-    Found found;
+    Copies found;
+    std::vector<int> misses;
     std::size_t left;
   };
-  if (digests.empty()) return {};
-  const auto answer = std::make_shared<Answer<Found>>();
-  post([this, answer, digests] {
-    const auto search = std::make_shared<Search>(Search{Found(digests.size()), digests.size()});
-    for (std::size_t i = 0; i < digests.size(); ++i)
-      blobs_->find(digests[i], [answer, search, i](std::optional<std::uint64_t> bytes) {
-        search->found[i] = bytes;
-        if (--search->left == 0) answer->give(std::move(search->found));
-      });
+  if (blobs.empty()) return {};
+  const auto answer = std::make_shared<Answer<Copies>>();
+  const auto search = std::make_shared<Search>(
+      Search{Copies(blobs.size()), std::vector<int>(blobs.size()), blobs.size()});
+  const auto on_result = [answer, search](std::size_t i, const Sha256& digest, bool is_closed,
+                                          std::optional<std::uint64_t> bytes) {
+    if (search->found[i] || (!bytes && ++search->misses[i] < 2)) return;
+    if (bytes) search->found[i] = engine::BlobSource{digest, *bytes, {}, "", is_closed};
+    if (--search->left == 0) answer->give(search->found);
+  };
+  post([this, on_result, blobs] {
+    for (std::size_t i = 0; i < blobs.size(); ++i) {
+      const Sha256& digest = blobs[i].digest;
+      blobs_->find(digest, BlobKind::kOpen, std::bind_front(on_result, i, digest, false));
+      find_private(blobs[i], std::bind_front(on_result, i, digest, true));
+    }
   });
-  auto found = answer->wait(until, ended_.get_token());
-  return found ? *std::move(found) : Found(digests.size());
+  return answer->wait(until, ended_.get_token()).value_or(Copies(blobs.size()));
 }
 
 void Waiting::remember(std::string name, agent::NameRecord record) {

@@ -16,6 +16,11 @@
 
 namespace p2p::images {
 
+struct WantedBlob {
+  Sha256 digest;
+  std::string private_name = {};  // a private copy counts only if this name's record has the digest
+};
+
 class Waiting : public std::enable_shared_from_this<Waiting> {
  public:
   // On the loop's thread, as end() is. A shared_ptr must own it.
@@ -35,8 +40,9 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
   void keep(engine::BlobSource blob, std::shared_ptr<const std::string> file);
   // See Blobs::stored_bytes(). Nothing if the loop does not respond in time.
   std::optional<std::uint64_t> stored_bytes(const ContentId& blob, Time until);
-  // How long each of them is; nothing where it cannot be had without its origin.
-  std::vector<std::optional<std::uint64_t>> find(const std::vector<Sha256>& digests, Time until);
+  // For each blob, the first copy found here or at a peer. It has neither an origin nor a name.
+  using Copies = std::vector<std::optional<engine::BlobSource>>;
+  Copies find(const std::vector<WantedBlob>& blobs, Time until);
   void remember(std::string name, agent::NameRecord record);
   std::optional<agent::NameRecord> look_up(const std::string& name, Time until);
 
@@ -46,6 +52,7 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
  private:
   template <typename T>
   struct Answer;
+  void find_private(const WantedBlob& blob, const agent::Blobs::OnFound& done);
 
   std::stop_source ended_;
   std::mutex mutex_;

@@ -145,7 +145,8 @@ TEST_CASE("a blob is read from its origin, kept, and served after a restart with
   StoreBlobs blobs(host.loop(), host.agent());
   std::optional<std::uint64_t> found;
   host.run_until([&] { return host.agent().report()[0].activity == Activity::kServing; });
-  blobs.find(order.digest, [&](std::optional<std::uint64_t> bytes) { found = bytes; });
+  blobs.find(order.digest, BlobKind::kOpen,
+             [&](std::optional<std::uint64_t> bytes) { found = bytes; });
   host.run_until([&] { return found.has_value(); });
   CHECK(found == text.size());
   order.origin = {};
@@ -183,7 +184,7 @@ TEST_CASE("of several hosts one reads the blob, and those who come later need no
   });
   origin.reset();
   std::optional<std::uint64_t> found;
-  blobs[2].find(order.digest,
+  blobs[2].find(order.digest, BlobKind::kOpen,
                 [&](std::optional<std::uint64_t> bytes) { found = bytes.value_or(0); });
   cluster.run_until([&] { return found.has_value(); });
   CHECK(found == text.size());
@@ -239,6 +240,28 @@ TEST_CASE("what is not the file that was wanted is not kept") {
   host.run_until([&] { return host.agent().counters().failed == 1; });
   CHECK(host.agent().report().empty());
   host.run_until([&] { return fs::is_empty(disk.store() / "contents"); });
+}
+
+TEST_CASE("private records do not displace a public tag") {
+  const OnDisk disk;
+  Host host(disk);
+  StoreBlobs blobs(host.loop(), host.agent(), {"r.test"});
+  const Sha256 digest = sha256_of(bytes_of("manifest"));
+  const auto layer = [](std::size_t i) {
+    return kPrivateNamePrefix + ("r.test/" + std::to_string(i));
+  };
+  blobs.remember("r.test/public:v1", {digest, 1, 1});
+  for (std::size_t i = 0; i < engine::kMaxNotes; ++i)
+    blobs.remember(layer(i), {digest, 1, static_cast<std::int64_t>(2 + i)});
+  const auto has = [&](const std::string& name) {
+    std::optional<bool> is_found;
+    blobs.look_up(name, [&](const auto& record) { is_found = record.has_value(); });
+    host.run_until([&] { return is_found.has_value(); });
+    return *is_found;
+  };
+  CHECK(has("r.test/public:v1"));
+  CHECK(!has(layer(0)));
+  CHECK(has(layer(1)));
 }
 
 TEST_CASE("a host answers with its note while it asks for those of others") {

@@ -44,6 +44,7 @@ SERVER = [
     ("etag", "all", 35, "none weak unquoted changing constant"),
     ("encoding", "all", 12, "negotiated negotiated labelled"),  # "labelled": Content-Encoding: gzip, whatever was accepted
     ("cdn", "all", 45, "plain signed get-only single-use"),
+    ("plain-cdn", "image", 20, ""),  # the CDN, if there is one, has no TLS
     ("redirect", "all", 25, "301 302 303 307 308 chain"),  # relative, before each layer or file
     ("slow", "all", 6, ""),  # each response comes late
     ("one-connection", "web", 6, "429 503"),

@@ -94,7 +94,8 @@ class Upstream:
         if self.plan["cdn"] != "plain":
             path += f"?Credential=a%2Fb%2Bc&Signature={next(self._serial)}~x%3D"
         self._signed[path] = data
-        return redirect(302 if request.host == "hub.test" else 307, f"{self.scheme}://cdn.test{path}", headers)
+        scheme = "http" if self.plan["plain-cdn"] else self.scheme
+        return redirect(302 if request.host == "hub.test" else 307, f"{scheme}://cdn.test{path}", headers)
 
     def _cdn(self, request):
         if request.authorization:

@@ -8,6 +8,7 @@ import http.server
 import json
 import os
 import re
+import ssl
 import threading
 import urllib.parse
 
@@ -34,7 +35,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def handle(self):
-        with contextlib.suppress(ConnectionError):
+        with contextlib.suppress(ConnectionError, ssl.SSLError):
             super().handle()
 
     def log_message(self, *_):
@@ -79,10 +80,15 @@ class Upstream(http.server.ThreadingHTTPServer):
 
     request_queue_size = 1024
 
-    def __init__(self):
+    def __init__(self, tls=None):
+        """`tls`: the files of a certificate and its key."""
         super().__init__(("127.0.0.1", 0), Handler)
         self.address = f"127.0.0.1:{self.server_port}"
         self.url, self.cdn = f"http://{self.address}", f"http://localhost:{self.server_port}"
+        if tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*tls)
+            self.socket, self.url = context.wrap_socket(self.socket, server_side=True), f"https://{self.address}"
         self.resources, self.requests, self.commit = {"/v2/": ({}, b"{}")}, [], None
         self.quirk = lambda _: False
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()

@@ -67,9 +67,10 @@ void MemoryBlobs::open(engine::BlobSource order, OnOpen done) {
   });
 }
 
-void MemoryBlobs::find(const Sha256& digest, OnFound done) {
+void MemoryBlobs::find(const Sha256& digest, BlobKind kind, OnFound done) {
   std::optional<std::uint64_t> bytes;
-  if (const auto found = stored_.find(digest); found != stored_.end() && !closed_.count(digest))
+  if (const auto found = stored_.find(digest);
+      found != stored_.end() && closed_.contains(digest) == (kind == BlobKind::kClosed))
     bytes = found->second.size();
   loop_.post([done, bytes] { done(bytes); });
 }

@@ -21,7 +21,7 @@ class MemoryBlobs : public agent::Blobs {
   ~MemoryBlobs() override;
 
   void open(engine::BlobSource order, OnOpen done) override;
-  void find(const Sha256& digest, OnFound done) override;
+  void find(const Sha256& digest, BlobKind kind, OnFound done) override;
   std::uint64_t stored_bytes(const ContentId&) const override { return 0; }
   void remember(const std::string& name, const agent::NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;

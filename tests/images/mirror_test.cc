@@ -178,7 +178,7 @@ TEST_CASE("a slow manifest is requested once, and stored") {
   const auto is_stored = [&] {
     std::promise<bool> found;
     world.host.on_loop([&] {
-      world.host.blobs().find(sha256_of(bytes_of(image.manifest())),
+      world.host.blobs().find(sha256_of(bytes_of(image.manifest())), BlobKind::kOpen,
                               [&](const auto& bytes) { found.set_value(bytes.has_value()); });
     });
     return found.get_future().get();
@@ -215,6 +215,120 @@ TEST_CASE("closed images need a login at each request") {
   world.registry.fail_with(503);
   CHECK(world.host.ask(manifest, user).status == 503);
   CHECK(world.host.ask(layer, user).status == 503);
+}
+
+namespace {
+
+const std::string kLogin =
+    std::string("Authorization: ") + test::ScriptedRegistry::kUsersToken + "\r\n";
+
+// A private image has been pulled from a registry with --serve-private.
+struct PrivateWorld {
+  PrivateWorld() {
+    registry.set("app", Access::kLogin);
+    registry.push("app", "v1", image);
+    pull();
+  }
+  // After HEAD the mirror sends no further requests, which would race with the test.
+  void pull() const {
+    REQUIRE(host.ask(tag, kLogin, "HEAD").status == 200);
+    REQUIRE(host.ask(layer, kLogin).body == image.layers[0]);
+  }
+  std::vector<int> statuses(const std::string& headers = "") const {
+    return {host.ask(tag, headers).status, host.ask(manifest, headers).status,
+            host.ask(layer, headers).status};
+  }
+  void record_layers(const std::string& repository) {
+    Source& source = *host.mirror().source();
+    const ImageName name{kRegistry, repository, "v1", {}};
+    const Caller caller{test::ScriptedRegistry::kUsersToken};
+    source.record_layers(name, std::get<FoundManifest>(source.manifest(name, caller, Wait::kFull)),
+                         caller);
+  }
+
+  test::ScriptedRegistry registry;
+  test::MirrorHost host{{{kRegistry, registry.url(), true},
+                         {"other.test", registry.url(), true},
+                         {"strict.test", registry.url()}}};
+  const test::TestImage image = image_of("secret");
+  const std::string tag = "/v2/app/manifests/v1" + kNs;
+  const std::string manifest = "/v2/app/manifests/" + digest_of(image.manifest()) + kNs;
+  const std::string layer = blob_path(image.layers[0]);
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(PrivateWorld, "--serve-private overrides no response of the registry") {
+  for (const int status : {401, 403, 429}) {
+    registry.fail_with(503);
+    CHECK(statuses() == std::vector{200, 200, 200});
+    registry.fail_with(status);
+    CHECK(statuses() == std::vector{status, status, status});
+    CHECK(statuses(kLogin) == std::vector{status, status, status});
+  }
+}
+
+TEST_CASE_METHOD(PrivateWorld, "--serve-private takes no caller's failure for an outage") {
+  registry.set_quirk([](const http::HttpRequest& request, http::HttpReply& reply) {
+    if (request.header("authorization") != "Bearer malformed") return false;
+    reply.text(500, "");
+    return true;
+  });
+  CHECK(statuses("Authorization: Bearer malformed\r\n") == std::vector{500, 500, 500});
+}
+
+TEST_CASE_METHOD(PrivateWorld, "--serve-private takes no failing token server for an outage") {
+  registry.expire_tokens();
+  registry.set_quirk([](const http::HttpRequest& request, http::HttpReply& reply) {
+    if (request.path != "/token") return false;
+    reply.text(503, "");
+    return true;
+  });
+  for (const int status : statuses()) CHECK(status >= 400);
+}
+
+TEST_CASE_METHOD(PrivateWorld, "--serve-private covers only the recorded registry and repository") {
+  const std::string blob = "/blobs/" + digest_of(image.layers[0]);
+  const std::string foreign = "/blobs/" + digest_of(image.layers[1]);
+  REQUIRE(host.ask("/v2/strict.test/app" + foreign, kLogin).status == 200);
+  registry.fail_with(503);
+  CHECK(host.ask("/v2/registry.test/app" + blob).body == image.layers[0]);
+  for (const char* place : {"/v2/registry.test/else", "/v2/other.test/app", "/v2/strict.test/app"})
+    for (const std::string& path : {blob, foreign, "/manifests/" + digest_of(image.manifest())})
+      CHECK(host.ask(place + path).status == 503);
+  CHECK(host.ask("/v2/registry.test/app" + foreign).status == 503);
+}
+
+TEST_CASE_METHOD(PrivateWorld, "--serve-private ends for whatever was found deleted") {
+  const auto after_404 = [&](const std::string& path, const std::string& headers) {
+    registry.fail_with(0);
+    pull();
+    registry.fail_with(404);
+    CHECK(host.ask(path, headers).status == 404);
+    registry.fail_with(503);
+    return statuses();
+  };
+  CHECK(after_404(tag, kLogin) == std::vector{503, 200, 200});
+  CHECK(after_404(manifest, kLogin) == std::vector{503, 503, 200});
+  CHECK(after_404(layer, "") == std::vector{200, 200, 503});
+  CHECK(after_404(tag, "Accept: text/plain\r\n") == std::vector{200, 200, 200});
+  CHECK(after_404(blob_path(image.manifest()), kLogin) == std::vector{200, 200, 200});
+}
+
+TEST_CASE_METHOD(PrivateWorld, "--serve-private records a manifest's layers only if confirmed") {
+  registry.push("has", "v1", image);
+  registry.push("lacks", "v1", image.manifest(), "application/vnd.oci.image.manifest.v1+json");
+  registry.put_blob("lacks", image.config);
+  registry.push("long", "v1", {.layers = std::vector<std::string>(kMaxRecordedLayers + 1, "x")});
+  for (const char* repository : {"has", "lacks", "long"}) {
+    registry.set(repository, Access::kLogin);
+    record_layers(repository);
+  }
+  CHECK(registry.count("HEAD /v2/long/blobs/") == kMaxRecordedLayers);
+  registry.fail_with(503);
+  CHECK(host.ask("/v2/has/blobs/" + digest_of(image.layers[0]) + kNs).status == 200);
+  CHECK(host.ask("/v2/lacks/manifests/v1" + kNs).status == 200);
+  CHECK(host.ask("/v2/lacks/blobs/" + digest_of(image.layers[0]) + kNs).status == 503);
 }
 
 TEST_CASE("a password is exchanged for a token, but only at the registry's own host") {

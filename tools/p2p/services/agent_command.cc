@@ -163,6 +163,7 @@ nlohmann::json fixed_settings(const AgentDaemonOptions& options) {
           {"registry", options.images.registries},
           {"hub", options.images.hub},
           {"no-remembered-tags", options.images.forgets_tags},
+          {"serve-private", options.images.private_registries},
           {"http-host", options.http_hosts},
           {"threads", options.threads},
           {"gossip", options.gossip.gossip},
@@ -239,7 +240,7 @@ Status AgentDaemon::start() {
       loop_, engine_->network().config().cluster_keys,
       [this] { return engine_->network().link_of({}); }, store_ / release::kPublishedNamesFile);
   engine_->network().on_new_keys([this](const Keyring& keys) { names_->set_keys(keys); });
-  images_.emplace(*engine_);
+  images_.emplace(*engine_, options_.images.private_registries);
   agent::Control& control = control_.emplace(loop_);
   images_->serve(control);
   P2P_TRY(start_replicas(config.limits));

@@ -1,5 +1,6 @@
 #include "tools/p2p/services/images_options.h"
 
+#include <algorithm>
 #include <utility>
 
 namespace p2p::cli {
@@ -22,13 +23,18 @@ void add_images_options(CommandSpec& command, ImagesOptions& options) {
                   "While a registry or hub is down, fail requests for a tag or branch instead of "
                   "serving its cached version")
       ->group(FlagGroup::kMirror);
+  add_list_option(command, "--serve-private REGISTRY", options.private_registries,
+                  "While this registry is down, serve the private images that the cluster has "
+                  "pulled from it, without a login. Needs --cluster-key")
+      ->group(FlagGroup::kMirror);
 }
 
 Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& options) {
   if (options.listen.empty()) {
-    if (options.registries.empty()) return std::optional<images::MirrorConfig>();
-    return Error{ErrorCode::kUsage,
-                 "--registry configures the registry mirror, and needs --images"};
+    if (options.registries.empty() && options.private_registries.empty())
+      return std::optional<images::MirrorConfig>();
+    const std::string flag = options.registries.empty() ? "--serve-private" : "--registry";
+    return Error{ErrorCode::kUsage, flag + " configures the registry mirror, and needs --images"};
   }
   images::MirrorConfig config;
   P2P_ASSIGN(config.listen, parse_place("--images", options.listen));
@@ -39,6 +45,12 @@ Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& o
     if (!registry) return registry.error().prefixed("--registry: ");
     config.registries.push_back(*std::move(registry));
   }
+  for (const std::string& name : options.private_registries)
+    if (std::ranges::count(config.registries, name, &images::RegistryAddress::name) == 0)
+      return Error{ErrorCode::kUsage, "--serve-private: '" + name +
+                                          "' is not mirrored; name the HOST of a --registry"};
+  for (images::RegistryAddress& registry : config.registries)
+    registry.serves_private = std::ranges::count(options.private_registries, registry.name) > 0;
   if (!options.hub.empty()) {
     P2P_ASSIGN(config.hub, images::parse_base_url(options.hub, "--hub"));
   }

@@ -11,10 +11,11 @@
 namespace p2p::cli {
 
 struct ImagesOptions {
-  std::string listen;                   // --images; empty: there is no mirror
-  std::vector<std::string> registries;  // --registry: HOST or HOST=URL
-  std::string hub;                      // --hub
-  bool forgets_tags = false;            // --no-remembered-tags
+  std::string listen;                           // --images; empty: there is no mirror
+  std::vector<std::string> registries;          // --registry: HOST or HOST=URL
+  std::string hub;                              // --hub
+  bool forgets_tags = false;                    // --no-remembered-tags
+  std::vector<std::string> private_registries;  // --serve-private
 };
 void add_images_options(CommandSpec& command, ImagesOptions& options);
 

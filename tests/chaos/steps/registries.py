@@ -1,0 +1,82 @@
+"""Private images while their registry is down, and layers that an HTTPS registry redirects to plain HTTP."""
+
+import contextlib
+import unittest.mock
+
+from data import noise
+from e2e import Upstream, make_certificate
+from host import HOSTS
+from origin import AUTHORIZED, digest
+from plan import step
+from steps.outages import restart
+from steps.web import mirror_get
+from verdict import ACCESS, BYTES, DEADLINE, check, require
+
+
+@contextlib.contextmanager
+def configured(world, hosts, options, env=()):
+    """Restarts the agents with these settings, and afterwards without them."""
+    with contextlib.ExitStack() as stack:
+        for host in dict.fromkeys(hosts):
+            stack.callback(restart, world, host.name, "SIGKILL")
+            stack.enter_context(unittest.mock.patch.dict(host.agent_options, options))
+            stack.enter_context(unittest.mock.patch.dict(host.env, env))
+            restart(world, host.name, "SIGKILL")
+        yield
+
+
+def read(host, path, data, must, rule, headers=None):
+    def attempt(timeout):
+        body = mirror_get(host, f"/v2/{path}?ns=r.test", timeout, headers)
+        check(body in (None, data), BYTES, "the registry mirror completes a response with wrong bytes", path)
+        return body == data
+
+    host.retry(attempt, must, rule)
+
+
+def check_refused(host, path, why):
+    check(mirror_get(host, f"/v2/r.test/{path}", 2) is None, ACCESS, f"a private layer is served {why}", f"host {host.name}")
+
+
+@step(0.5, host=HOSTS, reader=HOSTS, outage=("down", "busy"), event=("none", "restart", "delete"))
+def serve_private(world, host, reader, outage, event):
+    model, origin, reader = world.model, world.origin, world.hosts[reader]
+    require(model.is_calm() and all(model.must_download(each) and model.has_room(each) for each in (host, reader)))
+    image = f"private-{world.new_path(world.folder).name}"
+    origin.put_image(image, layer := noise(image))
+    path = f"{image}/blobs/{digest(layer)}"
+    files = {f"{image}/manifests/latest": next(iter(origin.manifests[image])), path: layer}
+    with unittest.mock.patch.object(origin, "fault", None):
+        with configured(world, (host, reader), {"--serve-private": "r.test"}):
+            for name, data in files.items():
+                read(host, name, data, True, "an image cannot be pulled although its registry is up", AUTHORIZED)
+            check_refused(reader, path, "although its registry refuses")
+            # A forwarded file may be missing from the store.
+            is_stored = sum(image in line and '"complete"' in line for line in host.succeed("list", "--json").out.decode().splitlines()) == 2
+            if event == "delete":
+                del origin.resources[f"/v2/{path}"], files[path]
+                mirror_get(reader, f"/v2/r.test/{path}", DEADLINE, AUTHORIZED)
+            origin.fault = outage
+            if event == "restart":
+                restart(world, host.name, "SIGTERM")
+            for name, data in files.items():
+                read(reader, name, data, is_stored, "--serve-private does not serve a recorded image")
+            if event == "delete":
+                check_refused(reader, path, "after it was found deleted")
+            check_refused(reader, f"image/blobs/{digest(layer)}", "from another repository")
+        check_refused(host, path, "without --serve-private")
+
+
+@step(0.5, host=HOSTS)
+def pull_from_plain_storage(world, host):
+    """The origin is the storage, with whatever fault it has. It would accept the login, which must not reach it."""
+    require(host.tested and host.agent.up and not host.full)
+    origin, tls = world.origin, [world.new_path(world.folder) for _ in range(2)]
+    make_certificate(*tls)
+    with contextlib.closing(Upstream(tls)) as registry:
+        registry.quirk = lambda handler: handler.respond(307, {"Location": f"{origin.url}{handler.path}?signature=1"})
+        with configured(world, [host], {"--registry": f"r.test={registry.url}"}, {"SSL_CERT_FILE": str(tls[0])}):
+            layer = origin.current("image")
+            read(host, f"image/blobs/{digest(layer)}", layer, world.model.must_download(host), "a layer on plain HTTP cannot be pulled")
+            secret = mirror_get(host, f"/v2/r.test/private-image/blobs/{digest(origin.current('private-image'))}", headers=AUTHORIZED)
+            check(secret is None, ACCESS, "a login follows a redirect to plain HTTP", f"host {host.name}")
