@@ -118,7 +118,8 @@ bool TargetCaller::send(TargetCall& call, Use use, ByteView data, ByteView more,
     return static_cast<std::uint32_t>(std::ranges::find(slots_, Use::kFree, &Slot::use) -
                                       slots_.begin());
   };
-  if (has_ended_ || !wait(lock, deadline, [&] { return first_free() < kTargetSlots; }))
+  if (has_ended_ || !wait(
+                        lock, deadline, [&] { return first_free() < kTargetSlots; }, true))
     return false;
   if (call.op == TargetCall::Op::kOpen) post_failure_ = {};
   call.slot = first_free();
@@ -137,11 +138,11 @@ bool TargetCaller::send(TargetCall& call, Use use, ByteView data, ByteView more,
 }
 
 bool TargetCaller::wait(std::unique_lock<std::mutex>& lock, Time deadline,
-                        const std::function<bool()>& is_done) {
+                        const std::function<bool()>& is_done, bool takes_slot) {
   const auto is_pending = [](const Slot& each) {
     return each.use == Use::kPosted || each.use == Use::kCalled;
   };
-  Waiter self{is_done};
+  Waiter self{is_done, takes_slot};
   waiters_.push_back(&self);
   for (bool is_late = false; !is_done() && !has_ended_ && !is_late;
        is_late = net::Loop::now() >= deadline) {
@@ -158,8 +159,11 @@ bool TargetCaller::wait(std::unique_lock<std::mutex>& lock, Time deadline,
 }
 
 void TargetCaller::wake() {
+  // One waiter for each free slot, and one more if the first may be blocked on the socket.
+  auto wanted = std::ranges::count(slots_, Use::kFree, &Slot::use) + is_receiving_;
   for (Waiter* const each : waiters_)
-    if (has_ended_ || each->is_done()) each->woken.notify_one();
+    if (has_ended_ || (each->is_done() && (!each->takes_slot || wanted-- > 0)))
+      each->woken.notify_one();
 }
 
 void TargetCaller::receive(std::unique_lock<std::mutex>& lock, Time deadline) {

@@ -88,12 +88,13 @@ class TargetCaller {
   // Each is woken alone: small chunks make thousands of calls a second.
   struct Waiter {
     const std::function<bool()>& is_done;
+    bool takes_slot;
     std::condition_variable woken = {};
   };
 
   bool send(TargetCall& call, Use use, ByteView data, ByteView more, Time deadline);
-  bool wait(std::unique_lock<std::mutex>& lock, Time deadline,
-            const std::function<bool()>& is_done);
+  bool wait(std::unique_lock<std::mutex>& lock, Time deadline, const std::function<bool()>& is_done,
+            bool takes_slot = false);
   void receive(std::unique_lock<std::mutex>& lock, Time deadline);
   void wake();
 
