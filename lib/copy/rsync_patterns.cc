@@ -125,7 +125,8 @@ Result<std::string> check_pattern_starts(const std::vector<std::string>& pattern
   std::string warning;
   for (const std::string& pattern : patterns) {
     const bool is_anchored = pattern.starts_with('/');
-    const std::string first = pattern.substr(is_anchored, pattern.find('/', 1) - is_anchored);
+    std::string first = pattern.substr(is_anchored, pattern.find('/', 1) - is_anchored);
+    if (const std::size_t stars = first.find("**"); stars != first.npos) first.resize(stars + 1);
     if ((!is_anchored && (destination.empty() || !pattern.starts_with(destination))) ||
         std::ranges::any_of(sources, [&](const std::string& each) {
           return fnmatch(first.c_str(), typed_name(each).c_str(), 0) == 0;
@@ -136,7 +137,8 @@ Result<std::string> check_pattern_starts(const std::vector<std::string>& pattern
       if (const std::size_t at = (pattern + "/").find("/" + typed_name(source) + "/");
           at != std::string::npos)
         return Error{ErrorCode::kUsage, text + "; write '" + pattern.substr(at) + "'"};
-    if (warning.empty() && !sources.front().ends_with('/'))
+    if (warning.empty() &&
+        std::ranges::none_of(sources, [](const auto& each) { return each.ends_with('/'); }))
       warning = text + ", so it matches nothing";
   }
   return warning;
