@@ -166,7 +166,7 @@ class Invites(Cluster):
     def test_join_reads_an_invite_without_the_key_from_stdin(self):
         key = self.files(self.first)["cluster.key"]
         self.assertIn("never expires", self.first.run("init").error_text())
-        command, invite = self.first.run("init", "--for", "1h").out
+        command, invite = self.first.run("init", "--for", "1h").out[:-1]
         self.assertEqual(command.strip(), "p2p join")
         host = self.new_host("b")
         joined = subprocess.run([BINARY, "join", "--with-tracker"], input=f"{command}\n{invite}", env=host.env, text=True, capture_output=True)

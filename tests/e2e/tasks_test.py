@@ -135,7 +135,7 @@ class Tasks(EndToEnd):
             (host / "p2p/tracker.toml").write_text(f'[tracker]\nlisten = "{self.address}"\n')
             (host / "p2p/agent.toml").write_text(f'[agent]\nlisten = "127.0.0.1:{free_port()}"\nsocket = "{host}/agent.sock"\n'
                                                  f'store = "{host}/store"\n')
-        self.values["'INVITE'"] = run_next(self.here).out[-1].strip()
+        self.values["'INVITE'"] = run_next(self.here).out[1]
         self.start("tracker", "--config", self.here / "p2p/tracker.toml").first_line()
         run_next(self.there)
         for host in (self.here, self.there):
