@@ -109,17 +109,25 @@ class Charts(unittest.TestCase):
             self.assertEqual([may_patch(each) for each in ("default", "later", "kube-system")], [True, True, False])
 
     def test_renaming_a_model_keeps_another_claim_that_took_its_name(self):
+        self.check_another_claim("--set=models[0].name=other,models[0].source=hf://org/model@v1")
+
+    def test_so_does_removing_the_last_model_after_its_volume_has_left_the_release(self):
+        self.check_another_claim("--set-json=models=[]", "--set=agent.nodeSelector.pool=b")
+
+    def check_another_claim(self, change, earlier=None):
         with self.installed(self.charts[VERSION_0_3], {}):
             self.plane.wait_for("the binding", lambda: self.plane.get("pvc/llama")["status"]["phase"] == "Bound")
+            if earlier:
+                self.upgrade(earlier)
             self.plane.kubectl("delete", "pvc/llama")
             self.plane.kubectl("create", "--filename", self.plane.write_json("claim.json", {
                 "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "llama"},
                 "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "5Gi"}}}}))
-            before, renamed = self.volumes()["llama"], "--set=models[0].name=other,models[0].source=hf://org/model@v1"
+            before = self.volumes()["llama"]
             with self.assertRaisesRegex(Failed, "default/llama is not p2p's"):
-                self.upgrade(renamed)
+                self.upgrade(change)
             self.plane.kubectl("annotate", "pvc/llama", "helm.sh/resource-policy=keep")
-            self.upgrade(renamed)
+            self.upgrade(change)
             self.assertEqual(self.volumes()["llama"], before)
             self.plane.kubectl("delete", "pvc/llama")
 

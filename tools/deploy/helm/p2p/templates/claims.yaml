@@ -8,11 +8,15 @@ those that a role here names. The ClusterRole also owns them, so Kubernetes dele
 {{- $labels := include "p2p.labels" (print "p2p-model-" .name) }}
 {{- range $namespace := $wanted.namespaces }}
 {{- $name := printf "p2p-model-%s.%s" $model.name $namespace }}
+{{- $hasClaim := include "p2p.isInRelease" (list $ (lookup "v1" "PersistentVolumeClaim" $namespace $model.name)) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $name }}
+  {{- if $hasClaim }}
+  annotations: {claim-in-release: "yes"}
+  {{- end }}
   labels: {{- $labels | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [persistentvolumes], resourceNames: [{{ $name }}], verbs: [get, create, patch, delete]}
@@ -79,7 +83,7 @@ spec:
   nodeAffinity: {required: {nodeSelectorTerms: {{ toJson $terms }}}}
 {{- end }}
 {{- end }}
-{{- if include "p2p.isInRelease" (list $ (lookup "v1" "PersistentVolumeClaim" $namespace $model.name)) }}
+{{- if $hasClaim }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim

@@ -28,11 +28,22 @@ spec:
 {{- end }}
 
 {{- /* Helm deletes by name what leaves the release, and another claim may have replaced one from the chart of version 0.3.0. */}}
-{{- if and .Release.IsUpgrade .Values.models }}
-{{- range $volume := (lookup "v1" "PersistentVolume" "" "").items }}
-{{- with and (include "p2p.isInRelease" (list $ $volume)) .spec.claimRef }}
-{{- with lookup "v1" "PersistentVolumeClaim" .namespace .name }}
-{{- if and (ne (dig "spec" "volumeName" "" .) $volume.metadata.name) (ne (dig "metadata" "annotations" "helm.sh/resource-policy" "" .) "keep") }}
+{{- $hadModels := .Values.models }}
+{{- range (lookup "apps/v1" "DaemonSet" .Release.Namespace "").items }}
+{{- $hadModels = or $hadModels (hasPrefix "p2p-model-" .metadata.name) }}
+{{- end }}
+{{- if and .Release.IsUpgrade $hadModels }}
+{{- $signs := (lookup "v1" "PersistentVolume" "" "").items | default list }}
+{{- range (lookup "rbac.authorization.k8s.io/v1" "ClusterRole" "" "").items }}
+{{- if dig "metadata" "annotations" "claim-in-release" "" . }}
+{{- $signs = append $signs . }}
+{{- end }}
+{{- end }}
+{{- range $sign := $signs }}
+{{- if include "p2p.isInRelease" (list $ $sign) }}
+{{- $place := trimPrefix "p2p-model-" .metadata.name | splitList "." }}
+{{- with lookup "v1" "PersistentVolumeClaim" (last $place) (initial $place | join ".") }}
+{{- if and (ne (dig "spec" "volumeName" "" .) $sign.metadata.name) (ne (dig "metadata" "annotations" "helm.sh/resource-policy" "" .) "keep") }}
 {{- fail (printf "the claim %s/%s is not p2p's, but Helm might delete it; first annotate it with helm.sh/resource-policy=keep" .metadata.namespace .metadata.name) }}
 {{- end }}
 {{- end }}
