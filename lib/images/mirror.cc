@@ -96,7 +96,7 @@ class RegistryCall {
     const auto& found = std::get<FoundManifest>(outcome);
     count_answer(found.is_remembered);
     send_file(call_, answer_by_digest(found.digest, found.type), *found.text, *parts_.counter);
-    if (!caller_.head) source_.record_layers(route_.name, found, caller_);
+    source_.record_layers(route_.name, found, caller_);
     return std::nullopt;
   }
 

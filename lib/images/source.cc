@@ -75,6 +75,9 @@ bool accepts_all_formats(const Caller& caller) {
 // Replaces kQueuedSearchTime, since a private copy takes two searches: for its record, and for it.
 constexpr Duration kPrivateSearchTime = 2 * kQueuedSearchTime;
 
+// Every start of a pod may resolve its tag, but its layers are recorded only this often.
+constexpr Duration kRecordInterval = std::chrono::minutes(10);
+
 // A registry may have a digest as a blob but not as a manifest, so each has its own record.
 std::string private_name(const Item& item, const std::optional<Sha256>& digest) {
   return absl::StrCat(agent::kPrivateNamePrefix, item.name.registry, "/", item.name.repository,
@@ -88,13 +91,21 @@ void record_private(Waiting& records, const Item& item, const Caller& caller,
   const std::int64_t now = engine::wall_clock_seconds();
   const std::string requested = private_name(item, item.name.digest);
   if (const auto* const failure = std::get_if<UpstreamReply>(&told)) {
-    // A 404 may only hide the item from this caller. In doubt, access ends.
-    if (failure->status() == 404 && (!item.is_manifest || accepts_all_formats(caller)))
+    if (failure->status() != 404 || (item.is_manifest && !accepts_all_formats(caller))) return;
+    // In doubt, access ends. But an ingress that has lost its backend sends a plain 404 to
+    // everybody.
+    const origin::Answer& answer = failure->response->answer();
+    if (!caller.authorization.empty() ||
+        !answer.header("docker-distribution-api-version").empty() ||
+        answer.header("content-type").starts_with("application/json"))
       records.remember(requested, agent::NameRecord::withdrawal(now));
   } else if (const auto& found = std::get<Described>(told); found.is_closed && found.digest) {
     const agent::NameRecord record{*found.digest, found.bytes.value_or(0), now};
     records.remember(private_name(item, found.digest), record);
-    if (!item.name.digest && accepts_index(caller)) records.remember(requested, record);
+    if (item.name.digest || !accepts_index(caller)) return;
+    records.remember(requested, record);
+    // A public tag needs a login too under a rate limit, and its earlier image must not return.
+    records.remember(item.name.to_string(), agent::NameRecord::withdrawal(now));
   }
 }
 
@@ -171,19 +182,31 @@ std::variant<Described, UpstreamReply> Source::describe(Registry& registry, Item
   return told;
 }
 
-void Source::record_layers(ImageName name, const FoundManifest& found, Caller caller) {
+void Source::record_layers(ImageName name, FoundManifest found, Caller caller) {
   Registry& listed = *registry(name.registry);
-  if (!listed.address().serves_private || !found.is_closed || found.is_remembered ||
-      found.manifest->is_index)
-    return;
+  if (!listed.address().serves_private || !found.is_closed || found.is_remembered) return;
+  const std::string key = key_of(name, found.digest);
+  std::unique_lock lock(mutex_);
+  if (const Time* const due = next_records_.find(key); due && net::Loop::now() < *due) return;
+  lock.unlock();
   caller.stop = parts_.waiting->ended();  // the client has its response, and may be gone
+  if (found.manifest->is_index) {
+    const BlobInfo* const own = found.manifest->find(Platform::of_this_host());
+    if (own == nullptr) return;
+    name.digest = own->digest;
+    auto part = manifest(name, caller, Wait::kUntilDown);
+    if (!std::holds_alternative<FoundManifest>(part)) return;
+    found = std::get<FoundManifest>(std::move(part));
+  }
   const std::vector<BlobInfo>& blobs = found.manifest->blobs;
   for (std::size_t i = 0; i < std::min(blobs.size(), kMaxRecordedLayers); ++i) {
     if (blobs[i].is_elsewhere) continue;
     name.digest = blobs[i].digest;
-    const auto told = describe(listed, {false, name}, caller, Wait::kUntilDown);
+    const auto told = describe(listed, {found.manifest->is_index, name}, caller, Wait::kUntilDown);
     if (!std::holds_alternative<Described>(told)) return;
   }
+  lock.lock();
+  next_records_.put(key, net::Loop::now() + kRecordInterval);
 }
 
 std::optional<FoundManifest> Source::cached(const engine::BlobSource& blob) {

@@ -81,7 +81,7 @@ class Source {
   Outcome<FoundBlob> blob(const ImageName& name, const Caller& caller, Wait wait);
   // For --serve-private, asks the registry for each layer of a private image. A runtime does not
   // request those that it has from another image, so they would lack a record in this repository.
-  void record_layers(ImageName name, const FoundManifest& found, Caller caller);
+  void record_layers(ImageName name, FoundManifest found, Caller caller);
 
   // The name by which people know the image that this is a part of.
   std::string image_of(const ImageName& name) const;
@@ -133,8 +133,9 @@ class Source {
   Recent<ContentId, FoundManifest> manifests_{kMaxKeptManifestBytes};
   // By repository and digest: so the repository's registry has named them.
   Recent<std::string, Known> known_{kMaxKnownBlobs};
-  Recent<std::string, Time> misses_{kMaxKnownRepositories};  // by repository
-  Time last_found_ = Time::min();                            // in the cluster
+  Recent<std::string, Time> next_records_{kMaxKnownRepositories};  // by record_layers()
+  Recent<std::string, Time> misses_{kMaxKnownRepositories};        // by repository
+  Time last_found_ = Time::min();                                  // in the cluster
 };
 
 }  // namespace p2p::images

@@ -98,6 +98,31 @@ class Outages(Private):
         for host in (witness, holder):
             self.assert_serves_nothing(host)
 
+    def test_an_image_that_the_runtime_has_from_another_repository_is_recorded(self):
+        host = self.holder(*OPT_IN)
+        self.upstream.resources.update({path.replace("/app/", "/prod/"): each for path, each in self.upstream.resources.items()})
+        self.assertEqual(request(host.mirror, "/v2/prod/manifests/v1?ns=r.test", "HEAD", **LOGIN).status, 200)
+        wait_until(lambda: f"prod/{self.layer}" in saved_names(host), "the layer is recorded")
+        self.fail_with(503)
+        wait_until(lambda: request(host.mirror, f"/v2/prod/{self.layer}?ns=r.test").body == self.files[self.layer], "it is served")
+
+    def test_the_404_of_an_ingress_is_no_deletion(self):
+        host = self.holder(*OPT_IN)
+        self.fail_with(404)
+        self.assertEqual(self.get(host, "manifests/v1").status, 404)
+        self.fail_with(503)
+        self.assert_serves(host)
+
+    def test_a_public_tag_that_moved_under_a_rate_limit_does_not_go_back(self):
+        self.upstream.quirk = lambda handler: False
+        host = self.holder(*OPT_IN)
+        manifest, _ = self.upstream.push()
+        self.upstream.quirk = lambda handler: not handler.headers["Authorization"] and handler.respond(429)
+        self.assertEqual(self.get(host, "manifests/v1", **LOGIN).body, manifest)
+        self.wait_stored(host)
+        self.fail_with(503)
+        wait_until(lambda: self.get(host, "manifests/v1").body == manifest, "the new image is served")
+
     def test_a_registry_that_hangs_is_down_until_it_responds(self):
         host, released = self.holder(*OPT_IN), threading.Event()
         self.addCleanup(released.set)
