@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <thread>
 
+#include "net/log.h"
 #include "os/host_name.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -42,10 +43,14 @@ Result<std::filesystem::path> claim_default_store(Fd& claim) {
   if (user && user != host_name() &&
       (is_taken || (joined_user_folder() && is_on_network(folder)))) {
     P2P_TRY(make_folder(own, 0700));
+    net::log_warn("the host " + *user + " has the default store, so this one now uses " +
+                  own.string() + "; if they are the same host, remove that folder");
     return own / "store";
   }
   // The store has a lock of its own, so an agent can start without the claim, as on a full disk.
-  if (lock) claim = *std::move(lock);
+  // An agent of version 0.4.0 holds only that lock.
+  const auto store = lock_file(folder / "store" / "lock");
+  if (lock && (store || store.error().cause != Cause::kInUse)) claim = *std::move(lock);
   if (claim && user != host_name())
     (void)write_private_file(folder / "host", host_name(), Replace::kYes);
   return folder / "store";

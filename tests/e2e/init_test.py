@@ -213,6 +213,8 @@ class Invites(Cluster):
         (self.first.config / "tracker-address").unlink()  # as after version 0.4.0
         self.assertEqual(trackers(self.first, "init", "--advertise", "d.example"), ["d.example"])
         self.assertEqual(trackers(self.first, "init"), ["d.example"])
+        self.first.run("init", "--advertise", "192.0.2.77")
+        self.assertIn("is not this host's", self.first.run("init").error_text())
 
 
 class Recovery(Cluster):

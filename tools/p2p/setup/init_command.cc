@@ -121,7 +121,8 @@ Status replace_own_tracker(HostFiles& host, const HostPort& own) {
              read_state_file(host.setup.folder() / kTrackerAddressName, kMaxLinkBytes));
   // Version 0.4.0 has no such file. Its first host has its own address first.
   if (!before && !host.tracker.get("operators").empty() &&
-      may_exist(host.setup.folder() / kOperatorKeyName))
+      (host.agent.get("tracker").size() == 1 ||
+       may_exist(host.setup.folder() / kOperatorKeyName += ".root")))
     before = host.agent.first("tracker");
   ServiceConfig::Values listed = host.agent.get("tracker");
   if (before) std::ranges::replace(listed, *before, own.to_string());
@@ -185,6 +186,8 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
                 expires};
   if (options.lifetime_seconds > 0)
     invite.expire_at(std::time(nullptr) + 1 + static_cast<std::int64_t>(options.lifetime_seconds));
+  if (options.with_tracker && expires && invite_expiry(invite.key) <= std::time(nullptr))
+    net::log_warn("the invite has expired for new hosts; `p2p init --for 1h` prints a new one");
   if (options.with_tracker && !expires)
     tell(
         "the invite has the cluster key, and never expires; `p2p init --for 1h` prints one that "
@@ -326,6 +329,13 @@ Result<int> init_cluster(const JoinOptions& given) {
     P2P_ASSIGN(cluster.own_tracker, own_tracker(options, host));
     cluster.trackers = {*cluster.own_tracker};
     P2P_TRY(replace_own_tracker(host, *cluster.own_tracker));
+  } else if (const auto own =
+                 read_whole_file(host.setup.folder() / kTrackerAddressName, kMaxLinkBytes)) {
+    // Another host may share this folder.
+    if (const auto at = Endpoint::parse(*own);
+        at && !at->address.is_loopback() && net::source_address(*at) != at->address)
+      net::log_warn("the tracker's address " + *own +
+                    " is not this host's; if the tracker is to run here, pass --advertise HOST");
   }
   if (cluster.operators.empty()) {
     if (!has_operator_key) {
