@@ -202,6 +202,15 @@ class Invites(Cluster):
         wait_until(lambda: host.start("join", invite).wait() == REFUSED, "the tracker has dropped the key")
         self.assertIn("does not have the invite's cluster key", self.assert_exits(REFUSED, self.new_host("c"), "join", invite))
 
+    def test_an_unreadable_address_or_host_name_is_reported(self):
+        address, name = self.first.config / "tracker-address", self.first.folder / "state/p2p/agent/host"
+        address.unlink()
+        for path, command in ((address, ("init", "--advertise", "a.example")), (name, ("agent", "--config", self.first.config / "agent.toml"))):
+            path.mkdir(parents=True)
+            process = self.first.start(*command)
+            self.assertNotEqual(process.wait(), OK)
+            self.assertIn(str(path), process.error_text())
+
     def test_advertise_replaces_only_the_own_address(self):
         def trackers(host, *arguments):
             return re.findall(r"t=([^:]+):", host.run(*arguments, "--json").json_lines()[0]["invite"])

@@ -112,6 +112,10 @@ class Outages(Private):
         self.assertEqual(self.get(host, "manifests/v1").status, 404)
         self.fail_with(503)
         self.assert_serves(host)
+        self.upstream.quirk = lambda handler: handler.respond(404, {"Docker-Distribution-Api-Version": "registry/2.0"})
+        self.assertEqual(self.get(host, self.layer).status, 404)
+        self.fail_with(503)
+        self.assertEqual(self.get(host, self.layer).status, 503)
 
     def test_a_public_tag_that_moved_under_a_rate_limit_does_not_go_back(self):
         self.upstream.quirk = lambda handler: False

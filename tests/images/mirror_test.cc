@@ -227,9 +227,9 @@ struct PrivateWorld {
   PrivateWorld() {
     registry.set("app", Access::kLogin);
     registry.push("app", "v1", image);
+    record_layers("app");  // or the mirror would, in a race with the test
     pull();
   }
-  // After HEAD the mirror sends no further requests, which would race with the test.
   void pull() const {
     REQUIRE(host.ask(tag, kLogin, "HEAD").status == 200);
     REQUIRE(host.ask(layer, kLogin).body == image.layers[0]);
@@ -258,7 +258,7 @@ struct PrivateWorld {
 
 }  // namespace
 
-TEST_CASE_METHOD(PrivateWorld, "--serve-private overrides no response of the registry") {
+TEST_CASE_METHOD(PrivateWorld, "serve-private overrides no response of the registry") {
   for (const int status : {401, 403, 429}) {
     registry.fail_with(503);
     CHECK(statuses() == std::vector{200, 200, 200});
@@ -268,7 +268,7 @@ TEST_CASE_METHOD(PrivateWorld, "--serve-private overrides no response of the reg
   }
 }
 
-TEST_CASE_METHOD(PrivateWorld, "--serve-private takes no caller's failure for an outage") {
+TEST_CASE_METHOD(PrivateWorld, "serve-private takes no caller's failure for an outage") {
   registry.set_quirk([](const http::HttpRequest& request, http::HttpReply& reply) {
     if (request.header("authorization") != "Bearer malformed") return false;
     reply.text(500, "");
@@ -277,7 +277,7 @@ TEST_CASE_METHOD(PrivateWorld, "--serve-private takes no caller's failure for an
   CHECK(statuses("Authorization: Bearer malformed\r\n") == std::vector{500, 500, 500});
 }
 
-TEST_CASE_METHOD(PrivateWorld, "--serve-private takes no failing token server for an outage") {
+TEST_CASE_METHOD(PrivateWorld, "serve-private takes no failing token server for an outage") {
   registry.expire_tokens();
   registry.set_quirk([](const http::HttpRequest& request, http::HttpReply& reply) {
     if (request.path != "/token") return false;
@@ -287,9 +287,10 @@ TEST_CASE_METHOD(PrivateWorld, "--serve-private takes no failing token server fo
   for (const int status : statuses()) CHECK(status >= 400);
 }
 
-TEST_CASE_METHOD(PrivateWorld, "--serve-private covers only the recorded registry and repository") {
+TEST_CASE_METHOD(PrivateWorld, "serve-private covers only the recorded registry and repository") {
   const std::string blob = "/blobs/" + digest_of(image.layers[0]);
-  const std::string foreign = "/blobs/" + digest_of(image.layers[1]);
+  const std::string foreign = "/blobs/" + digest_of("of another image");
+  registry.put_blob("app", "of another image");
   REQUIRE(host.ask("/v2/strict.test/app" + foreign, kLogin).status == 200);
   registry.fail_with(503);
   CHECK(host.ask("/v2/registry.test/app" + blob).body == image.layers[0]);
@@ -299,7 +300,7 @@ TEST_CASE_METHOD(PrivateWorld, "--serve-private covers only the recorded registr
   CHECK(host.ask("/v2/registry.test/app" + foreign).status == 503);
 }
 
-TEST_CASE_METHOD(PrivateWorld, "--serve-private ends for whatever was found deleted") {
+TEST_CASE_METHOD(PrivateWorld, "serve-private ends for whatever was found deleted") {
   const auto after_404 = [&](const std::string& path, const std::string& headers) {
     registry.fail_with(0);
     pull();
@@ -310,12 +311,12 @@ TEST_CASE_METHOD(PrivateWorld, "--serve-private ends for whatever was found dele
   };
   CHECK(after_404(tag, kLogin) == std::vector{503, 200, 200});
   CHECK(after_404(manifest, kLogin) == std::vector{503, 503, 200});
-  CHECK(after_404(layer, "") == std::vector{200, 200, 503});
+  CHECK(after_404(layer, kLogin) == std::vector{200, 200, 503});
   CHECK(after_404(tag, "Accept: text/plain\r\n") == std::vector{200, 200, 200});
   CHECK(after_404(blob_path(image.manifest()), kLogin) == std::vector{200, 200, 200});
 }
 
-TEST_CASE_METHOD(PrivateWorld, "--serve-private records a manifest's layers only if confirmed") {
+TEST_CASE_METHOD(PrivateWorld, "serve-private records a manifest's layers only if confirmed") {
   registry.push("has", "v1", image);
   registry.push("lacks", "v1", image.manifest(), "application/vnd.oci.image.manifest.v1+json");
   registry.put_blob("lacks", image.config);
