@@ -308,6 +308,7 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
     is_repeated_ =
         is_there && (newest->state == ReleaseState::kPromoted ||
                      (newest->canary && change_.release.canary && newest->restores != 0));
+    is_repeated_ &= !has_failed || newest->restores != change_.target;  // it gets another try
     if (is_repeated_ && has_failed)
       return Error{
           ErrorCode::kExists,
