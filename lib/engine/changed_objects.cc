@@ -185,7 +185,9 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   const auto read = [&](Versions& one) {
     one.is_read = true;
     if (!one.has_changed() && !spool.has_space(one.now->bytes())) return true;
-    const auto place = spool.add(*one.now);
+    auto place = spool.add(*one.now);
+    // A single 404 may be a proxy's.
+    if (!place && place.error().cause == Cause::kNotFound) place = spool.add(*one.now);
     const std::lock_guard lock(mutex);
     if (place) {
       attempts.spooled[one.now->path] = *place;

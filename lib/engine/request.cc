@@ -53,7 +53,12 @@ void track_objects(Request& request) {
     if (!placement.deletes)
       for (const std::string& warning : UnmatchedPatterns({{}, objects.unmatched}).warnings(name))
         net::log_warn(warning);
-    return placement.url_copy->compare(objects, stop);
+    auto held = placement.url_copy->compare(objects, stop);
+    if (placement.deletes && placement.url_copy->lacks_an_object())
+      net::log_warn(
+          "--delete deletes nothing this time, since a new object was not found; run it again, or "
+          "pass --except for that object");
+    return held;
   };
 }
 

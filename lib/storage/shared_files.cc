@@ -386,7 +386,9 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
     for (std::size_t i = next++; i < entries.size() && wrong == entries.size(); i = next++)
       if (!matches(verified, i)) wrong = i;
   });
-  if (wrong < entries.size() && std::ranges::count(hashes, Digest()) == 0 && !stop.stop_requested())
+  // The sizes of an upload's parts are guessed, so its mismatch proves nothing.
+  if (wrong < entries.size() && checksums[wrong].parts == 0 &&
+      std::ranges::count(hashes, Digest()) == 0 && !stop.stop_requested())
     damaged = target / entries[wrong].path;
   if (wrong < entries.size()) return nullptr;
   return std::make_shared<FileSource>(FileSource{target, manifest, index, true, true});

@@ -72,11 +72,11 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   suspects_ = load_user_suspects();
   FileIndex index = load_index();
   mark_ = mark_of(index);
-  for (const std::string& path : objects.missing)
-    if (!placement_.updates && may_exist(target_ / path))
-      return Error{ErrorCode::kCorrupt, path +
-                                            " is listed, but not found, and --overwrite would "
-                                            "delete its file; --update --delete keeps it"};
+  if (std::error_code ignored; !placement_.updates && !objects.missing.empty() &&
+                               may_exist(target_) && !is_empty(target_, ignored))
+    return Error{ErrorCode::kCorrupt, objects.missing.front() +
+                                          " is listed, but not found, and --overwrite could delete "
+                                          "its only copy; --update --delete keeps it"};
   if (!placement_.updates) return held;
   if (placement_.deletes && !deletable_ && objects.manifest->root == Manifest::Root::kFolder) {
     P2P_ASSIGN(
@@ -84,6 +84,7 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
+  if (deletable_ && lacks_an_object()) deletable_->clear();
   if (const std::set missing(objects.missing.begin(), objects.missing.end()); deletable_)
     std::erase_if(*deletable_, [&](const std::string& path) { return missing.contains(path); });
   earlier_ = std::move(index);
@@ -125,6 +126,11 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   for (ChunkIndex i = 0; i < held.size(); ++i)
     if (found_[i].size_bytes > 0) held.set(i);
   return held;
+}
+
+bool UrlCopy::lacks_an_object() const {
+  return std::ranges::any_of(objects_.missing,
+                             [&](const auto& path) { return !may_exist(target_ / path); });
 }
 
 Status UrlCopy::check_not_overtaken(bool overwrites) const {

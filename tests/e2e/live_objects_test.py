@@ -368,6 +368,40 @@ class Damage(Live):
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--overwrite", *flags), (CORRUPT, "d/2.json is listed"))
         self.assert_has(host.got, old)
 
+    @cases(ALONE, AGENT)
+    def test_a_single_404_drops_no_object(self, agent, _):
+        def produce():
+            self.put("d/2.json", b"changed")
+            self.put("d/new", b"new")
+
+        self.before_first_read("d/2.json", produce)
+        self.on_read["d/new"] = lambda request: bool((self.on_read.pop("d/new"), request.reply(404)))
+        self.sync(self.host(agent))
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_nothing_is_deleted_while_its_replacement_is_not_found(self, agent, flags):
+        self.sync(host := self.host(agent), "--update", *flags)
+        old = dict(self.files)
+        self.put("d/compacted", old["d/2.json"])
+        self.drop("d/2.json")
+        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith("compacted") else self.respond(request)
+        command = ("fetch", PREFIX, "-o", host.got, *flags)
+        self.assertIn("deletes nothing", host.run(*command, "--update", "--delete").error_text())
+        self.assert_refused(host.start(*command, "--overwrite"), (CORRUPT, "d/compacted is listed"))
+        self.assert_has(host.got, old)
+
+    def test_a_waiting_fetch_adopts_no_copy_that_lacks_an_object(self):
+        host, arrived, gate = self.host(), threading.Event(), threading.Event()
+        self.addCleanup(gate.set)
+        self.on_read["d/2.json"] = lambda request: bool((arrived.set(), gate.wait(), request.reply(404)))
+        first = host.start("fetch", PREFIX, "-o", host.got)
+        wait_until(arrived.is_set, "the first fetch reads", first)
+        second = host.start("fetch", PREFIX, "-o", host.got, "--json")
+        second.wait_line(second.out, lambda line: "waiting for another process" in line)
+        gate.set()
+        self.assertEqual(first.wait(), OK)
+        self.assertNotEqual(second.wait(), OK)
+
     def test_all_objects_that_stay_wrong_are_named(self):
         for name in ("d/1.bin", "d/5.bin"):
             self.damage(name, 9)
@@ -422,6 +456,8 @@ class Producers(Live):
             with turn:
                 self.s3.respond, self.on_read = self.respond, {}
             for name in got:  # --delete keeps the file of an object that was deleted after the last listing
+                if name not in versions and "deletes nothing" in warnings:
+                    versions[name] = [None]
                 if None in versions.get(name, ()) and "changed after the listing" in warnings:
                     versions[name].append(got[name])
             got = {str(path.relative_to(host.got)): path.read_bytes() for path in files_in(host.got)}

@@ -220,7 +220,10 @@ class FetchRun {
 
   void on_complete(engine::FetchProgress done) {
     is_complete_ = true;
-    if (turn_ != nullptr) turn_->hand_over(done.path);
+    // A waiting fetch would not learn of objects that were left out.
+    if (const auto copy = turn_ != nullptr ? job_.request.target->placement.url_copy : nullptr;
+        turn_ != nullptr && (!copy || copy->objects().missing.empty()))
+      turn_->hand_over(done.path);
     if (omits_result_) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
