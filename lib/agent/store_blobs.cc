@@ -188,7 +188,7 @@ void StoreBlobs::evict() {
   };
   std::array<std::size_t, 4> counts{};
   for (const auto& [name, known] : names_) ++counts.at(kind_of(name, known.own));
-  const Kind most = std::ranges::max({kTag, kPrivate, kWithdrawal}, {},
+  const Kind most = std::ranges::max(std::array{kTag, kPrivate, kWithdrawal}, {},
                                      [&](Kind kind) { return counts.at(kind); });
   const Kind evicted = 2 * counts[kHubResponse] >= names_.size() ? kHubResponse : most;
   const auto oldest = std::ranges::min_element(names_, {}, [&](const auto& each) {
