@@ -19,6 +19,19 @@ namespace {
 
 constexpr std::size_t kMaxProbes = 16;
 
+// No listing confirms a spooled version, and a gateway may send its own page with status 200.
+bool is_version_of(const origin::Object& listed, const origin::Object& read,
+                   const origin::Answer& answer) {
+  const auto has_md5 = [](const origin::Object& each) {
+    return origin::md5_of_etag(each.state.etag) != Checksum();
+  };
+  if (has_md5(listed) && read.state.etag == listed.state.etag)
+    return read.bytes() == listed.bytes();
+  if (read.state.etag.empty() && !listed.state.etag.empty()) return false;
+  return has_md5(read) || ((!has_md5(listed) || read.bytes() == 0) &&
+                           !answer.header("content-type").starts_with("text/html"));
+}
+
 // Thread-safe.
 class ObjectSpool {
  public:
@@ -65,7 +78,9 @@ class ObjectSpool {
                               options_.stop, {}, std::move(hooks)));
     if (!first) return Error{};
     origin::Object read = origin::object_of(listing_, object.path, *first);
-    if (read.state.bytes != bytes || read.path != object.path) return Error{};
+    if (read.state.bytes != bytes || read.path != object.path ||
+        !is_version_of(object, read, *first))
+      return Error{};
     if (listing_.checksums) P2P_TRY(listing_.checksums->on_response(read, *first));
     object = std::move(read);
     return ObjectPlace{source_, start};

@@ -390,6 +390,20 @@ class Damage(Live):
         self.assert_refused(host.start(*command, "--overwrite"), (CORRUPT, "d/compacted is listed"))
         self.assert_has(host.got, old)
 
+    @cases((None, b"<html>"), (None, b""), ('"5f3a-6"', b"<html>"))
+    def test_the_page_of_a_gateway_is_no_new_version(self, etag, page):
+        def gateway(request):
+            request.wfile.write(f"HTTP/1.1 200 OK\r\nContent-Length: {len(page)}\r\n".encode()
+                                + (f"ETag: {etag}\r\n".encode() if etag else b"") + b"\r\n" + page)
+            return True
+
+        self.sync(host := self.host())
+        old = dict(self.files)
+        self.put("d/2.json", b"the next version")
+        self.on_read["d/2.json"] = gateway
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update"), (CORRUPT, "d/2.json"))
+        self.assert_has(host.got, old)
+
     def test_a_waiting_fetch_adopts_no_copy_that_lacks_an_object(self):
         host, arrived, gate = self.host(), threading.Event(), threading.Event()
         self.addCleanup(gate.set)
