@@ -53,12 +53,11 @@ void track_objects(Request& request) {
     if (!placement.deletes)
       for (const std::string& warning : UnmatchedPatterns({{}, objects.unmatched}).warnings(name))
         net::log_warn(warning);
-    auto held = placement.url_copy->compare(objects, stop);
-    if (placement.deletes && placement.url_copy->lacks_an_object())
+    if (placement.deletes && !objects.missing.empty())
       net::log_warn(
-          "--delete deletes nothing this time, since a new object was not found; run it again, or "
+          "--delete deletes nothing this time, since an object was not found; run it again, or "
           "pass --except for that object");
-    return held;
+    return placement.url_copy->compare(objects, stop);
   };
 }
 

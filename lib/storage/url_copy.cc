@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <atomic>
 #include <mutex>
-#include <set>
 
 #include "crypto/digest.h"
 #include "crypto/keys.h"
@@ -84,9 +83,12 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
-  if (deletable_ && lacks_an_object()) deletable_->clear();
-  if (const std::set missing(objects.missing.begin(), objects.missing.end()); deletable_)
-    std::erase_if(*deletable_, [&](const std::string& path) { return missing.contains(path); });
+  // An object that was not found may have replaced others, as in a compaction.
+  if (deletable_ && !objects.missing.empty()) deletable_->clear();
+  for (const std::string& path : objects.missing)
+    if (struct stat status{}; lstat((target_ / path).c_str(), &status) != 0 && errno == ENOTDIR)
+      return Error{ErrorCode::kCorrupt,
+                   path + " is listed, but not found, and its folder would replace a file"};
   earlier_ = std::move(index);
   std::erase(earlier_, mark_);
   if (placement_.rehashes || !root) earlier_.clear();
@@ -126,11 +128,6 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   for (ChunkIndex i = 0; i < held.size(); ++i)
     if (found_[i].size_bytes > 0) held.set(i);
   return held;
-}
-
-bool UrlCopy::lacks_an_object() const {
-  return std::ranges::any_of(objects_.missing,
-                             [&](const auto& path) { return !may_exist(target_ / path); });
 }
 
 Status UrlCopy::check_not_overtaken(bool overwrites) const {

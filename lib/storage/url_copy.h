@@ -36,9 +36,6 @@ class UrlCopy {
   // With --delete: the paths that were there at the first compare(), sorted. Through an agent, the
   // update is planned only after the download, and must not delete what has appeared since.
   const std::optional<std::vector<std::string>>& deletable() const { return deletable_; }
-  // Whether the target has no file for an object that was not found. Nothing is deletable then,
-  // since that object may have replaced others, as in a compaction.
-  bool lacks_an_object() const;
   // kExists if another fetch has put another version there since compare(), as it
   // may while this process is suspended.
   Status check_not_overtaken(bool overwrites) const;

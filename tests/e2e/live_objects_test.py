@@ -350,12 +350,12 @@ class Damage(Live):
         self.sync(host)
 
     @cases(ALONE, AGENT, ONLY_COPY)
-    def test_delete_keeps_the_file_of_an_object_that_is_still_listed(self, agent, flags):
+    def test_delete_keeps_all_files_while_a_listed_object_is_not_found(self, agent, flags):
         self.sync(host := self.host(agent), "--update", *flags)
-        old = self.files["d/2.json"]
+        old = dict(self.files)
         self.put("d/2.json", b"not found")
         self.drop("d/4.bin")
-        self.files["d/2.json"] = old
+        self.files = old
         self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(".json") else self.respond(request)
         self.sync(host, "--update", "--delete", *flags)
 
@@ -388,6 +388,9 @@ class Damage(Live):
         command = ("fetch", PREFIX, "-o", host.got, *flags)
         self.assertIn("deletes nothing", host.run(*command, "--update", "--delete").error_text())
         self.assert_refused(host.start(*command, "--overwrite"), (CORRUPT, "d/compacted is listed"))
+        for name in ("d/2.json/compacted", "d/2.json/other"):
+            self.put(name, b"a part")
+        self.assert_refused(host.start(*command, "--update", "--delete"), (CORRUPT, "would replace a file"))
         self.assert_has(host.got, old)
 
     @cases((None, b"<html>"), (None, b""), ('"5f3a-6"', b"<html>"))
