@@ -138,8 +138,8 @@ Result<std::string> check_pattern_starts(const std::vector<std::string>& pattern
           at != std::string::npos)
         return Error{ErrorCode::kUsage, text + "; write '" + pattern.substr(at) + "'"};
     if (warning.empty() &&
-        std::ranges::none_of(sources, [](const auto& each) { return each.ends_with('/'); }))
-      warning = text + ", so it matches nothing";
+        !std::ranges::all_of(sources, [](const auto& each) { return each.ends_with('/'); }))
+      warning = text + ", so it matches nothing in a source without a final slash";
   }
   return warning;
 }

@@ -323,7 +323,10 @@ class Sources(Copies):
             self.cp("model", "web", *deleting, "--except", pattern, code=USAGE)
             self.assertIn("write '/model/own'", self.process.error_text())
         self.cp("model/", "web/", *deleting, "--exclude", "/own")
-        self.cp("model", "web", *deleting, "--exclude", "/own", code=USAGE)
+        for other in ("web", "web/"):
+            self.cp("model", other, *deleting, "--exclude", "/own", code=USAGE)
+        self.cp("model/", "web/", "a:other", "--exclude", "/web")
+        self.assertIn("leaving out all of web/", self.process.error_text())
         self.assertTrue(own.exists())
         self.cp("model", "web", *deleting, "--exclude", "/own", "--dry-run")
         self.assertIn("matches nothing", self.process.error_text())

@@ -144,7 +144,7 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
     P2P_ASSIGN(const std::string warning,
                copy::check_pattern_starts(tree.excludes, paths, plan.fetch.path));
     if (!warning.empty() && !options.dry_run && (options.overwrite || options.placement.deletes))
-      return Error{ErrorCode::kUsage, warning + ", and would protect no file from deletion"};
+      return Error{ErrorCode::kUsage, warning + ", and would protect no file there from deletion"};
     if (!warning.empty()) net::log_warn(warning);
   }
   P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(tree.excludes));
@@ -170,6 +170,8 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
     const bool is_folder = !is_local || std::filesystem::is_directory(path, ignored);
     if ((!has_several && is_folder) || !excluded.match(name, is_folder))
       plan.seeds.push_back(std::move(job));
+    else if (job.has_slash)
+      net::log_warn("leaving out all of " + path + ", since an exclude matches its name");
   }
   if (plan.seeds.empty()) return Error{ErrorCode::kUsage, "all sources are excluded"};
   return {};
