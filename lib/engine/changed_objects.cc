@@ -19,7 +19,8 @@ namespace {
 
 constexpr std::size_t kMaxProbes = 16;
 
-// No listing confirms a spooled version, and a gateway may send its own page with status 200.
+// No listing confirms a spooled version, and a gateway may send its own page with status 200, or an
+// older version.
 bool is_version_of(const origin::Object& listed, const origin::Object& read,
                    const origin::Answer& answer) {
   const auto has_md5 = [](const origin::Object& each) {
@@ -28,6 +29,8 @@ bool is_version_of(const origin::Object& listed, const origin::Object& read,
   if (has_md5(listed) && read.state.etag == listed.state.etag)
     return read.bytes() == listed.bytes();
   if (read.state.etag.empty() && !listed.state.etag.empty()) return false;
+  if (read.state.etag != listed.state.etag && read.modified != 0 && read.modified < listed.modified)
+    return false;
   return has_md5(read) || ((!has_md5(listed) || read.bytes() == 0) &&
                            !answer.header("content-type").starts_with("text/html"));
 }
@@ -161,6 +164,7 @@ std::string warning_of(const VersionsByPath& all) {
 }  // namespace
 
 bool count_failure(Attempts& attempts, Error& why) {
+  ++attempts.count;
   attempts.stale = attempts.fetched->stale_paths();
   // A download that several commands share reports to the listing of one.
   if (attempts.stale.empty()) attempts.stale.emplace();
@@ -197,6 +201,12 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   ObjectSpool spool(client, listing, options);
   std::mutex mutex;
   Status outcome, missing;
+  // An object's first failure calls for another listing, which has whatever has replaced it.
+  const auto may_drop = [&](const Versions& one) {
+    if (!options.drops_unchanged) return one.differs_from(one.last);
+    return attempts.count >= kMaxObjectAttempts || attempts.failures.contains(one.now->path) ||
+           attempts.failures.contains("");
+  };
   const auto read = [&](Versions& one) {
     one.is_read = true;
     if (!one.has_changed() && !spool.has_space(one.now->bytes())) return true;
@@ -206,8 +216,7 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
     const std::lock_guard lock(mutex);
     if (place) {
       attempts.spooled[one.now->path] = *place;
-    } else if (place.error().cause == Cause::kNotFound && listing.is_folder &&
-               (options.drops_unchanged || one.differs_from(one.last))) {
+    } else if (place.error().cause == Cause::kNotFound && listing.is_folder && may_drop(one)) {
       missing = place.error();
       one.is_missing = true;
       attempts.missing.push_back(local_path(one.now->path));

@@ -31,6 +31,7 @@ struct Attempts {
   ObjectPlaces spooled = {};
   std::vector<std::string> missing = {};  // see ObjectList
   std::vector<Digest> allowed = {};       // the sorted keys of objects that the caller may read
+  unsigned count = 0;
 };
 
 // Counts a failure with Cause::kSourceChanged. If it is final, this returns false and adds advice.

@@ -84,7 +84,12 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
   // An object that was not found may have replaced others, as in a compaction.
-  if (deletable_ && !objects.missing.empty()) deletable_->clear();
+  if (deletable_ && !objects.missing.empty())
+    for (const std::string& path : std::exchange(*deletable_, {}))
+      if (!may_exist(target_ / path))  // an earlier attempt may have needed its space
+        return Error{ErrorCode::kCorrupt, objects.missing.front() +
+                                              " is listed, but not found, and " + path +
+                                              " is deleted already"};
   for (const std::string& path : objects.missing)
     if (struct stat status{}; lstat((target_ / path).c_str(), &status) != 0 && errno == ENOTDIR)
       return Error{ErrorCode::kCorrupt,

@@ -393,7 +393,8 @@ class Damage(Live):
         self.assert_refused(host.start(*command, "--update", "--delete"), (CORRUPT, "would replace a file"))
         self.assert_has(host.got, old)
 
-    @cases((None, b"<html>"), (None, b""), ('"5f3a-6"', b"<html>"))
+    @cases((None, b"<html>"), (None, b""), ('"5f3a-6"', b"<html>"),
+           (etag_of(b"old") + "\r\nLast-Modified: Thu, 01 Jan 1970 00:00:01 GMT", b"old"))
     def test_the_page_of_a_gateway_is_no_new_version(self, etag, page):
         def gateway(request):
             request.wfile.write(f"HTTP/1.1 200 OK\r\nContent-Length: {len(page)}\r\n".encode()
@@ -406,6 +407,17 @@ class Damage(Live):
         self.on_read["d/2.json"] = gateway
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update"), (CORRUPT, "d/2.json"))
         self.assert_has(host.got, old)
+
+    @cases(ALONE, AGENT)
+    def test_a_part_that_is_compacted_again_and_again_is_followed(self, agent, _):
+        def compact(number):
+            self.put(f"d/{number + 1}.json", os.urandom(100))
+            self.drop(f"d/{number}.json")
+
+        for number in (2, 3, 4):
+            self.before_first_read(f"d/{number}.json", lambda number=number: compact(number))
+        self.sync(self.host(agent))
+        self.assertIn("d/5.json", self.files)
 
     def test_a_waiting_fetch_adopts_no_copy_that_lacks_an_object(self):
         host, arrived, gate = self.host(), threading.Event(), threading.Event()
