@@ -202,7 +202,8 @@ void HostRollout::install() {
   const HostMemory& memory = orders_.memory();
   const bool is_installed = memory.installed && memory.installed->content == target_->content;
   if (is_installed && orders_.current() == target_->content) orders_.on_switch(*target_);
-  if (is_installed && memory.turn == TurnState::kSwitching && is_target(*orders_.newest()))
+  if (is_installed && !memory.is_newcomer && memory.turn == TurnState::kSwitching &&
+      is_target(*orders_.newest()))
     orders_.memory().turn_attempt = turn_id(*target_);
   save_memory();
   actions_.push_back(InstallRelease{*target_, is_installed ? memory.previous : memory.installed});

@@ -179,12 +179,16 @@ void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& t
   const bool has_failed = tally.has_failed;
   const std::size_t failed = progress.failed.size();
   const std::size_t hosts = progress.current + failed + progress.pending.size();
+  std::size_t seen = hosts;
+  for (const HostReport& host : progress.down) seen += host.has_stopped && is_about(host, release_);
   // Machines that were added meanwhile, and have not been healthy yet, may just be slow to boot.
+  const auto may_be_booting = [](const HostReport& host) {
+    const bool has_started = host.runs == host.number || host.has_rejected || host.is_unconfirmed;
+    return host.is_newcomer && host.runs != 0 && has_started;
+  };
   const std::size_t added = std::min<std::size_t>(
-      std::ranges::count_if(
-          progress.failed,
-          [](const HostReport& host) { return host.is_newcomer && host.runs != 0; }),
-      release_.hosts > 0 && hosts > release_.hosts ? hosts - release_.hosts : 0);
+      std::ranges::count_if(progress.failed, may_be_booting),
+      release_.hosts > 0 && seen > release_.hosts ? seen - release_.hosts : 0);
   const bool fails_on_many = is_over_a_tenth(failed - added, hosts - added);
   progress.text = has_failed && failed == 0 ? "it has failed on hosts that are gone"
                   : hosts == 0              ? "no host follows the name yet"

@@ -34,6 +34,7 @@ TEST_CASE("rare rollout histories keep the invariants") {
   RolloutCounts counts;
   for (const std::uint64_t seed : {703913,   // concurrent publishers overflow the list
                                    75881,    // a full list would drop a rollback's target
+                                   624719,   // a newcomer that cannot fetch is not slow to boot
                                    215467})  // a rollback to an unproven release fails
     CHECK_NOTHROW(run_rollout_history(seed, counts));
   ScriptCounts scripts;
@@ -51,6 +52,9 @@ TEST_CASE("rare rollout histories keep the invariants") {
     CHECK_NOTHROW(check_script(script, scripts));
   }
   CHECK(scripts.exceptions == 0);
+  for (const std::uint64_t seed : {130976, 351280,   // a slow host replaces one that has stopped
+                                   665988, 691476})  // a newcomer restarts in its turn
+    CHECK_NOTHROW(check_script(draw_script(seed), scripts));
 }
 
 TEST_CASE("the rollout checker notices an early switch, a lost release and a host left behind") {
