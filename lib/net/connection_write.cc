@@ -157,6 +157,7 @@ void Connection::on_block(const Reading& reading) {
 bool Connection::can_write() const { return sends_fragments_ ? parallel_->can_send() : !writing_; }
 
 void Connection::pump() {
+  if (closed_) return;  // its lane may be gone
   // The receiving key counts too, since senders up to version 0.4.0 have no limit.
   if (session_ &&
       std::max(session_->sealer.bytes(), session_->opener.bytes()) >= lane_.max_key_bytes())
