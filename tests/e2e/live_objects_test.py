@@ -317,6 +317,15 @@ class Damage(Live):
         self.sync(host, "--update", *flags)
         self.assertLess(self.s3.sent - before, GAP)
 
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_an_object_that_is_wrongly_listed_as_empty_keeps_its_data(self, agent, flags):
+        host = self.host(agent)
+        self.sync(host, "--update", *flags)
+        page = self.s3._page
+        self.s3._page = lambda query: page(query).replace("<Size>5000<", "<Size>0<")
+        self.sync(host, "--update", *flags)
+        self.assertEqual((host.got / "d/2.json").read_bytes(), self.files["d/2.json"])
+
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
         host = self.host()
