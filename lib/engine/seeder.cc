@@ -382,8 +382,11 @@ void Seeder::check_paths(std::function<void()> done) {
             std::bind_front(check_path, entry.record, entry.manifest),
             lifetime_.guard([this, id = id](const Status& seen) {
               on_path_checked(id, seen);
-              // After the removal of a lost target's entry, which is posted too.
-              context_.loop.post(lifetime_.guard([this] { tick(); }));
+              // The check ends after the removal of a lost target's entry, which is posted too.
+              context_.loop.post(lifetime_.guard([this, id] {
+                checks_.erase(id);
+                tick();
+              }));
             }));
   }
   if (!done) return;
@@ -424,7 +427,6 @@ void Seeder::tick() {
 
 void Seeder::on_path_checked(const ContentId& id, const Status& seen) {
   using Kind = Problem::Kind;
-  checks_.erase(id);
   Transfer* const transfer = contents_.get(id);
   if (transfer != nullptr && !seen) transfer->on_target_failed(seen.error());
   if (transfer == nullptr || !transfer->entry().record.is_seeded()) return;
