@@ -248,7 +248,7 @@ class Leases(Fleet):
         self.assertEqual(self.rollout_findings("a"), {"follower_down", "stuck"})
         self.assert_ends(self.job("--confirm", "--wait", "--timeout", "2"), TIMED_OUT, "halted, waiting for", "it has stopped responding")
         self.followers["b"] = self.join("b")
-        wait_release(self.followers["b"], 2)
+        wait_until(lambda: self.states().count("current") == 2, "the tracker has heard of it")
         self.followers["b"].stop()
         self.assert_ends(self.job("--confirm", "--wait"), OK, "running on 1 of 1 host")
         wait_release(self.join("c"), 2)
