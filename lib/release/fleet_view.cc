@@ -1,6 +1,7 @@
 #include "release/fleet_view.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -218,11 +219,15 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
   // An outage looks the same, so such evidence ends with its hosts once any other is healthy.
   bool is_uncompared = plan == nullptr;
   std::vector<std::optional<Duration>> ages[2];  // by HostReport::has_just_joined
+  std::vector<HostReport> dead;
+  std::size_t live = 0, still_failing = 0;
   for (const auto& [id, host] : hosts_) {
     using enum HostStanding;
     const HostReport& report = host.report;
     if (plan != nullptr && !is_canary_of(report, release)) continue;
     HostStanding its = standing(host, release, now);
+    live += its < kSilent && !report.has_just_joined;
+    still_failing += its == kFailed && report.runs == report.number && !report.has_just_joined;
     if (is_first && its == kFailed) its = kEvidence;
     is_uncompared &= its != kEvidence || report.was_healthy;
     if (count(plan != nullptr && report.stage != known.stage ? earlier : tally, host, its, release,
@@ -232,7 +237,7 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
     if (its != kEvidence && !has_switched(host, its, release)) continue;
     ++tally.switched;
     if (its != kEvidence && (its >= kTroubled || report.is_unsteady()))
-      tally.ailing.push_back(with_reason(report, its));
+      (its == kGone ? dead : tally.ailing).push_back(with_reason(report, its));
   }
 
   if (plan != nullptr) {
@@ -259,7 +264,11 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
     if (known.stage == kFleetStage)
       tally.probation_left = probation_left(std::move(ages[ages[0].empty()]));
     tally.has_passed = tally.probation_left == Duration::zero() && tally.waiting == 0;
+    tally.is_in_doubt = known.stage == kFleetStage && tally.running == 0 && release.restores == 0 &&
+                        is_most(still_failing, live);
   }
+  if (tally.probation_left != Duration::zero())
+    tally.ailing.insert(tally.ailing.end(), dead.begin(), dead.end());
   // Failed hosts keep their turns, so no other host can switch.
   const auto blocks_queue = [&](std::size_t hosts) {
     return release.max_unavailable > 0 && hosts >= release.max_unavailable && tally.waiting > 0;
@@ -313,6 +322,27 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
   return group;
 }
 
+bool FleetView::may_skip_queue(const HostReport& own, const Release& release, Time now) const {
+  if (release.max_unavailable == 0 || release.canary || own.runs == 0) return true;
+  const auto position = [&](const HostReport& host) {
+    const bool has_tried =
+        is_about(host, release) && (host.runs == host.number || host.has_rejected);
+    return std::tuple(host.is_newcomer, !has_tried, host.host.hash());
+  };
+  std::size_t ahead = 0;
+  for (const auto& [id, host] : hosts_) {
+    const HostReport& report = host.report;
+    const HostStanding its = standing(host, release, now);
+    if (its == HostStanding::kHealthy) return true;
+    const bool is_down =
+        report.runs == release.number ||
+        (its == HostStanding::kPending &&
+         (report.is_failing || report.is_starting || report.state == FollowerState::kFailed));
+    ahead += is_down && is_live(host, now) && !report.is_forked && position(report) < position(own);
+  }
+  return ahead < release.max_unavailable;
+}
+
 std::optional<bool> FleetView::is_established(const ReleaseList& list, const Release& release,
                                               Time now) const {
   std::size_t healthy = 0, hosts = 0, failing = 0;
@@ -345,8 +375,9 @@ ReleaseList FleetView::assess(ReleaseList list, Time now, std::int64_t unix_time
   apply_progress(list, now, unix_time);
   const StageTally hosts = tally(list, now);
   if (hosts.has_failed) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
-  // Hosts that were failing before cannot fail it, but a fetch must not take it for good.
-  if (hosts.hosts == 0 && hosts.stage == kFleetStage && list.fallback() != nullptr)
+  // A fetch must not take it for good, also if the hosts have fallen back.
+  if ((hosts.is_in_doubt || hosts.is_halted || hosts.hosts == 0) && hosts.running == 0 &&
+      hosts.stage == kFleetStage && list.fallback() != nullptr)
     list.releases.back().is_unproven |= is_established(list, *list.newest(), now) == false;
   return list;
 }

@@ -86,6 +86,9 @@ struct StageTally {
   std::vector<HostReport> ailing = {};
   std::optional<Duration> probation_left = {};  // none before the probation, and after it
   bool has_failed = false, has_passed = false;
+  // It is healthy nowhere, and fails on most hosts, which were failing before. That is no evidence,
+  // but it reaches no further host meanwhile.
+  bool is_in_doubt = false;
   bool lacks_canaries = false;
   bool is_halted = false;    // no evidence fails it, but it cannot go on at this moment
   bool is_outage = false;    // the control group fails too
@@ -139,6 +142,9 @@ class FleetView {
   StageTally tally(const ReleaseList& list, Time now, Absent absent = Absent::kAwaited) const;
   // With `at`, a host is healthy only if its checks have passed from before that time until after.
   ControlGroup control_group(const ReleaseList& list, Time now, std::optional<Time> at = {}) const;
+  // For a host that is down, and so needs no turn. The cause may be an outage, so until the release
+  // is healthy somewhere, only as many of them switch as its limit allows.
+  bool may_skip_queue(const HostReport& own, const Release& release, Time now) const;
   // Whether most hosts run `release` of the list, and have been healthy on it. None without
   // reports.
   std::optional<bool> is_established(const ReleaseList& list, const Release& release,

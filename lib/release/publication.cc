@@ -212,7 +212,9 @@ Status Publication::prepare(const OwnersPoll& poll) {
   const Release* const newest = list.newest();
   is_stable_ = newest != nullptr && fleet_.is_established(list, *newest, now_) != false;
   for (const Release& one : list.releases)
-    if (one.state == ReleaseState::kPromoted && fleet_.is_established(list, one, now_) == true)
+    if (one.state == ReleaseState::kPromoted &&
+        (one.is_good() || list.find_content(one.content)->state == one.state) &&
+        fleet_.is_established(list, one, now_) == true)
       established_ = one;
   if (adds_release()) {
     release.time = unix_ms() / 1000;
@@ -451,7 +453,10 @@ ReleaseList Publication::merged() const {
 // healthy nowhere yet.
 void Publication::append(ReleaseList& list, Release release) const {
   const Release* const established = established_ ? list.find_same(*established_) : nullptr;
-  const bool has_fallback = list.fallback() != nullptr;
+  const Release* const fallback = list.fallback();
+  // Hosts go on with an unfinished rollback.
+  const bool has_fallback =
+      fallback != nullptr && !(fallback->is_good() && fallback->number == list.newest()->restores);
   for (Release& one : list.releases) {
     one.has_passed_probation |= fleet_.outcome(one).stage == kRolloutComplete;
     if (&one == list.newest() && has_fallback)

@@ -143,7 +143,7 @@ void HostRollout::reconsider() {
     kind = RolloutNews::Kind::kStaying;
     reason = absl::StrCat("the name's history has forked, and lacks this host's release ",
                           memory.installed->number);
-  } else if (gate_.serial() != 0) {
+  } else if (gate_.serial() != 0 || gate_.state() == SwitchGate::State::kWaiting) {
     kind = RolloutNews::Kind::kQueued;
     reason = gate_.why();
   } else if (is_target(newest) || orders_.has_rejected(newest)) {
@@ -349,8 +349,7 @@ void HostRollout::become_healthy() {
   if (memory.is_newcomer) memory.rejected.clear();
   is_broken_ = is_in_outage_ = memory.is_newcomer = false;
   // It is up again, so it needs a turn for the next release.
-  if (target_ && !runs(&*target_) && memory.turn == TurnState::kSwitching)
-    memory.turn = TurnState::kFailed;
+  if (memory.turn == TurnState::kSwitching) memory.turn = TurnState::kFailed;
   if (!target_ || !runs(&*target_) || (phase_ == Phase::kFetching && config_.check_interval))
     return;
   if (!was_baked && now_ >= bake_end()) {
@@ -360,8 +359,7 @@ void HostRollout::become_healthy() {
   suspected_at_ = kNever;
   std::erase(memory.rejected, target_->tag());
   // A host that has rolled back keeps its turn, or the release would go through the whole fleet.
-  if (memory.turn != TurnState::kNone)
-    memory.turn = memory.turn_attempt == turn_id(*target_) ? TurnState::kNone : TurnState::kFailed;
+  if (memory.turn_attempt == turn_id(*target_)) memory.turn = TurnState::kNone;
   if (std::exchange(phase_, Phase::kHealthy) != Phase::kHealthy)
     actions_.push_back(RolloutNews{RolloutNews::Kind::kHealthy, *target_});
 }
@@ -423,6 +421,8 @@ void HostRollout::compare_with_control_group() {
   if (failed_at != kNever && group.is_healthy()) return reject();
   if (group.is_unhealthy()) {
     is_in_outage_ |= std::exchange(suspected_at_, kNever) != kNever;
+    // Only another run of its command can end the halt.
+    if (retry_at_ != kNever) retry_at_ = std::min(retry_at_, now_ + kHostSilence);
     undo_lone_rollback();
   }
   // A host that alone fails on the fallback says nothing about the next release.
@@ -456,7 +456,7 @@ FleetView::Scope HostRollout::poll_scope() const {
   const bool needs_sample =
       has_control_group()
           ? is_in_doubt || (gate_.is_next() && (is_broken_ || !orders_.newest()->canary))
-          : is_in_doubt && may_be_past_probation();
+          : (is_in_doubt && may_be_past_probation()) || (gate_.is_next() && !orders_.current());
   return needs_sample ? FleetView::Scope::kSample : watch_->scope(runs(orders_.newest()));
 }
 
@@ -477,10 +477,15 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
   } else if (scope == FleetView::Scope::kSample && poll.is_settled()) {
     compare_with_control_group();
   }
-  const bool is_judged =
-      gate_.serial() != 0 && scope != FleetView::Scope::kStatus && is_target(*orders_.newest());
-  gate_.on_poll_end(
-      poll, !is_judged || watch_->fleet().tally(orders_.releases(), now).may_go_on(true), now);
+  const FleetView& fleet = watch_->fleet();
+  const bool is_judged = gate_.state() != SwitchGate::State::kIdle &&
+                         scope != FleetView::Scope::kStatus && is_target(*orders_.newest());
+  // A host whose command has not succeeded cannot recover by waiting.
+  const bool may_go_on =
+      !is_judged ||
+      (gate_.limit() > 0 ? fleet.tally(orders_.releases(), now).may_go_on(true)
+                         : !is_started_ || fleet.may_skip_queue(sent_.report, *target_, now));
+  gate_.on_poll_end(poll, may_go_on, now);
   reconsider();
 }
 

@@ -24,6 +24,20 @@ std::optional<Release> before_renumbering(const Release& release, const ReleaseL
   return is_about(report, earlier) ? std::optional(earlier) : std::nullopt;
 }
 
+// It has fallen back without evidence, and installs the release again once it is healthy.
+bool will_retry(const HostReport& host) {
+  return host.is_newcomer && host.has_rejected && (host.is_failing || host.runs != host.number);
+}
+
+// Every host was failing before, so none can ever give evidence, or take the place of a failed one.
+bool lacks_witnesses(const RolloutProgress& progress) {
+  return progress.current + progress.troubled == 0 && !progress.failed.empty() &&
+         !std::ranges::all_of(progress.failed, will_retry) &&
+         std::ranges::all_of(progress.pending, [](const HostReport& host) {
+           return host.state == FollowerState::kWaiting && host.is_newcomer && host.is_failing;
+         });
+}
+
 }  // namespace
 
 RolloutObserver::RolloutObserver(ReleaseList releases, Release release, Time now, FleetView fleet)
@@ -93,7 +107,8 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
     progress.stages = tally.stages;
     progress.bake_seconds = release_.canary->bake_seconds;
     progress.healthy_seconds = std::min(tally.healthy_seconds, *progress.bake_seconds);
-    if (tally.has_failed && now >= settled_at_) progress.outcome = Outcome::kFailed;
+    if ((tally.has_failed || lacks_witnesses(progress)) && now >= settled_at_)
+      progress.outcome = Outcome::kFailed;
   } else {
     judge_fleet(progress, tally, missing_hosts(progress, poll, unix_time), now);
   }
@@ -132,7 +147,8 @@ void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) const {
       ++progress.current;
     else
       progress.pending.push_back(report);
-    progress.troubled += standing == kTroubled;
+    progress.troubled += standing == kTroubled || (standing == kFailed && will_retry(report) &&
+                                                   now - host.state_since < kHostSilence);
   }
 }
 
@@ -194,19 +210,26 @@ void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& t
                   : hosts == 0              ? "no host follows the name yet"
                                             : absl::StrCat("running on ", progress.current, " of ",
                                                            counted(hosts, "host"), ", failed on ", failed);
+  const bool is_over = has_failed || tally.is_in_doubt || lacks_witnesses(progress);
+  const bool is_outage =
+      hosts > 0 && failed == hosts && std::ranges::all_of(progress.failed, will_retry);
   const bool is_busy = std::ranges::any_of(progress.pending, [&](const HostReport& host) {
     return (host.state != FollowerState::kCurrent || !is_about(host, release_)) &&
-           (!has_failed || host.state != FollowerState::kWaiting);
+           (!is_over || host.state != FollowerState::kWaiting);
   });
   const bool is_done = !is_busy && now >= settled_at_;
   // Troubled hosts may yet succeed, or give evidence.
-  if (is_done && (has_failed || (progress.troubled == 0 && fails_on_many))) {
+  if (is_done && (has_failed || (progress.troubled == 0 && fails_on_many && !is_outage))) {
     progress.outcome = Outcome::kFailed;
   } else if (is_done && progress.current > 0 && missing.empty() && !fails_on_many &&
              tally.may_go_on()) {
     progress.outcome = Outcome::kRolledOut;
   } else {
     progress.halted = missing.empty() ? tally.halt_text() : missing;
+    if (is_outage)
+      progress.halted =
+          "halted, since the hosts fail on the last good release too; they try again once they are "
+          "healthy";
     absl::StrAppend(&progress.text, progress.halted.empty() ? "" : "; ", progress.halted);
   }
 }

@@ -23,7 +23,8 @@ void SwitchGate::enter(std::uint32_t limit, Time now) {
   limit_ = limit;
   moved_at_ = now;
   opens_at_ = limit == 0 ? now + kClaimTimeout : kNever;
-  why_ = absl::StrCat("it waits for its turn under --max-unavailable ", limit);
+  why_ = limit == 0 ? "it is unhealthy, and waits until the release is healthy on another host"
+                    : absl::StrCat("it waits for its turn under --max-unavailable ", limit);
   move_to(limit == 0 ? State::kClaiming : State::kWaiting, now);
 }
 
@@ -37,7 +38,7 @@ void SwitchGate::move_to(State state, Time poll_at) {
 
 void SwitchGate::on_poll_end(const OwnersPoll& poll, bool may_go_on, Time now) {
   if (state_ == State::kIdle || state_ == State::kOpen) return;
-  if (limit_ == 0) return move_to(State::kOpen, kNever);
+  if (limit_ == 0 && (may_go_on || !poll.status)) return move_to(State::kOpen, kNever);
   if (!poll.status) {
     why_ = "--max-unavailable needs p2p 0.3.0 on its agent and on a tracker or member";
     return move_to(State::kWaiting, now + kTurnPollRetry);
@@ -45,12 +46,14 @@ void SwitchGate::on_poll_end(const OwnersPoll& poll, bool may_go_on, Time now) {
   const tracker::RolloutStatus& status = *poll.status;
   const std::uint32_t position = status.taken + status.ahead;
   if (std::exchange(position_, position) != position) moved_at_ = now;
-  const Duration by_position = kTurnPoll * (1 + status.ahead / limit_) *
-                               (1 + std::min(limit_, status.followers) / kQuickTurns);
+  const Duration by_position = limit_ == 0
+                                   ? kTurnPoll * (status.followers / kQuickTurns)
+                                   : kTurnPoll * (1 + status.ahead / limit_) *
+                                         (1 + std::min(limit_, status.followers) / kQuickTurns);
   const Time later =
       now + std::min(std::max(by_position, (now - moved_at_) / kStillPolls), kSlowestTurnPoll);
   is_held_ = !may_go_on;
-  if (status.serial != serial_)
+  if (status.serial != serial())
     poll_at_ = later;  // the response is older than the request
   else if (is_held_)
     move_to(State::kWaiting, std::max(later, now + kHeldTurnPoll));

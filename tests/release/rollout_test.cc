@@ -482,3 +482,40 @@ TEST_CASE("a host that was not healthy before its switch gives no evidence, and 
   CHECK(host.wait(3s) == 2);
   CHECK_FALSE(host.sent.report.has_rejected);
 }
+
+TEST_CASE("hosts that are down try a limited release one at a time, until it is healthy on one") {
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  ReleaseList list = list_of("pp");
+  list.releases.back().restores = 1;  // so that the host stays on it
+  host.take(list);
+  host.check_result = Failure{"its check failed"};
+  host.finish();
+  host.wait(1min);
+
+  list.releases.back().is_unproven = true;
+  list.add({.time = 3, .content = content(3), .nonce = 30, .max_unavailable = 1});
+  HostReport first = report_on(*list.newest(), 1, FollowerState::kFetching);
+  first.runs = 3;
+  host.sample = {first};
+  host.gets_turns = true;
+  CHECK(host.take(list) == 3);
+  host.core.on_staged(host.now);
+  host.wait(20s);
+  CHECK_FALSE(host.has_switched);
+  host.hear(report_on(*list.newest(), 1, FollowerState::kCurrent));
+  CHECK(host.has_switched);
+}
+
+TEST_CASE("a new host keeps away from a hotfix on which no host has recovered") {
+  const ReleaseList list = list_of("pp");
+  Host host;
+  host.sample = {report_on(*list.newest(), 1, FollowerState::kFailed)};
+  host.sample->front().is_newcomer = true;
+  host.sample->front().runs = 2;
+  host.take(list);
+  host.core.on_staged(host.now);
+  CHECK(host.wait(0s) == 1);
+  host.sample = {report_on(*list.newest(), 1, FollowerState::kCurrent)};
+  CHECK(host.wait(kMaxCanaryPoll) == 2);
+}

@@ -35,6 +35,9 @@ TEST_CASE("rare rollout histories keep the invariants") {
   for (const std::uint64_t seed : {703913,   // concurrent publishers overflow the list
                                    75881,    // a full list would drop a rollback's target
                                    624719,   // a newcomer that cannot fetch is not slow to boot
+                                   162447,   // a dead host halts the last turn
+                                   178621,   // a failed rollback's bytes are published again
+                                   733835,   // canaries run the bytes of an unproven release
                                    215467})  // a rollback to an unproven release fails
     CHECK_NOTHROW(run_rollout_history(seed, counts));
   ScriptCounts scripts;
@@ -52,8 +55,14 @@ TEST_CASE("rare rollout histories keep the invariants") {
     CHECK_NOTHROW(check_script(script, scripts));
   }
   CHECK(scripts.exceptions == 0);
-  for (const std::uint64_t seed : {130976, 351280,   // a slow host replaces one that has stopped
-                                   665988, 691476})  // a newcomer restarts in its turn
+  for (const std::uint64_t seed :
+       {130976, 351280,                         // a slow host replaces one that has stopped
+        93452, 140220, 517252, 752896, 973984,  // a host restarts healthy with an old turn
+        477670,                                 // no host can give evidence
+        857138,           // the control group has flaky checks while a command backs off
+        891218,           // slow hosts fall back
+        9128,             // a host is ordered on before its fallback has started
+        665988, 691476})  // a newcomer restarts in its turn
     CHECK_NOTHROW(check_script(draw_script(seed), scripts));
 }
 

@@ -349,7 +349,10 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
     if (runs == nullptr && host.current) continue;
     if (runs == nullptr || (runs->number < good->number && !is_at_limit))
       return absl::StrCat("host ", number, " is behind the last good release ", good->number);
-    if (host.rolls_back && quality_of(runs->content) == Quality::kFails && runs->restores == 0)
+    // A later release may have the bytes of the rollback that the host stays on.
+    const auto ordered = releases_.find(host.running);
+    if (host.rolls_back && quality_of(runs->content) == Quality::kFails && runs->restores == 0 &&
+        (ordered == releases_.end() || ordered->second.release.restores == 0))
       return absl::StrCat("host ", number, " has not rolled back from release ", runs->number);
   }
   return "";
