@@ -87,8 +87,9 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
                      {}))
         continue;
       const bool matches = hashers.front().finish() == stated->checksum.value;
-      if (matches ? stated->checksum.is_hash()
-                  : !stated->is_tentative() && stated->obstacle == nullptr)
+      if (matches
+              ? stated->checksum.is_hash()
+              : !stated->is_tentative() && !stated->may_be_random && stated->obstacle == nullptr)
         plan.decide_file(i, matches);
     }
   });

@@ -75,7 +75,7 @@ class Lister {
       if (const auto read = get(get_first_byte, bucket_.request(url_.key + file->path));
           !read && read.error().cause != Cause::kNotFound)
         return read.error();
-    P2P_TRY(correct_empty_objects(objects));
+    correct_empty_objects(objects);
     return objects;
   }
 
@@ -109,28 +109,22 @@ class Lister {
   }
 
   // An empty object is never read, so no later check would notice that its listed size is wrong.
-  // Only those are requested whose ETag looks like the MD5 of some data.
-  Status correct_empty_objects(std::vector<Object>& objects) {
+  // Only those are requested whose ETag looks like the MD5 of some data. One that is not
+  // confirmed keeps a size of 1, so that the download reads it, and handles its failure.
+  void correct_empty_objects(std::vector<Object>& objects) {
     std::vector<Object*> doubtful;
     for (Object& each : objects)
       if (each.bytes() == 0 && !each.path.ends_with('/') && !each.is_archived &&
           md5_of_etag(each.state.etag) != Checksum())
-        doubtful.push_back(&each);
-    std::vector<Status> outcomes(doubtful.size());
+        doubtful.emplace_back(&each)->state.bytes = 1;
     std::atomic<std::size_t> next = 0;
     on_threads(kObjectStoreConnections, doubtful.size(), [&] {
       for (std::size_t i = next++; i < doubtful.size(); i = next++) {
         const auto read = get(get_first_byte, bucket_.request(url_.key + doubtful[i]->path));
-        if (read) {
-          doubtful[i]->state.bytes = read->answer.file_bytes.value_or(0);
-        } else if (read.error().cause != Cause::kNotFound) {
-          outcomes[i] = read.error();
-          next = doubtful.size();
-        }
+        if (read) doubtful[i]->state.bytes = read->answer.file_bytes.value_or(1);
+        if (!read && read.error().cause != Cause::kNotFound) next = doubtful.size();
       }
     });
-    for (const Status& outcome : outcomes) P2P_TRY(outcome);
-    return {};
   }
 
   Status add(Object object, std::vector<Object>& objects) const {

@@ -93,6 +93,15 @@ Result<std::vector<std::uint64_t>> part_sizes(Client& client, const Request& req
   return sizes;
 }
 
+// Amazon keeps the MD5 under its default encryption, and MinIO only without any.
+bool has_md5_etag(const Answer& answer) {
+  const std::string_view server = answer.header("server"),
+                         encryption = answer.header("x-amz-server-side-encryption");
+  return answer.header("x-amz-server-side-encryption-customer-algorithm").empty() &&
+         (server == "AmazonS3" ? encryption.empty() || encryption == "AES256"
+                               : server == "MinIO" && encryption.empty());
+}
+
 // A server that encrypts objects makes their ETags itself.
 Checksum unproven_md5(const Answer& answer) {
   const Checksum md5 = md5_of_etag(normalize_etag(answer.header("etag")));
@@ -156,15 +165,7 @@ Checksum stated_checksum(const Answer& answer) {
       continue;
     return checksum;
   }
-  // Amazon keeps the MD5 under its default encryption, and MinIO only without any.
-  const std::string_view server = answer.header("server"),
-                         encryption = answer.header("x-amz-server-side-encryption");
-  const bool is_md5 = server == "AmazonS3" ? encryption.empty() || encryption == "AES256"
-                                           : server == "MinIO" && encryption.empty();
-  if (is_md5 && md5.parts == 0 &&
-      answer.header("x-amz-server-side-encryption-customer-algorithm").empty())
-    return md5;
-  return {};
+  return has_md5_etag(answer) && md5.parts == 0 ? md5 : Checksum();
 }
 
 Status ObjectChecksums::on_response(const Object& object, const Answer& answer) {
@@ -187,6 +188,7 @@ Status ObjectChecksums::on_response(const Object& object, const Answer& answer) 
   const std::string_view modified = answer.header("last-modified");
   const std::lock_guard lock(mutex_);
   Known& known = known_[object.path];
+  known.has_md5_etag |= has_md5_etag(answer);
   if (known.last_modified.empty()) known.last_modified = modified;
   if (!has_checksum && !modified.empty() && modified != known.last_modified)
     return object_changed(object);
@@ -204,6 +206,11 @@ bool ObjectChecksums::is_listed(const Object& object) const {
 std::optional<ObjectChecksums::Expected> ObjectChecksums::known(const Object& object) {
   const std::lock_guard lock(mutex_);
   return known_[object.path].expected;
+}
+
+bool ObjectChecksums::is_repeated(const Object& object, const std::string& found) {
+  const std::lock_guard lock(mutex_);
+  return std::exchange(known_[object.path].last_mismatch, found) == found;
 }
 
 void ObjectChecksums::inherit(ObjectChecksums& earlier, const Object& object) {
@@ -224,10 +231,17 @@ Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Re
   }
   Expected expected =
       known(object).value_or(Expected{.obstacle = "the server refuses HEAD requests"});
-  // Such an ETag is an MD5 only on some servers, and too slow to check for what TLS protects.
-  if (expected.checksum == Checksum() && expected.obstacle == nullptr &&
-      md5_of_etag(object.state.etag).parts > 0 && request.url.starts_with("http://"))
-    expected.obstacle = "it was uploaded in parts without one, and the endpoint has no TLS";
+  // MD5 is slower than a fast link, so it is spent only where plain HTTP crosses a network.
+  if (const Checksum etag = md5_of_etag(object.state.etag);
+      expected.checksum == Checksum() && expected.obstacle == nullptr && etag.parts > 0 &&
+      request.url.starts_with("http://")) {
+    const std::lock_guard lock(mutex_);
+    if (known_[object.path].has_md5_etag &&
+        !split_url(request.url).value_or(UrlParts()).is_loopback())
+      expected = {.checksum = etag, .may_be_random = true};
+    else
+      expected.obstacle = "it was uploaded in parts without one, and the endpoint has no TLS";
+  }
   if (expected.checksum.parts == expected.part_bytes.size()) return expected;
   expected.has_guessed_parts = true;
   return add_parts(client, request, object, std::move(expected), options);

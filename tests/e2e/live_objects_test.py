@@ -1,5 +1,6 @@
 """Prefixes and models that change while hosts read them: a changed object never costs the others."""
 
+import hashlib
 import os
 import random
 import re
@@ -325,6 +326,24 @@ class Damage(Live):
         self.s3._page = lambda query: page(query).replace("<Size>5000<", "<Size>0<")
         self.sync(host, "--update", *flags)
         self.assertEqual((host.got / "d/2.json").read_bytes(), self.files["d/2.json"])
+        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(".json") else self.respond(request)
+        self.sync(host, "--update", *flags)
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_the_etag_of_an_upload_in_parts_is_checked_without_tls(self, agent, flags):
+        self.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("127.0.0.1", "0.0.0.0")  # the mock, by no loopback address
+        data, self.s3.part_sizes["data/d/2.json"] = self.files["d/2.json"], [3000, 2000]
+        stated = {"Server": "MinIO", "ETag": etag_of(hashlib.md5(data[:3000]).digest() + hashlib.md5(data[3000:]).digest())[:-1] + '-2"'}
+        self.s3.headers_of = lambda key: stated if key == "data/d/2.json" else {}
+        bodies = [bytes(len(data))]
+        self.on_read["d/2.json"] = lambda _: self.s3.files.update({"data/d/2.json": bodies.pop() if bodies else data})
+        host = self.host(agent)
+        fetch = ("fetch", PREFIX, "-o", host.got, "--update", *flags)
+        self.assertNotIn("cannot verify", host.run(*fetch).error_text())
+        self.assert_has(host.got, self.files)
+        stated["ETag"] = etag_of(b"made up")[:-1] + '-2"'
+        self.assertIn("two downloads agree", host.run(*fetch).error_text())
+        self.assert_has(host.got, self.files)
 
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
@@ -353,7 +372,9 @@ class Damage(Live):
     def test_an_object_that_is_listed_but_not_found_has_vanished(self, agent, flags):
         host, gone = self.host(agent), ("README.md", "d/2.json")
         self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(gone) else self.respond(request)
-        fetch = host.run("fetch", PREFIX, *(flags or ("-o", host.got)))
+        fetch = host.run("fetch", PREFIX, "--json", *(flags or ("-o", host.got)))
+        if not flags:
+            self.assertCountEqual(fetch.json_lines()[-1]["not_found"], gone)
         self.assertIn("README.md (listed, but not found), d/2.json (listed, but not found)", fetch.error_text())
         self.files = {name: data for name, data in self.files.items() if name not in gone}
         self.sync(host)

@@ -147,6 +147,9 @@ class BlobCheck::Run {
       position -= object.bytes();
       return;
     }
+    if (found != stated.value && expected_.may_be_random &&
+        config_->listing->checksums->is_repeated(object, found))
+      expected_.obstacle = "two downloads agree with each other, but not with its ETag";
     if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
     ++object_;
     const std::string name = object.path.empty() ? "the file" : object.path;

@@ -60,8 +60,10 @@ nlohmann::json to_json(const engine::FetchWait& wait) {
   return json;
 }
 
-void print_done(const engine::FetchProgress& done, const ContentId& content) {
+void print_done(const engine::FetchProgress& done, const ContentId& content,
+                const std::vector<std::string>& missing = {}) {
   nlohmann::json json = to_json("done", done);
+  if (!missing.empty()) json["not_found"] = missing;
   json["peers"] = done.peers_met;
   json["id"] = content.hex();
   print_at_once(json);
@@ -220,10 +222,10 @@ class FetchRun {
 
   void on_complete(engine::FetchProgress done) {
     is_complete_ = true;
+    const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
+    const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
     // A waiting fetch would not learn of objects that were left out.
-    if (const auto copy = turn_ != nullptr ? job_.request.target->placement.url_copy : nullptr;
-        turn_ != nullptr && (!copy || copy->objects().missing.empty()))
-      turn_->hand_over(done.path);
+    if (turn_ != nullptr && missing.empty()) turn_->hand_over(done.path);
     if (omits_result_) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
@@ -232,7 +234,7 @@ class FetchRun {
     line_.wipe();
     if (job_.request.target) count_unchanged(job_.request.target->placement, done);
     if (options_.json) {
-      print_done(done, handle_->content());
+      print_done(done, handle_->content(), missing);
     } else if (is_verbose()) {
       if (!job_.request.target)
         done.path = done.name + (options_.store_only ? " into the agent's store" : "");
