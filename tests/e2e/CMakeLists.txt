@@ -52,7 +52,6 @@ set(topics
   store_access
   stream
   swarm
-  tasks
   terminal
   trackers
   tree
@@ -67,7 +66,7 @@ if(NOT P2P_SANITIZE)
 endif()
 
 # For `./dev test quick`: these start no daemon, or do the main job.
-set(quick docs help version content tasks "engine Commands" "state_files Table")
+set(quick docs help version content "manual Pages" "manual Files" "engine Commands" "state_files Table")
 # Of the released binaries, `./dev test` runs only the oldest and the newest as peers.
 set(extended "(Beside|Agents|Names)(95243c0|724bd89|6581126)$")
 
@@ -101,6 +100,7 @@ add_library(loop_watch MODULE loop_watch.cc)
 set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
 add_e2e_classes(cloud_store GoogleStorage AzureStorage Beside6581126 Besidee5ca2ea)
 add_e2e_classes(cp Targets Habits Sources Sudo Failures Tunnels Ssh Besidee5ca2ea)
+add_e2e_classes(manual Pages Files Clusters Mounts)
 add_e2e_classes(cp_rsync BesideRsync)
 add_e2e_classes(credentials Sources Besidee5ca2ea)
 add_e2e_classes(init Setup Invites Recovery Operators Besidee5ca2ea)
