@@ -1,4 +1,4 @@
-# p2p: one CMake target a room, so that the linker enforces who may use whom (see README, folder map).
+# p2p: one CMake target for each folder, so that the linker enforces their dependencies (see docs/architecture.md).
 cmake_minimum_required(VERSION 3.25)
 file(STRINGS lib/base/version.h version REGEX kProgramVersion)
 string(REGEX MATCH "[0-9]+\\.[0-9]+\\.[0-9]+" version "${version}")

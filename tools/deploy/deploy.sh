@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs p2p on many hosts and deploys releases to them over ssh, without Ansible. See docs/releases.md.
+# Installs p2p on many hosts and deploys releases to them over ssh, without Ansible. See docs/installation.md and docs/deploy.md.
 #
 #   deploy.sh HOSTS install [--package DEB-OR-RPM]... [--key FILE] [--agent AGENT.toml] [--tracker TRACKER.toml] [--images ADDR:PORT]
 #   deploy.sh HOSTS release FOLDER LINK-OR-PATH [--keep N] [--then COMMAND] [-- FETCH-FLAG...]
