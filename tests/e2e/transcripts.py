@@ -34,7 +34,8 @@ VARIABLE = [
 
 # Transcripts leave these lines out. Intermediate progress depends on the machine's speed, and the rest on its packages.
 OMITTED = re.compile(
-    r"^p2p \S+ info: (running on \d|halted, waiting for |serving release |the tracker or member may have just started|\S+: (\d+) of (?!\2 )\d+ copies).*\n"
+    r"^p2p \S+ info: (running on \d|halted, waiting for |serving release |the tracker or member may have just started"
+    r"|\S+: (\d+) of (?!\2 )\d+ copies).*\n"
     r"|^(ok|info) +(runtime|fuse|libcurl) .*\n( +-> .*\n)?"
     r"|^(containerd:|Podman and CRI-O:|Docker:|runtime +no containerd,) .*\n",
     re.M,
@@ -105,7 +106,8 @@ class Scenario(Hosts):
     def setUp(self):
         super().setUp()
         as_root, self._as_root = (["-r"], ["-U", "--preserve-credentials"]) if os.geteuid() else ([], [])
-        self.env = {key: value for key, value in self.env.items() if key.endswith("SAN_OPTIONS")}
+        # A host's mounts may hide the folder for sanitizer reports.
+        self.env = {key: value + ":log_path=stderr" for key, value in self.env.items() if key.endswith("SAN_OPTIONS")}
         self.env |= {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/home/ann", "HOSTS": str(self.folder / "logins"),
                      "P2P_TEST_RECONNECT_TIME": "1"}
         if not shutil.which("ip") or subprocess.run(["unshare", *as_root, "-num", "true"], capture_output=True).returncode:
@@ -113,7 +115,7 @@ class Scenario(Hosts):
         [self._page] = [page for page in PAGES if scenario_of(page) == self._testMethodName]
         self._noise.seed(self._page.name)  # the id of a test depends on how it is started
         self._text = self._page.read_text()
-        self._steps, self._changes, self._hosts, self.values = steps_of(self._text), [], {}, {}
+        self._steps, self._results, self._hosts, self.values = steps_of(self._text), [], {}, {}
         (self.folder / "hosts").write_text("127.0.0.1 localhost\n")
         for name, script in {"rsh": RSH, "ssh": f'#!/bin/sh\nshift $(($# - 2))\nexec sh {self.folder}/rsh "$1" sh -c "$2"\n'}.items():
             (self.folder / name).write_text(script)
@@ -123,8 +125,9 @@ class Scenario(Hosts):
     def _callTestMethod(self, method):
         super()._callTestMethod(method)
         self.assertEqual([step.command for step in self._steps], [], "the scenario does not run these commands")
-        if self._changes:
-            for step, output in reversed(self._changes):
+        # A page is rewritten from one run, so that its ids and times agree.
+        if REWRITE and any(masked(step.output) != masked(output) for step, output in self._results):
+            for step, output in reversed(self._results):
                 self._text = self._text[:step.offset] + output + self._text[step.offset + len(step.output):]
             self._page.write_text(self._text)
 
@@ -193,6 +196,5 @@ class Scenario(Hosts):
     def _compare(self, step, output):
         if not REWRITE:
             self.assertEqual(masked(step.output), masked(output), f"{self._page.name}: {step.command}\nP2P_REWRITE_MANUAL=1 rewrites the page")
-        elif masked(step.output) != masked(output):
-            self._changes.append((step, output))
+        self._results.append((step, output))
         return output
