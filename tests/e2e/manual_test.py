@@ -115,7 +115,7 @@ class Files(Examples):
         source = self.model()
         self.values["LINK"] = link_in(self.daemon_step("seeding"))
         self.fetch_step(source, "there", "model")
-        self.fetch_step(source, "there", "/srv/model")
+        self.fetch_step(source, "there", "/srv/data/model")
         for _ in ("verify", "inspect", "a part"):
             self.step()
         self.assertEqual(sorted(path.name for path in self.path("there", "part").iterdir()), ["config.json", "model-1.bin"])
@@ -164,7 +164,7 @@ class Files(Examples):
         source = self.origins() / "model-1.bin"
         self.values |= {"URL": f"{self.web}/model-1.bin", "HEX": hashlib.sha256(source.read_bytes()).hexdigest()}
         self.fetch_step(source, "here", "model-1.bin")
-        self.fetch_step(source, "here", "/srv/model-1.bin")
+        self.fetch_step(source, "here", "/srv/data/model-1.bin")
 
     def test_object_stores(self):
         source = self.origins()
