@@ -133,7 +133,7 @@ void RolloutChecker::check_roll_back(const CommandFacts& command, const ReleaseL
   for (auto one = before.releases.rbegin(); one != before.releases.rend(); ++one) {
     const Facts& facts = releases_.at(one->nonce);
     if (one->content == added.content && one->state != ReleaseState::kFailed && is_for_all(facts) &&
-        (!facts.failed_everywhere || facts.is_first))
+        (!facts.failed_everywhere || facts.is_first || one->restores != 0))
       return;
     if (one->content != before.newest()->content &&
         is_known_promoted(*one, command.started - kReportDelay) && !facts.failed_everywhere &&
