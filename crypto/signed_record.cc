@@ -105,8 +105,7 @@ Bytes SignedRecord::encode() const {
 }
 
 Result<SignedRecord> SignedRecord::decode(ByteView bytes) {
-  if (bytes.size() > kMaxSignedRecordBytes)
-    return Error{ErrorCode::kLimit, "signed record: too long"};
+  if (bytes.size() > kMaxSignedRecordBytes) return limit_error("signed record: too long");
   SignedRecord record;
   P2P_TRY(FieldReader::decode(bytes, "signed record",
                               [&](FieldReader& fields) { record_field(fields, record); }));

@@ -66,10 +66,10 @@ bool knows_trees(const Client& client) { return client.knows("fetch", "chunks");
 Status check_version(const Client& client, const engine::Request& request) {
   FetchRequest fetch = request_for(client, request);
   if (fetch.only_copy && !client.knows(TargetRequest::kOp))
-    return Error{ErrorCode::kUsage,
-                 "the agent on this host runs an older version of p2p that does not support --copy "
-                 "none; restart it with this version",
-                 Cause::kUnsupported};
+    return usage_error(
+        Cause::kUnsupported,
+        "the agent on this host runs an older version of p2p that does not support --copy "
+        "none; restart it with this version");
   fetch.options.trackers.clear();
   fetch.options.present.clear();     // only a hint
   fetch.options.local_copy.reset();  // it serves from its store instead
@@ -159,8 +159,8 @@ class RemoteHandle final : public CachedHandle {
       fetch.options.chunk_ranges.clear();
     }
     if (dump_exact(fetch).size() > limit)
-      return Error{ErrorCode::kLimit,
-                   "the request is too long for the agent: pass fewer patterns, or --no-agent"};
+      return limit_error(
+          "the request is too long for the agent: pass fewer patterns, or --no-agent");
     P2P_ASSIGN(connection_,
                client_.start(loop_, fetch, [this](const Result<nlohmann::json>& event) {
                  if (event) return check(on_event(*event));
@@ -196,8 +196,8 @@ class RemoteHandle final : public CachedHandle {
     if (name == "expired" && relay_) relay_->on_expired();
     if (name == "warning") net::log_warn(event.message);
     if (name == "done" && !request_.detach)
-      return Error{ErrorCode::kMalformed,
-                   "invalid response from the agent; check that it runs the same version of p2p"};
+      return malformed_error(
+          "invalid response from the agent; check that it runs the same version of p2p");
     if (name == "done") emit(events_.on_complete, progress_);
     if (name == "supply") connect("supply", &RemoteHandle::on_supply_channel);
     if (name == "target") emit(on_needs_target);
@@ -262,11 +262,10 @@ class RemoteHandle final : public CachedHandle {
 
   Status on_manifest(ByteView encoded) {
     if (client_.is_remote() && content_id_of(encoded) != std::get<Link>(request_.source).content)
-      return Error{ErrorCode::kCorrupt, "the agent sent the manifest of another content"};
+      return corrupt_error("the agent sent the manifest of another content");
     auto manifest = decode_manifest(encoded);
     if (!manifest)
-      return Error{ErrorCode::kCorrupt,
-                   "the agent's manifest is corrupt: " + manifest.error().message};
+      return corrupt_error("the agent's manifest is corrupt: " + manifest.error().message);
     manifest_ = std::make_shared<const Manifest>(*std::move(manifest));
     P2P_ASSIGN(part_, selected_part(*manifest_, request_));
     emit(events_.on_open);

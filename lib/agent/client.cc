@@ -43,7 +43,7 @@ Result<Fd> encrypt_for_grant(Fd socket, const Link& grant) {
 Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
   if (!line) return agent_gone();
   if (is_nested_too_deeply(*line))
-    return Error{ErrorCode::kMalformed, "the agent's response is nested too deeply"};
+    return malformed_error("the agent's response is nested too deeply");
   nlohmann::json event = parse_exact(*line);
   if (event.at("event").get<std::string>() != "error") return event;
   return Error{error_code_of(event.value("exit_code", 1)), event.value("message", ""),
@@ -53,16 +53,16 @@ Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
 }  // namespace
 
 Error agent_gone() {
-  return {ErrorCode::kUnreachable,
-          "lost the connection to the agent; run the same command again when it is back",
-          Cause::kConnectionLost};
+  return unreachable_error(
+      Cause::kConnectionLost,
+      "lost the connection to the agent; run the same command again when it is back");
 }
 
 Error agent_hangs() {
-  return {ErrorCode::kUnreachable,
-          "the agent is not responding; check whether it is suspended or its disk hangs, or pass "
-          "--no-agent",
-          Cause::kTimeout};
+  return unreachable_error(
+      Cause::kTimeout,
+      "the agent is not responding; check whether it is suspended or its disk hangs, or pass "
+      "--no-agent");
 }
 
 Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
@@ -128,7 +128,7 @@ Result<Client> Client::try_grant_port(const HostPort& where) {
   P2P_ASSIGN(const std::vector<Endpoint> addresses, net::NameLookups::ask_system(where));
   Client client;
   client.socket_ = std::string(kGrantPortScheme) + where.to_string();
-  Status answered = Error{ErrorCode::kUnreachable, "it has no address", Cause::kDns};
+  Status answered = unreachable_error(Cause::kDns, "it has no address");
   for (const Endpoint& address : addresses) {
     client.remote_ = address;
     answered = client.read_status();
@@ -154,10 +154,10 @@ Result<Client> Client::at_grant_port(const HostPort& where, const Link& grant, D
     if (client && client->knows("encrypt"))
       client->grant_ = grant;
     else if (client && !id_of_grant(*grant.secret).is_shared())
-      return Error{ErrorCode::kUsage,
-                   "the agent runs an older version of p2p, which does not support grants made "
-                   "with --for; upgrade it",
-                   Cause::kUnsupported};
+      return usage_error(
+          Cause::kUnsupported,
+          "the agent runs an older version of p2p, which does not support grants made "
+          "with --for; upgrade it");
     if (client || client.error().code != ErrorCode::kUnreachable || net::Loop::now() >= deadline)
       return client;
     if (is_first) net::log_warn("waiting for the agent: " + client.error().message);
@@ -180,8 +180,8 @@ Status Client::understands(const nlohmann::json& request) const {
   if (check_understood(request, first_requests())) return {};
   const Status understood = check_understood(request, *status_->understands);
   if (understood || !remote_) return understood;
-  return Error{ErrorCode::kUsage, "this command needs the agent's own socket, not its grant port",
-               Cause::kUnsupported};
+  return usage_error(Cause::kUnsupported,
+                     "this command needs the agent's own socket, not its grant port");
 }
 
 Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohmann::json& request,
@@ -192,14 +192,12 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
     if (failure == EKEYREJECTED) return invalid_grant();
     const Cause cause = cause_of_errno(failure);
     const bool is_local = cause == Cause::kPermissionDenied || cause == Cause::kOutOfResources;
-    return Error{ErrorCode::kUnreachable,
-                 absl::StrCat("cannot connect to the agent at ", socket_.string(), ": ",
-                              std::strerror(failure),
-                              remote_ ? "; check that it runs with --grants"
-                              : failure == EACCES
-                                  ? "; only the agent's user and group may use its socket"
-                                  : "; check that `" + service_command("agent") + "` is running"),
-                 is_local ? cause : Cause::kNoAgent};
+    return unreachable_error(is_local ? cause : Cause::kNoAgent, "cannot connect to the agent at ",
+                             socket_.string(), ": ", std::strerror(failure),
+                             remote_ ? "; check that it runs with --grants"
+                             : failure == EACCES
+                                 ? "; only the agent's user and group may use its socket"
+                                 : "; check that `" + service_command("agent") + "` is running");
   }
   auto connection = std::make_unique<Connection>(loop, std::move(socket), std::move(on_event));
   connection->send(request);

@@ -22,11 +22,10 @@ auto read_answers(Body&& body) -> decltype(body()) {
   try {
     return body();
   } catch (const nlohmann::json::exception& problem) {
-    return Error{
-        ErrorCode::kMalformed,
+    return malformed_error(
         std::string(
             "invalid response from the agent; check that it runs the same version of p2p: ") +
-            problem.what()};
+        problem.what());
   }
 }
 

@@ -20,7 +20,7 @@ namespace {
 constexpr Duration kOfferTimeout = std::chrono::milliseconds(20);
 
 Error invalid_target_result() {
-  return {ErrorCode::kMalformed, "invalid response from the command that writes the target"};
+  return malformed_error("invalid response from the command that writes the target");
 }
 
 // Reads the chunks that the command has written, without a call for each. That fails if the agent's

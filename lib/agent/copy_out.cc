@@ -54,10 +54,9 @@ class StoredChunks {
       // Only the agent may know the hashes of a new blob. It verifies what it sends.
       if (hash == Digest() || chunk_digest(out) == hash) return {};
     }
-    return Error{ErrorCode::kCorrupt,
-                 absl::StrCat("the agent's copy of ", job_.manifest->name,
-                              " is corrupt or unreadable; run `p2p rm ", job_.content.short_hex(),
-                              "` and fetch it again")};
+    return corrupt_error("the agent's copy of ", job_.manifest->name,
+                         " is corrupt or unreadable; run `p2p rm ", job_.content.short_hex(),
+                         "` and fetch it again");
   }
 
  private:

@@ -2,7 +2,6 @@
 
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "agent/fetch_json.h"
 #include "base/json.h"
@@ -19,7 +18,7 @@ Result<engine::Request> saved_request(const std::string& line) {
   try {
     return request_of(parse_exact(line));
   } catch (const nlohmann::json::exception&) {
-    return Error{ErrorCode::kMalformed, "its saved request is corrupt"};
+    return malformed_error("its saved request is corrupt");
   }
 }
 
@@ -43,9 +42,8 @@ Status DetachedUrls::add(const engine::Request& request, OnAccepted done) {
   std::size_t bytes = line.size() + 1;
   for (const auto& [other, fetch] : fetches_) bytes += other == line ? 0 : other.size() + 1;
   if (bytes > kMaxDetachedUrlBytes)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("the detached fetches of URLs exceed ", kMaxDetachedUrlBytes,
-                              " bytes of requests; wait for some, or leave out --detach")};
+    return limit_error("the detached fetches of URLs exceed ", kMaxDetachedUrlBytes,
+                       " bytes of requests; wait for some, or leave out --detach");
   fetches_[line].waiting.push_back(std::move(done));
   open(line);
   return {};

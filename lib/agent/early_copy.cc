@@ -22,7 +22,7 @@ constexpr unsigned kOnlyCopyThreads = 6;
 constexpr std::uint64_t kSpaceCheckBytes = std::uint64_t{64} * 1024 * 1024;
 
 Error invalid_target_call() {
-  return {ErrorCode::kMalformed, "invalid request from the agent for the target"};
+  return malformed_error("invalid request from the agent for the target");
 }
 
 // The copy must not take the space that this download, or another, needs in the store.

@@ -20,7 +20,7 @@ Result<engine::Source> source_of(const FetchRequest& fetch) {
   }
   const auto sha256 = parse_sha256(fetch.sha256);
   if (!fetch.sha256.empty() && !sha256)
-    return Error{ErrorCode::kUsage, "invalid SHA-256: expected 64 hexadecimal digits"};
+    return usage_error("invalid SHA-256: expected 64 hexadecimal digits");
   const auto caller = std::make_shared<origin::Caller>(fetch.caller.value_or(origin::Caller()));
   caller->default_login = fetch.default_login;
   if (fetch.aws) {
@@ -68,14 +68,13 @@ Result<engine::Request> FetchRequest::checked() const {
   P2P_ASSIGN(request.source, source_of(*this));
   const auto* const known = std::ranges::find(kDemands, demand.empty() ? "now" : demand);
   if (known == kDemands.end())
-    return Error{ErrorCode::kUsage, "the agent does not support the requested fetch mode",
-                 Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported, "the agent does not support the requested fetch mode");
   request.demand = static_cast<engine::Demand>(known - kDemands.begin());
   if (request.local_copy && !request.local_copy->path.is_absolute())
-    return Error{ErrorCode::kUsage, "the path of a local copy must be absolute"};
+    return usage_error("the path of a local copy must be absolute");
   for (const Layout& layout : older.value_or(std::vector<Layout>()))
     if (!is_valid_chunk_size(layout.chunk_bytes) || layout.total_bytes > kMaxContentBytes)
-      return Error{ErrorCode::kLimit, "an older version has an invalid size or chunk size"};
+      return limit_error("an older version has an invalid size or chunk size");
   return request;
 }
 

@@ -140,9 +140,8 @@ class FetchSession : public Session {
     if (!target_->is_only_copy() || handle_) return;
     is_connected
         ? open()
-        : tell_(Error{ErrorCode::kIo,
-                      "the agent cannot share memory with this command, as --copy none needs",
-                      Cause::kOutOfResources});
+        : tell_(io_error(Cause::kOutOfResources,
+                         "the agent cannot share memory with this command, as --copy none needs"));
   }
 
  private:

@@ -65,12 +65,12 @@ Secret grant_secret(const ContentId& content, const GrantId& id, const Secret& c
 
 Result<Link> make_grant(const Link& link, const Keyring& keys, std::optional<std::int64_t> expiry) {
   if (keys.empty())
-    return Error{ErrorCode::kUsage,
-                 "grants need a cluster key; without one, a client fetches by the link itself"};
+    return usage_error(
+        "grants need a cluster key; without one, a client fetches by the link itself");
   if (link.secret && !is_grant(link, keys))
-    return Error{ErrorCode::kUsage,
-                 "this link has a secret, so it is an open link or a grant of a removed key; pass "
-                 "the link of a content that was seeded with the cluster key"};
+    return usage_error(
+        "this link has a secret, so it is an open link or a grant of a removed key; pass "
+        "the link of a content that was seeded with the cluster key");
   // The renewal of an individual grant after a key rotation must not lift its limits.
   if (link.secret && !expiry && !id_of_grant(*link.secret).is_shared())
     expiry = id_of_grant(*link.secret).expiry().value_or(kNoExpiry);
@@ -87,14 +87,14 @@ bool is_grant(const Link& link, const Keyring& keys) {
 }
 
 Error invalid_grant() {
-  return {ErrorCode::kRefused,
-          "the agent does not accept this link as a grant; create one with `p2p grant`, and again "
-          "after a key rotation"};
+  return refused_error(
+      "the agent does not accept this link as a grant; create one with `p2p grant`, and again "
+      "after a key rotation");
 }
 
 Error revoked_grant(const GrantId& id) {
-  return {ErrorCode::kRefused,
-          "grant " + id.hex() + " is revoked; create another with `p2p grant CONTENT --for TIME`"};
+  return refused_error("grant " + id.hex() +
+                       " is revoked; create another with `p2p grant CONTENT --for TIME`");
 }
 
 Result<Link> link_in(const nlohmann::json& request) {

@@ -27,8 +27,7 @@ Requests grant_port_requests() {
 }
 
 Error agent_is_starting() {
-  return {ErrorCode::kUnreachable,
-          "the agent is starting, and still reads the list of revoked grants"};
+  return unreachable_error("the agent is starting, and still reads the list of revoked grants");
 }
 
 // Runs the handshakes of the op "encrypt". When full it ends the oldest one, so that clients
@@ -87,8 +86,7 @@ Status on_revoke(engine::LocalEngine& engine, Revocations& revocations,
   const auto id = GrantId::parse(request.grant_id);
   if (const auto link = Link::parse(request.link);
       !id || keys.empty() || (link && !is_grant(*link, keys)))
-    return Error{ErrorCode::kUsage,
-                 "this is not a grant of the cluster keys in use, so nothing was revoked"};
+    return usage_error("this is not a grant of the cluster keys in use, so nothing was revoked");
   net::log_info("revoking grant " + id->hex());
   revocations.revoke(*id, [tell](const Status& done) {
     done ? tell(nlohmann::json::object()) : tell(done.error());
@@ -99,7 +97,7 @@ Status on_revoke(engine::LocalEngine& engine, Revocations& revocations,
 Status on_revocations(engine::LocalEngine& engine, Revocations& revocations,
                       const RevocationsRequest& request, const Tell& tell) {
   if (engine.network().config().cluster_keys.empty())
-    return Error{ErrorCode::kUsage, "grants need a cluster key, and the agent has none"};
+    return usage_error("grants need a cluster key, and the agent has none");
   const auto respond = [tell, &revocations](const Status& read) {
     if (!read) return tell(read.error());
     nlohmann::json ids = nlohmann::json::array();
@@ -123,25 +121,24 @@ Service own_revocation_service(engine::LocalEngine& engine) {
 
 Status check_grant(const GrantId& id, const GrantPolicy& policy) {
   if (policy.refuses_legacy && id.is_shared())
-    return Error{ErrorCode::kRefused,
-                 "this agent runs with --no-legacy-grants; create a grant with `p2p grant --for`"};
+    return refused_error(
+        "this agent runs with --no-legacy-grants; create a grant with `p2p grant --for`");
   return policy.revocations.check(id);
 }
 
 Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, const Endpoint& where,
                                                  GrantPolicy policy) {
   if (engine.network().config().cluster_keys.empty())
-    return Error{ErrorCode::kUsage, "--grants needs --cluster-key, from which grants are derived"};
+    return usage_error("--grants needs --cluster-key, from which grants are derived");
   auto control = std::make_unique<Control>(engine.loop());
   const nlohmann::json status = {{"instance", random_seed()},
                                  {"understands", grant_port_requests()}};
-  control->serve("status",
-                 [&engine, status, policy](const nlohmann::json&, const Tell& tell) -> Started {
-                   if (!policy.revocations.is_current()) return agent_is_starting();
-                   engine.stopping() ? tell(Error{ErrorCode::kUnreachable, "the agent is stopping"})
-                                     : tell(status);
-                   return nullptr;
-                 });
+  control->serve(
+      "status", [&engine, status, policy](const nlohmann::json&, const Tell& tell) -> Started {
+        if (!policy.revocations.is_current()) return agent_is_starting();
+        engine.stopping() ? tell(unreachable_error("the agent is stopping")) : tell(status);
+        return nullptr;
+      });
   control->serve_channel("encrypt",
                          std::bind_front(&GrantHandshakes::start,
                                          std::make_shared<GrantHandshakes>(engine, *control)));
@@ -157,8 +154,7 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, co
         const GrantId id = id_of_grant(*link.secret);
         Status allowed = check_grant(id, policy);
         if (allowed && !id.is_shared() && !request.contains("encrypted"))
-          allowed = Error{ErrorCode::kRefused,
-                          "grant " + id.hex() + " needs encryption; upgrade this client"};
+          allowed = refused_error("grant " + id.hex() + " needs encryption; upgrade this client");
         if (!allowed) {
           net::log_info("refused " + request.value("client", "") + ": " + allowed.error().message);
           return allowed.error();

@@ -8,7 +8,6 @@
 #include <thread>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "net/lifetime.h"
 #include "node/member_state.h"
@@ -104,8 +103,7 @@ class QuerySession : public Session {
   ~QuerySession() override { --*sessions_; }
 
   Status on_message(const nlohmann::json& /*message*/) override {
-    if (!result_.contains("rows"))
-      return Error{ErrorCode::kUsage, "the query has no page to acknowledge"};
+    if (!result_.contains("rows")) return usage_error("the query has no page to acknowledge");
     send_page();
     return {};
   }
@@ -117,8 +115,7 @@ class QuerySession : public Session {
       return query(loop, stop);
     } catch (const std::exception& problem) {
       // A lack of threads or memory must not end the agent.
-      return Error{ErrorCode::kIo,
-                   absl::StrCat("the agent cannot run the query: ", problem.what())};
+      return io_error("the agent cannot run the query: ", problem.what());
     }
   }
 
@@ -146,14 +143,13 @@ Result<QueryResult> answer_query(net::SteppedLoop& loop, const QueryRequest& req
                                  const Keyring& keys) {
   if (std::max({request.join.size(), request.known.size(), request.trackers.size(),
                 request.host_trackers.size(), request.members.size()}) > kMaxQueryAddresses)
-    return Error{ErrorCode::kMalformed, absl::StrCat("a list of the query has more than ",
-                                                     kMaxQueryAddresses, " addresses")};
+    return malformed_error("a list of the query has more than ", kMaxQueryAddresses, " addresses");
   // With the same bounds as --patience.
   P2P_ASSIGN(const double seconds, parse_seconds(std::to_string(request.timeout)));
   const node::QueryConfig config{keys, request.join, request.known, from_seconds(seconds)};
   if (request.op == "lookup") return query_peers(loop, config, request);
   if (config.join.empty() && config.known.empty())
-    return Error{ErrorCode::kMalformed, "the query has no member address"};
+    return malformed_error("the query has no member address");
   return request.op == "members" ? query_members(loop, config, request)
                                  : query_reachability(loop, config);
 }
@@ -219,21 +215,16 @@ QueryThreads query_threads(net::Loop& loop) {
   return [&loop, sessions = std::make_shared<std::size_t>(0)](std::size_t page_rows, Query query,
                                                               const Tell& tell) -> Started {
     if (*sessions >= kMaxQueries)
-      return Error{
-          ErrorCode::kUnreachable,
-          absl::StrCat("the agent is already running ", kMaxQueries, " queries; try again later"),
-          Cause::kServerBusy};
+      return unreachable_error(Cause::kServerBusy, "the agent is already running ", kMaxQueries,
+                               " queries; try again later");
     if (!has_descriptors_for(*sessions + 1))
-      return Error{
-          ErrorCode::kUnreachable,
-          "the agent has too few file descriptors left for a query; raise its open file limit",
-          Cause::kOutOfResources};
+      return unreachable_error(
+          Cause::kOutOfResources,
+          "the agent has too few file descriptors left for a query; raise its open file limit");
     try {
       return std::make_unique<QuerySession>(loop, page_rows, std::move(query), tell, sessions);
     } catch (const std::system_error& problem) {
-      return Error{ErrorCode::kIo,
-                   absl::StrCat("the agent cannot start a thread: ", problem.what()),
-                   Cause::kOutOfResources};
+      return io_error(Cause::kOutOfResources, "the agent cannot start a thread: ", problem.what());
     }
   };
 }

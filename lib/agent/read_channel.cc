@@ -53,7 +53,7 @@ class JoinedOlder : public ByteSource {
       const Status got = reader->read(chunk, within, block);
       return got ? done(ByteView(block)) : done(got.error());
     }
-    done(Error{ErrorCode::kUsage, "read past the end of the older versions"});
+    done(usage_error("read past the end of the older versions"));
   }
 
   void cancel(Read) override {}
@@ -71,8 +71,7 @@ class RemoteOlder : public ChunkReader {
     if (out.empty()) return {};
     Status got = read_blocking(*joined_, first_ + layout_.offset_of(chunk) + offset, out);
     if (got || got.error().code != ErrorCode::kInterrupted) return got;
-    return Error{ErrorCode::kIo, "cannot read the older version: " + got.error().message,
-                 got.error().cause};
+    return io_error(got.error().cause, "cannot read the older version: " + got.error().message);
   }
 
  private:
@@ -226,7 +225,7 @@ struct ReadClient::State {
       if (header[8] != kOk)
         read.done(Error{error_code_of(header[8]), std::string(text_of(body))});
       else if (read.bytes != bytes)
-        read.done(Error{ErrorCode::kMalformed, "a read response has the wrong length"});
+        read.done(malformed_error("a read response has the wrong length"));
       else
         read.done(ByteView(body));
     }
@@ -253,9 +252,8 @@ void ReadClient::read(Read read, std::uint64_t offset, std::size_t bytes, Done d
   const bool has_ended = state_->has_ended;
   if (has_ended || bytes > kMaxReadBytes || state_->pending.size() == kMaxPendingReads) {
     lock.unlock();
-    return done(
-        has_ended ? channel_ended()
-                  : Error{ErrorCode::kLimit, "too many concurrent reads, or a read is too large"});
+    return done(has_ended ? channel_ended()
+                          : limit_error("too many concurrent reads, or a read is too large"));
   }
   state_->pending.emplace(read, State::Pending{bytes, std::move(done)});
   lock.unlock();

@@ -1,6 +1,5 @@
 #include "agent/requests.h"
 
-#include "absl/strings/str_cat.h"
 #include "agent/fetch_json.h"
 #include "base/json.h"
 #include "crypto/digest.h"
@@ -67,11 +66,9 @@ const std::string& own_requests_tag() {
 Status check_understood(const nlohmann::json& request, const Requests& known) {
   const std::string unknown = first_unknown(request, known);
   if (unknown.empty()) return {};
-  return Error{
-      ErrorCode::kUsage,
-      absl::StrCat("the agent on this host runs an older version of p2p that does not support '",
-                   unknown, "'; restart it with this version"),
-      Cause::kUnsupported};
+  return usage_error(Cause::kUnsupported,
+                     "the agent on this host runs an older version of p2p that does not support '",
+                     unknown, "'; restart it with this version");
 }
 
 }  // namespace p2p::agent

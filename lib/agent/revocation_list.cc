@@ -57,7 +57,7 @@ Status decode_revoked(std::string_view text, RevokedIds& lists) {
     is_intact &= swarm && id;
   }
   if (is_intact) return {};
-  return Error{ErrorCode::kMalformed, "revoked grants may be missing from it"};
+  return malformed_error("revoked grants may be missing from it");
 }
 
 RevocationList::RevocationList(const Secret& cluster_key, unsigned number)

@@ -171,14 +171,14 @@ Error Revocations::owners_error() const {
 // Clients of the grant port see these messages, so they name no path.
 Status Revocations::check_stored() const {
   if (file_ && !file_->readable())
-    return Error{ErrorCode::kUnreachable,
-                 "the agent refuses grants while it cannot read its list of revoked grants; see "
-                 "its log",
-                 file_->problem().cause};
+    return unreachable_error(
+        file_->problem().cause,
+        "the agent refuses grants while it cannot read its list of revoked grants; see "
+        "its log");
   if (is_incomplete_)
-    return Error{ErrorCode::kUnreachable,
-                 "the agent refuses grants until its corrupt list of revoked grants is restored; "
-                 "see its log"};
+    return unreachable_error(
+        "the agent refuses grants until its corrupt list of revoked grants is restored; "
+        "see its log");
   return {};
 }
 
@@ -191,9 +191,7 @@ Status Revocations::check_not_revoked(const GrantId& id) const {
 
 Status Revocations::check(const GrantId& id) const {
   if (id.has_expired(engine::wall_clock_seconds()))
-    return Error{
-        ErrorCode::kRefused,
-        absl::StrCat("grant ", id.hex(), " has expired; create another with `p2p grant --for`")};
+    return refused_error("grant ", id.hex(), " has expired; create another with `p2p grant --for`");
   return check_not_revoked(id);
 }
 
@@ -216,10 +214,9 @@ void Revocations::check_renewal(const GrantId& id, engine::OnDone done) {
     for (const Followed& each : followed_)
       if (each.number == RevocationList::number_for(id) &&
           each.list.may_have_dropped(id, engine::wall_clock_seconds()))
-        return done(Error{ErrorCode::kRefused,
-                          absl::StrCat("grant ", id.hex(),
-                                       " expired too long ago to tell whether it was revoked; pass "
-                                       "its content's link or name instead")});
+        return done(refused_error("grant ", id.hex(),
+                                  " expired too long ago to tell whether it was revoked; pass "
+                                  "its content's link or name instead"));
     done({});
   });
 }
@@ -251,9 +248,9 @@ bool Revocations::advance_revocation(Pending& pending) {
   for (Followed& each : followed_) {
     if (each.number != RevocationList::number_for(pending.id.value())) continue;
     if (is_new && !each.list.has_space_for(*pending.id, engine::wall_clock_seconds())) {
-      pending.done(Error{ErrorCode::kLimit,
-                         "too many grants are revoked and have not expired; rotate the cluster "
-                         "key, which ends all grants"});
+      pending.done(
+          limit_error("too many grants are revoked and have not expired; rotate the cluster "
+                      "key, which ends all grants"));
       return true;
     }
     if (is_new && !each.list.ids().contains(*pending.id)) {
@@ -266,11 +263,11 @@ bool Revocations::advance_revocation(Pending& pending) {
   if (!is_shared && net::Loop::now() < pending.deadline) return false;
   Status outcome;
   if (!is_shared)
-    outcome = file_ ? Error{ErrorCode::kUnreachable,
-                            "the grant is revoked on this host, but no tracker or member has "
-                            "confirmed that; the agent keeps trying",
-                            Cause::kTimeout}
-                    : owners_error().prefixed("the grant is not revoked: ");
+    outcome =
+        file_ ? unreachable_error(Cause::kTimeout,
+                                  "the grant is revoked on this host, but no tracker or member has "
+                                  "confirmed that; the agent keeps trying")
+              : owners_error().prefixed("the grant is not revoked: ");
   save([outcome, done = pending.done](const Status& saved) {
     done(saved ? outcome : saved.error().prefixed("the agent cannot save the revocation: "));
   });

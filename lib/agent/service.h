@@ -18,7 +18,7 @@ class Session {
   virtual ~Session() = default;
   // A further line from the client. An error, or a JSON exception, ends the response.
   virtual Status on_message(const nlohmann::json& /*message*/) {
-    return Error{ErrorCode::kUsage, "only one request per connection is allowed"};
+    return usage_error("only one request per connection is allowed");
   }
 };
 

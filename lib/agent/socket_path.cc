@@ -81,16 +81,12 @@ std::optional<std::filesystem::path> find_socket() {
 
 Error no_agent_error() {
   if (access(kSystemSocket, W_OK) != 0 && errno == EACCES)
-    return {ErrorCode::kUnreachable,
-            absl::StrCat("no agent found that this user can access; for ", kSystemSocket,
-                         ", run `sudo usermod -aG p2p $USER` and log in again"),
-            Cause::kNoAgent};
-  return Error{
-      ErrorCode::kUnreachable,
-      absl::StrCat("no agent found that this user can access; start `", service_command("agent"),
-                   "`, or pass its socket with --agent (tried ", kSystemSocket,
-                   user_socket().empty() ? "" : " and " + user_socket().string(), ")"),
-      Cause::kNoAgent};
+    return unreachable_error(Cause::kNoAgent, "no agent found that this user can access; for ",
+                             kSystemSocket, ", run `sudo usermod -aG p2p $USER` and log in again");
+  return unreachable_error(Cause::kNoAgent, "no agent found that this user can access; start `",
+                           service_command("agent"), "`, or pass its socket with --agent (tried ",
+                           kSystemSocket,
+                           user_socket().empty() ? "" : " and " + user_socket().string(), ")");
 }
 
 }  // namespace p2p::agent

@@ -183,9 +183,8 @@ class VerifySession : public Session {
     ids_.pop_back();
     const auto entry = engine_.report(id);
     if (!entry || !(entry->record.is_complete() || entry->is_repairing))
-      return tell_(Error{ErrorCode::kUsage,
-                         "the agent has no complete copy of " + id.short_hex() + "; fetch it first",
-                         Cause::kNotFound});
+      return tell_(usage_error(Cause::kNotFound, "the agent has no complete copy of " +
+                                                     id.short_hex() + "; fetch it first"));
     done_.name = entry->record.name;
     done_.bytes += entry->record.bytes;
     const auto is_damaged = [this, id, before = entry->repairs - entry->is_repairing] {
@@ -200,10 +199,10 @@ class VerifySession : public Session {
       verify_next();
     };
     events.on_failed = [this, is_damaged](const Error& why) {
-      tell_(is_damaged() && why.code != ErrorCode::kInterrupted
-                ? Error{ErrorCode::kCorrupt,
-                        done_.name + " is corrupt, and could not be repaired: " + why.message}
-                : why);
+      tell_(
+          is_damaged() && why.code != ErrorCode::kInterrupted
+              ? corrupt_error(done_.name + " is corrupt, and could not be repaired: " + why.message)
+              : why);
     };
     handle_ = engine_.open(std::move(request), std::move(events));
   }
@@ -264,10 +263,9 @@ class SeedSession : public Session {
 
 Started on_seed(LocalEngine& engine, const SeedPathsRequest& request, const Tell& tell) {
   if (!std::ranges::all_of(request.seed.paths, [](const auto& path) { return path.is_absolute(); }))
-    return Error{ErrorCode::kUsage, "the path to seed must be absolute"};
+    return usage_error("the path to seed must be absolute");
   if (request.seed.chunk_bytes && !is_valid_chunk_size(*request.seed.chunk_bytes))
-    return Error{ErrorCode::kUsage,
-                 "invalid chunk size: it must be a power of two from 64KiB to 4MiB"};
+    return usage_error("invalid chunk size: it must be a power of two from 64KiB to 4MiB");
   return std::make_unique<SeedSession>(engine, request, tell);
 }
 

@@ -66,12 +66,10 @@ class TargetWriter final : public engine::ProxyHandle {
     P2P_TRY(check_request(request_));
     P2P_TRY(check_target(*request_.target, nullptr));
     if (is_only_copy() && request_.pin)
-      return Error{ErrorCode::kUsage,
-                   "--pin keeps a copy in the store, and cannot be used with --copy none"};
+      return usage_error("--pin keeps a copy in the store, and cannot be used with --copy none");
     if (is_only_copy() && !request_.part.empty() && !request_.is_content_selected())
-      return Error{
-          ErrorCode::kUsage,
-          "--copy none needs all files of a link; leave out --only and --except, or --copy"};
+      return usage_error(
+          "--copy none needs all files of a link; leave out --only and --except, or --copy");
     const auto* const link = std::get_if<Link>(&request_.source);
     if (request_.compare) check_after_comparison();
     if (link == nullptr || is_only_copy()) return fetch();

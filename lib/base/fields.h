@@ -327,7 +327,7 @@ Bytes encode_message(const auto& message, std::uint64_t first, auto each, Bytes 
 template <typename Message>
 Result<Message> decode_message(ByteView bytes, std::size_t most_bytes, std::string_view what,
                                std::uint64_t first, auto each) {
-  if (bytes.size() > most_bytes) return Error{ErrorCode::kLimit, std::string(what) + ": too long"};
+  if (bytes.size() > most_bytes) return limit_error(std::string(what) + ": too long");
   Message message;
   P2P_TRY(FieldReader::decode(
       bytes, what, [&](FieldReader& fields) { message_field(fields, message, first, each); }));

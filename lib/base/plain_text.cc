@@ -31,7 +31,7 @@ Result<std::string> from_utf16(std::string_view bytes, std::size_t low) {
       at += 2;
     }
     if (point == 0 || is_between(point, 0xd800, 0xdfff))
-      return Error{ErrorCode::kMalformed, "invalid UTF-16; save it as UTF-8"};
+      return malformed_error("invalid UTF-16; save it as UTF-8");
     if (at != 0 || point != kMark) append_utf8(point, text);
   }
   // Half a unit is left where a reader was not given all of it: an end of line at most.

@@ -8,6 +8,7 @@
 #include <utility>
 #include <variant>
 
+#include "absl/strings/str_cat.h"
 #include "base/check.h"
 
 namespace p2p {
@@ -61,9 +62,25 @@ struct [[nodiscard]] Error {
   Cause cause = Cause::kUnknown;
 
   // The same failure with another message, or with `context` before its message.
-  Error reworded(std::string text) const { return {code, std::move(text), cause}; }
-  Error prefixed(const std::string& context) const { return reworded(context + message); }
+  Error reworded(const auto&... parts) const { return {code, absl::StrCat(parts...), cause}; }
+  Error prefixed(const std::string& context) const { return reworded(context, message); }
 };
+
+// The parts of the message are joined as by absl::StrCat(). A Cause may precede them.
+Error make_error(ErrorCode code, Cause cause, const auto&... parts) {
+  return {code, absl::StrCat(parts...), cause};
+}
+Error make_error(ErrorCode code, const auto&... parts) { return {code, absl::StrCat(parts...)}; }
+Error usage_error(const auto&... parts) { return make_error(ErrorCode::kUsage, parts...); }
+Error malformed_error(const auto&... parts) { return make_error(ErrorCode::kMalformed, parts...); }
+Error limit_error(const auto&... parts) { return make_error(ErrorCode::kLimit, parts...); }
+Error unreachable_error(const auto&... parts) {
+  return make_error(ErrorCode::kUnreachable, parts...);
+}
+Error refused_error(const auto&... parts) { return make_error(ErrorCode::kRefused, parts...); }
+Error exists_error(const auto&... parts) { return make_error(ErrorCode::kExists, parts...); }
+Error corrupt_error(const auto&... parts) { return make_error(ErrorCode::kCorrupt, parts...); }
+Error io_error(const auto&... parts) { return make_error(ErrorCode::kIo, parts...); }
 
 template <typename T>
 class [[nodiscard]] Result {

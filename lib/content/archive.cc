@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "content/manifest.h"
 #include "content/path_rules.h"
 
@@ -17,12 +16,11 @@ constexpr std::uint32_t kMaxNanoseconds = 999'999'999;
 constexpr std::uint32_t kMaxOwnerId = UINT32_MAX - 1;
 
 Error bad_metadata(std::string_view path, const char* problem) {
-  return {ErrorCode::kMalformed,
-          absl::StrCat("manifest: the metadata of '", std::string(path), "' ", problem)};
+  return malformed_error("manifest: the metadata of '", std::string(path), "' ", problem);
 }
 
 Error too_many(const char* what, std::size_t limit) {
-  return {ErrorCode::kLimit, absl::StrCat("manifest: more than ", limit, " ", what)};
+  return limit_error("manifest: more than ", limit, " ", what);
 }
 
 Status check_metadata(const Metadata& metadata, std::string_view path, std::size_t& xattrs) {
@@ -219,7 +217,7 @@ Status validate_archive(const Manifest& manifest) {
   if (archive.entries.size() != manifest.entries.size() ||
       archive.first_names.size() != manifest.entries.size() ||
       archive.folders.size() != folders.size())
-    return Error{ErrorCode::kMalformed, "manifest: the metadata does not match the entries"};
+    return malformed_error("manifest: the metadata does not match the entries");
   std::size_t xattrs = 0;
   for (std::size_t i = 0; i < folders.size(); ++i)
     P2P_TRY(check_metadata(archive.folders[i], folders[i], xattrs));
@@ -253,7 +251,7 @@ Result<Archive> decode_archive(ByteView bytes, const Manifest& manifest) {
     archive.entries.push_back(reader.metadata());
   }
   if (reader.has_failed() || !reader.is_at_end())
-    return Error{ErrorCode::kMalformed, "manifest: the metadata is malformed"};
+    return malformed_error("manifest: the metadata is malformed");
   return archive;
 }
 

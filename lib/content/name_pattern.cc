@@ -90,7 +90,7 @@ std::string printf_word(const std::string& pattern) {
 
 Result<NamePattern> NamePattern::parse(std::string_view text) {
   const auto refuse = [text](const char* why) {
-    return Error{ErrorCode::kUsage, absl::StrCat("the pattern '", std::string(text), "' ", why)};
+    return usage_error("the pattern '", std::string(text), "' ", why);
   };
   NamePattern pattern;
   std::string_view rest = text;
@@ -161,8 +161,7 @@ bool NamePatterns::match(std::string_view path, bool is_folder) {
 
 Result<std::vector<std::string>> parse_ignore_file(std::string_view bytes) {
   if (bytes.size() > kMaxIgnoreFileBytes)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("it is larger than ", kMaxIgnoreFileBytes, " bytes")};
+    return limit_error("it is larger than ", kMaxIgnoreFileBytes, " bytes");
   P2P_ASSIGN(const std::string text, plain_text(bytes));
   std::vector<std::string> patterns;
   for (std::string_view rest = text; !rest.empty();) {
@@ -178,10 +177,9 @@ Result<NamePatterns> parse_excludes(const std::vector<std::string>& patterns) {
   std::size_t bytes = 0;
   for (const std::string& pattern : patterns) bytes += pattern.size();
   if (patterns.size() > kMaxExcludes || bytes > kMaxExcludeBytes)
-    return Error{
-        ErrorCode::kLimit,
-        absl::StrCat(patterns.size(), " exclude patterns of ", bytes, " bytes exceed the limit of ",
-                     kMaxExcludes, " patterns or ", kMaxExcludeBytes, " bytes; use wildcards")};
+    return limit_error(patterns.size(), " exclude patterns of ", bytes,
+                       " bytes exceed the limit of ", kMaxExcludes, " patterns or ",
+                       kMaxExcludeBytes, " bytes; use wildcards");
   return NamePatterns::parse(patterns);
 }
 

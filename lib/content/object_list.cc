@@ -60,7 +60,7 @@ Result<ObjectList> decode_object_list(ByteView bytes) {
   }));
   P2P_ASSIGN(Manifest manifest, decode_manifest(encoded));
   if (ids->size() != manifest.entries.size())
-    return Error{ErrorCode::kMalformed, "object list: the ids do not match the entries"};
+    return malformed_error("object list: the ids do not match the entries");
   list.manifest = std::make_shared<const Manifest>(std::move(manifest));
   return list;
 }

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <functional>
 
-#include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 
 namespace p2p {
@@ -89,15 +88,12 @@ Result<Part> choose_part(const Manifest& manifest, const PartPatterns& patterns)
     if (filter.selects(path, entry.kind == Entry::Kind::kEmptyFolder)) part.choose(manifest, i);
   }
   if (part.entries > 0 || manifest.entries.empty()) return part;
-  return Error{
-      ErrorCode::kUsage,
-      absl::StrCat(
-          "nothing in ", manifest.name, " matches ",
-          patterns.only.empty() ? "the selection after --except"
-                                : "'" + absl::StrJoin(patterns.only, "', '") + "'",
-          patterns.only.empty() || patterns.except.empty() ? "" : " after applying --except",
-          "; `p2p inspect LINK --files` lists its files"),
-      Cause::kNotFound};
+  return usage_error(
+      Cause::kNotFound, "nothing in ", manifest.name, " matches ",
+      patterns.only.empty() ? "the selection after --except"
+                            : "'" + absl::StrJoin(patterns.only, "', '") + "'",
+      patterns.only.empty() || patterns.except.empty() ? "" : " after applying --except",
+      "; `p2p inspect LINK --files` lists its files");
 }
 
 Bitfield chunks_of_others(const Manifest& manifest, const Part& part) {

@@ -115,7 +115,7 @@ Result<Link> parse_pasted_link(std::string_view text) {
   const std::size_t begin = find_scheme(link, 0);
   if (begin == link.npos) return as_it_is;
   if (find_scheme(link, begin + 1) != link.npos)
-    return Error{ErrorCode::kMalformed, "found more than one p2p link; pass only one"};
+    return malformed_error("found more than one p2p link; pass only one");
   if (const std::size_t hash = link.find('#', begin); hash != link.npos) {
     // A secret has one length, so that what follows it cannot be taken for a part of it.
     const std::size_t end = hash + 1 + kSecretCharacters;

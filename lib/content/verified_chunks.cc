@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "absl/hash/hash.h"
-#include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
 
 namespace p2p {
@@ -121,8 +120,7 @@ Status VerifiedChunks::hash_chunk(ChunkIndex chunk, std::uint32_t offset,
   P2P_TRY(add_stored(offset + already_read.size(), config_.layout.length_of(chunk)));
   if (hasher.finish() != config_.hash_of(chunk)) {
     if (config_.on_mismatch) config_.on_mismatch(chunk);
-    return Error{ErrorCode::kCorrupt,
-                 absl::StrCat("stored chunk ", chunk, " does not match its hash")};
+    return corrupt_error("stored chunk ", chunk, " does not match its hash");
   }
   sums.remember();
   return {};

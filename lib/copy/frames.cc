@@ -22,9 +22,9 @@ Result<std::optional<Frame>> FrameReader::next() {
   if (const ByteView rest = bytes_of(unread_).subspan(start_); rest.size() >= kHeadBytes) {
     const std::size_t length = get_u32(rest.data() + kLengthAt);
     if (rest[0] > static_cast<std::uint8_t>(Frame::Type::kClose) || length > kMaxFramePayloadBytes)
-      return Error{ErrorCode::kMalformed,
-                   "the remote shell has changed or added to p2p's output; it must pass stdin and "
-                   "stdout on as they are, without a terminal"};
+      return malformed_error(
+          "the remote shell has changed or added to p2p's output; it must pass stdin and "
+          "stdout on as they are, without a terminal");
     if (rest.size() >= kHeadBytes + length) {
       start_ += kHeadBytes + length;
       return std::optional(Frame{Frame::Type{rest[0]}, get_u64(rest.data() + kStreamAt),

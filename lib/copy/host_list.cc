@@ -17,14 +17,11 @@ namespace {
 constexpr std::size_t kMaxRangeDigits = 9;
 
 Error invalid_host(std::string_view pattern, const char* why) {
-  return {ErrorCode::kUsage,
-          absl::StrCat("invalid host '", std::string(pattern.substr(0, kMaxHostNameBytes)),
-                       "': ", why)};
+  return usage_error("invalid host '", std::string(pattern.substr(0, kMaxHostNameBytes)),
+                     "': ", why);
 }
 
-Error too_many_hosts() {
-  return {ErrorCode::kLimit, absl::StrCat("more than ", kMaxCopyHosts, " hosts")};
-}
+Error too_many_hosts() { return limit_error("more than ", kMaxCopyHosts, " hosts"); }
 
 std::size_t find_outside_brackets(std::string_view text, std::string_view wanted) {
   bool is_inside = false;
@@ -127,7 +124,7 @@ Status HostList::add(std::string_view list) {
 Status HostList::add_file(std::string_view text) {
   if (text.size() > kMaxHostFileBytes) return too_many_hosts();
   const auto plain = plain_text(text);
-  if (!plain) return Error{ErrorCode::kUsage, plain.error().message};
+  if (!plain) return usage_error(plain.error().message);
   std::size_t number = 0;
   for (const absl::string_view line : absl::StrSplit(*plain, '\n')) {
     ++number;

@@ -146,7 +146,7 @@ Status dispatch(const Frame& frame, const auto& handler) {
     ((op == Messages::kOp ? handler(json.get<Messages>()) : void()), ...);
     return {};
   } catch (const nlohmann::json::exception&) {
-    return Error{ErrorCode::kMalformed, "p2p on the other side sent an invalid message"};
+    return malformed_error("p2p on the other side sent an invalid message");
   }
 }
 

@@ -26,8 +26,8 @@ Result<std::vector<std::string>> without_inner_double_stars(const std::string& p
       all[i] += end - at > 1 && is_whole ? "**" : pattern.substr(at, 1);
     }
     if (all.size() > std::size_t{1} << kMaxInnerDoubleStars)
-      return Error{ErrorCode::kLimit, absl::StrCat("--exclude '", pattern, "' has more than ",
-                                                   kMaxInnerDoubleStars, " '**' within names")};
+      return limit_error("--exclude '", pattern, "' has more than ", kMaxInnerDoubleStars,
+                         " '**' within names");
     at = end;
   }
   return all;
@@ -73,9 +73,8 @@ std::string typed_name(const std::filesystem::path& source) {
 Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string> patterns) {
   for (std::string& pattern : patterns) {
     if (pattern.starts_with("+ "))
-      return Error{ErrorCode::kUsage, "the exclude '" + pattern +
-                                          "' is an include of rsync; write '!" + pattern.substr(2) +
-                                          "' after the pattern that it overrides"};
+      return usage_error("the exclude '" + pattern + "' is an include of rsync; write '!" +
+                         pattern.substr(2) + "' after the pattern that it overrides");
     if (pattern.starts_with("- ")) pattern.erase(0, 2);
     if (pattern.size() <= 4 || !pattern.ends_with("/***")) continue;
     pattern.resize(pattern.size() - 3);
@@ -136,7 +135,7 @@ Result<std::string> check_pattern_starts(const std::vector<std::string>& pattern
     for (const std::string& source : sources)
       if (const std::size_t at = (pattern + "/").find("/" + typed_name(source) + "/");
           at != std::string::npos)
-        return Error{ErrorCode::kUsage, text + "; write '" + pattern.substr(at) + "'"};
+        return usage_error(text + "; write '" + pattern.substr(at) + "'");
     if (warning.empty() &&
         !std::ranges::all_of(sources, [](const auto& each) { return each.ends_with('/'); }))
       warning = text + ", so it matches nothing in a source without a final slash";
@@ -163,7 +162,7 @@ Result<std::string> check_rsync_readings(const std::vector<std::string>& pattern
                        " as it would in rsync; for that, write '", reading, "'");
       if (!name.empty() && !has_namesake &&
           pattern.substr(pattern.starts_with('/') ? 1 : 0).starts_with(name + "/"))
-        return Error{ErrorCode::kUsage, text};
+        return usage_error(text);
       if (warning.empty()) warning = text;
     }
   }

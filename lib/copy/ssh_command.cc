@@ -6,7 +6,6 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
-#include "absl/strings/str_cat.h"
 #include "os/child_process.h"
 
 namespace p2p::copy {
@@ -25,9 +24,8 @@ bool ssh_accepts(const char* flag, const std::string& value) {
 }
 
 Error not_for_ssh(const char* flag, const char* what) {
-  return {ErrorCode::kUsage,
-          absl::StrCat(flag, " takes ", what, " as in scp, and its value is none; omit rsync's ",
-                       flag)};
+  return usage_error(flag, " takes ", what, " as in scp, and its value is none; omit rsync's ",
+                     flag);
 }
 
 }  // namespace
@@ -37,15 +35,13 @@ Status SshCommand::check(const std::vector<std::string>& typed) const {
     if (word == "--") break;
     const std::size_t at = word.find_first_not_of("arpvqTL", 1);
     if (word.starts_with('-') && at > 1 && at != word.npos && absl::StrContains("iPoJF", word[at]))
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat("-", word.substr(at, 1),
-                                " is for ssh, and takes a value as in scp; write it as a word of "
-                                "its own, or omit rsync's flag")};
+      return usage_error("-", word.substr(at, 1),
+                         " is for ssh, and takes a value as in scp; write it as a word of "
+                         "its own, or omit rsync's flag");
   }
   if (!rsh.empty() &&
       !(identities.empty() && options.empty() && port.empty() && jump.empty() && config.empty()))
-    return Error{ErrorCode::kUsage,
-                 "-i, -P, -o, -J and -F are for ssh; with --rsh, put them into its command"};
+    return usage_error("-i, -P, -o, -J and -F are for ssh; with --rsh, put them into its command");
   if (!std::ranges::all_of(identities, is_key_file))
     return not_for_ssh("-i", "the file of an ssh key");
   if (unsigned number = 0;

@@ -40,9 +40,7 @@ bool is_on_this_disk(const std::string& path, std::uint64_t inode) {
 Status check_overlap(const FetchJob& job, const fs::path& place, const std::string& login_home) {
   std::error_code ignored;
   const fs::path target = fs::weakly_canonical(fs::absolute(place, ignored), ignored);
-  const auto refuse = [&](const char* why) {
-    return Error{ErrorCode::kUsage, place.string() + why};
-  };
+  const auto refuse = [&](const char* why) { return usage_error(place.string() + why); };
   const bool deletes = job.source.is_folder && (job.overwrite || job.placement.deletes);
   if (target.empty()) return {};
   for (const std::string& home : {login_home, own_home()})
@@ -71,10 +69,8 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
   const fs::path inner = path / job.source.name;
   const auto at_path = count_at(path), at_inner = count_at(inner);
   const auto refuse = [&](const fs::path& written, const fs::path& copy, const char* advice) {
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat("this would write ", written.string(), ", but the copy of ", job.source.name,
-                     " seems to be ", copy.string(), "; nothing was changed. ", advice)};
+    return usage_error("this would write ", written.string(), ", but the copy of ", job.source.name,
+                       " seems to be ", copy.string(), "; nothing was changed. ", advice);
   };
   if (job.is_copy_itself) {
     if ((job.overwrite || job.placement.deletes) && at_inner > 2 * at_path)
@@ -102,8 +98,8 @@ Result<std::string> check_closing(const FetchJob& job, const fs::path& place, bo
   const std::string text = absl::StrFormat("%s to other users, since %s has the mode %o",
                                            place.string(), job.source.name, job.source.mode);
   if (!is_under_sudo && (found.st_mode & S_ISVTX) == 0) return "closing " + text;
-  return Error{ErrorCode::kUsage,
-               "this would close " + text + "; nothing was changed. Run chmod on one of them"};
+  return usage_error("this would close " + text +
+                     "; nothing was changed. Run chmod on one of them");
 }
 
 }  // namespace
@@ -150,7 +146,7 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home)
     fs::create_directories(place.parent_path(), failure);
   if (failure) return system_error("create", path, failure.value());
   if (!job.source.is_folder && fs::is_directory(place, ignored))
-    return Error{ErrorCode::kExists, place.string() + " is a folder, which no file can replace"};
+    return exists_error(place.string() + " is a folder, which no file can replace");
   const fs::file_status found = fs::symlink_status(place, failure);
   if (!fs::status_known(found)) return system_error("stat", place, failure.value());
 
@@ -221,13 +217,13 @@ Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
   const std::string place = plan.target();
   if (const auto lock = lock_file(plan.target() / update_partial() / "lock");
       !lock && lock.error().code == ErrorCode::kExists)
-    return {ErrorCode::kExists, place + " is being written by another process", Cause::kInUse};
-  return {ErrorCode::kExists,
-          place +
-              (has_wrong_modes(plan) ? " already exists, with other modes or owners; "
-                                     : " already exists, and differs; ") +
-              (choice.is_symlink ? "it is a symlink, so name its target with -T to update that"
-                                 : "pass --update to replace the files that differ")};
+    return exists_error(Cause::kInUse, place + " is being written by another process");
+  return exists_error(place +
+                      (has_wrong_modes(plan) ? " already exists, with other modes or owners; "
+                                             : " already exists, and differs; ") +
+                      (choice.is_symlink
+                           ? "it is a symlink, so name its target with -T to update that"
+                           : "pass --update to replace the files that differ"));
 }
 
 }  // namespace p2p::copy

@@ -307,8 +307,7 @@ class DoctorService {
     else if (check == "about")
       tell(json(info_));
     else
-      return Error{ErrorCode::kUsage, "the agent has no check '" + check + "'",
-                   Cause::kUnsupported};
+      return usage_error(Cause::kUnsupported, "the agent has no check '" + check + "'");
     return nullptr;
   }
 

@@ -241,7 +241,7 @@ class NoStore : public ChunkReader, public ChunkWriter {
   Status write_chunk(ChunkIndex, ByteView) override { return refusal(); }
 
  private:
-  static Error refusal() { return {ErrorCode::kIo, "the probe stores no data"}; }
+  static Error refusal() { return io_error("the probe stores no data"); }
 };
 
 // Tests whether peers can send a content's data. A seeder whose files are gone still announces the

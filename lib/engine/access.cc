@@ -48,9 +48,9 @@ bool follow_keys(EntryRecord& record, const Network& network) {
 
 Status check_link(const Link& link, const Network& network) {
   if (link.secret || !network.config().cluster_keys.empty()) return {};
-  return Error{ErrorCode::kMalformed,
-               "the link has no secret after '#'; copy the whole link, or start the agent with the "
-               "--cluster-key that it was seeded with"};
+  return malformed_error(
+      "the link has no secret after '#'; copy the whole link, or start the agent with the "
+      "--cluster-key that it was seeded with");
 }
 
 void set_access(EntryRecord& record, const Link& link, const Network& network) {

@@ -114,9 +114,9 @@ Status Contents::reread(const ContentId& id) {
   }
   std::optional<Left> left = context_.cache->catalog()->load_one(id);
   if (left && left->is_unreadable)
-    return left->problem->reworded(absl::StrCat(
-        left->problem->message, ". Make it readable, or delete the content with `p2p rm ",
-        id.hex().substr(0, kShownIdDigits), "`"));
+    return left->problem->reworded(left->problem->message,
+                                   ". Make it readable, or delete the content with `p2p rm ",
+                                   id.hex().substr(0, kShownIdDigits), "`");
   transfers_.erase(id);
   if (left) restore(*std::move(left));
   return {};
@@ -223,24 +223,21 @@ Result<ContentId> Contents::find(const std::string& given) const {
   }
   if (found.size() == 1) return found.front()->content;
   if (found.empty())
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat("the agent has no content with the name or id prefix '", text, "'",
-                     text.size() < kMinIdDigits
-                         ? absl::StrCat(" (an id prefix needs at least ", kMinIdDigits, " digits)")
-                         : "",
-                     advice),
-        Cause::kNotFound};
+    return usage_error(
+        Cause::kNotFound, "the agent has no content with the name or id prefix '", text, "'",
+        text.size() < kMinIdDigits
+            ? absl::StrCat(" (an id prefix needs at least ", kMinIdDigits, " digits)")
+            : "",
+        advice);
   std::vector<std::string> each;
   for (const EntryRecord* record : found)
     if (each.size() < kShownCandidates)
       each.push_back(absl::StrCat(record->content.hex().substr(0, kShownIdDigits), " (",
                                   record->source().empty() ? record->name : record->source(), ", ",
                                   format_bytes(record->bytes), ")"));
-  return Error{ErrorCode::kUsage,
-               absl::StrCat("'", text, "' matches ", found.size(),
-                            " contents; pass one of these ids: ", absl::StrJoin(each, ", "),
-                            found.size() > each.size() ? ", ..." : "")};
+  return usage_error("'", text, "' matches ", found.size(),
+                     " contents; pass one of these ids: ", absl::StrJoin(each, ", "),
+                     found.size() > each.size() ? ", ..." : "");
 }
 
 Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const {

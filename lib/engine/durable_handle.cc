@@ -137,8 +137,7 @@ class DurableHandle final : public ProxyHandle {
 
   void on_open() {
     if (manifest_ && content_ != inner_->content())
-      return check(Error{ErrorCode::kCorrupt,
-                         "the file may have changed on its server; run the command again"});
+      return check(corrupt_error("the file may have changed on its server; run the command again"));
     // Readers that have seen checked data must not see a new download before its check.
     if (!is_complete_ || request_.demand != Demand::kNow) resume_reads();
     if (manifest_) return;

@@ -235,8 +235,8 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
     P2P_ASSIGN(const Transfer* const transfer, existing(id));
     const CacheEntry& entry = transfer->entry();
     if (entry.record.is_blob() && !entry.is_complete() && transfer->step() == Step::kIdle)
-      return Error{ErrorCode::kUsage, "the agent has only a part of " + entry.record.name +
-                                          "; fetch it by its URL to resume"};
+      return usage_error("the agent has only a part of " + entry.record.name +
+                         "; fetch it by its URL to resume");
     P2P_TRY(check_request(request, entry.record.is_blob()));
     return id;
   }
@@ -262,8 +262,7 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   P2P_ASSIGN(Transfer * transfer, contents_->entry_for(id, request));
   if (transfer != nullptr && request.target) {
     if (transfer->consumers().any())
-      return Error{ErrorCode::kExists, transfer->entry().title() + " is in use at another path",
-                   Cause::kInUse};
+      return exists_error(Cause::kInUse, transfer->entry().title() + " is in use at another path");
     contents_->remove(id);
     transfer = nullptr;
   }
@@ -272,8 +271,7 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     if (evictor_)
       P2P_TRY(evictor_->admit(blob != nullptr));
     else if (contents_->all().size() >= kMaxContents)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("one process can serve at most ", kMaxContents, " contents")};
+      return limit_error("one process can serve at most ", kMaxContents, " contents");
     using Made = Result<std::shared_ptr<Storage>>;
     P2P_ASSIGN(auto storage,
                context_->cache ? Made(context_->cache) : in_place_storage(context_->loop, request));
@@ -307,10 +305,8 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
   if (encode_record(record).size() > kMaxDetachedPatternBytes) {
     if (transfer.entry().record.is_transient && !transfer.consumers().any())
       contents_->remove(transfer.entry().record.content);
-    return Error{
-        ErrorCode::kLimit,
-        absl::StrCat("the patterns of detached fetches of one content exceed ",
-                     kMaxDetachedPatternBytes, " bytes; pass fewer, or leave out --detach")};
+    return limit_error("the patterns of detached fetches of one content exceed ",
+                       kMaxDetachedPatternBytes, " bytes; pass fewer, or leave out --detach");
   }
   request.timeout = Duration::zero();
   request.reads = false;
@@ -342,13 +338,12 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
 Result<Transfer*> LocalEngine::existing(const ContentId& id) const {
   Transfer* const transfer = contents_->get(id);
   if (transfer == nullptr)
-    return Error{ErrorCode::kUsage, "the agent no longer has content " + id.hex(),
-                 Cause::kNotFound};
+    return usage_error(Cause::kNotFound, "the agent no longer has content " + id.hex());
   if (transfer->entry().is_unknown)
     return transfer->entry().is_unreadable
-               ? Error{ErrorCode::kIo, transfer->entry().problem.text}
-               : Error{ErrorCode::kMalformed,
-                       transfer->entry().problem.text + "; fetch the content again by its link"};
+               ? io_error(transfer->entry().problem.text)
+               : malformed_error(transfer->entry().problem.text +
+                                 "; fetch the content again by its link");
   return transfer;
 }
 
@@ -495,9 +490,9 @@ Result<Link> LocalEngine::link_of(const ContentId& id) const {
   P2P_ASSIGN(const Transfer* const transfer, existing(id));
   const EntryRecord& record = transfer->entry().record;
   if (!record.is_blob()) return network_->link_of(record);
-  return Error{ErrorCode::kUsage, record.name +
-                                      " has no link: it was read from a registry or a web server, "
-                                      "and other hosts fetch it by its original name or URL"};
+  return usage_error(record.name +
+                     " has no link: it was read from a registry or a web server, "
+                     "and other hosts fetch it by its original name or URL");
 }
 
 void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDone done) {
@@ -588,11 +583,9 @@ Status LocalEngine::check_removable(const ContentId& id) const {
                      "with `p2p replicate ID --copies 0 --purge`"),
         Cause::kInUse};
   if (!transfer->consumers().any(uses_data)) return {};
-  return Error{ErrorCode::kUsage,
-               transfer->entry().record.name +
-                   " is in use by a read, a copy, a mount or a follower; "
-                   "run the command again when that has finished",
-               Cause::kInUse};
+  return usage_error(Cause::kInUse, transfer->entry().record.name +
+                                        " is in use by a read, a copy, a mount or a follower; "
+                                        "run the command again when that has finished");
 }
 
 void LocalEngine::remove(const ContentId& id, OnDone done) {

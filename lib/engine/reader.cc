@@ -97,7 +97,7 @@ void Reader::note_read(std::uint64_t offset, std::size_t bytes) {
 
 Status Reader::begin_read(std::uint64_t offset, std::size_t bytes) {
   if (bytes == 0 || offset > size() || bytes > size() - offset)
-    return Error{ErrorCode::kUsage, "read past the end of the content"};
+    return usage_error("read past the end of the content");
   const std::lock_guard lock(mutex_);
   note_read(offset, bytes);
   return {};
@@ -111,7 +111,7 @@ void Reader::read(Read read, std::uint64_t offset, std::size_t bytes, Done done)
 void Reader::read_in_background(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
   const Status begun = busy_workers < kMaxBusyWorkers
                            ? begin_read(offset, bytes)
-                           : Error{ErrorCode::kIo, "the store's disk is not responding"};
+                           : io_error("the store's disk is not responding");
   begun ? answer_on_worker(read, offset, bytes, std::move(done)) : done(begun.error());
 }
 

@@ -76,7 +76,7 @@ void warn_of_unmatched_patterns(const Manifest& manifest, const Request& request
 }
 
 Status check_request(const Request& request, bool is_blob) {
-  const auto refuse = [](const char* why) { return Error{ErrorCode::kUsage, why}; };
+  const auto refuse = [](const char* why) { return usage_error(why); };
   P2P_TRY(check_patterns(request.part));
   if (request.older && request.detach)
     return refuse(

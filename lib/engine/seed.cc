@@ -21,15 +21,13 @@ Result<Link> extended_link(Link link, const Link& own, const std::vector<HostPor
   link.trackers.insert(link.trackers.end(), trackers.begin(), trackers.end());
   link.trackers = node::new_trackers({}, link.trackers);
   if (link.trackers.size() > kMaxLinkAddresses)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("the link would name ", link.trackers.size(),
-                              " trackers, above the limit of ", kMaxLinkAddresses, "; pass fewer")};
+    return usage_error("the link would name ", link.trackers.size(),
+                       " trackers, above the limit of ", kMaxLinkAddresses, "; pass fewer");
   link.members = own.members;
   add_addresses(link.seeders, own.seeders);
   if (const std::size_t length = link.to_string().size(); length > kMaxLinkBytes)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("the link would have ", length, " characters, more than the ",
-                              kMaxLinkBytes, " allowed; pass fewer trackers and addresses")};
+    return usage_error("the link would have ", length, " characters, more than the ", kMaxLinkBytes,
+                       " allowed; pass fewer trackers and addresses");
   return link;
 }
 

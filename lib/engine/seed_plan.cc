@@ -84,9 +84,8 @@ Result<SeedPlan> plan_seed(const SeedFacts& facts, const Network& network) {
     if (facts.is_served && entry.problem.kind == Problem::Kind::kNone && !before.is_transient &&
         (before.is_seeded() || facts.is_cached))
       return SeedPlan{kNothing};
-    return Error{ErrorCode::kExists,
-                 "the agent has " + entry.title() + " already, as a part or from other paths",
-                 Cause::kInUse};
+    return exists_error(Cause::kInUse, "the agent has " + entry.title() +
+                                           " already, as a part or from other paths");
   }
   const bool has_record = facts.known != nullptr && !entry.is_unknown;
   const bool keeps_secret = has_record && !needs_new_secret(request, before, network);

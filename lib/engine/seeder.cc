@@ -43,7 +43,7 @@ std::string user_path_of(const EntryRecord& record) {
 Status check_path(const EntryRecord& record, std::shared_ptr<const Manifest> manifest) {
   const std::string path = user_path_of(record);
   P2P_ASSIGN(const bool exists, path_exists(path));
-  if (!exists) return Error{ErrorCode::kIo, path + " no longer exists", Cause::kNotFound};
+  if (!exists) return io_error(Cause::kNotFound, path + " no longer exists");
   if (!manifest) return {};
   P2P_ASSIGN(const auto files,
              FileSet::open(std::move(manifest), path, read_mode(record.tree()), record.parts()));
@@ -76,9 +76,9 @@ Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options)
   P2P_ASSIGN(Scan scan, scan_paths(request.paths, options));
   Bytes encoded = encode_manifest(*scan.manifest);
   if (request.link && request.link->content != content_id_of(encoded))
-    return Error{ErrorCode::kCorrupt,
-                 path.string() + (request.paths.size() > 1 ? " and the other paths do" : " does") +
-                     " not match the link"};
+    return corrupt_error(path.string() +
+                         (request.paths.size() > 1 ? " and the other paths do" : " does") +
+                         " not match the link");
   return Scanned{std::move(scan), std::move(encoded)};
 }
 
@@ -99,8 +99,7 @@ Status copy_into(const Catalog& catalog, EntryRecord record,
              Store::open(manifest, record.content, catalog.data_of(record), options));
   if (!store->resumed().all()) {
     P2P_TRY(store->discard());
-    return Error{ErrorCode::kCorrupt,
-                 options.salvage.string() + " has changed since it was seeded"};
+    return corrupt_error(options.salvage.string() + " has changed since it was seeded");
   }
   P2P_TRY(store->commit());
   P2P_TRY(catalog.seal(record, manifest));
@@ -146,8 +145,8 @@ Result<bool> check_stored_copy(const Catalog& catalog, const Scanned& scanned, c
   if (copy && !catalog.load_manifest(id)) P2P_TRY(catalog.save_manifest(id, scanned.encoded));
   if (copy || proves_loss(copy.error())) return copy.has_value();
   return copy.error().reworded(
-      absl::StrCat("cannot check the store's copy of this content: ", copy.error().message,
-                   ". Try again, or delete that copy with `p2p rm ", id.short_hex(), "`"));
+      "cannot check the store's copy of this content: ", copy.error().message,
+      ". Try again, or delete that copy with `p2p rm ", id.short_hex(), "`");
 }
 
 }  // namespace
@@ -215,10 +214,9 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
   EntryRecord bare;
   bare.kind = SeededPath{"/", request.tree, scan.parts};
   if (context_.cache && !scan.parts.empty() && encode_record(bare).size() > kMaxPathListBytes)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("the names of these ", scan.parts.size(),
-                              " paths exceed the agent's limit of ", kMaxPathListBytes,
-                              " bytes; seed their folder instead")};
+    return limit_error("the names of these ", scan.parts.size(),
+                       " paths exceed the agent's limit of ", kMaxPathListBytes,
+                       " bytes; seed their folder instead");
   const ContentId id = content_id_of(scanned.encoded);
   P2P_TRY(contents_.reread(id));
   for (auto next = contents_.all().begin(); next != contents_.all().end();) {
@@ -316,7 +314,7 @@ Status Seeder::begin_copy(const ContentId& id) {
   Transfer* const transfer = contents_.get(id);
   if (transfer == nullptr || !transfer->entry().record.is_seeded()) return removed_during_copy();
   const CacheEntry& entry = transfer->entry();
-  if (!entry.manifest) return Error{ErrorCode::kIo, entry.title() + " cannot be read yet"};
+  if (!entry.manifest) return io_error(entry.title() + " cannot be read yet");
   P2P_TRY(context_.evictor->reserve(transfer->edit(), entry.record.bytes));
   run_job(
       context_.loop, entry.record.source(), net::Loop::Job::kLong,

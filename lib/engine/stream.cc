@@ -3,8 +3,6 @@
 #include <system_error>
 #include <thread>
 
-#include "absl/strings/str_cat.h"
-
 namespace p2p::engine {
 namespace {
 
@@ -14,10 +12,9 @@ struct Range {
 
 Result<Range> range_of_file(const Manifest& manifest, const Part* part) {
   if (part == nullptr && manifest.root == Manifest::Root::kFolder)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(manifest.name,
-                              " is a folder and cannot be written to stdout; fetch it to a path, "
-                              "or select one file with --only")};
+    return usage_error(manifest.name,
+                       " is a folder and cannot be written to stdout; fetch it to a path, "
+                       "or select one file with --only");
   Range range;
   std::size_t files = 0;
   std::uint64_t start = 0;
@@ -28,9 +25,9 @@ Result<Range> range_of_file(const Manifest& manifest, const Part* part) {
     start += entry.size_bytes;
   }
   if (files == 1) return range;
-  return Error{ErrorCode::kUsage, absl::StrCat(files, " files of ", manifest.name,
-                                               " match, but only one can be written to stdout; "
-                                               "select it with --only, or fetch them to a path")};
+  return usage_error(files, " files of ", manifest.name,
+                     " match, but only one can be written to stdout; "
+                     "select it with --only, or fetch them to a path");
 }
 
 }  // namespace
@@ -45,8 +42,7 @@ Result<std::unique_ptr<Stream>> Stream::start(net::Loop& loop, Handle& handle, S
       done(read_range(*source, range.first, range.end, chunk_bytes, sink));
     }).detach();
   } catch (const std::system_error& failure) {
-    return Error{ErrorCode::kIo, absl::StrCat("cannot start a thread: ", failure.what()),
-                 Cause::kOutOfResources};
+    return io_error(Cause::kOutOfResources, "cannot start a thread: ", failure.what());
   }
   return stream;
 }

@@ -252,9 +252,8 @@ void Transfer::on_looked(Found found) {
   if (next == Recovery::kCheck) return check();
   if (next == Recovery::kSetAside) context_.cache->set_aside_damaged(edit_);
   if (next == Recovery::kSetAside || next == Recovery::kDownload) return download(false);
-  Error why = entry_.manifest ? Error{ErrorCode::kIo,
-                                      "the seeded path " + record.source() + " no longer exists",
-                                      Cause::kNotFound}
+  Error why = entry_.manifest ? io_error(Cause::kNotFound,
+                                         "the seeded path " + record.source() + " no longer exists")
                               : found.problem;
   if (next == Recovery::kLeavePath && paths_.leave(why)) return;
   if (entry_.manifest) return fail({Problem::Kind::kMissing, why.message}, why);

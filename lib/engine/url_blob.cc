@@ -56,10 +56,10 @@ Status arrange_objects(origin::Listing& listing, const std::string& shown) {
     if (object.bytes() == 0 && has_children(path + "/")) continue;
     Status valid = p2p::check_path(each.entry_path());
     if (valid && !each.is_marker() && has_children(path + "/"))
-      valid = Error{ErrorCode::kUsage, "'" + path + "' is both a file and a folder"};
+      valid = usage_error("'" + path + "' is both a file and a folder");
     if (valid && !each.is_marker() && !kept.empty() && kept.back().path == path)
-      valid = Error{ErrorCode::kUsage, absl::StrCat("'", kept.back().object.path, "' and '",
-                                                    object.path, "' are the same path")};
+      valid =
+          usage_error("'", kept.back().object.path, "' and '", object.path, "' are the same path");
     if (!valid && ++count <= kMaxListedNames) {
       absl::StrAppend(&problems, count > 1 ? "; " : "", valid.error().message);
       absl::StrAppend(&patterns, " --except ", exclude_argument(path));
@@ -72,9 +72,8 @@ Status arrange_objects(origin::Listing& listing, const std::string& shown) {
   if (count > kMaxListedNames)
     absl::StrAppend(&problems, "; and ", count - kMaxListedNames, " more");
   if (count > 0)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(shown, " has objects whose names cannot be paths: ", problems,
-                              ". Exclude them with", patterns)};
+    return usage_error(shown, " has objects whose names cannot be paths: ", problems,
+                       ". Exclude them with", patterns);
   // A marker beside a file of the same name adds nothing.
   std::ranges::stable_sort(kept, {}, &PlacedObject::entry_path);
   const auto is_same = [](const auto& a, const auto& b) {
@@ -183,9 +182,8 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
   bool has_digests = true;
   for (origin::Object& object : listing.objects) {
     if (object.bytes() > kMaxBlobBytes - blob.bytes)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("the stated length of ", blob.name, " is above the limit of ",
-                                kMaxBlobBytes, " bytes")};
+      return limit_error("the stated length of ", blob.name, " is above the limit of ",
+                         kMaxBlobBytes, " bytes");
     blob.bytes += object.bytes();
     object.state.lacks_digest = !object.has_digest();
     // The servers of a CDN may differ in the time, so it counts only beside a gateway's

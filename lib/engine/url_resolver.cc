@@ -98,13 +98,11 @@ Result<FetchProgress> update_without_data(const std::shared_ptr<const Manifest>&
 
 Status apply_sha256(origin::Listing& listing, const UrlSource& source) {
   if (listing.is_folder)
-    return Error{ErrorCode::kUsage,
-                 "--sha256 needs a single file, but " + source.url + " is a folder"};
+    return usage_error("--sha256 needs a single file, but " + source.url + " is a folder");
   std::optional<Sha256>& stated = listing.objects.front().sha256;
   if (stated && stated != source.sha256)
-    return Error{ErrorCode::kCorrupt,
-                 absl::StrCat("the file has a checksum mismatch: its SHA-256 is ", stated->hex(),
-                              ", expected ", source.sha256->hex())};
+    return corrupt_error("the file has a checksum mismatch: its SHA-256 is ", stated->hex(),
+                         ", expected ", source.sha256->hex());
   stated = source.sha256;
   return {};
 }
@@ -131,18 +129,17 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
     unmatched.add(path, is_folder);
     if (!filter.selects(path, is_folder)) return false;
     if (++kept <= kMaxEntries) return true;
-    return Error{ErrorCode::kLimit, absl::StrCat(source.url, " has more than ", kMaxEntries,
-                                                 " objects; select fewer with --only or --except")};
+    return limit_error(source.url, " has more than ", kMaxEntries,
+                       " objects; select fewer with --only or --except");
   };
   const auto list = scheme == origin::Scheme::kBucket ? origin::list_bucket : origin::list_hub;
   P2P_ASSIGN(found.listing, list(client, source.url, caller, options));
   if (source.sha256) P2P_TRY(apply_sha256(found.listing, source));
   if (part.empty()) return found;
   if (!found.listing.is_folder)
-    return Error{ErrorCode::kUsage, "--only and --except select files in a folder, but " +
-                                        source.url + " is a single file"};
-  if (kept == 0)
-    return Error{ErrorCode::kUsage, "--only and --except select nothing in " + source.url};
+    return usage_error("--only and --except select files in a folder, but " + source.url +
+                       " is a single file");
+  if (kept == 0) return usage_error("--only and --except select nothing in " + source.url);
   found.unmatched = unmatched.left();
   return found;
 }
@@ -370,8 +367,7 @@ class UrlResolver::Resolution {
       apply_trust(blob = std::move(dated));
     }
     if (blob.is_alone && request_.is_replica)
-      return end(Error{ErrorCode::kUsage,
-                       absl::StrCat(blob.name, " cannot be shared with other hosts: ", why_alone)});
+      return end(usage_error(blob.name, " cannot be shared with other hosts: ", why_alone));
     // A download stores the tree when it is complete.
     if (const Transfer* const same = stored(blob);
         context_.cache && same != nullptr && same->entry().is_complete())

@@ -205,8 +205,7 @@ class BlobSender::Delivery {
       if (offset < at_) return {};
       if (repeated) P2P_TRY(accept_prefix(*std::exchange(repeated, std::nullopt)));
       if (const ByteView fresh = take(bytes, end_); !fresh.empty()) P2P_TRY(write_checked(fresh));
-      return bytes.empty() ? Status()
-                           : Error{ErrorCode::kLimit, "the response is longer than expected"};
+      return bytes.empty() ? Status() : limit_error("the response is longer than expected");
     };
     return sender_.forwarder_.read_limited(response, on_bytes, call_.stop);
   }
@@ -217,7 +216,7 @@ class BlobSender::Delivery {
       return {};
     }
     if (repeated.finish() != sent_hash_->finish())
-      return Error{ErrorCode::kCorrupt, "the data from peers differs from the upstream's"};
+      return corrupt_error("the data from peers differs from the upstream's");
     has_untrusted_ = false;
     return {};
   }
@@ -226,8 +225,7 @@ class BlobSender::Delivery {
     if (is_whole()) {
       sent_hash_->update(bytes);
       if (at_ + bytes.size() == end_ && sent_hash_->finish() != order_.blob.digest)
-        return Error{ErrorCode::kCorrupt,
-                     "digest mismatch: expected sha256:" + order_.blob.digest.hex()};
+        return corrupt_error("digest mismatch: expected sha256:" + order_.blob.digest.hex());
     }
     return write(bytes);
   }
@@ -259,7 +257,7 @@ Result<std::shared_ptr<engine::Reader>> BlobSender::open(const engine::BlobSourc
                  blob, net::Loop::now() + timeout,
                  [counter = counter_, name = blob.name] { counter->add_hit(name); }, stop));
   if (reader->size() != blob.bytes)
-    return Error{ErrorCode::kMalformed, "the stored copy's length differs from the stated length"};
+    return malformed_error("the stored copy's length differs from the stated length");
   return reader;
 }
 

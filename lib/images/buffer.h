@@ -56,7 +56,7 @@ inline SharedText read_body(origin::Response& response, std::size_t max_bytes,
                             const std::stop_token& stop) {
   Buffer buffer(max_bytes);
   const auto append = [&](ByteView bytes) {
-    return buffer.append(bytes) ? Status() : Error{ErrorCode::kLimit, "the body is too long"};
+    return buffer.append(bytes) ? Status() : limit_error("the body is too long");
   };
   return response.read(append, stop) ? buffer.text() : nullptr;
 }

@@ -54,7 +54,7 @@ class Job {
 
   Error error_of(const Refused& refused) const {
     if (refused.reason == Refusal::kNotListed)
-      return {ErrorCode::kUsage, refused.why + "; add it to the agent's --registry"};
+      return usage_error(refused.why + "; add it to the agent's --registry");
     std::string message = absl::StrCat("cannot read ", image_.name, ": ", refused.why);
     const std::string& registry = order_.image.registry;
     // The message ends in "try http://", which would make a URL of the image's name.
@@ -90,9 +90,8 @@ class Job {
   Status add_parts(const FoundManifest& found, const std::vector<Platform>& platforms, int depth) {
     manifest_bytes_ += kEntryOverheadBytes + found.text->size();
     if (manifest_bytes_ > kMaxKeptManifestBytes)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("the manifests of ", image_.name, " have more than ",
-                                kMaxKeptManifestBytes, " bytes; select fewer with --platform")};
+      return limit_error("the manifests of ", image_.name, " have more than ",
+                         kMaxKeptManifestBytes, " bytes; select fewer with --platform");
     if (digests_.insert(found.digest).second)
       parts_.push_back({found.digest, engine::BlobSource{found.digest,
                                                          found.text->size(),
@@ -102,9 +101,8 @@ class Job {
                                                          found.is_closed}});
     const ImageManifest& listed = *found.manifest;
     if (listed.names_others && (!listed.is_index || platforms.empty()))
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(image_.name, " has layers whose digests are not SHA-256"),
-                   Cause::kUnsupported};
+      return usage_error(Cause::kUnsupported, image_.name,
+                         " has layers whose digests are not SHA-256");
     if (listed.is_index) return add_platforms(listed, platforms, depth);
     for (const BlobInfo& blob : listed.blobs)
       if (!blob.is_elsewhere && digests_.insert(blob.digest).second) {
@@ -118,9 +116,8 @@ class Job {
   Status add_platforms(const ImageManifest& index, const std::vector<Platform>& platforms,
                        int depth) {
     if (depth == kMaxIndexDepth)
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat("the indexes of ", image_.name, " are nested more than ",
-                                kMaxIndexDepth, " levels deep")};
+      return usage_error("the indexes of ", image_.name, " are nested more than ", kMaxIndexDepth,
+                         " levels deep");
     const auto add = [&](const BlobInfo& entry, const std::vector<Platform>& wanted) -> Status {
       P2P_ASSIGN(const FoundManifest found, ask(&Source::manifest, name_of(entry.digest)));
       return add_parts(found, wanted, depth + 1);
@@ -130,10 +127,8 @@ class Job {
     for (const Platform& platform : platforms) {
       const BlobInfo* const entry = index.find(platform);
       if (entry == nullptr)
-        return Error{ErrorCode::kUsage,
-                     absl::StrCat(image_.name, " has no image for ", platform.to_string(),
-                                  "; choose another --platform"),
-                     Cause::kNotFound};
+        return usage_error(Cause::kNotFound, image_.name, " has no image for ",
+                           platform.to_string(), "; choose another --platform");
       P2P_TRY(add(*entry, {platform}));
     }
     return {};
@@ -195,8 +190,8 @@ class Job {
   }
 
   Error failed(const Sha256& digest, const Error& why) const {
-    return why.reworded(absl::StrCat("sha256:", digest.hex(), " of ", order_.image.to_string(),
-                                     " cannot be fetched: ", why.message));
+    return why.reworded("sha256:", digest.hex(), " of ", order_.image.to_string(),
+                        " cannot be fetched: ", why.message);
   }
 
   void tell(bool always) {

@@ -129,8 +129,7 @@ Status Forwarder::stream_checked(Call& call, origin::Response& response, const S
   };
   P2P_TRY(read_limited(response, pass, call.stop));
   if (hasher.finish() != digest)
-    return Error{ErrorCode::kCorrupt,
-                 "digest mismatch in the upstream's file: expected sha256:" + digest.hex()};
+    return corrupt_error("digest mismatch in the upstream's file: expected sha256:" + digest.hex());
   return output.write(held);
 }
 

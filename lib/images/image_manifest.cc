@@ -22,7 +22,7 @@ constexpr char kOciManifest[] = "application/vnd.oci.image.manifest.v1+json";
 constexpr std::size_t kMaxMediaTypeBytes = 255;  // RFC 6838: 127 before the slash and behind it
 
 Error malformed(std::string why) {
-  return {ErrorCode::kMalformed, "invalid image manifest: " + std::move(why)};
+  return malformed_error("invalid image manifest: " + std::move(why));
 }
 
 // It goes into a header of the answer, and a browser must not take the answer for a page.
@@ -107,11 +107,9 @@ Result<Platform> parse_platform(std::string_view text) {
         return absl::ascii_isalnum(c) || c == '/' || c == '_';  // x86_64
       });
   if (!is_plain || parts.size() > 3)
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat(
-            "'", std::string(text),
-            "' is not a valid platform; write it as linux/amd64, linux/arm64 or linux/arm/v7")};
+    return usage_error(
+        "'", std::string(text),
+        "' is not a valid platform; write it as linux/amd64, linux/arm64 or linux/arm/v7");
   if (parts.size() == 1) parts.insert(parts.begin(), "linux");
   if (parts.size() == 2) parts.emplace_back();
   return plain({parts[0], architecture_of(parts[1]), parts[2]});
@@ -131,8 +129,7 @@ const BlobInfo* ImageManifest::find(const Platform& platform) const {
 
 Result<ImageManifest> parse_image_manifest(std::string_view text) {
   if (text.size() > kMaxImageManifestBytes)
-    return Error{ErrorCode::kLimit, absl::StrCat("the image manifest is larger than ",
-                                                 kMaxImageManifestBytes, " bytes")};
+    return limit_error("the image manifest is larger than ", kMaxImageManifestBytes, " bytes");
   if (is_nested_too_deeply(text)) return malformed("it is nested too deeply");
   const json whole = parse_untrusted_json(text);
   if (!whole.is_object()) return malformed("it is not a JSON object");
@@ -155,13 +152,11 @@ Result<ImageManifest> parse_image_manifest(std::string_view text) {
     if (!add_list("layers")) return malformed("it has no layers");
     if (manifest.media_type.empty()) manifest.media_type = kOciManifest;
   } else {
-    return Error{ErrorCode::kUsage,
-                 "unsupported manifest format: it has neither manifests nor a config",
-                 Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported,
+                       "unsupported manifest format: it has neither manifests nor a config");
   }
   if (items.size() > kMaxManifestItems)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("the image manifest lists more than ", kMaxManifestItems, " blobs")};
+    return limit_error("the image manifest lists more than ", kMaxManifestItems, " blobs");
   for (const json* item : items) {
     P2P_ASSIGN(const std::optional<BlobInfo> blob, read_blob(*item));
     if (blob)

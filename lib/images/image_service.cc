@@ -82,8 +82,8 @@ class HoldSession : public agent::Session {
 };
 
 Error no_mirror_error() {
-  return {ErrorCode::kUsage, "this host's agent has no mirror; start it with --images ADDR:PORT",
-          Cause::kUnsupported};
+  return usage_error(Cause::kUnsupported,
+                     "this host's agent has no mirror; start it with --images ADDR:PORT");
 }
 
 agent::ImageRequest image_request(const char* op, const ImagePull& pull) {
@@ -166,7 +166,7 @@ std::unique_ptr<agent::Call> hold_image(
                                               : on_held(event.get<HeldImage>());
   };
   const auto on_end = [on_held](const Result<nlohmann::json>& last) {
-    on_held(last ? Error{ErrorCode::kMalformed, "the agent has released the image"} : last.error());
+    on_held(last ? malformed_error("the agent has released the image") : last.error());
   };
   return std::make_unique<agent::Call>(callee, image_request(kImagesHoldOp, request),
                                        agent::CallHandlers{on_event, on_end}, own_hold_service);

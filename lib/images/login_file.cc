@@ -14,7 +14,7 @@ namespace {
 
 Result<nlohmann::json> login_object(std::string_view text) {
   nlohmann::json object = parse_untrusted_json(text);
-  if (!object.is_object()) return Error{ErrorCode::kMalformed, "it is not a JSON object"};
+  if (!object.is_object()) return malformed_error("it is not a JSON object");
   return Result<nlohmann::json>(std::move(object));
 }
 
@@ -57,12 +57,12 @@ Result<std::optional<Login>> login_of_entry(const nlohmann::json& entry) {
   Login login{.refresh_token = json_text(entry, "identitytoken")};
   if (const std::string token = json_text(entry, "registrytoken"); !token.empty()) {
     if (!is_visible_ascii(token))
-      return Error{ErrorCode::kMalformed, "\"registrytoken\" has invalid characters"};
+      return malformed_error("\"registrytoken\" has invalid characters");
     login.authorization = "Bearer " + token;
   } else if (const std::string auth = json_text(entry, "auth"); !auth.empty()) {
     std::string decoded;
     if (!absl::Base64Unescape(auth, &decoded) || decoded.find(':') == std::string::npos)
-      return Error{ErrorCode::kMalformed, "\"auth\" is not USER:PASSWORD in base64"};
+      return malformed_error("\"auth\" is not USER:PASSWORD in base64");
     login.authorization = basic_authorization(decoded);
   } else if (const std::string password = json_text(entry, "password"); !password.empty()) {
     login.authorization = basic_authorization(json_text(entry, "username") + ":" + password);
@@ -81,7 +81,7 @@ Result<LoginEntry> parse_login_file(std::string_view text, const ImageName& imag
     found.helper = helper->get<std::string>();
   // With a slash it would be a path, and not a program in PATH.
   if (!is_visible_ascii(found.helper) || found.helper.find('/') != std::string::npos)
-    return Error{ErrorCode::kMalformed, "the name of its credential helper is not valid"};
+    return malformed_error("the name of its credential helper is not valid");
   if (const auto* const entry = best_login_entry(file, "auths", image)) {
     P2P_ASSIGN(found.login, login_of_entry(*entry));
   }

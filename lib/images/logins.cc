@@ -38,7 +38,7 @@ Result<MaybeLogin> ask_helper(const std::string& program, const std::string& ser
              origin::run_program({program, "get"}, server, kMaxHelperOutputBytes, stop));
   if (output.exit_code == 0) return parse_helper_output(output.text);
   if (absl::StrContains(output.text, "credentials not found")) return MaybeLogin();
-  return Error{ErrorCode::kRefused, absl::StrCat("it exited with code ", output.exit_code)};
+  return refused_error("it exited with code ", output.exit_code);
 }
 
 MaybeLogin usable_login(Result<MaybeLogin> found, const std::string& place) {
@@ -92,9 +92,8 @@ Result<origin::Request> token_request(const Login& login, const Challenge& chall
       token_url({challenge.scheme, {{"realm", realm}, {"service", service}, {"scope", scope}}},
                 registry.is_encrypted());
   if (!url)
-    return Error{ErrorCode::kRefused,
-                 absl::StrCat(registry.name, " has no https token server, so the login from ",
-                              login.place, " is not sent")};
+    return refused_error(registry.name, " has no https token server, so the login from ",
+                         login.place, " is not sent");
   if (login.refresh_token.empty())
     return origin::Request{.url = *url, .headers = {{"authorization", login.authorization}}};
   return origin::Request{

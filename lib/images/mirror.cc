@@ -283,7 +283,7 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
   std::unique_ptr<MirrorService> service(new MirrorService());
   for (const auto& registry : config.registries) {
     if (registry.serves_private && agent.network().config().cluster_keys.empty())
-      return Error{ErrorCode::kUsage, "--serve-private needs --cluster-key"};
+      return usage_error("--serve-private needs --cluster-key");
     service->registries_.push_back(registry.name);
     service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
   }

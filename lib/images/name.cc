@@ -49,9 +49,8 @@ bool all_parts(std::string_view text, char separator, bool (*check)(std::string_
 }
 
 Error wrong(std::string_view text, std::string_view why) {
-  return {ErrorCode::kUsage,
-          absl::StrCat("invalid image name '", std::string(text.substr(0, kMaxRepositoryBytes)),
-                       "': ", std::string(why))};
+  return usage_error("invalid image name '", std::string(text.substr(0, kMaxRepositoryBytes)),
+                     "': ", std::string(why));
 }
 
 // Docker Hub's registry endpoint. The host in image names serves a web site instead.
@@ -152,10 +151,9 @@ Result<std::string> parse_base_url(std::string_view url, std::string_view what) 
   if (!has_scheme || !is_registry(host.substr(0, host.find('/'))) ||
       origin::encode_path(path) != path || path.find("/.") != path.npos ||
       path.find("//") != path.npos)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(std::string(what),
-                              " must have the form http://HOST[:PORT][/PATH] or "
-                              "https://HOST[:PORT][/PATH], as in http://10.0.0.5:5000")};
+    return usage_error(std::string(what),
+                       " must have the form http://HOST[:PORT][/PATH] or "
+                       "https://HOST[:PORT][/PATH], as in http://10.0.0.5:5000");
   return std::string(url.substr(0, url.find("://") + 3)) + std::string(host);
 }
 
@@ -176,10 +174,9 @@ Result<RegistryAddress> parse_registry_address(std::string_view text) {
   RegistryAddress address;
   address.name = text.substr(0, sign);
   if (!is_registry(address.name))
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("'", address.name,
-                              "' is not a valid registry name; write HOST, HOST:PORT or HOST=URL, "
-                              "as in registry.example.org or docker.io=http://10.0.0.5:5000")};
+    return usage_error("'", address.name,
+                       "' is not a valid registry name; write HOST, HOST:PORT or HOST=URL, "
+                       "as in registry.example.org or docker.io=http://10.0.0.5:5000");
   if (sign == std::string_view::npos) {
     address.url = address.name == kDockerHub ? kDockerHubUrl : "https://" + address.name;
     return address;

@@ -69,8 +69,7 @@ Result<std::shared_ptr<engine::Reader>> Waiting::open(engine::BlobSource order, 
   const auto end = [&either] { either.request_stop(); };
   const std::stop_callback on_end(ended_.get_token(), end), on_stop(stop, end);
   auto opened = answer->wait(until, either.get_token());
-  if (!opened)
-    return Error{ErrorCode::kUnreachable, "timed out before any data arrived", Cause::kTimeout};
+  if (!opened) return unreachable_error(Cause::kTimeout, "timed out before any data arrived");
   return *std::move(opened);
 }
 

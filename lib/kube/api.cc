@@ -43,7 +43,7 @@ Api::Api(const std::filesystem::path& credentials)
 
 Result<origin::Request> Api::request_for(const std::string& path) {
   std::string host = origin::first_variable({"KUBERNETES_SERVICE_HOST"});
-  if (host.empty()) return Error{ErrorCode::kUsage, "KUBERNETES_SERVICE_HOST is not set"};
+  if (host.empty()) return usage_error("KUBERNETES_SERVICE_HOST is not set");
   if (host.find(':') != std::string::npos) host = "[" + host + "]";
   // The kubelet renews both. libcurl caches a CA file, but new certificates get new sessions.
   P2P_ASSIGN(const std::string token, origin::read_settings(credentials_ / "token"));

@@ -63,7 +63,7 @@ class Watch {
   Wakeup& wakeup_;
   std::mutex mutex_;
   ObjectCache<Object> cache_;
-  Status health_ = Error{ErrorCode::kUnreachable, "waiting for the API server"};
+  Status health_ = unreachable_error("waiting for the API server");
   std::shared_ptr<const Objects> snapshot_;  // null after a change
   std::jthread thread_;
 };

@@ -53,7 +53,7 @@ class Containerd : public Role {
   }
 
  private:
-  static Error problem(std::string text) { return {ErrorCode::kIo, std::move(text)}; }
+  static Error problem(std::string text) { return io_error(std::move(text)); }
 
   Result<nlohmann::json> run_setup(std::vector<std::string> words) const {
     words.insert(words.begin(), {"images", "setup"});

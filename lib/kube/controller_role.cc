@@ -135,14 +135,12 @@ class Controller : public Role {
       if (change.kind == Change::Kind::kCreate) {
         P2P_ASSIGN(const Observed owner, api_.get(place.owner_path(), attempt));
         if (!owner)
-          return Error{ErrorCode::kIo,
-                       check_chart_object({"ClusterRole " + place.volume_name(), ""}, {})};
+          return io_error(check_chart_object({"ClusterRole " + place.volume_name(), ""}, {}));
         set_owner(change.body, *owner);
       }
       P2P_TRY(apply(change, attempt));
     }
-    return Error{ErrorCode::kIo,
-                 "another controller or a webhook keeps changing " + place.volume_name()};
+    return io_error("another controller or a webhook keeps changing " + place.volume_name());
   }
 
   std::optional<Watch<Node>> nodes_;

@@ -76,8 +76,7 @@ Status run_role(MakeRole make, nlohmann::json settings, std::vector<std::string>
   try {
     role = make({std::move(settings), std::move(arguments), wakeup, stop});
   } catch (const nlohmann::json::exception& problem) {
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("invalid settings; use the chart of this version: ", problem.what())};
+    return usage_error("invalid settings; use the chart of this version: ", problem.what());
   }
   while (!stop.stop_requested()) {
     const Pass pass = role->reconcile(net::Loop::now());
@@ -85,7 +84,7 @@ Status run_role(MakeRole make, nlohmann::json settings, std::vector<std::string>
     const std::string summary = summary_of(pass.problems);
     if (pass.is_last) {
       source.request_stop();  // the role may have a job running
-      return pass.problems.empty() ? Status() : Error{ErrorCode::kIo, summary};
+      return pass.problems.empty() ? Status() : io_error(summary);
     }
     if (summary != status && !report.empty()) {
       pass.problems.empty() ? net::log_info(summary) : net::log_warn(summary);

@@ -270,9 +270,9 @@ Result<std::set<std::string>> unmounted(std::set<std::string> versions, const fs
   if (versions.empty()) return versions;
   // With the mount option hidepid, the processes of other users would seem to be absent.
   if (!std::ifstream(proc / "1/mountinfo"))
-    return Error{ErrorCode::kIo,
-                 "cannot tell which versions of models are mounted, so none is deleted: the "
-                 "node's /proc/1/mountinfo is unreadable"};
+    return io_error(
+        "cannot tell which versions of models are mounted, so none is deleted: the "
+        "node's /proc/1/mountinfo is unreadable");
   P2P_ASSIGN(const auto processes, names_in(proc));
   for (const std::string& process : processes) {
     std::ifstream table(proc / process / "mountinfo");

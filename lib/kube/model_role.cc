@@ -134,7 +134,7 @@ class Model : public Role {
     P2P_ASSIGN(nlohmann::json last, run_own_command(std::move(words), stop_, rotated_));
     if (text_at(last, "event") == "done") return last;
     const std::string reason = text_at(last, "message");
-    return Error{ErrorCode::kIo, reason.empty() ? "p2p fetch was killed" : reason};
+    return io_error(reason.empty() ? "p2p fetch was killed" : reason);
   }
 
   Status install(const std::string& version, const std::string& source_hash,

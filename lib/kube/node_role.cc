@@ -1,5 +1,4 @@
 // The roles in an agent's pod.
-#include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "agent/replica_responses.h"
 #include "base/json.h"
@@ -183,9 +182,8 @@ class NodeLoop : public Role {
       return {};
     }
     if (restarted_for_ == zone)
-      return Error{ErrorCode::kIo,
-                   absl::StrCat("the node's zone is '", zone, "', but the agent has started with '",
-                                agent.status().zone, "'")};
+      return io_error("the node's zone is '", zone, "', but the agent has started with '",
+                      agent.status().zone, "'");
     // An agent cannot change its zone while it runs. The kubelet starts it again.
     net::log_info("the node's zone is now '" + zone + "'; restarting the agent");
     P2P_TRY(write_zone(settings_, zone));

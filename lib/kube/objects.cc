@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "absl/strings/match.h"
-#include "absl/strings/str_cat.h"
 #include "base/json.h"
 
 namespace p2p::kube {
@@ -47,7 +46,7 @@ std::string intended_node(const json& pod) {
 
 Result<json> parse_json(std::string_view text) {
   json parsed = parse_untrusted_json(text);
-  if (!parsed.is_object()) return Error{ErrorCode::kMalformed, "expected a JSON object"};
+  if (!parsed.is_object()) return malformed_error("expected a JSON object");
   return parsed;
 }
 
@@ -101,7 +100,7 @@ Pod Pod::of(const json& object) {
 template <typename Object>
 Result<std::string> ObjectCache<Object>::add_page(const json& page) {
   version_ = text_at(page, "metadata.resourceVersion");
-  if (version_.empty()) return Error{ErrorCode::kMalformed, "the list has no resourceVersion"};
+  if (version_.empty()) return malformed_error("the list has no resourceVersion");
   for (const json& item : list_at(page, "items"))
     objects_[text_at(item, "metadata.name")] = Object::of(item);
   return text_at(page, "metadata.continue");
@@ -114,8 +113,7 @@ Result<bool> ObjectCache<Object>::add_events(std::string_view bytes) {
     const std::size_t end = bytes.find('\n');
     partial_.append(bytes.substr(0, end));
     if (partial_.size() > kMaxWatchEventBytes)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("a watch event is larger than ", kMaxWatchEventBytes, " bytes")};
+      return limit_error("a watch event is larger than ", kMaxWatchEventBytes, " bytes");
     if (end == std::string_view::npos) break;
     bytes.remove_prefix(end + 1);
     P2P_ASSIGN(const bool is_change, add_event(std::exchange(partial_, {})));
@@ -130,10 +128,10 @@ Result<bool> ObjectCache<Object>::add_event(std::string_view line) {
   const std::string type = text_at(event, "type");
   const json& object = field_at(event, "object");
   if (type == "ERROR")
-    return Error{ErrorCode::kIo, "the watch has failed: " + text_at(object, "message"),
-                 field_at(object, "code") == 410 ? Cause::kSourceChanged : Cause::kUnknown};
+    return io_error(field_at(object, "code") == 410 ? Cause::kSourceChanged : Cause::kUnknown,
+                    "the watch has failed: " + text_at(object, "message"));
   const std::string version = text_at(object, "metadata.resourceVersion");
-  if (version.empty()) return Error{ErrorCode::kMalformed, "a watch event has no resourceVersion"};
+  if (version.empty()) return malformed_error("a watch event has no resourceVersion");
   version_ = version;
   const std::string name = text_at(object, "metadata.name");
   if (type == "DELETED") return objects_.erase(name) > 0;

@@ -7,7 +7,6 @@
 #include <csignal>
 #include <filesystem>
 
-#include "absl/strings/str_cat.h"
 #include "kube/objects.h"
 #include "os/child_process.h"
 #include "os/rooted.h"
@@ -40,7 +39,7 @@ Result<nlohmann::json> run_own_command(std::vector<std::string> words, const std
   }
   const int code = child.wait();
   Result<nlohmann::json> result = parse_json(last);
-  if (!result) return Error{ErrorCode::kIo, absl::StrCat(name, " exited with code ", code)};
+  if (!result) return io_error(name, " exited with code ", code);
   return result;
 }
 

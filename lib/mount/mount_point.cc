@@ -86,10 +86,8 @@ Status run_fusermount(const fs::path& place, bool is_dead) {
   posix_spawn_file_actions_destroy(&streams);
   to = Fd();
   if (failure != 0)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("unmounting needs fusermount3 (", std::strerror(failure),
-                              "): install the package fuse3, or unmount as root"),
-                 Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported, "unmounting needs fusermount3 (",
+                       std::strerror(failure), "): install the package fuse3, or unmount as root");
   std::string said;
   std::array<char, 512> part{};
   for (ssize_t got; (got = read(from.get(), part.data(), part.size())) > 0;)
@@ -98,18 +96,15 @@ Status run_fusermount(const fs::path& place, bool is_dead) {
   while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
   }
   if (status == 0) return {};
-  return Error{ErrorCode::kIo, absl::StrCat("cannot unmount ", place.string(), ": ",
-                                            absl::StripAsciiWhitespace(said))};
+  return io_error("cannot unmount ", place.string(), ": ", absl::StripAsciiWhitespace(said));
 }
 
 Status unmount_place(const fs::path& place, bool is_dead) {
   if (umount2(place.c_str(), UMOUNT_NOFOLLOW | (is_dead ? MNT_DETACH : 0)) == 0) return {};
   if (errno == EPERM) return run_fusermount(place, is_dead);
   if (errno == EBUSY)
-    return Error{ErrorCode::kIo,
-                 absl::StrCat("cannot unmount ", place.string(), ": it is busy; `fuser -vm ",
-                              place.string(), "` lists the processes that use it"),
-                 Cause::kInUse};
+    return io_error(Cause::kInUse, "cannot unmount ", place.string(), ": it is busy; `fuser -vm ",
+                    place.string(), "` lists the processes that use it");
   return system_error("unmount", place, errno);
 }
 
@@ -135,26 +130,21 @@ Result<fs::path> make_ready(const fs::path& folder, bool& was_repaired) {
   // Without the table, the checks below still refuse a folder that has a mount.
   const Standing standing = look_at(place);
   if (standing == Standing::kMounted)
-    return Error{ErrorCode::kExists,
-                 absl::StrCat("a content is already mounted at ", folder.string(),
-                              "; run `p2p umount` on it, or choose another folder"),
-                 Cause::kInUse};
+    return exists_error(Cause::kInUse, "a content is already mounted at ", folder.string(),
+                        "; run `p2p umount` on it, or choose another folder");
   was_repaired = standing == Standing::kDead;
   if (was_repaired) P2P_TRY(unmount_place(place, true));
   if (mkdir(place.c_str(), 0755) == 0) return place;
   if (errno != EEXIST) return system_error("create the folder", folder, errno);
   std::error_code failure;
   if (!fs::is_directory(place, failure) && !failure)
-    return Error{ErrorCode::kExists,
-                 absl::StrCat(folder.string(), " is not a folder; choose an empty or new folder")};
+    return exists_error(folder.string(), " is not a folder; choose an empty or new folder");
   const bool is_empty = fs::is_empty(place, failure);
   if (failure) return system_error("read the folder", folder, failure.value());
   if (!is_empty)
-    return Error{
-        ErrorCode::kExists,
-        absl::StrCat(
-            folder.string(),
-            " is not empty, and the mount would hide its files; choose an empty or new folder")};
+    return exists_error(
+        folder.string(),
+        " is not empty, and the mount would hide its files; choose an empty or new folder");
   return place;
 }
 
@@ -162,10 +152,8 @@ Status unmount(const fs::path& folder) {
   P2P_ASSIGN(const fs::path place, place_of(folder));
   P2P_ASSIGN(const Standing standing, look_at_place(place));
   if (standing == Standing::kNothing)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("no p2p mount at ", folder.string(), "; `findmnt -t fuse.",
-                              kMountType, "` lists the p2p mounts"),
-                 Cause::kNotFound};
+    return usage_error(Cause::kNotFound, "no p2p mount at ", folder.string(), "; `findmnt -t fuse.",
+                       kMountType, "` lists the p2p mounts");
   return unmount_place(place, standing == Standing::kDead);
 }
 

@@ -83,17 +83,14 @@ struct Fuse {
 Result<Fuse> open_fuse(const std::vector<std::string>& names) {
   OptionalLibrary library(names);
   if (!library)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("mounting needs libfuse3, and this host has no ",
-                              absl::StrJoin(names, " and no "),
-                              "; install the package fuse3 (RHEL: fuse3 and fuse3-libs)"),
-                 Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported, "mounting needs libfuse3, and this host has no ",
+                       absl::StrJoin(names, " and no "),
+                       "; install the package fuse3 (RHEL: fuse3 and fuse3-libs)");
   const Fuse fuse{library};
   if (!fuse.library.missing().empty())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("this host's libfuse3 is too old: it lacks ", fuse.library.missing(),
-                              "; install version 3.7 or later of the package fuse3"),
-                 Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported, "this host's libfuse3 is too old: it lacks ",
+                       fuse.library.missing(),
+                       "; install version 3.7 or later of the package fuse3");
   return fuse;
 }
 
@@ -107,16 +104,13 @@ Status check_device(const std::string& device) {
   const Fd fd(::open(device.c_str(), O_RDWR | O_CLOEXEC));
   if (fd) return {};
   if (errno == EACCES || errno == EPERM)
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat("mounting needs ", device, ", which this user cannot open; as root, run ",
-                     "`chmod 666 ", device, "`, or mount as root"),
-        Cause::kPermissionDenied};
-  return Error{ErrorCode::kUsage,
-               absl::StrCat("mounting needs the kernel's FUSE, and there is no ", device,
-                            "; load it with `modprobe fuse`. A container must be started with "
-                            "`--device /dev/fuse --cap-add SYS_ADMIN`"),
-               Cause::kUnsupported};
+    return usage_error(Cause::kPermissionDenied, "mounting needs ", device,
+                       ", which this user cannot open; as root, run ", "`chmod 666 ", device,
+                       "`, or mount as root");
+  return usage_error(Cause::kUnsupported, "mounting needs the kernel's FUSE, and there is no ",
+                     device,
+                     "; load it with `modprobe fuse`. A container must be started with "
+                     "`--device /dev/fuse --cap-add SYS_ADMIN`");
 }
 
 // What libfuse3 said last, which it would print to stderr.
@@ -133,8 +127,7 @@ void keep_fuse_log(fuse_log_level, const char* format, va_list arguments) {
 
 Error fuse_error(const std::string& what) {
   const std::lock_guard lock(fuse_log_mutex);
-  return Error{ErrorCode::kIo,
-               absl::StrCat(what, last_fuse_log.empty() ? "" : ": ", last_fuse_log)};
+  return io_error(what, last_fuse_log.empty() ? "" : ": ", last_fuse_log);
 }
 
 // Reads that were asked for and have no answer yet. Whoever takes one out answers it.
@@ -527,7 +520,7 @@ Status TreeMount::Impl::greet() const {
   pollfd asked{device, POLLIN, 0};
   Received received;
   if (poll(&asked, 1, kGreetingMs) <= 0 || received.take(session) <= 0)
-    return Error{ErrorCode::kIo, "timed out waiting for the kernel's FUSE driver", Cause::kTimeout};
+    return io_error(Cause::kTimeout, "timed out waiting for the kernel's FUSE driver");
   // Several threads ask for the next request, and only one gets it.
   if (fcntl(device, F_SETFL, fcntl(device, F_GETFL) | O_NONBLOCK) != 0)
     return Error{ErrorCode::kIo, absl::StrCat("cannot set up FUSE: ", std::strerror(errno)),
@@ -543,8 +536,7 @@ Status TreeMount::Impl::start_threads() {
   try {
     for (unsigned i = 0; i < kThreads; ++i) threads.emplace_back([this] { serve(); });
   } catch (const std::system_error& failure) {
-    return Error{ErrorCode::kIo, absl::StrCat("cannot start a thread: ", failure.what()),
-                 Cause::kOutOfResources};
+    return io_error(Cause::kOutOfResources, "cannot start a thread: ", failure.what());
   }
   return {};
 }

@@ -127,13 +127,13 @@ std::size_t compressed_size(Bytes data) {
 
 Result<std::size_t> decompress(ByteView compressed, MutableBytes to) {
   if (!is_one_standard_frame(compressed))
-    return Error{ErrorCode::kMalformed, "sent compressed data that is not a single zstd frame"};
+    return malformed_error("sent compressed data that is not a single zstd frame");
   thread_local const std::unique_ptr<ZSTD_DCtx, Free> context(ZSTD_createDCtx());
   const std::size_t bytes = context ? ZSTD_decompressDCtx(context.get(), to.data(), to.size(),
                                                           compressed.data(), compressed.size())
                                     : 0;
   if (bytes == 0 || ZSTD_isError(bytes))
-    return Error{ErrorCode::kMalformed, "sent data that cannot be decompressed"};
+    return malformed_error("sent data that cannot be decompressed");
   return bytes;
 }
 

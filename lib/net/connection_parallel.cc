@@ -29,7 +29,7 @@ std::size_t Connection::hand_over(ByteView data) {
   if (data.size() == ParallelHello::kBytes && lane_.parallel_connections())
     if (const int own = fcntl(descriptor_of(socket_), F_DUPFD_CLOEXEC, 0); own >= 0)
       lane_.parallel_connections()->hand_over(ParallelHello::parse(data), own);
-  close(Error{ErrorCode::kUnreachable, "it belongs to another connection"});
+  close(unreachable_error("it belongs to another connection"));
   return data.size();
 }
 
@@ -46,17 +46,16 @@ bool Connection::on_parallel_message(const ParallelMessage& message) {
     return true;
   }
   if (!parallel_)
-    return break_off(Error{ErrorCode::kMalformed,
-                           "sent a message about parallel connections, which were not negotiated"});
+    return break_off(
+        malformed_error("sent a message about parallel connections, which were not negotiated"));
   if (const auto* more = std::get_if<MoreConnections>(&message)) {
     if (!outbound_)
-      return break_off(
-          Error{ErrorCode::kMalformed, "requested parallel connections from the accepting side"});
+      return break_off(malformed_error("requested parallel connections from the accepting side"));
     parallel_->dial(more->count);
     return !closed_;
   }
   if (std::exchange(gets_fragments_, true))
-    return break_off(Error{ErrorCode::kMalformed, "started sending fragments twice"});
+    return break_off(malformed_error("started sending fragments twice"));
   // Those that came before this message did.
   lane_.loop().post([weak = weak_from_this()] {
     if (const auto connection = weak.lock()) connection->take_fragments();
@@ -76,7 +75,7 @@ void Connection::take_fragments() {
     process_and_keep(*fragment);
     if (closed_ || lagging_) return;
     if (!unread_.empty() || placed_) {
-      break_off(Error{ErrorCode::kMalformed, "sent a fragment that ends within a frame"});
+      break_off(malformed_error("sent a fragment that ends within a frame"));
       return;
     }
   }

@@ -73,7 +73,7 @@ Result<Session> shake_hands(const Fd& socket, Handshake::Role role, PskList psks
     if (handshake.refusal() == HandshakeRefusal::kBusy) break;
     return used.error();
   }
-  return Error{ErrorCode::kUnreachable, "the handshake did not complete", Cause::kConnectionLost};
+  return unreachable_error(Cause::kConnectionLost, "the handshake did not complete");
 }
 
 Fd relay_encrypted(std::shared_ptr<const Fd> socket, Session session) {

@@ -2,7 +2,6 @@
 
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/check.h"
 
 namespace p2p::net {
@@ -31,7 +30,7 @@ Result<std::optional<Fragment>> FragmentReader::on_read(std::size_t bytes) {
     fragment_.number = get_u64(head_.data());
     const std::size_t length = get_u32(head_.data() + 8);
     if (length == 0 || length > kMaxFragmentBytes)
-      return Error{ErrorCode::kMalformed, absl::StrCat("sent a fragment of ", length, " bytes")};
+      return malformed_error("sent a fragment of ", length, " bytes");
     length_ = length;
     have_ = 0;
     return std::optional<Fragment>();
@@ -45,7 +44,7 @@ Status FragmentOrder::add(Fragment fragment) {
   const std::size_t bytes = fragment.bytes.size();
   if (fragment.number < next_ ||
       !waiting_.emplace(fragment.number, std::move(fragment.bytes)).second)
-    return Error{ErrorCode::kMalformed, absl::StrCat("sent fragment ", fragment.number, " twice")};
+    return malformed_error("sent fragment ", fragment.number, " twice");
   bytes_ += bytes;
   return {};
 }

@@ -3,7 +3,6 @@
 #include <cstring>
 #include <ctime>
 
-#include "absl/strings/str_cat.h"
 #include "crypto/invite_key.h"
 #include "net/encrypted_stream.h"
 #include "net/line_client.h"
@@ -30,25 +29,23 @@ Result<Secret> trade_invite(const HostPort& tracker, const Secret& invite, Durat
   for (const Endpoint& address : addresses)
     if (!socket) socket = connect_tcp(address, timeout);
   if (!socket)
-    return Error{
-        ErrorCode::kUnreachable,
-        absl::StrCat("cannot reach ", name, ": ", std::strerror(errno),
-                     ". Check that it runs, and that TCP port ", tracker.port, " is open there")};
+    return unreachable_error("cannot reach ", name, ": ", std::strerror(errno),
+                             ". Check that it runs, and that TCP port ", tracker.port,
+                             " is open there");
   auto session = shake_hands(socket, Handshake::Role::kInitiator, {invite}, timeout, true);
   if (!session && session.error().code == ErrorCode::kRefused)
-    return Error{ErrorCode::kRefused, name + " does not have the invite's cluster key"};
+    return refused_error(name + " does not have the invite's cluster key");
   set_timeout(socket, SO_RCVTIMEO, timeout);
   Bytes frame(kFrameOverheadBytes + Secret::kSize);
   const auto body = session && receive_all(socket, frame) ? session->opener.open(frame) : Error{};
   if (!body)
-    return Error{
-        ErrorCode::kUnreachable,
-        name + " did not respond to the invite; it may be busy, or older than version 0.5.0"};
+    return unreachable_error(
+        name + " did not respond to the invite; it may be busy, or older than version 0.5.0");
   const Secret key = *Secret::from_bytes(*body);
-  if (key == Secret()) return Error{ErrorCode::kRefused, "the invite has expired, says " + name};
+  if (key == Secret()) return refused_error("the invite has expired, says " + name);
   // Another holder of the invite could pose as the tracker.
   if (invite_key(key, invite.view()) == invite) return key;
-  return Error{ErrorCode::kRefused, name + " sent the key of another cluster"};
+  return refused_error(name + " sent the key of another cluster");
 }
 
 }  // namespace p2p::net

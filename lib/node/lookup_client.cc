@@ -17,7 +17,7 @@ std::size_t LookupClient::ask(const OwnerAddress& owner, Options options) {
     if (!found) return dial(number, found.error());
     questions_[number].trace.is_resolved = true;
     questions_[number].places.assign(found->rbegin(), found->rend());
-    dial(number, Error{ErrorCode::kUnreachable, "it has no address", Cause::kDns});
+    dial(number, unreachable_error(Cause::kDns, "it has no address"));
   }));
   return number;
 }
@@ -62,7 +62,7 @@ void LookupClient::on_event(const net::Event& event) {
       question.end(handout->peers);
     } else if (const auto* refusal = std::get_if<tracker::Refusal>(message)) {
       if (question.answer) trace.awaits_connect_back = false;
-      question.end(Error{ErrorCode::kRefused, "request rejected: " + refusal->text});
+      question.end(refused_error("request rejected: " + refusal->text));
     }
     if (!trace.awaits_connect_back) transport_.close(event.connection);
   }

@@ -187,17 +187,14 @@ void OwnerConnections::give_up(PlaceId id) {
   const Owner& owner = owners_.at(found->second.owner);
   if (was_asked && owner.open && net::Loop::now() - owner.heard_at >= tracker::kAnswerTimeout)
     fail(found->second.owner,
-         Error{ErrorCode::kUnreachable,
-               absl::StrCat(owner.address.where.to_string(), " is not responding"),
-               Cause::kTimeout});
+         unreachable_error(Cause::kTimeout, owner.address.where.to_string(), " is not responding"));
 }
 
 void OwnerConnections::on_moved(bool any_gone) {
   for (auto& [id, owner] : owners_) {
     if (any_gone && owner.connection != 0)
-      fail(id, Error{ErrorCode::kUnreachable,
-                     absl::StrCat(owner.address.where.to_string(),
-                                  ": reconnecting, since this host's address changed")});
+      fail(id, unreachable_error(owner.address.where.to_string(),
+                                 ": reconnecting, since this host's address changed"));
     owner.retry.reset();
     if (owner.retry_at != kNever) owner.retry_at = net::Loop::now();
   }
@@ -287,9 +284,8 @@ void OwnerConnections::on_resolved(OwnerId id, std::size_t attempt,
   Owner& owner = at->second;
   if (!found) return fail(id, found.error());
   if (!make_space_for(owner))
-    return fail(id, Error{ErrorCode::kLimit,
-                          absl::StrCat(owner.address.where.to_string(), ": all ", max_connections_,
-                                       " connections for trackers and members are in use")});
+    return fail(id, limit_error(owner.address.where.to_string(), ": all ", max_connections_,
+                                " connections for trackers and members are in use"));
   owner.connection = transport_.dial((*found)[(attempt - 1) % found->size()], owner.address.psk);
   by_connection_[owner.connection] = id;
 }
@@ -305,9 +301,8 @@ bool OwnerConnections::make_space_for(const Owner& owner) {
   const OwnerId id = least->second;
   if (owners_.at(id).places.size() >= owner.places.size()) return false;
   fail(id,
-       Error{
-           ErrorCode::kLimit,
-           "connection limit reached; closed in favour of a tracker or member with more contents"});
+       limit_error(
+           "connection limit reached; closed in favour of a tracker or member with more contents"));
   return true;
 }
 
@@ -405,7 +400,7 @@ void OwnerConnections::on_message(net::ConnectionId id, const tracker::Message& 
   } else if (const auto* refusal = std::get_if<tracker::Refusal>(&message)) {
     swarm = &refusal->swarm;
     accepts = false;
-    owner.health = Error{ErrorCode::kLimit, "it rejects requests: " + refusal->text};
+    owner.health = limit_error("it rejects requests: " + refusal->text);
     if (*swarm == SwarmId()) owner.said = refusal->text;
   } else if (const auto* watch = std::get_if<tracker::Watch>(&message)) {
     swarm = &watch->swarm;
@@ -416,9 +411,8 @@ void OwnerConnections::on_message(net::ConnectionId id, const tracker::Message& 
     owner.retry.reset();
     owner.has_responded = true;
   } else {
-    return fail(owner_id, Error{ErrorCode::kMalformed,
-                                absl::StrCat(owner.address.where.to_string(),
-                                             ": unexpected message on an announce connection")});
+    return fail(owner_id, malformed_error(owner.address.where.to_string(),
+                                          ": unexpected message on an announce connection"));
   }
   if (accepts) count(owner);
   const auto found = owner.places.find(*swarm);
@@ -450,7 +444,7 @@ void OwnerConnections::on_closed(net::ConnectionId id, const Error& why) {
   by_connection_.erase(connection);
   const Owner& owner = owners_.at(owner_id);
   if (!owner.said) return fail(owner_id, why);
-  fail(owner_id, why.reworded(absl::StrCat(owner.address.where.to_string(), ": ", *owner.said)));
+  fail(owner_id, why.reworded(owner.address.where.to_string(), ": ", *owner.said));
 }
 
 }  // namespace p2p::node

@@ -26,7 +26,7 @@ std::string aws_credentials_path() {
 Result<AwsSections> load_aws_file(const std::string& path) {
   P2P_ASSIGN(const std::string text, read_optional_settings(path));
   auto sections = parse_aws_file(text);
-  if (!sections) return Error{ErrorCode::kUsage, path + ": " + sections.error().message};
+  if (!sections) return usage_error(path + ": " + sections.error().message);
   return sections;
 }
 
@@ -81,9 +81,7 @@ Result<AwsSections> parse_aws_file(const std::string& text) {
     const std::size_t separator = line.find_first_of("=:");
     const bool is_setting = separator != std::string::npos && separator > 0;
     if (section == nullptr || (!is_setting && !continues))
-      return Error{
-          ErrorCode::kUsage,
-          absl::StrCat("line ", number, " is neither a [section] nor KEY = VALUE in a section")};
+      return usage_error("line ", number, " is neither a [section] nor KEY = VALUE in a section");
     if (continues && (!is_setting || !(*section)[last_key].empty())) {
       std::string& value = (*section)[last_key];
       absl::StrAppend(&value, value.empty() ? "" : "\n", line);
@@ -113,11 +111,8 @@ Result<AwsConfig> AwsConfig::load() {
   config.profile_name_ = first_variable({"AWS_PROFILE", "AWS_DEFAULT_PROFILE"}, "default");
   const auto selected = config.profile(config.profile_name_);
   if (!selected && config.profile_name_ != "default")
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat("the AWS profile '", config.profile_name_,
-                     "' does not exist; check AWS_PROFILE, ~/.aws/config and ~/.aws/credentials"),
-        Cause::kNotFound};
+    return usage_error(Cause::kNotFound, "the AWS profile '", config.profile_name_,
+                       "' does not exist; check AWS_PROFILE, ~/.aws/config and ~/.aws/credentials");
   config.selected_ = selected.value_or(AwsSection());
   return config;
 }
@@ -175,10 +170,8 @@ Result<std::string> AwsConfig::endpoint(const std::string& service) const {
   if (const std::string services = aws_value(selected_, "services"); !services.empty()) {
     const auto found = config_.find("services " + services);
     if (found == config_.end())
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat("the AWS profile '", profile_name_, "' refers to [services ",
-                                services, "], which does not exist"),
-                   Cause::kNotFound};
+      return usage_error(Cause::kNotFound, "the AWS profile '", profile_name_,
+                         "' refers to [services ", services, "], which does not exist");
     url = aws_value(found->second, service + ".endpoint_url");
   }
   if (url.empty()) url = aws_value(selected_, "endpoint_url");

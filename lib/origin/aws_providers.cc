@@ -30,7 +30,7 @@ constexpr int kContainerRoleAttempts = 3, kStsAttempts = 5;
 
 Result<IssuedCredentials> issued_from(Credentials credentials, const std::string& expiration) {
   if (credentials.key_id.empty() || credentials.secret.empty())
-    return Error{ErrorCode::kMalformed, "the result lacks AccessKeyId or SecretAccessKey"};
+    return malformed_error("the result lacks AccessKeyId or SecretAccessKey");
   IssuedCredentials issued{std::move(credentials)};
   if (expiration.empty()) return issued;
   // RFC 3339, and the forms that Python prints for a time without a zone, or with a blank.
@@ -41,7 +41,7 @@ Result<IssuedCredentials> issued_from(Credentials credentials, const std::string
           WallTime(std::chrono::seconds(std::max<std::int64_t>(absl::ToUnixSeconds(time), 0)));
       return issued;
     }
-  return Error{ErrorCode::kMalformed, "Expiration is not a time such as 2030-01-31T12:00:00Z"};
+  return malformed_error("Expiration is not a time such as 2030-01-31T12:00:00Z");
 }
 
 bool lacks_credentials(const Document& document) {
@@ -97,9 +97,9 @@ Result<IssuedCredentials> reload_profile(const std::string& name) {
   const Credentials key =
       config ? key_of_profile(config->profile(name).value_or(AwsSection())) : Credentials();
   if (!key.key_id.empty() && !key.secret.empty()) return IssuedCredentials{key};
-  return Error{ErrorCode::kRefused,
-               "its key has expired, and " + (config ? "it has no other; renew the AWS credentials"
-                                                     : config.error().message)};
+  return refused_error(
+      "its key has expired, and " +
+      (config ? "it has no other; renew the AWS credentials" : config.error().message));
 }
 
 FoundSource source_of_container() {
@@ -263,8 +263,7 @@ class CredentialChain {
     if (!*first) return no_source();
     const auto renew = [role](const std::stop_token& stop) -> Result<IssuedCredentials> {
       P2P_ASSIGN(auto issued, get_instance_role(role, stop));
-      if (!issued)
-        return Error{ErrorCode::kUnreachable, "the metadata service no longer offers a role"};
+      if (!issued) return unreachable_error("the metadata service no longer offers a role");
       return *std::move(issued);
     };
     return start_source(aws_from(place), renew, *std::move(first));
@@ -279,9 +278,9 @@ class CredentialChain {
 
 Result<IssuedCredentials> parse_credentials_json(const std::string& text, bool is_of_process) {
   const nlohmann::json json = parse_untrusted_json(text);
-  if (!json.is_object()) return Error{ErrorCode::kMalformed, "the result is not a JSON object"};
+  if (!json.is_object()) return malformed_error("the result is not a JSON object");
   if (is_of_process && json_member(json, "Version") != 1)
-    return Error{ErrorCode::kMalformed, "the result lacks \"Version\": 1"};
+    return malformed_error("the result lacks \"Version\": 1");
   return issued_from({json_text(json, "AccessKeyId"), json_text(json, "SecretAccessKey"),
                       json_text(json, is_of_process ? "SessionToken" : "Token")},
                      json_text(json, "Expiration"));
@@ -290,12 +289,10 @@ Result<IssuedCredentials> parse_credentials_json(const std::string& text, bool i
 Result<IssuedCredentials> run_credential_process(const std::string& command,
                                                  const std::stop_token& stop) {
   const auto words = split_shell_words(command);
-  if (!words || words->empty())
-    return Error{ErrorCode::kUsage, "the command has an unclosed quote"};
+  if (!words || words->empty()) return usage_error("the command has an unclosed quote");
   P2P_ASSIGN(const ProgramOutput output, run_program(*words, "", kMaxCredentialBytes, stop));
   if (output.exit_code != 0)
-    return Error{ErrorCode::kRefused,
-                 absl::StrCat(words->front(), " exited with code ", output.exit_code)};
+    return refused_error(words->front(), " exited with code ", output.exit_code);
   return parse_credentials_json(output.text, true);
 }
 
@@ -310,9 +307,8 @@ bool is_container_role_url(const std::string& url) {
 Result<IssuedCredentials> get_container_role(const ContainerRole& role,
                                              const std::stop_token& stop) {
   if (!is_container_role_url(role.url))
-    return Error{
-        ErrorCode::kUsage,
-        "its URL must use https, a loopback address, or the ECS or EKS credentials endpoint"};
+    return usage_error(
+        "its URL must use https, a loopback address, or the ECS or EKS credentials endpoint");
   Request request{
       .url = role.url, .headers = {{"Accept", "application/json"}}, .follows_redirects = false};
   std::string token = role.token;

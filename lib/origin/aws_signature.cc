@@ -53,9 +53,9 @@ std::string advice_on_credentials(const Credentials& credentials) {
 
 Status sign_request(Request& request, const Credentials& credentials, const SigningScope& scope) {
   const auto url = split_url(request.url);
-  if (!url) return Error{ErrorCode::kUsage, "cannot sign a request with an invalid URL"};
+  if (!url) return usage_error("cannot sign a request with an invalid URL");
   if ((credentials.key_id + credentials.session_token).find_first_of("\r\n") != std::string::npos)
-    return Error{ErrorCode::kUsage, advice_on_credentials(credentials)};
+    return usage_error(advice_on_credentials(credentials));
   const std::string time =
       absl::FormatTime("%Y%m%dT%H%M%SZ", absl::FromUnixSeconds(scope.time), absl::UTCTimeZone());
   const std::string date = time.substr(0, time.find('T'));

@@ -125,9 +125,8 @@ Result<Page> parse_azure_page(std::string_view xml) {
     page.objects.push_back(std::move(object));
     blob.clear();
   }));
-  if (!has_root) return Error{ErrorCode::kMalformed, "the response is not a container listing"};
-  if (!is_complete)
-    return Error{ErrorCode::kMalformed, "a blob in the listing lacks its name, ETag or size"};
+  if (!has_root) return malformed_error("the response is not a container listing");
+  if (!is_complete) return malformed_error("a blob in the listing lacks its name, ETag or size");
   return page;
 }
 
@@ -135,8 +134,7 @@ Result<std::string> shared_key_authorization(const Request& request, const Crede
   std::string secret;
   const auto url = split_url(request.url);
   if (!url || key.key_id.empty() || !absl::Base64Unescape(key.secret, &secret))
-    return Error{ErrorCode::kUsage,
-                 "an Azure account key must be in base64, and needs the account's name"};
+    return usage_error("an Azure account key must be in base64, and needs the account's name");
   std::map<std::string, std::string> headers, parameters;
   for (const auto& [name, value] : request.headers) headers[absl::AsciiStrToLower(name)] = value;
   if (const std::string range = request.range(); !range.empty())

@@ -127,9 +127,9 @@ Status add_azure_settings(const BucketUrl& url, bool is_anonymous, Caller& calle
     account = first_label(url.host);
   }
   if (account.empty() && settings["blobendpoint"].empty())
-    return Error{ErrorCode::kUsage,
-                 "the storage account is unknown; set AZURE_STORAGE_ACCOUNT, or write "
-                 "az://ACCOUNT.blob.core.windows.net/CONTAINER/PATH"};
+    return usage_error(
+        "the storage account is unknown; set AZURE_STORAGE_ACCOUNT, or write "
+        "az://ACCOUNT.blob.core.windows.net/CONTAINER/PATH");
   settings.emplace("defaultendpointsprotocol", "https");
   settings.emplace("endpointsuffix", "core.windows.net");
   std::string endpoint = settings["blobendpoint"];

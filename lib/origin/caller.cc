@@ -87,23 +87,20 @@ Status add_header_line(absl::string_view line, const std::string& place, Headers
   const std::string name(line.begin(), std::find_if_not(line.begin(), line.end(), is_token_char));
   const absl::string_view rest = line.substr(name.size());
   if (name.empty() || (rest != ";" && !absl::StartsWith(rest, ":")))
-    return Error{ErrorCode::kUsage, place + " is not a valid header; write 'Name: value'"};
+    return usage_error(place + " is not a valid header; write 'Name: value'");
   const std::string value(absl::StripAsciiWhitespace(rest.substr(1)));
   if (std::any_of(value.begin(), value.end(),
                   [](unsigned char each) { return each != '\t' && absl::ascii_iscntrl(each); }))
-    return Error{ErrorCode::kUsage,
-                 place + " has a line break or a control character in its value"};
+    return usage_error(place + " has a line break or a control character in its value");
   for (const char* own : {"Range", "If-Range", "Content-Length", "Transfer-Encoding"})
     if (absl::EqualsIgnoreCase(name, own))
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(place, " sets ", own, ", which p2p controls itself; remove it")};
+      return usage_error(place, " sets ", own, ", which p2p controls itself; remove it");
   if (!value.empty() || rest == ";") headers.emplace_back(name, value);
   return {};
 }
 
 Status add_header_file(const std::string& path, Headers& headers) {
-  if (path.empty())
-    return Error{ErrorCode::kUsage, "--header @FILE needs a file name after the '@'"};
+  if (path.empty()) return usage_error("--header @FILE needs a file name after the '@'");
   P2P_ASSIGN(const std::string text,
              read_settings(path == "-" ? "/dev/stdin" : path, kMaxCallerHeaderBytes));
   int number = 0;
@@ -128,8 +125,7 @@ Result<Headers> headers_of_options(const std::vector<std::string>& values) {
   std::size_t bytes = 0;
   for (const auto& [name, value] : headers) bytes += name.size() + value.size();
   if (bytes > kMaxCallerHeaderBytes)
-    return Error{ErrorCode::kUsage, absl::StrCat("the --header values have more than ",
-                                                 kMaxCallerHeaderBytes, " bytes")};
+    return usage_error("the --header values have more than ", kMaxCallerHeaderBytes, " bytes");
   return headers;
 }
 
@@ -143,10 +139,9 @@ Status load_certificates(const std::string& path, const char* setting, const std
     return {};
   }
   if (absl::StartsWithIgnoreCase(url, "http://")) return {};
-  return Error{ErrorCode::kUsage,
-               absl::StrCat(pem ? "there are no certificates in " + path : pem.error().message,
-                            "; ", setting, " must name a PEM file"),
-               Cause::kCertificate};
+  return usage_error(Cause::kCertificate,
+                     pem ? "there are no certificates in " + path : pem.error().message, "; ",
+                     setting, " must name a PEM file");
 }
 
 // As for curl --netrc-optional, an unreadable file is no error: the server may need no login.
@@ -276,9 +271,9 @@ std::optional<NetrcLogin> find_netrc_login(std::string_view text, const std::str
 Status check_default_login(std::string_view url) {
   const UrlParts parts = split_url(url).value_or(UrlParts());
   if (parts.scheme == "https" || parts.is_loopback()) return {};
-  return Error{ErrorCode::kRefused,
-               "the default entry is not used for plain HTTP to another host; use https://, or add "
-               "a machine entry to send a login unencrypted"};
+  return refused_error(
+      "the default entry is not used for plain HTTP to another host; use https://, or add "
+      "a machine entry to send a login unencrypted");
 }
 
 Status load_default_certificates(const std::string& url, Caller& caller) {

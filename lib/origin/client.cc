@@ -79,18 +79,15 @@ struct Curl {
 Result<Curl> open_curl(const std::vector<std::string>& names) {
   const OptionalLibrary library(names);
   if (!library)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("reading from HTTP servers needs libcurl, and this host has no ",
-                              absl::StrJoin(names, " and no "),
-                              "; install the package libcurl4 (Debian, Ubuntu) or libcurl"),
-                 Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported,
+                       "reading from HTTP servers needs libcurl, and this host has no ",
+                       absl::StrJoin(names, " and no "),
+                       "; install the package libcurl4 (Debian, Ubuntu) or libcurl");
 
   Curl curl{library};
   if (!curl.library.missing().empty())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("this host's libcurl is too old: it lacks ", curl.library.missing(),
-                              "; install version 7.68 or later"),
-                 Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported, "this host's libcurl is too old: it lacks ",
+                       curl.library.missing(), "; install version 7.68 or later");
 
   // Older versions may not be started by two threads at once.
   static std::mutex starting;
@@ -101,7 +98,7 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
           curl.library.find<int (*)(std::uint64_t, const void*)>("OPENSSL_init_crypto"))
     init(kOpenSslNoAtExit, nullptr);
   if (curl.global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
-    return Error{ErrorCode::kIo, "cannot initialize libcurl"};
+    return io_error("cannot initialize libcurl");
   return curl;
 }
 
@@ -195,9 +192,9 @@ Status check_headers(const Headers& headers) {
   for (const auto& [name, value] : headers)
     if (name.empty() || name.find_first_of(":; \t\r\n") != name.npos ||
         value.find_first_of(std::string_view("\r\n\0", 3)) != value.npos)
-      return Error{ErrorCode::kUsage, absl::StrCat("'", name.substr(0, name.find_first_of(":; ")),
-                                                   "' is not a valid header: the name must have no "
-                                                   "spaces, and the value must be one line")};
+      return usage_error("'", name.substr(0, name.find_first_of(":; ")),
+                         "' is not a valid header: the name must have no "
+                         "spaces, and the value must be one line");
   return {};
 }
 
@@ -206,9 +203,8 @@ Result<Url> redirect_target(const Curl& curl, const Url& first, const Url& url,
   const std::string target(answer.header("location"));
   std::optional<Url> next = parse_url(curl, target, url.text);
   if (!next || !is_http(*next))
-    return Error{ErrorCode::kMalformed,
-                 absl::StrCat("it redirects to '", shown_url(target),
-                              "', but only http:// and https:// are supported")};
+    return malformed_error("it redirects to '", shown_url(target),
+                           "', but only http:// and https:// are supported");
   if (next->host == first.host && next->user.empty()) {
     next->user = first.user;
     next->password = first.password;
@@ -221,9 +217,8 @@ Result<Fd> certificate_file_of(std::string pem, const std::string& more_path) {
   pem.append("\n").append(std::istreambuf_iterator<char>(more), {});
   Fd file(memfd_create("certificates", MFD_CLOEXEC));
   if (!file || write(file.get(), pem.data(), pem.size()) != std::ssize(pem))
-    return Error{ErrorCode::kLimit,
-                 "cannot load the certificates: out of memory or file descriptors",
-                 Cause::kOutOfResources};
+    return limit_error(Cause::kOutOfResources,
+                       "cannot load the certificates: out of memory or file descriptors");
   return file;
 }
 
@@ -304,8 +299,8 @@ struct Client::Impl {
     }
     auto session = std::make_unique<Session>(functions, host);
     if (session->easy == nullptr || session->multi == nullptr)
-      return Error{ErrorCode::kLimit, "cannot start a request: out of memory or file descriptors",
-                   Cause::kOutOfResources};
+      return limit_error(Cause::kOutOfResources,
+                         "cannot start a request: out of memory or file descriptors");
     session->certificates = certificates;
     if (certificates) {
       P2P_ASSIGN(session->certificate_file, certificate_file_of(*certificates, options.ca_file));
@@ -381,7 +376,7 @@ class Client::Exchange : public Response {
   Cause connection_cause(CURLcode code) const;
   Error error_of(CURLcode code) const;
   Error with_url(const Error& error) const {
-    return error.reworded(absl::StrCat("cannot read ", shown_, ": ", error.message));
+    return error.reworded("cannot read ", shown_, ": ", error.message);
   }
   bool has_stalled();
 
@@ -597,8 +592,8 @@ Error Client::Exchange::error_of(CURLcode code) const {
     detail = is_bad_proxy ? "cannot use the proxy set in http_proxy, https_proxy or all_proxy" : "";
   if (detail.empty()) detail = curl_.easy_strerror(code);
   if (code == CURLE_SSL_CONNECT_ERROR && says("wrong version number"))
-    return {ErrorCode::kUnreachable, "the server does not use TLS on this port; try http://",
-            Cause::kUnsupported};
+    return unreachable_error(Cause::kUnsupported,
+                             "the server does not use TLS on this port; try http://");
   switch (code) {
     case CURLE_COULDNT_RESOLVE_PROXY:
     case CURLE_COULDNT_RESOLVE_HOST:
@@ -609,40 +604,38 @@ Error Client::Exchange::error_of(CURLcode code) const {
     case CURLE_SEND_ERROR:
     case CURLE_RECV_ERROR:
     case CURLE_PARTIAL_FILE:
-      return {ErrorCode::kUnreachable, detail,
-              is_bad_proxy ? Cause::kProxy : connection_cause(code)};
+      return unreachable_error(is_bad_proxy ? Cause::kProxy : connection_cause(code), detail);
     case CURLE_PROXY:
-      return {ErrorCode::kIo, detail, Cause::kProxy};
+      return io_error(Cause::kProxy, detail);
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_ISSUER_ERROR:
-      return {ErrorCode::kRefused,
-              "certificate verification failed (" + detail +
-                  (says("has expired") || says("not yet valid")
-                       ? "); renew the server's certificate, or check this host's clock"
-                       : "); install the package ca-certificates, or set SSL_CERT_FILE to the "
-                         "issuer's certificate (for S3, also AWS_CA_BUNDLE)"),
-              Cause::kCertificate};
+      return refused_error(
+          Cause::kCertificate,
+          "certificate verification failed (" + detail +
+              (says("has expired") || says("not yet valid")
+                   ? "); renew the server's certificate, or check this host's clock"
+                   : "); install the package ca-certificates, or set SSL_CERT_FILE to the "
+                     "issuer's certificate (for S3, also AWS_CA_BUNDLE)"));
     case CURLE_SSL_CACERT_BADFILE:
       if (session_->certificates)
-        return {ErrorCode::kUsage,
-                "the file of trusted certificates (SSL_CERT_FILE) is not valid PEM",
-                Cause::kCertificate};
-      return {ErrorCode::kUsage,
-              options_.ca_file.empty()
-                  ? "no CA certificates found on this host; install the package ca-certificates"
-                  : absl::StrCat("there are no certificates in ", options_.ca_file,
-                                 "; expected a PEM file"),
-              Cause::kCertificate};
+        return usage_error(Cause::kCertificate,
+                           "the file of trusted certificates (SSL_CERT_FILE) is not valid PEM");
+      return usage_error(
+          Cause::kCertificate,
+          options_.ca_file.empty()
+              ? "no CA certificates found on this host; install the package ca-certificates"
+              : absl::StrCat("there are no certificates in ", options_.ca_file,
+                             "; expected a PEM file"));
     case CURLE_UNSUPPORTED_PROTOCOL:  // HTTP/0.9, which is anything at all
     case CURLE_WEIRD_SERVER_REPLY:
     case CURLE_BAD_CONTENT_ENCODING:
-      return {ErrorCode::kMalformed, absl::StrCat("invalid HTTP response: ", detail)};
+      return malformed_error("invalid HTTP response: ", detail);
     case kCurlTooLarge:
-      return {ErrorCode::kLimit, absl::StrCat("the response's headers are too large: ", detail)};
+      return limit_error("the response's headers are too large: ", detail);
     case CURLE_OUT_OF_MEMORY:  // said of both
-      return {ErrorCode::kLimit, "a response header is too long, or out of memory"};
+      return limit_error("a response header is too long, or out of memory");
     default:
-      return {ErrorCode::kIo, detail};
+      return io_error(detail);
   }
 }
 
@@ -654,9 +647,8 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
   const std::optional<Url> first =
       parse_url(*curl, request.url, "", request.keeps_dot_segments ? CURLU_PATH_AS_IS : 0);
   if (!first || !is_http(*first))
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("'", shown_url(request.url),
-                              "' is not a valid URL; write http://HOST/PATH or https://HOST/PATH")};
+    return usage_error("'", shown_url(request.url),
+                       "' is not a valid URL; write http://HOST/PATH or https://HOST/PATH");
   P2P_ASSIGN(auto session, client->take(*curl, first->host, request.certificates));
   auto exchange = std::make_unique<Exchange>(client, std::move(session));
   Url url = *first;

@@ -117,7 +117,7 @@ ClientOptions local_role_options(Duration timeout) {
 }
 
 Error credentials_error(const std::string& what, const Error& error) {
-  return error.reworded(absl::StrCat("cannot get ", what, ": ", error.message));
+  return error.reworded("cannot get ", what, ": ", error.message);
 }
 
 FoundSource start_source(const std::string& what, CredentialProvider provider,
@@ -138,7 +138,7 @@ Result<IssuedCredentials> parse_token(std::string_view text, WallTime now) {
   const std::string token = json_text(json, "access_token");
   if (token.empty() || token.size() > kMaxCredentialBytes ||
       !std::ranges::all_of(token, absl::ascii_isgraph))
-    return Error{ErrorCode::kMalformed, "the response has no valid access_token"};
+    return malformed_error("the response has no valid access_token");
   // Azure's metadata services write numbers as strings, and cache tokens: only expires_on is exact.
   const auto number = [&](const char* key) -> std::optional<std::chrono::seconds> {
     const nlohmann::json& member = json_member(json, key);

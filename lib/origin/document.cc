@@ -26,9 +26,8 @@ Result<Document> get_document_once(Client& client, const Request& request, bool 
     return document;
   const auto append = [&](ByteView bytes) -> Status {
     if (bytes.size() > kMaxDocumentBytes - document.body.size())
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("the response from ", shown_url(request.url), " is larger than ",
-                                kMaxDocumentBytes, " bytes")};
+      return limit_error("the response from ", shown_url(request.url), " is larger than ",
+                         kMaxDocumentBytes, " bytes");
     document.body.append(text_of(bytes));
     return {};
   };

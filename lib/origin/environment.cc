@@ -50,8 +50,7 @@ Result<std::string> read_child_output(ChildProcess& child, const Fd& pipe, std::
     if (count > 0) output.append(buffer.data(), static_cast<std::size_t>(count));
     if (count == 0 && has_exited) return output;
     if (count == 0) pause_for(std::chrono::milliseconds(1), stop);
-    if (output.size() > max_bytes)
-      return Error{ErrorCode::kLimit, absl::StrCat("it printed more than ", max_bytes, " bytes")};
+    if (output.size() > max_bytes) return limit_error("it printed more than ", max_bytes, " bytes");
   }
   return Error{ErrorCode::kInterrupted, "interrupted"};
 }

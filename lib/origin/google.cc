@@ -38,9 +38,8 @@ class GoogleBucket : public Bucket {
     if (sent.is_listing) return {};
     const std::string_view stored = answer.header("x-goog-stored-content-encoding");
     if (!stored.empty() && (stored == "gzip") != (answer.header("content-encoding") == "gzip"))
-      return Error{ErrorCode::kMalformed,
-                   absl::StrCat("cannot read ", url_.text_for(sent.key),
-                                ": the server or a proxy has changed its compression")};
+      return malformed_error("cannot read ", url_.text_for(sent.key),
+                             ": the server or a proxy has changed its compression");
     std::uint64_t bytes = 0;
     if (!answer.file_bytes &&
         absl::SimpleAtoi(std::string(answer.header("x-goog-stored-content-length")), &bytes))
@@ -101,15 +100,14 @@ std::shared_ptr<Bucket> open_google_bucket(const BucketUrl& url, const Caller& c
 Result<Page> parse_google_page(std::string_view text) {
   const nlohmann::json json = parse_untrusted_json(text);
   if (json_text(json, "kind") != "storage#objects")
-    return Error{ErrorCode::kMalformed, "the response is not a bucket listing"};
+    return malformed_error("the response is not a bucket listing");
   Page page;
   for (const nlohmann::json& item : json_member(json, "items")) {
     Object object{json_text(item, "name"),
                   {0, normalize_etag(json_text(item, "generation")), "", true}};
     if (object.path.empty() || object.state.etag.empty() ||
         !absl::SimpleAtoi(json_text(item, "size"), &*object.state.bytes))
-      return Error{ErrorCode::kMalformed,
-                   "an object in the listing lacks its name, generation or size"};
+      return malformed_error("an object in the listing lacks its name, generation or size");
     object.checksum = decode_checksum(Checksum::Kind::kCrc32c, json_text(item, "crc32c"));
     object.md5 = decode_checksum(Checksum::Kind::kMd5, json_text(item, "md5Hash"));
     page.objects.push_back(std::move(object));

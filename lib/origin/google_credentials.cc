@@ -28,10 +28,9 @@ Result<Form> google_grant(const nlohmann::json& file, const std::string& token_u
                 {"client_secret", field("client_secret")},
                 {"refresh_token", field("refresh_token")}};
   if (field("type") != "service_account")
-    return Error{
-        ErrorCode::kUsage,
+    return usage_error(
         "it is not a JSON file of the type service_account or authorized_user; for another "
-        "type, pass a token by --header @FILE, as 'Authorization: Bearer TOKEN'"};
+        "type, pass a token by --header @FILE, as 'Authorization: Bearer TOKEN'");
   const std::int64_t now = std::time(nullptr);
   const nlohmann::json header = {
       {"alg", "RS256"}, {"typ", "JWT"}, {"kid", field("private_key_id")}};
@@ -43,7 +42,7 @@ Result<Form> google_grant(const nlohmann::json& file, const std::string& token_u
   const std::string text = absl::WebSafeBase64Escape(json_line(header)) + "." +
                            absl::WebSafeBase64Escape(json_line(claims));
   const auto signature = sign_rs256(field("private_key"), text);
-  if (!signature) return Error{ErrorCode::kUsage, "its private_key is not an RSA key in PEM"};
+  if (!signature) return usage_error("its private_key is not an RSA key in PEM");
   return Form{{"grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"},
               {"assertion", text + "." + absl::WebSafeBase64Escape(*signature)}};
 }
@@ -92,8 +91,8 @@ Status add_google_credentials(const BucketUrl& url, Caller& caller) {
                                        "/application_default_credentials.json");
   // An error would quote the key as a path.
   if (absl::StrContains(named, '{'))
-    return Error{ErrorCode::kUsage,
-                 "GOOGLE_APPLICATION_CREDENTIALS must be the path of a key file, not its contents"};
+    return usage_error(
+        "GOOGLE_APPLICATION_CREDENTIALS must be the path of a key file, not its contents");
   P2P_ASSIGN(const std::string text,
              named.empty() ? read_optional_settings(path) : read_settings(path));
   if (!named.empty() || !text.empty()) {

@@ -129,8 +129,7 @@ void replace_header(Headers& headers, const std::string& name, std::string value
 Status HeaderReader::add(std::string_view line) {
   bytes_ += line.size();
   if (bytes_ > kMaxHeaderBytes)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("the response has more than ", kMaxHeaderBytes, " bytes of headers")};
+    return limit_error("the response has more than ", kMaxHeaderBytes, " bytes of headers");
   if (is_whole_) return {};
   while (!line.empty() && (line.back() == '\n' || line.back() == '\r')) line.remove_suffix(1);
   if (line.empty()) return finish();
@@ -159,8 +158,7 @@ Status HeaderReader::finish() {
       if (name != "content-length") continue;
       const auto bytes = parse_number(value);
       if (!bytes || (body && body != bytes))
-        return Error{ErrorCode::kMalformed,
-                     "the response has an invalid or conflicting Content-Length"};
+        return malformed_error("the response has an invalid or conflicting Content-Length");
       body = bytes;
     }
   }
@@ -173,9 +171,9 @@ Status HeaderReader::finish() {
     answer_.status = 206;
   if (answer_.status == 206) {
     if (!range || !range->first)
-      return Error{ErrorCode::kMalformed, "the partial response has no valid Content-Range"};
+      return malformed_error("the partial response has no valid Content-Range");
     if (body && *body != *range->end - *range->first)
-      return Error{ErrorCode::kMalformed, "Content-Length and Content-Range contradict each other"};
+      return malformed_error("Content-Length and Content-Range contradict each other");
     answer_.first_byte = *range->first;
     answer_.file_bytes = range->file_bytes;
   } else if (answer_.status == 416) {

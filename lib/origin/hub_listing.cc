@@ -302,8 +302,7 @@ Result<HubUrl> parse_hub_url(const std::string& url) {
   HubUrl parsed;
   auto next = segments.begin();
   if (*next == "buckets")
-    return Error{ErrorCode::kUsage, "hf://buckets/ is not supported, only repositories",
-                 Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported, "hf://buckets/ is not supported, only repositories");
   if (*next == "model" || *next == "dataset" || *next == "space") return invalid;
   if (*next == "models" || *next == "datasets" || *next == "spaces") parsed.kind = *next++;
   if (segments.end() - next < 2) return invalid;
@@ -337,16 +336,14 @@ Result<HubRevision> parse_hub_revision(const std::string& json) {
   };
   HubRevision revision{json_text(info, "id"), json_text(info, "sha"), is_set("private"),
                        is_set("gated")};
-  if (!is_git_id(revision.commit))
-    return Error{ErrorCode::kMalformed, "the response names no commit"};
+  if (!is_git_id(revision.commit)) return malformed_error("the response names no commit");
   if (!is_hub_repository(revision.repository)) revision.repository.clear();
   return revision;
 }
 
 Result<std::vector<Object>> parse_hub_entries(const std::string& json) {
   const nlohmann::json entries = parse_untrusted_json(json);
-  if (!entries.is_array())
-    return Error{ErrorCode::kMalformed, "the response is not a list of files"};
+  if (!entries.is_array()) return malformed_error("the response is not a list of files");
   std::vector<Object> objects;
   for (const nlohmann::json& entry : entries) {
     Object object{.path = json_text(entry, "path")};
@@ -354,7 +351,7 @@ Result<std::vector<Object>> parse_hub_entries(const std::string& json) {
     const nlohmann::json& size = json_member(entry, "size");
     if (object.path.empty() || object.path.ends_with('/') ||
         (is_file && !size.is_number_unsigned()))
-      return Error{ErrorCode::kMalformed, "a file in the listing lacks its path or size"};
+      return malformed_error("a file in the listing lacks its path or size");
     object.state.bytes = is_file ? size.get<std::uint64_t>() : 0;
     // The git id of an LFS file is that of its pointer. A gated repository may mask the SHA-256.
     if (!is_file)

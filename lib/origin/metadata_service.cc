@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/backoff.h"
 #include "origin/bucket.h"
 #include "origin/retry.h"
@@ -97,7 +96,7 @@ FoundSource metadata_source(MetadataService service, const BucketUrl& url,
   if (evidence == kRequired) return failure;
   // Without a refusal the bucket may be public: an agent may have another route to it.
   if (access.error().code != ErrorCode::kRefused) return no_source();
-  return access.error().reworded(absl::StrCat(failure.message, "; ", access.error().message));
+  return access.error().reworded(failure.message, "; ", access.error().message);
 }
 
 }  // namespace p2p::origin

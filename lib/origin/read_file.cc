@@ -58,9 +58,8 @@ class Reading {
   Status check(const Answer& answer);
   Status check_length(std::uint64_t bytes);
   Error changed(const std::string& how) const {
-    return {ErrorCode::kCorrupt,
-            absl::StrCat(shown_, " changed while it was read: ", how, ". Fetch or mount it again"),
-            Cause::kSourceChanged};
+    return corrupt_error(Cause::kSourceChanged, shown_, " changed while it was read: ", how,
+                         ". Fetch or mount it again");
   }
 
   const Request& request_;
@@ -105,17 +104,13 @@ Status Reading::run(Client& client, const RetryLimits& retries, const std::stop_
       // Some servers and proxies cut after so many bytes, and answer the next request well.
       if (position_ - before >= kWorthwhile) continue;
     } else if (++fruitless >= retries.tries) {
-      return Error{
-          ErrorCode::kUnreachable,
-          absl::StrCat(trouble_, " (", fruitless, " consecutive attempts made no progress)"),
-          cause_};
+      return unreachable_error(cause_, trouble_, " (", fruitless,
+                               " consecutive attempts made no progress)");
     }
     const Duration asked = retry_after_.value_or(Duration(0));
     if (asked > std::max(retries.longest_retry_after, quota_pause_.value_or(Duration(0))))
-      return Error{ErrorCode::kUnreachable,
-                   absl::StrCat(trouble_, ", and asks to retry after ", format_duration(asked),
-                                "; try again then"),
-                   Cause::kServerBusy};
+      return unreachable_error(Cause::kServerBusy, trouble_, ", and asks to retry after ",
+                               format_duration(asked), "; try again then");
     if (quota_pause_ && hooks_.on_quota) hooks_.on_quota(asked);
     if (fruitless > 0 && hooks_.on_retry) P2P_TRY(hooks_.on_retry(retry_after_));
     if (fruitless > 0 && !quota_pause_ && hooks_.on_failed_attempt)
@@ -156,7 +151,7 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
         if (has_file_) return ends_all(on_body(bytes));
         error_body_ += bytes.size();
         if (error_body_ <= kMaxErrorBody) return {};
-        return Error{ErrorCode::kUnreachable, "the read was stopped"};  // trouble_ says what it is
+        return unreachable_error("the read was stopped");  // trouble_ says what it is
       }};
   const auto started = std::move(hooks_.started);
   const Result<Answer> answer =
@@ -187,11 +182,10 @@ Status Reading::on_answer(const Answer& answer) {
       absl::StrCat("cannot read ", shown_, ": the server responded with status ", answer.status);
   if (is_whole_file(answer.status) || answer.status == kPart) {
     if (answer.first_byte > position_)
-      return Error{ErrorCode::kMalformed,
-                   absl::StrCat(says, " from byte ", answer.first_byte,
-                                ", but the request was for byte ", position_)};
+      return malformed_error(says, " from byte ", answer.first_byte,
+                             ", but the request was for byte ", position_);
     if (compares_bytes() && answer.first_byte > 0)
-      return Error{ErrorCode::kMalformed, says + " with a range that was not requested"};
+      return malformed_error(says + " with a range that was not requested");
     has_file_ = true;
     has_length_ = answer.file_bytes.has_value();
     at_ = answer.first_byte;
@@ -220,11 +214,11 @@ Status Reading::on_answer(const Answer& answer) {
   }
   const char* const advice = netrc_advice(request_);
   if (answer.status == 401)
-    return Error{ErrorCode::kRefused, says + " (credentials are missing or invalid)" + advice};
-  if (answer.status == 403) return Error{ErrorCode::kRefused, says + " (access denied)" + advice};
+    return refused_error(says + " (credentials are missing or invalid)" + advice);
+  if (answer.status == 403) return refused_error(says + " (access denied)" + advice);
   if (answer.status == 404 || answer.status == 410)
-    return Error{ErrorCode::kUsage, says + " (not found)" + advice, Cause::kNotFound};
-  return Error{ErrorCode::kUsage, says + advice};
+    return usage_error(Cause::kNotFound, says + " (not found)" + advice);
+  return usage_error(says + advice);
 }
 
 Status Reading::on_body(ByteView bytes) {
@@ -299,12 +293,9 @@ Status read_file(Client& client, const Request& request, FileState& state, std::
                  const std::function<Status(ByteView)>& on_bytes, const std::stop_token& stop,
                  const RetryLimits& retries, ReadHooks hooks) {
   if (state.lacks_digest && state.etag.empty() && first > 0)
-    return Error{
-        ErrorCode::kCorrupt,
-        absl::StrCat(
-            "cannot resume ", shown_url(request.url),
-            ": it has no strong ETag, and may have changed. Fetch it again, or pass --sha256"),
-        Cause::kSourceChanged};
+    return corrupt_error(
+        Cause::kSourceChanged, "cannot resume ", shown_url(request.url),
+        ": it has no strong ETag, and may have changed. Fetch it again, or pass --sha256");
   return Reading(request, state, first, on_bytes, hooks).run(client, retries, stop);
 }
 

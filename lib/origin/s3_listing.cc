@@ -29,12 +29,10 @@ bool can_be_subdomain(const std::string& bucket, bool allows_dots) {
 
 Status check_s3_settings(const Caller& caller) {
   if (!caller.region.empty() && !is_aws_region(caller.region))
-    return Error{ErrorCode::kUsage,
-                 "invalid AWS region; set AWS_REGION to a name such as us-east-1"};
+    return usage_error("invalid AWS region; set AWS_REGION to a name such as us-east-1");
   for (const char* style : {"", "auto", "path", "virtual"})
     if (caller.addressing_style == style) return {};
-  return Error{ErrorCode::kUsage,
-               "addressing_style in the AWS profile must be auto, path or virtual"};
+  return usage_error("addressing_style in the AWS profile must be auto, path or virtual");
 }
 
 std::string s3_bucket_url(const std::string& bucket, const std::string& endpoint,
@@ -90,9 +88,8 @@ Result<Page> parse_s3_page(std::string_view xml) {
       modified.clear();
     }
   }));
-  if (!has_root) return Error{ErrorCode::kMalformed, "the response is not a bucket listing"};
-  if (!is_complete)
-    return Error{ErrorCode::kMalformed, "an object in the listing lacks its key or size"};
+  if (!has_root) return malformed_error("the response is not a bucket listing");
+  if (!is_complete) return malformed_error("an object in the listing lacks its key or size");
   // Some servers ignore encoding-type, so keys are decoded only if the response says so.
   if (is_encoded)
     for (Object& each : page.objects) {

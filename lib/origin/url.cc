@@ -161,13 +161,12 @@ Result<BucketUrl> parse_bucket_url(std::string_view url) {
       !(is_azure && is_presigned(tail)))
     return parsed;
   const char* const scheme = store == Store::kGoogle ? "gs" : "s3";
-  return Error{ErrorCode::kUsage,
-               is_azure
-                   ? "invalid Azure URL; write az://CONTAINER/PATH or "
-                     "az://ACCOUNT.blob.core.windows.net/CONTAINER/PATH"
-                   : absl::StrCat("invalid bucket URL; write ", scheme, "://BUCKET/KEY or ", scheme,
-                                  "://BUCKET/PREFIX/, with only letters, digits, '.', '-' and "
-                                  "'_' in BUCKET")};
+  return usage_error(
+      is_azure ? "invalid Azure URL; write az://CONTAINER/PATH or "
+                 "az://ACCOUNT.blob.core.windows.net/CONTAINER/PATH"
+               : absl::StrCat("invalid bucket URL; write ", scheme, "://BUCKET/KEY or ", scheme,
+                              "://BUCKET/PREFIX/, with only letters, digits, '.', '-' and "
+                              "'_' in BUCKET"));
 }
 
 std::string without_sas(const std::string& url) {
@@ -224,10 +223,10 @@ Result<std::string> normalize_endpoint(std::string_view url, const std::string& 
   auto parts = split_url(url);
   if (!parts || !parts->login.empty() || !parts->query.empty() ||
       !std::all_of(parts->path.begin(), parts->path.end(), absl::ascii_isgraph))
-    return Error{ErrorCode::kUsage,
-                 setting +
-                     " must have the form https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH], "
-                     "without a login or a query"};
+    return usage_error(
+        setting +
+        " must have the form https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH], "
+        "without a login or a query");
   while (parts->path.ends_with('/')) parts->path.pop_back();
   return absl::StrCat(parts->scheme, "://", parts->authority(), parts->path);
 }

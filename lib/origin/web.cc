@@ -40,8 +40,7 @@ Result<Probe> probe_by_get(Client& client, const Request& request, const ListOpt
     (void)response->read(
         [&](ByteView bytes) {
           probe.refusal.append(text_of(bytes));
-          return probe.refusal.size() < kInspectedBodyBytes ? Status()
-                                                            : Error{ErrorCode::kLimit, "enough"};
+          return probe.refusal.size() < kInspectedBodyBytes ? Status() : limit_error("enough");
         },
         options.stop);
   if (is_whole_file(probe.answer.status)) probe.whole = std::move(response);
@@ -139,19 +138,15 @@ Error status_error(const Request& request, const Probe& probe, bool has_default)
       absl::StrCat(shown_url(request.url), ": the server responded with status ", status,
                    reason_of(request, probe));
   if (status == 401 || status == 403)
-    return {ErrorCode::kRefused,
-            absl::StrCat("access denied to ", what,
-                         advice_on_refusal(request, probe.answer, has_default))};
+    return refused_error("access denied to ", what,
+                         advice_on_refusal(request, probe.answer, has_default));
   if (cause == Cause::kServerBusy)
-    return {ErrorCode::kUnreachable,
-            absl::StrCat("cannot read ", what, "; ", advice_on_busy(probe.answer)), cause};
-  return {ErrorCode::kUsage,
-          absl::StrCat(cause == Cause::kNotFound ? "file not found at " : "cannot read ", what,
-                       netrc_advice(request),
-                       probe.answer.header("x-ms-error-code") == "BlobNotFound"
-                           ? ". For a folder, end the path with '/'"
-                           : ""),
-          cause};
+    return unreachable_error(cause, "cannot read ", what, "; ", advice_on_busy(probe.answer));
+  return usage_error(cause, cause == Cause::kNotFound ? "file not found at " : "cannot read ", what,
+                     netrc_advice(request),
+                     probe.answer.header("x-ms-error-code") == "BlobNotFound"
+                         ? ". For a folder, end the path with '/'"
+                         : "");
 }
 
 // True if in doubt. HEAD cannot tell, since some servers allow it without a login.

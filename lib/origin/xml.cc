@@ -63,9 +63,9 @@ Status read_xml(std::string_view text,
       XML_STATUS_OK)
     return {};
   const XML_Error error = XML_GetErrorCode(parser.get());
-  return Error{ErrorCode::kMalformed, error == XML_ERROR_ABORTED
-                                          ? "the XML has a DOCTYPE or is nested too deeply"
-                                          : absl::StrCat("invalid XML: ", XML_ErrorString(error))};
+  return malformed_error(error == XML_ERROR_ABORTED
+                             ? "the XML has a DOCTYPE or is nested too deeply"
+                             : absl::StrCat("invalid XML: ", XML_ErrorString(error)));
 }
 
 std::map<std::string, std::string> xml_fields(std::string_view text) {

@@ -68,8 +68,7 @@ Result<StagedFile> StagedFile::write_at(Fd folder, const fs::path& path, std::st
                                         const WriteOptions& options) {
   const std::string name = path.filename().string();
   if (path.empty()) return system_error("write", path, ENOENT);
-  if (name.empty())
-    return Error{ErrorCode::kExists, path.string() + " is a folder; expected a file"};
+  if (name.empty()) return exists_error(path.string() + " is a folder; expected a file");
   std::string temporary = options.single_writer ? name + ".new" : unique_name(name);
   if (options.single_writer) P2P_TRY(remove_tree_at(folder.get(), temporary, path.parent_path()));
   const Fd file(
@@ -93,8 +92,7 @@ Status StagedFile::commit() {
   const int renamed = options_.replace
                           ? renameat(folder, temporary_.c_str(), folder, name.c_str())
                           : rename_without_replacing(folder, temporary_.c_str(), name.c_str());
-  if (renamed != 0 && errno == EEXIST)
-    return Error{ErrorCode::kExists, path_.string() + " already exists"};
+  if (renamed != 0 && errno == EEXIST) return exists_error(path_.string() + " already exists");
   if (renamed != 0) return system_error("write", path_, errno);
   temporary_.clear();
   return options_.sync ? sync_folder(folder, ".", folder_of(path_)) : Status();

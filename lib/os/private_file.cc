@@ -46,7 +46,7 @@ Result<std::string> read_whole_file(const std::filesystem::path& path, std::uint
     if (count < 0) return system_error("read", path, errno);
     held += static_cast<std::size_t>(count);
     text.resize(held);
-    if (held > max_bytes) return Error{ErrorCode::kMalformed, path.string() + " is too large"};
+    if (held > max_bytes) return malformed_error(path.string() + " is too large");
     if (count == 0) return text;
   }
 }
@@ -94,8 +94,7 @@ Result<Fd> lock_file(const std::filesystem::path& path) {
   const int failure = try_lock(file, stand_in);
   if (failure == 0) return std::move(stand_in ? stand_in : file);
   if (failure == EWOULDBLOCK)
-    return Error{ErrorCode::kExists, path.string() + " is locked by another process",
-                 Cause::kInUse};
+    return exists_error(Cause::kInUse, path.string() + " is locked by another process");
   return system_error("lock", path, failure);
 }
 

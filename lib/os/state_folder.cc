@@ -27,7 +27,7 @@ Result<std::filesystem::path> state_folder() {
     return std::filesystem::path(xdg) / "p2p";
   if (const char* home = std::getenv("HOME"); home && *home == '/')
     return std::filesystem::path(home) / ".local" / "state" / "p2p";
-  return Error{ErrorCode::kIo, "no state folder for the link's secret; set HOME or XDG_STATE_HOME"};
+  return io_error("no state folder for the link's secret; set HOME or XDG_STATE_HOME");
 }
 
 Result<std::filesystem::path> make_state_folder(const std::string& name) {

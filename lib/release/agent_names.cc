@@ -204,8 +204,7 @@ class Proxy : public NameSession {
 Result<SignedRecord> decode_record(ByteView encoded, const NameLink& link) {
   const auto verified = verify_record(encoded, link);
   if (!verified)
-    return Error{ErrorCode::kMalformed,
-                 "the record is not signed by the publisher of " + link.name};
+    return malformed_error("the record is not signed by the publisher of " + link.name);
   return verified->record;
 }
 
@@ -235,11 +234,10 @@ class Relay {
       has_published_ = true;
       return {};
     }
-    if (line.action != "report")
-      return Error{ErrorCode::kUsage, "unknown message in a name session"};
+    if (line.action != "report") return usage_error("unknown message in a name session");
     if (line.report.sealed.empty() ||
         std::max(line.report.sealed.size(), line.last.size()) > tracker::kMaxFollowerReportBytes)
-      return Error{ErrorCode::kMalformed, "the follower's report is malformed or too long"};
+      return malformed_error("the follower's report is malformed or too long");
     line.report.shown->name = request().link.name;
     if (line.report.shown->release == 0) line.report.shown.reset();
     report_ = std::move(line);

@@ -98,8 +98,8 @@ void Deployment::prefetch(const Link& link) {
 void Deployment::roll_back(const ContentId& bad) {
   options_.prune = false;
   if (!folder_.exists())
-    return finish(Error{ErrorCode::kIo, "nothing was ever released to " + folder_.path().string(),
-                        Cause::kNotFound});
+    return finish(
+        io_error(Cause::kNotFound, "nothing was ever released to " + folder_.path().string()));
   fail_unless(on_disk(nullptr, [this, bad] { return begin_roll_back(bad); }));
 }
 
@@ -132,9 +132,9 @@ Status Deployment::begin_install(const Link& link) {
   const auto keep_current = [this](const Status& intact) -> Status {
     // A repair would take the files from a running application.
     if (!intact) {
-      const Error corrupt = intact.error().reworded(absl::StrCat(
+      const Error corrupt = intact.error().reworded(
           "the current release is corrupt: ", intact.error().message,
-          ". To repair it, run `p2p fetch LINK --update -o ", folder_.path_of(id_).string(), "`"));
+          ". To repair it, run `p2p fetch LINK --update -o ", folder_.path_of(id_).string(), "`");
       // A follower must go on following, and its checks tell whether the application works.
       if (!options_.restores) return corrupt;
       net::log_warn(corrupt.message);
@@ -162,10 +162,9 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
   if (!previous.empty()) id_ = previous.back();
   return verify([this](const Status& intact) -> Status {
     if (!intact)
-      return intact.error().reworded(
-          absl::StrCat("the previous release is corrupt: ", intact.error().message, ". Release ",
-                       id_.hex(), " again to repair it, or remove ",
-                       folder_.manifest_of(id_).string(), " to use it as it is"));
+      return intact.error().reworded("the previous release is corrupt: ", intact.error().message,
+                                     ". Release ", id_.hex(), " again to repair it, or remove ",
+                                     folder_.manifest_of(id_).string(), " to use it as it is");
     return on_disk([has_command = !options_.command.empty()](
                        ReleasesFolder& folder) { return folder.roll_back(has_command); },
                    [this] { return run_command(); });
@@ -184,8 +183,7 @@ Status Deployment::verify(std::function<Status(const Status&)> then) {
                  const std::string change =
                      "was modified after its installation, at or after " + (*checked)->string();
                  is_only_rewritten_ = options_.restores;
-                 if (options_.restores)
-                   return fail_unless(then(Error{ErrorCode::kCorrupt, "it " + change}));
+                 if (options_.restores) return fail_unless(then(corrupt_error("it " + change)));
                  net::log_warn(absl::StrCat("release ", id_.short_hex(), " ", change,
                                             "; the changes are kept"));
                  fail_unless(then({}));
@@ -241,8 +239,7 @@ Status Deployment::fetch(const Link& link) {
 }
 
 Status Deployment::on_fetch_failed(const Link& link, const Error& why) {
-  const Error failure =
-      why.reworded(absl::StrCat(id_.short_hex(), " could not be fetched: ", why.message));
+  const Error failure = why.reworded(id_.short_hex(), " could not be fetched: ", why.message);
   if (is_only_rewritten_) {
     net::log_warn(failure.message + "; using the modified copy");
     std::error_code not_renamed;
@@ -334,8 +331,7 @@ void Deployment::resume() {
   std::error_code ignored;
   fail_unless(std::filesystem::exists(folder_.path_of(id_), ignored)
                   ? switch_current()
-                  : Error{ErrorCode::kIo,
-                          folder_.path_of(id_).string() + " was removed before the switch"});
+                  : io_error(folder_.path_of(id_).string() + " was removed before the switch"));
 }
 
 Status Deployment::switch_current() {
@@ -360,13 +356,11 @@ Status Deployment::run_command() {
 Status Deployment::on_command_end(const CommandResult& result) {
   if (!result.has_succeeded()) {
     failed_command_ = result;
-    return Error{
-        ErrorCode::kIo,
-        absl::StrCat(id_.hex(), " is now current, but its command failed: ", options_.command, " (",
-                     result.exit_code
-                         ? absl::StrCat("exit code ", *result.exit_code)
-                         : "timed out after " + format_duration(options_.command_options.timeout),
-                     ")")};
+    return io_error(id_.hex(), " is now current, but its command failed: ", options_.command, " (",
+                    result.exit_code
+                        ? absl::StrCat("exit code ", *result.exit_code)
+                        : "timed out after " + format_duration(options_.command_options.timeout),
+                    ")");
   }
   P2P_TRY(folder_.mark_command_done());
   prune();

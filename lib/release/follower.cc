@@ -122,15 +122,13 @@ Result<FollowedFolder> FollowedFolder::claim(const std::filesystem::path& path,
   if (failure) return system_error("create", path, failure.value());
   Result<Fd> lock = lock_file(folder / kLockFile);
   if (!lock && lock.error().code == ErrorCode::kExists)
-    return Error{ErrorCode::kExists, "another `p2p follow` is running for " + folder.string(),
-                 Cause::kInUse};
+    return exists_error(Cause::kInUse, "another `p2p follow` is running for " + folder.string());
   if (!lock) return lock.error();
   P2P_ASSIGN(StoredRecord record, load_record(folder / kRecordFile, link));
   if (record.is_of_other_name)
-    return Error{ErrorCode::kExists,
-                 absl::StrCat(folder.string(),
-                              " already follows another name; use another folder, or remove ",
-                              (folder / kRecordFile).string(), " to let it follow ", link.name)};
+    return exists_error(folder.string(),
+                        " already follows another name; use another folder, or remove ",
+                        (folder / kRecordFile).string(), " to let it follow ", link.name);
   P2P_TRY(ReleasesFolder(folder).previous());
   P2P_ASSIGN(auto memory, read_replaceable_file(folder / kMemoryFile, kMaxHostMemoryBytes));
   P2P_ASSIGN(const Signer key, load_or_create_host_key(folder / kHostKeyFile));

@@ -29,7 +29,7 @@ std::filesystem::path links_folder() {
 
 Status save_link(const NameLink& link) {
   const std::filesystem::path folder = links_folder();
-  if (!folder.is_absolute()) return Error{ErrorCode::kIo, "there is no home folder"};
+  if (!folder.is_absolute()) return io_error("there is no home folder");
   std::error_code ignored;
   std::filesystem::create_directories(folder.parent_path().parent_path(), ignored);
   P2P_TRY(make_folder(folder.parent_path(), 0700));
@@ -73,15 +73,13 @@ Result<NameLink> find_known_name(const std::string& name) {
   std::erase_if(links, [&](const NameLink& link) { return link.name != name; });
   if (links.size() == 1) return links.front();
   if (links.empty())
-    return Error{
-        ErrorCode::kMalformed,
+    return malformed_error(
+        Cause::kNotFound,
         "this is neither the link of a name, nor a name that this user publishes or follows here. "
-        "Pass the whole link that `p2p publish` prints, or run this as the follower's user",
-        Cause::kNotFound};
-  return Error{ErrorCode::kUsage,
-               absl::StrCat(links.size(), " publishers use the name ", name,
-                            ". Pass its link, or remove the outdated ", name, "-*", kLinkExtension,
-                            " in ", links_folder().string())};
+        "Pass the whole link that `p2p publish` prints, or run this as the follower's user");
+  return usage_error(links.size(), " publishers use the name ", name,
+                     ". Pass its link, or remove the outdated ", name, "-*", kLinkExtension, " in ",
+                     links_folder().string());
 }
 
 }  // namespace p2p::release

@@ -25,11 +25,9 @@ Status NameLink::check_name(std::string_view name) {
                           return absl::ascii_isalnum(c) || c == '-' || c == '_' || c == '.';
                         });
   if (is_right) return {};
-  return Error{
-      ErrorCode::kUsage,
-      absl::StrCat("'", std::string(name), "' is not a valid name: it must have 1 to ",
-                   kMaxNameBytes,
-                   " letters, digits, '-', '_' and '.', and must not begin with '-' or '.'")};
+  return usage_error("'", std::string(name), "' is not a valid name: it must have 1 to ",
+                     kMaxNameBytes,
+                     " letters, digits, '-', '_' and '.', and must not begin with '-' or '.'");
 }
 
 bool is_meant_as_name_link(std::string_view text) {
@@ -43,18 +41,18 @@ Result<NameLink> NameLink::parse(std::string_view text) {
   const std::size_t begin = scheme == std::string_view::npos ? 0 : scheme + kScheme.size();
   const std::size_t end = end_of_name(text.substr(begin));
   if (begin == 0 || end == std::string_view::npos)
-    return Error{ErrorCode::kMalformed, "invalid name link: it does not begin with 'p2p://NAME@'"};
+    return malformed_error("invalid name link: it does not begin with 'p2p://NAME@'");
   const std::string name(text.substr(begin, end));
   if (const Status named = check_name(name); !named)
-    return Error{ErrorCode::kMalformed, "invalid name link: " + named.error().message};
+    return malformed_error("invalid name link: " + named.error().message);
   // The rest has the syntax of a content's link.
   const auto rest = parse_pasted_link(
       absl::StrCat(std::string(text.substr(0, begin)), std::string(text.substr(begin + end + 1))));
   if (!rest || !rest->secret || !rest->seeders.empty() ||
       (rest->trackers.empty() && rest->members.empty()))
-    return Error{ErrorCode::kMalformed,
-                 "incomplete name link: 'NAME@' must be followed by the publisher's key, trackers "
-                 "or members, and a secret after '#'; copy the whole link"};
+    return malformed_error(
+        "incomplete name link: 'NAME@' must be followed by the publisher's key, trackers "
+        "or members, and a secret after '#'; copy the whole link");
   return NameLink{name, *SignerId::from_bytes(rest->content.view()), rest->trackers, *rest->secret,
                   rest->members};
 }

@@ -79,8 +79,7 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
   }
   const Release* const newest = state.releases.newest();
   if (newest == nullptr)
-    return Error{ErrorCode::kUsage, "nothing has been published as " + link_.name + " yet",
-                 Cause::kNotFound};
+    return usage_error(Cause::kNotFound, "nothing has been published as " + link_.name + " yet");
   if (number == kNewestRelease) number = newest->number;
   const Release* release = number == 0 ? state.releases.last_good() : state.releases.find(number);
   // The only promoted release is better than none, even while hosts report failures.
@@ -96,17 +95,12 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
                             : "was replaced in its canary stage");
   };
   if (release == nullptr && number == 0)
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat(
-            state_of(*newest),
-            ", and no release is promoted; `p2p fetch --release newest` fetches it anyway"),
-        Cause::kNotFound};
+    return usage_error(
+        Cause::kNotFound, state_of(*newest),
+        ", and no release is promoted; `p2p fetch --release newest` fetches it anyway");
   if (release == nullptr)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("release ", number, " of ", link_.name,
-                              " was not found; `p2p releases` lists the available releases"),
-                 Cause::kNotFound};
+    return usage_error(Cause::kNotFound, "release ", number, " of ", link_.name,
+                       " was not found; `p2p releases` lists the available releases");
   if (release->state != ReleaseState::kPromoted)
     net::log_warn(state_of(*release));
   else if (number == 0 && release != newest)

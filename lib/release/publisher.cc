@@ -142,14 +142,12 @@ Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
                                  "; continuing from this machine's copy. Hosts that return with a "
                                  "later release will keep it, and report a fork"));
     else if (!publisher.record_)
-      return Error{
-          ErrorCode::kUnreachable,
-          absl::StrCat(
-              "nothing was published: no tracker, member or running host has the history of ", name,
-              ", and this machine's copy may be stale. Wait for a host to return, run `p2p "
-              "publish ",
-              name, " --confirm` on the machine that published last, or publish with --start-over"),
-          Cause::kNotFound};
+      return unreachable_error(
+          Cause::kNotFound,
+          "nothing was published: no tracker, member or running host has the history of ", name,
+          ", and this machine's copy may be stale. Wait for a host to return, run `p2p "
+          "publish ",
+          name, " --confirm` on the machine that published last, or publish with --start-over");
   }
   publisher.record_ = own;
   change.is_dry_run = true;

@@ -44,11 +44,9 @@ Result<Fields> parse_fields(const std::string& text, const std::filesystem::path
   Fields fields;
   const std::vector<std::string> lines = significant_lines(plain);
   if (lines.empty() || lines.front() != head)
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat(path.string(),
-                     " is not a key file from `p2p keygen --publisher`: it does not begin with '",
-                     head, "'")};
+    return usage_error(path.string(),
+                       " is not a key file from `p2p keygen --publisher`: it does not begin with '",
+                       head, "'");
   for (const std::string& line : lines)
     if (const std::size_t space = line.find(' '); space != std::string::npos)
       fields[line.substr(0, space)] = line.substr(space + 1);
@@ -56,8 +54,7 @@ Result<Fields> parse_fields(const std::string& text, const std::filesystem::path
 }
 
 Error damaged(const std::filesystem::path& path, const std::string& field) {
-  return Error{ErrorCode::kUsage, absl::StrCat(path.string(), " is corrupt: its line '", field,
-                                               "' is missing or invalid")};
+  return usage_error(path.string(), " is corrupt: its line '", field, "' is missing or invalid");
 }
 
 template <typename Value>

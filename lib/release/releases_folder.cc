@@ -73,7 +73,7 @@ Status check_no_mount(const fs::path& entry) {
   else if (fs::is_directory(fs::symlink_status(entry, ignored)))
     mount = find_mount_beneath(entry);
   if (!mount) return {};
-  return Error{ErrorCode::kExists, (entry / *mount).string() + " is a mount point; unmount it"};
+  return exists_error((entry / *mount).string() + " is a mount point; unmount it");
 }
 
 Digest record_key(const ContentId& id) { return Digest{id.bytes}; }
@@ -122,7 +122,7 @@ Result<ReleaseChunks> release_chunks(const Manifest& manifest, const std::filesy
     const std::filesystem::path path = entry.path.empty() ? root : root / entry.path;
     struct stat now {};
     if (lstat(path.c_str(), &now) != 0)
-      return Error{ErrorCode::kCorrupt, system_error("find", path, errno).message};
+      return corrupt_error(system_error("find", path, errno).message);
     if (file >= installed.size() || installed[file++] != stamp_of(now))
       leave_out_of(chunks.unwritten);
     if (obeys_modes && (manifest.archive->entries[i].mode & S_IRUSR) == 0)
@@ -176,11 +176,9 @@ Result<Fd> ReleasesFolder::lock() {
   P2P_TRY(touch(path_ / kLock));
   Result<Fd> held = lock_file(path_ / kLock);
   if (!held && held.error().code == ErrorCode::kExists)
-    return Error{ErrorCode::kExists, "another release is in progress in " + path_.string(),
-                 Cause::kInUse};
+    return exists_error(Cause::kInUse, "another release is in progress in " + path_.string());
   if (may_exist(path_ / kCurrent) && !fs::is_symlink(path_ / kCurrent, failure))
-    return Error{ErrorCode::kExists,
-                 (path_ / kCurrent).string() + " exists and is not a symlink; move it away"};
+    return exists_error((path_ / kCurrent).string() + " exists and is not a symlink; move it away");
   return held;
 }
 
@@ -198,8 +196,8 @@ Status ReleasesFolder::switch_to(const ContentId& id, std::size_t keep, bool has
 Status ReleasesFolder::roll_back(bool has_command) {
   P2P_ASSIGN(const std::vector<ContentId> history, previous());
   if (history.empty())
-    return Error{ErrorCode::kIo, "no previous release to roll back to in " + releases().string(),
-                 Cause::kNotFound};
+    return io_error(Cause::kNotFound,
+                    "no previous release to roll back to in " + releases().string());
   return commit(history, has_command);
 }
 
@@ -324,8 +322,7 @@ Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder&
   for (ChunkIndex bad = chunks.readable.next_set_not_in(intact, 0); bad < intact.size();
        bad = chunks.readable.next_set_not_in(intact, bad + 1)) {
     if (!stamps || chunks.unwritten.test(bad))  // only its stamp shows that a file was rewritten
-      return Error{ErrorCode::kCorrupt,
-                   "the data differs at or after " + files->path_of(bad).string()};
+      return corrupt_error("the data differs at or after " + files->path_of(bad).string());
     if (!rewritten) rewritten = files->path_of(bad);
   }
   return rewritten;

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/str_cat.h"
 #include "base/counted.h"
 
 namespace p2p::replica {
@@ -30,9 +29,9 @@ class DrainSession : public agent::Session {
   void check() {
     const Holder& holder = service_.holder();
     if (holder.is_draining() != drains_)
-      return tell_(Error{ErrorCode::kExists, "another `p2p drain` has reversed this one"});
+      return tell_(exists_error("another `p2p drain` has reversed this one"));
     if (holder.role() == Role::kStopping)
-      return tell_(Error{ErrorCode::kUnreachable, "the agent is stopping, and was not drained"});
+      return tell_(unreachable_error("the agent is stopping, and was not drained"));
     Handover left = drains_ ? holder.handover().value_or(Handover()) : Handover();
     if (drains_ && left.remaining == 0 && service_.has_unknown_replicas())
       left = {1, 0,
@@ -46,13 +45,10 @@ class DrainSession : public agent::Session {
     if (const std::string problem = service_.link_problem(); !problem.empty())
       left.reason = problem;
     if (net::Loop::now() >= deadline_)
-      return tell_(
-          Error{ErrorCode::kUnreachable,
-                absl::StrCat(
-                    "timed out with ", counted(left.remaining, "replica"), " left to hand over",
-                    left.reason.empty() ? "" : ": ", left.reason,
-                    ". Do not switch this host off; it goes on draining until `p2p drain --undo`"),
-                Cause::kTimeout});
+      return tell_(unreachable_error(
+          Cause::kTimeout, "timed out with ", counted(left.remaining, "replica"),
+          " left to hand over", left.reason.empty() ? "" : ": ", left.reason,
+          ". Do not switch this host off; it goes on draining until `p2p drain --undo`"));
     const nlohmann::json event = agent::event_of(
         "progress",
         agent::DrainProgress{std::max<std::size_t>(replicas_, left.remaining), left.remaining,

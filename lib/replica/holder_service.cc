@@ -112,17 +112,17 @@ Status check_replica_space(const engine::LocalEngine& agent, std::uint64_t space
   if (space == 0) return {};
   const engine::NetworkConfig& network = agent.network().config();
   if (network.cluster_keys.empty())
-    return Error{ErrorCode::kUsage,
-                 "--replica-space needs a --cluster-key, or anybody could fill this host's disk"};
+    return usage_error(
+        "--replica-space needs a --cluster-key, or anybody could fill this host's disk");
   if (network.trackers.empty() && !network.gossip)
-    return Error{ErrorCode::kUsage,
-                 "--replica-space needs a --tracker, or --gossip or --join: trackers and members "
-                 "keep the requests"};
+    return usage_error(
+        "--replica-space needs a --tracker, or --gossip or --join: trackers and members "
+        "keep the requests");
   if (max_store_bytes != 0 && space > max_store_bytes)
-    return Error{ErrorCode::kUsage, absl::StrCat("--replica-space is ", format_bytes(space),
-                                                 ", but --max-size limits "
-                                                 "the store, replicas included, to ",
-                                                 format_bytes(max_store_bytes))};
+    return usage_error("--replica-space is ", format_bytes(space),
+                       ", but --max-size limits "
+                       "the store, replicas included, to ",
+                       format_bytes(max_store_bytes));
   return {};
 }
 
@@ -383,7 +383,7 @@ AgentReplicas::AgentReplicas(engine::LocalEngine& agent, agent::Control& control
     if (network.config().gossip) planner_.emplace(network.node(), config_.operators);
     control.serve<agent::DrainRequest>(
         [this](const auto& request, const agent::Tell& tell) -> agent::Started {
-          if (!holder_) return Error{ErrorCode::kIo, loading_.warning()};
+          if (!holder_) return io_error(loading_.warning());
           return start_drain(agent_, *holder_, request, tell);
         });
     control.serve<agent::HolderStatusRequest>([this](const auto&, const agent::Tell& tell) {

@@ -17,20 +17,18 @@ namespace p2p::replica {
 Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content) {
   const auto found = engine.report(content);
   if (!found)
-    return Error{ErrorCode::kLimit,
-                 "content " + content.short_hex() +
-                     " was evicted from this host's store; raise its --max-size"};
+    return limit_error("content " + content.short_hex() +
+                       " was evicted from this host's store; raise its --max-size");
   const engine::ContentReport& entry = *found;
   const engine::EntryRecord& record = entry.record;
   if (!record.is_blob() && entry.manifest) return Item{content, record.bytes};
   if (!entry.record.is_complete() || !entry.manifest)
-    return Error{ErrorCode::kUsage,
-                 "this host has only a part of " + entry.record.title() + "; pass its link or URL"};
+    return usage_error("this host has only a part of " + entry.record.title() +
+                       "; pass its link or URL");
   if (access_of(record, engine.network()) != engine::Access::kKey)
-    return Error{ErrorCode::kUsage,
-                 record.name +
-                     " cannot be shared with other hosts, since nothing identifies its version. "
-                     "Pass --sha256, or fetch the file and `p2p seed --copies` it"};
+    return usage_error(record.name +
+                       " cannot be shared with other hosts, since nothing identifies its version. "
+                       "Pass --sha256, or fetch the file and `p2p seed --copies` it");
   Item::Blob blob{record.blob()->digest, record.blob()->kind,
                   entry.manifest->root == Manifest::Root::kFolder};
   if (entry.manifest->name != blob_manifest(0).name) blob.file_name = entry.manifest->name;

@@ -23,9 +23,7 @@ constexpr std::size_t kVerifiedOfAll = 3;
 constexpr std::uint32_t kMaxProbedHolders = 4;
 constexpr Duration kProbeTimeout = std::chrono::seconds(5);
 
-Error violation(const std::string& what) {
-  return {ErrorCode::kMalformed, "replica stream: " + what};
-}
+Error violation(const std::string& what) { return malformed_error("replica stream: " + what); }
 
 bool is_witness(const Host& host) { return host.is_up && host.hello.role == Role::kHolder; }
 bool is_counted(const Host& host) { return host.session && host.hello.role != Role::kCache; }
@@ -172,7 +170,7 @@ Status Planner::on_hello(SessionId id, Session& session, const Hello& hello) {
     }
     if (!session.host) {
       if (ledger_.hosts.size() >= kMaxHosts)
-        return Error{ErrorCode::kLimit, absl::StrCat("more than ", kMaxHosts, " replica hosts")};
+        return limit_error("more than ", kMaxHosts, " replica hosts");
       session.host = next_host_++;
       ledger_.hosts.emplace(*session.host, Host{hello});
       numbers_.emplace(hello.host, *session.host);

@@ -66,8 +66,7 @@ void PlannerLinks::tick() {
       continue;
     }
     if (link.waiting_since != kNever && now - link.waiting_since > tracker::kAnswerTimeout) {
-      link.problem =
-          Error{ErrorCode::kUnreachable, where.to_string() + " is not responding", Cause::kTimeout};
+      link.problem = unreachable_error(Cause::kTimeout, where.to_string() + " is not responding");
       node_.owner_connections().give_up(link.place);
       leave(link);
     }
@@ -159,8 +158,8 @@ void PlannerLinks::on_frame(const HostPort& where, Link& link, const tracker::Re
     return on_refused(where, link, " is not a tracker, agent or node with a cluster key");
   const auto messages = link.stream->read(frame);
   if (frame.closes || !messages) {
-    link.problem = Error{ErrorCode::kUnreachable, where.to_string() + " closed the session",
-                         Cause::kConnectionLost};
+    link.problem =
+        unreachable_error(Cause::kConnectionLost, where.to_string() + " closed the session");
     link.retry_at = now + kRejoinDelay;
     return leave(link);
   }
@@ -172,7 +171,7 @@ void PlannerLinks::on_frame(const HostPort& where, Link& link, const tracker::Re
 }
 
 void PlannerLinks::on_refused(const HostPort& where, Link& link, const std::string& why) {
-  link.problem = Error{ErrorCode::kRefused, where.to_string() + why};
+  link.problem = refused_error(where.to_string() + why);
   link.retry_at = net::Loop::now() + (link.is_tracker ? kTrackerRetry : kMemberRetry);
   leave(link);
   if (link.is_tracker) return;

@@ -2,7 +2,6 @@
 
 #include <tuple>
 
-#include "absl/strings/str_cat.h"
 #include "base/fields.h"
 #include "base/limits.h"
 #include "content/link.h"
@@ -129,8 +128,7 @@ Bytes Request::encode() const {
 
 Result<Request> Request::decode(ByteView bytes) {
   if (bytes.size() > kMaxRequestBytes)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("a replica request has at most ", kMaxRequestBytes, " bytes")};
+    return limit_error("a replica request has at most ", kMaxRequestBytes, " bytes");
   Request request;
   P2P_TRY(FieldReader::decode(bytes, "replica request", [&](FieldReader& fields) {
     fields.record("request", [&] { request_fields(fields, request); });

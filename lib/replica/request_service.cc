@@ -3,7 +3,6 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "engine/network.h"
 #include "os/host_name.h"
@@ -48,8 +47,8 @@ Status read_data(const engine::LocalEngine& engine, const ReplicateOrder& order,
     request.items.push_back(std::move(item));
   }
   if (request.items.size() > kMaxItems)
-    return Error{ErrorCode::kLimit, absl::StrCat(request.name, " has ", request.items.size(),
-                                                 " parts, above a replica's limit of ", kMaxItems)};
+    return limit_error(request.name, " has ", request.items.size(),
+                       " parts, above a replica's limit of ", kMaxItems);
   request.owner = order.owner.substr(0, kMaxOwnerBytes);
   if (!order.owner_key.empty() && request.content())
     request.id = request_id(*request.content(), order.owner_key);
@@ -151,7 +150,7 @@ class ReplicateSession : public agent::Session {
       const auto entry = engine_.report(id);
       if (entry && entry->record.is_seeded() &&
           entry->problem_kind == engine::Problem::Kind::kDamaged)
-        return Error{ErrorCode::kCorrupt, entry->problem};
+        return corrupt_error(entry->problem);
     }
     return std::nullopt;
   }
@@ -206,13 +205,12 @@ Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engin
                                                 const std::vector<std::string>& of_op,
                                                 const std::vector<HostPort>& of_link) {
   const engine::NetworkConfig& network = engine.network().config();
-  if (network.cluster_keys.empty()) return Error{ErrorCode::kUsage, "replicas need a cluster key"};
+  if (network.cluster_keys.empty()) return usage_error("replicas need a cluster key");
   P2P_ASSIGN(std::vector<HostPort> trackers, parse_addresses(of_op));
   add_addresses(trackers, network.trackers);
   if (trackers.empty() && !network.gossip) trackers = of_link;
   if (trackers.empty() && !network.gossip)
-    return Error{ErrorCode::kUsage,
-                 "trackers and members keep the replica requests; pass --tracker or --join"};
+    return usage_error("trackers and members keep the replica requests; pass --tracker or --join");
   return trackers;
 }
 
@@ -228,8 +226,7 @@ std::unique_ptr<agent::Call> start_order(const agent::Callee& callee, ReplicateO
 Status check_agent(const agent::Client& agent, const char* op) {
   P2P_TRY(agent.understands({{"op", op}}));
   if (!agent.status().key_hints().empty()) return {};
-  return Error{ErrorCode::kUsage,
-               "replicas need a cluster key, and this host's agent has no --cluster-key"};
+  return usage_error("replicas need a cluster key, and this host's agent has no --cluster-key");
 }
 
 }  // namespace p2p::replica

@@ -44,17 +44,14 @@ Result<RequestPtr> only_match(const std::map<RequestId, RequestPtr>& found,
   }
   if (matches.size() == 1) return matches.begin()->second;
   if (matches.empty())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("'", text,
-                              "' is not a link, a URL, an image with a tag, or a name or id that "
-                              "`p2p list` or `p2p replicas` shows"),
-                 Cause::kNotFound};
+    return usage_error(Cause::kNotFound, "'", text,
+                       "' is not a link, a URL, an image with a tag, or a name or id that "
+                       "`p2p list` or `p2p replicas` shows");
   const auto add_id = [](std::string* out, const auto& match) {
     out->append(match.first.hex().substr(0, kShownIdDigits));
   };
-  return Error{ErrorCode::kUsage, absl::StrCat("'", text, "' matches ", matches.size(),
-                                               " requests; pass one of these ids: ",
-                                               absl::StrJoin(matches, ", ", add_id))};
+  return usage_error("'", text, "' matches ", matches.size(),
+                     " requests; pass one of these ids: ", absl::StrJoin(matches, ", ", add_id));
 }
 
 bool includes(const Request& newer, const Request& own, std::uint32_t copies) {
@@ -219,10 +216,8 @@ Result<Request> Requester::next_version(const Overview& overview) {
   if (!change_.text.empty()) {
     P2P_ASSIGN(data, only_match(found, change_.text));
     if (data->is_withdrawn() && !request.is_withdrawn())
-      return Error{
-          ErrorCode::kUsage,
-          "the request for " + data->name + " was withdrawn; pass its link, URL or image again",
-          Cause::kNotFound};
+      return usage_error(Cause::kNotFound, "the request for " + data->name +
+                                               " was withdrawn; pass its link, URL or image again");
     request.id = target_of(*data, change_.text);
   }
   base_ = data && data->id == request.id ? data->base() : request.id;
@@ -264,12 +259,11 @@ Result<Request> Requester::next_version(const Overview& overview) {
 Status Requester::check_rights(const Request& request) const {
   if (role_ == Role::kUnrestricted || role_ == Role::kOperator) return {};
   const auto refuse = [](const std::string& what) {
-    return Error{
-        ErrorCode::kRefused,
+    return refused_error(
+        Cause::kPermissionDenied,
         what +
             " needs the key of one of the cluster's `operators`; pass it as --operator-key FILE, "
-            "or run this as the user of `p2p init` on the host that has it",
-        Cause::kPermissionDenied};
+            "or run this as the user of `p2p init` on the host that has it");
   };
   if (change_.request.purges) return refuse("a purge");
   const bool is_own =
@@ -349,14 +343,13 @@ void Requester::follow(const Answer& answer, Time now) {
         !answer.tallies.empty() && !answer.tallies.front().request->is_withdrawn();
     outcome_ = failure_.value_or(
         answer.overview.enforces && (is_known || submitted_->is_withdrawn())
-            ? Error{ErrorCode::kRefused,
-                    change_.signer
-                        ? "a tracker or member has refused the signature; give all the same "
-                          "--operators"
-                        : "the cluster has operators, and this command cannot sign; upgrade it"}
-            : Error{ErrorCode::kLimit,
-                    absl::StrCat("the cluster has reached its limit of ", kMaxRequests,
-                                 " replica requests; withdraw some")});
+            ? refused_error(
+                  change_.signer
+                      ? "a tracker or member has refused the signature; give all the same "
+                        "--operators"
+                      : "the cluster has operators, and this command cannot sign; upgrade it")
+            : limit_error("the cluster has reached its limit of ", kMaxRequests,
+                          " replica requests; withdraw some"));
     return;
   }
   const Tally& tally = answer.tallies.front();
@@ -367,10 +360,9 @@ void Requester::follow(const Answer& answer, Time now) {
   }
   if (!includes(*tally.request, *submitted_, change_.request.copies)) {
     const bool has_expired = submitted_->expires != 0 && *tally.request == submitted_->withdrawn();
-    outcome_ = Error{ErrorCode::kExists,
-                     "the request for " + submitted_->name +
-                         (has_expired ? " expired before its copies were complete"
-                                      : " was changed concurrently by another command")};
+    outcome_ = exists_error("the request for " + submitted_->name +
+                            (has_expired ? " expired before its copies were complete"
+                                         : " was changed concurrently by another command"));
     return;
   }
   progress_ = tally;
@@ -378,10 +370,8 @@ void Requester::follow(const Answer& answer, Time now) {
   if (submitted_->is_withdrawn()) {
     if (is_stored && tally.complete + tally.fetching == 0) outcome_ = tally;
     if (tally.shortage == Shortage::kNoSpace)
-      outcome_ =
-          Error{ErrorCode::kRefused,
-                absl::StrCat("withdrew the request for ", submitted_->name, ", but ", tally.reason,
-                             "; correct `operators` there, and restart the agent")};
+      outcome_ = refused_error("withdrew the request for ", submitted_->name, ", but ",
+                               tally.reason, "; correct `operators` there, and restart the agent");
     return;
   }
   const bool has_own = tally.complete >= change_.request.copies;

@@ -13,7 +13,7 @@ static_assert(kMaxRequestBytes + 2 * kMaxReasonBytes <= UINT16_MAX);
 Result<std::vector<Message>> Stream::read(const tracker::ReplicaFrame& frame) {
   to_ack_ += !frame.data.empty();
   if (frame.acked > in_flight_ || to_ack_ > kFramesInFlight)
-    return Error{ErrorCode::kMalformed, "replica stream: the frame is outside the window"};
+    return malformed_error("replica stream: the frame is outside the window");
   in_flight_ -= frame.acked;
   in_.insert(in_.end(), frame.data.begin(), frame.data.end());
   std::vector<Message> messages;

@@ -23,8 +23,8 @@ class TimeLimit {
     return std::max<Duration>(deadline_ - net::Loop::now(), std::chrono::milliseconds(1));
   }
   Error timed_out(const std::string& state) const {
-    return {ErrorCode::kUnreachable, "timed out after " + format_duration(total_) + ": " + state,
-            Cause::kTimeout};
+    return unreachable_error(Cause::kTimeout,
+                             "timed out after " + format_duration(total_) + ": " + state);
   }
 
  private:

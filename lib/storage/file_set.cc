@@ -15,7 +15,6 @@
 #include <set>
 #include <shared_mutex>
 
-#include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "content/zeros.h"
 #include "crypto/digest.h"
@@ -120,8 +119,8 @@ FileStamp stamp_of(const struct stat& status) {
 }
 
 Error changed_during_fetch(const std::filesystem::path& file) {
-  return {ErrorCode::kCorrupt,
-          file.string() + " was changed or removed during the fetch; run the same command again"};
+  return corrupt_error(file.string() +
+                       " was changed or removed during the fetch; run the same command again");
 }
 
 struct FileSet::Impl {
@@ -219,13 +218,12 @@ struct FileSet::Impl {
 };
 
 Error FileSet::Impl::changed(std::size_t file, const char* how) const {
-  return Error{ErrorCode::kCorrupt,
-               absl::StrCat("source changed: ", shown_path(file).string(), how, "; seed it again")};
+  return corrupt_error("source changed: ", shown_path(file).string(), how, "; seed it again");
 }
 
 // It may be as it was again, some time.
 Error FileSet::Impl::waits(std::size_t file, const char* how) const {
-  return Error{ErrorCode::kIo, absl::StrCat(shown_path(file).string(), how)};
+  return io_error(shown_path(file).string(), how);
 }
 
 Result<std::shared_ptr<const Fd>> FileSet::Impl::folder() const {
@@ -721,8 +719,7 @@ Result<std::vector<FileStamp>> FileSet::take_stamps(const std::vector<bool>* ent
       if (entries != nullptr && !(*entries)[impl_->files[i].entry]) continue;
       P2P_ASSIGN(const struct stat status, impl_->stat_file(folder->get(), looker, i));
       if (!S_ISREG(status.st_mode))
-        return Error{ErrorCode::kCorrupt,
-                     impl_->shown_path(i).string() + " is no longer a regular file"};
+        return corrupt_error(impl_->shown_path(i).string() + " is no longer a regular file");
       stamps[i] = stamp_of(status);
     }
     return {};
@@ -768,8 +765,7 @@ Status FileSet::check_lengths(std::size_t most) const {
     P2P_ASSIGN(const struct stat status, impl_->stat_file(folder->get(), looker, i));
     const std::uint64_t bytes = impl_->files[i].size;
     if (S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == bytes) continue;
-    return Error{ErrorCode::kCorrupt, absl::StrCat(impl_->shown_path(i).string(),
-                                                   " has changed: it had ", bytes, " bytes")};
+    return corrupt_error(impl_->shown_path(i).string(), " has changed: it had ", bytes, " bytes");
   }
   return {};
 }

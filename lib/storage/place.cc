@@ -23,7 +23,7 @@ constexpr const char* kThereAlready =
     "replace it";
 
 Error taken(const fs::path& target, const std::string& how) {
-  return Error{ErrorCode::kExists, target.string() + how};
+  return exists_error(target.string() + how);
 }
 
 std::string inside(const fs::path& target) {
@@ -109,14 +109,12 @@ Status check_unambiguous(const std::optional<fs::path>& output, const Manifest& 
                                   !fs::exists(inner / manifest.name, ignored);
   if (means_inner ? at_outer <= at_inner && !looks_like_package : at_inner <= 2 * at_outer)
     return {};
-  return Error{
-      ErrorCode::kUsage,
-      absl::StrCat("-o ", output->string(), " would delete files in ",
-                   (means_inner ? inner : outer).string(), ", but the copy of ", manifest.name,
-                   " seems to be ", (means_inner ? outer : inner).string(),
-                   "; nothing was changed. ",
-                   means_inner ? "Pass one of these two paths to -o, without a trailing '/'"
-                               : "Pass that path to -o, or run the command once without --delete")};
+  return usage_error(
+      "-o ", output->string(), " would delete files in ", (means_inner ? inner : outer).string(),
+      ", but the copy of ", manifest.name, " seems to be ", (means_inner ? outer : inner).string(),
+      "; nothing was changed. ",
+      means_inner ? "Pass one of these two paths to -o, without a trailing '/'"
+                  : "Pass that path to -o, or run the command once without --delete");
 }
 
 Result<Standing> look_at_target(int parent, const std::string& name, const fs::path& target,

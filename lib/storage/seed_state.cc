@@ -3,7 +3,6 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/json.h"
 #include "os/private_file.h"
 #include "os/state_folder.h"
@@ -36,13 +35,11 @@ Result<SeedState> load_seed_state(const ContentId& content) {
   if (!there && (!failure || failure == std::errc::permission_denied))
     return SeedState{Secret::random(), 0};
   const auto text = read_whole_file(path, kMaxSeedStateBytes);
-  if (!text) return Error{ErrorCode::kIo, text.error().message, text.error().cause};
+  if (!text) return io_error(text.error().cause, text.error().message);
   const nlohmann::json json = parse_untrusted_json(*text);
   const auto secret = Secret::parse(json_text(json, "secret"));
   if (!secret)
-    return Error{
-        ErrorCode::kIo,
-        absl::StrCat(path.string(), " is corrupt; remove it to give this content a new link")};
+    return io_error(path.string(), " is corrupt; remove it to give this content a new link");
   const bool has_port = json_member(json, "port").is_number_unsigned();
   const auto port = has_port ? json["port"].get<std::uint64_t>() : 0;
   return SeedState{*secret, port <= 65535 ? static_cast<std::uint16_t>(port) : std::uint16_t{0}};

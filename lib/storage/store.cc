@@ -41,15 +41,14 @@ namespace {
 namespace fs = std::filesystem;
 
 Error appeared(const fs::path& target) {
-  return Error{ErrorCode::kExists,
-               target.string() + " was created during the fetch; choose another target with -o"};
+  return exists_error(target.string() +
+                      " was created during the fetch; choose another target with -o");
 }
 
 Error unlocked(const fs::path& target) {
-  return {
-      ErrorCode::kExists,
-      target.string() + " is being fetched by another process, and its file system has no locks",
-      Cause::kInUse};
+  return exists_error(
+      Cause::kInUse,
+      target.string() + " is being fetched by another process, and its file system has no locks");
 }
 
 // Only from Linux 5.8 on does syncfs() say that something could not be written (syncfs(2)).
@@ -189,10 +188,9 @@ Status Store::Impl::check_names() const {
     return passed ? Status() : apart.error();
   }
   if (*apart) return {};
-  return Error{
-      ErrorCode::kMalformed,
-      absl::StrCat("the file system of ", target.string(), " cannot hold both '", first, "' and '",
-                   second, "'; fetch to a file system that distinguishes these names")};
+  return malformed_error("the file system of ", target.string(), " cannot hold both '", first,
+                         "' and '", second,
+                         "'; fetch to a file system that distinguishes these names");
 }
 
 // Opens what there is of the data, and tells whether there is any.
@@ -220,8 +218,8 @@ Status Store::Impl::check_owners() const {
   for (const auto* all : {&manifest->archive->entries, &manifest->archive->folders})
     for (const Metadata& each : *all)
       if (each.uid != geteuid())
-        return Error{ErrorCode::kUsage, absl::StrCat("--same-owner needs root: ", manifest->name,
-                                                     " has files owned by uid ", each.uid)};
+        return usage_error("--same-owner needs root: ", manifest->name, " has files owned by uid ",
+                           each.uid);
   return {};
 }
 
@@ -359,9 +357,9 @@ Status Store::Impl::sync_data(const Bitfield* chunks) {
       update && is_finished ? sync_staged(*update, staged_tree()) : try_sync_data(chunks);
   if (done || partial.note_unsynced()) return done;
   return done.error().reworded(
-      absl::StrCat(done.error().message,
-                   "; written data may be lost, and the journal could not be updated; remove ",
-                   partial.path().string(), " before fetching again"));
+      done.error().message,
+      "; written data may be lost, and the journal could not be updated; remove ",
+      partial.path().string(), " before fetching again");
 }
 
 Status Store::Impl::try_sync_data(const Bitfield* chunks) const {
@@ -579,10 +577,10 @@ Status Store::Impl::open_update() {
   const fs::path real = fs::canonical(target, ignored);
   if (const auto release = id_of_hex<ContentId>(real.filename().string());
       release && release != content && real.parent_path().filename() == "releases")
-    return Error{ErrorCode::kExists,
-                 target.string() +
-                     " is a release of another content, managed by `p2p deploy` or `p2p follow`; "
-                     "use those to install the new version"};
+    return exists_error(
+        target.string() +
+        " is a release of another content, managed by `p2p deploy` or `p2p follow`; "
+        "use those to install the new version");
   P2P_ASSIGN(update, UpdatePlan::make(manifest, target, options));
   if (!update->root()) return appeared(target);
   present_files = update->take_files();
@@ -716,9 +714,8 @@ Status Store::Impl::move_by_steps() {
   if (renameat(from, PartialFolder::kData, parent.get(), name) == 0) return {};
   const int why = errno;
   if (aside && renameat(from, PartialFolder::kOld, parent.get(), name) != 0)
-    return Error{ErrorCode::kIo, absl::StrCat("cannot move ", target.string(),
-                                              " into place; the previous target is now at ",
-                                              (partial.path() / PartialFolder::kOld).string())};
+    return io_error("cannot move ", target.string(), " into place; the previous target is now at ",
+                    (partial.path() / PartialFolder::kOld).string());
   if (why == EEXIST || why == ENOTEMPTY || why == ENOTDIR || why == EISDIR) return appeared(target);
   return system_error("move into place", target, why);
 }
@@ -796,8 +793,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   impl->target = target;
   impl->partial_name = impl->target_name = target.filename().string();
   if (impl->target_name.empty() || impl->target_name == "." || impl->target_name == "..")
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("'", target.string(), "' is not a valid file or folder name")};
+    return usage_error("'", target.string(), "' is not a valid file or folder name");
   if (!options.overwrite) P2P_TRY(PartRecord::check_readable(target));
   impl->restore_job.restore = options.placement.restore;
   impl->resumed = impl->zeros = zero_chunks(*impl->manifest);
@@ -949,8 +945,8 @@ Status Store::commit() {
   P2P_TRY(sync_fd(impl_->parent.get(), impl_->record_folder()));
   // With --overwrite the old target is in there.
   if (Status removed = impl_->partial.remove(); !removed)
-    return removed.error().reworded(absl::StrCat(
-        impl_->target.string(), " is complete and in place, but ", removed.error().message));
+    return removed.error().reworded(impl_->target.string(), " is complete and in place, but ",
+                                    removed.error().message);
   // After the removal, which changes the time of a target that holds the partial folder.
   if (impl_->target_folders) P2P_TRY(impl_->target_folders->finish(false));
   impl_->target_folders.reset();

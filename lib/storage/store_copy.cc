@@ -45,7 +45,7 @@ class Store::Impl::Copier {
  private:
   static Error interrupted() { return {ErrorCode::kInterrupted, "interrupted"}; }
   static Error damaged(const fs::path& path) {
-    return {ErrorCode::kCorrupt, path.string() + " is corrupt or unreadable"};
+    return corrupt_error(path.string() + " is corrupt or unreadable");
   }
 
   Status clear() {
@@ -105,8 +105,8 @@ class Store::Impl::Copier {
     const fs::path shown = impl_.shown_staged_root();
     const Opened file = try_open_beneath(from_.get(), name, O_RDONLY, 0);
     if (file.error_number == EACCES)
-      return Error{ErrorCode::kUsage, "permission denied: cannot open " + (source_ / name).string(),
-                   Cause::kPermissionDenied};
+      return usage_error(Cause::kPermissionDenied,
+                         "permission denied: cannot open " + (source_ / name).string());
     if (!file.fd || static_cast<std::uint64_t>(file.status.st_size) != entry.size_bytes)
       return damaged(folder ? source_ / name : source_);
     if (folder) P2P_TRY(make_folders_beneath(root, entry.path, false, shown));
@@ -114,13 +114,10 @@ class Store::Impl::Copier {
         mode_ == CopyMode::kLink ? link(file.fd, root, target) : clone(file.fd, root, target);
     if (failure == 0) return {};
     if (!is_unsupported(failure)) return system_error("copy to", shown / target, failure);
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat(
-            mode_ == CopyMode::kLink ? "cannot hard-link " : "cannot clone ", source_.string(),
-            " to ", impl_.target.string(),
-            ": both must be on one file system that supports it, and this user needs permission"),
-        Cause::kUnsupported};
+    return usage_error(
+        Cause::kUnsupported, mode_ == CopyMode::kLink ? "cannot hard-link " : "cannot clone ",
+        source_.string(), " to ", impl_.target.string(),
+        ": both must be on one file system that supports it, and this user needs permission");
   }
 
   // These two return 0 or an error number.
@@ -160,7 +157,7 @@ const char* Store::why_not_shared(CopyMode mode) const {
 Result<CopyMode> Store::copy_from(const fs::path& source, CopyMode mode,
                                   const std::function<bool(std::uint64_t)>& progress) {
   P2P_CHECK(mode == CopyMode::kClone || mode == CopyMode::kLink);
-  if (const char* const why = why_not_shared(mode)) return Error{ErrorCode::kUsage, why};
+  if (const char* const why = why_not_shared(mode)) return usage_error(why);
   return Impl::Copier(*impl_, source, mode, progress).run();
 }
 

@@ -10,7 +10,6 @@
 #include <set>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "content/hash_chunks.h"
 #include "content/part.h"
 #include "storage/store_impl.h"
@@ -43,8 +42,7 @@ Status Store::Impl::choose() {
   if (all.all()) record.fetches.clear();
   if (adds_fetch) record.fetches.push_back({all.all() ? PartPatterns() : patterns, {}});
   if (record.encode().size() > kMaxPartRecordBytes)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("the patterns exceed ", kMaxPartRecordBytes, " bytes; pass fewer")};
+    return limit_error("the patterns exceed ", kMaxPartRecordBytes, " bytes; pass fewer");
   if (!adds) {
     part = std::move(wanted);
     return {};
@@ -81,11 +79,10 @@ Result<bool> Store::Impl::stands_there(Looker& looker, const Entry& entry, bool 
                      : entry.is_file() && S_ISREG(status->st_mode) &&
                            static_cast<std::uint64_t>(status->st_size) == entry.size_bytes);
   if (is_alike && is_ours) return true;
-  return Error{ErrorCode::kExists,
-               absl::StrCat(shown.string(),
-                            is_ours ? " has changed since it was fetched"
-                                    : " already exists and conflicts with a file in the content",
-                            "; move it away, and run the same command again")};
+  return exists_error(shown.string(),
+                      is_ours ? " has changed since it was fetched"
+                              : " already exists and conflicts with a file in the content",
+                      "; move it away, and run the same command again");
 }
 
 // The record has no stamps, so only their bytes show that the files of earlier fetches are intact.
@@ -93,8 +90,8 @@ Status Store::Impl::verify_present(const Part& present) const {
   P2P_ASSIGN(Fd root, duplicate(old_target, target));
   const auto reader = FileSet::open_at(manifest, std::move(root), "", target, FileSet::Mode::kRead);
   const auto changed = [](const fs::path& path) {
-    return Error{ErrorCode::kExists, "the data has changed since it was fetched, at or after " +
-                                         path.string() + "; `p2p fetch --update` repairs it"};
+    return exists_error("the data has changed since it was fetched, at or after " + path.string() +
+                        "; `p2p fetch --update` repairs it");
   };
   const Bitfield whole = whole_chunks(*manifest, present);
   P2P_ASSIGN(const Bitfield good,

@@ -34,10 +34,10 @@ Status check_start(const std::string& pattern, const Fd& target,
     const std::string inside = path.relative_path().string();
     if (pattern.size() > path.native().size() + 1 && is_below(pattern, path.native()) &&
         faccessat(target.get(), inside.c_str(), F_OK, AT_SYMLINK_NOFOLLOW) != 0)
-      return Error{ErrorCode::kUsage, "--except '" + pattern +
-                                          "' would protect nothing from --delete, since patterns "
-                                          "start inside the target; write '" +
-                                          pattern.substr(path.native().size()) + "'"};
+      return usage_error("--except '" + pattern +
+                         "' would protect nothing from --delete, since patterns "
+                         "start inside the target; write '" +
+                         pattern.substr(path.native().size()) + "'");
   }
   return {};
 }
@@ -74,11 +74,9 @@ Status check_not_list(const std::string& pattern, const Surplus& surplus) {
   if (!listed || !may_be_list(pattern)) return {};
   for (const std::string& path : surplus.all)
     if (!path.ends_with('/') && listed->match(path, false))
-      return Error{
-          ErrorCode::kUsage,
-          absl::StrCat("--except '", pattern, "' is one pattern, and would not protect ", path,
-                       " from --delete; repeat --except for each pattern, or write \\, "
-                       "for a comma in a name")};
+      return usage_error("--except '", pattern, "' is one pattern, and would not protect ", path,
+                         " from --delete; repeat --except for each pattern, or write \\, "
+                         "for a comma in a name");
   return {};
 }
 
@@ -123,8 +121,8 @@ class SurplusSearch {
   // Returns whether everything in the folder goes. `prefix` is its path with a '/', or empty.
   Result<bool> search(const Fd& folder, const std::string& prefix, std::size_t depth) {
     if (depth > kMaxSurplusDepth)
-      return Error{ErrorCode::kLimit,
-                   (shown_ / prefix).string() + " is nested too deeply for --delete; remove it"};
+      return limit_error((shown_ / prefix).string() +
+                         " is nested too deeply for --delete; remove it");
     P2P_ASSIGN(const std::vector<Listed> names, list_folder(folder, shown_ / prefix));
     struct stat own {};
     fstat(folder.get(), &own);

@@ -7,7 +7,6 @@
 #include <cerrno>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "content/path_rules.h"
 
 namespace p2p {
@@ -94,12 +93,10 @@ Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
                ? Status()
                : system_error("set the mode of", shown_ / folder.path, errno);
   if ((surplus & S_IXOTH) == 0) return {};
-  return Error{
-      ErrorCode::kExists,
-      absl::StrCat(
-          "the content is private, but ", shown_.string(),
-          " is accessible to all users and owned by another user; fetch into a subfolder with -o ",
-          shown_.string(), "/")};
+  return exists_error(
+      "the content is private, but ", shown_.string(),
+      " is accessible to all users and owned by another user; fetch into a subfolder with -o ",
+      shown_.string(), "/");
 }
 
 Status TargetFolders::prepare(bool replaces) {

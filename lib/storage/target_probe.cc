@@ -6,8 +6,6 @@
 
 #include <cerrno>
 
-#include "absl/strings/str_cat.h"
-
 namespace p2p {
 
 Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
@@ -42,11 +40,10 @@ Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
     unlinkat(folder, one, 0);
   }
   if (lacking == nullptr) return {};
-  return Error{ErrorCode::kIo,
-               absl::StrCat("the file system of ", target.string(), " cannot store the content's ",
-                            lacking, "; fetch to another one, or seed the content ",
-                            restores ? "without --archive" : "with --dereference"),
-               Cause::kUnsupported};
+  return io_error(Cause::kUnsupported, "the file system of ", target.string(),
+                  " cannot store the content's ", lacking,
+                  "; fetch to another one, or seed the content ",
+                  restores ? "without --archive" : "with --dereference");
 }
 
 // No folder can be renamed onto a non-empty one, and overlayfs checks its own condition first.
@@ -63,11 +60,11 @@ Status probe_replacement(const std::filesystem::path& target) {
   rmdir(inner.c_str());
   rmdir(probe.c_str());
   if (!is_fixed) return {};
-  return Error{ErrorCode::kExists,
-               target.string() +
-                   " cannot be replaced, since it is part of the container's image (overlayfs); "
-                   "pass --update --delete instead of --overwrite",
-               Cause::kUnsupported};
+  return exists_error(
+      Cause::kUnsupported,
+      target.string() +
+          " cannot be replaced, since it is part of the container's image (overlayfs); "
+          "pass --update --delete instead of --overwrite");
 }
 
 }  // namespace p2p

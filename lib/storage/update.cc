@@ -126,14 +126,13 @@ Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t
 }  // namespace
 
 Error changed_during_update(const std::filesystem::path& path) {
-  return {ErrorCode::kCorrupt,
-          path.string() + " changed during the update; run the same command again"};
+  return corrupt_error(path.string() + " changed during the update; run the same command again");
 }
 
 Error created_during_fetch(const std::filesystem::path& path) {
-  return {ErrorCode::kExists,
-          path.string() +
-              " was created during the fetch; move it away, and run the same command again"};
+  return exists_error(
+      path.string() +
+      " was created during the fetch; move it away, and run the same command again");
 }
 
 std::vector<bool> entries_to_stage(const UpdatePlan& plan) {

@@ -51,8 +51,7 @@ bool lacks_xattrs(const fs::path& root, const std::string& path) {
 }
 
 Error differs(const fs::path& path) {
-  return {ErrorCode::kExists,
-          path.string() + " already exists, and differs; pass --update to replace it"};
+  return exists_error(path.string() + " already exists, and differs; pass --update to replace it");
 }
 
 // Group and others lose access only if the archive does not let them in.
@@ -103,11 +102,10 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
     P2P_ASSIGN(plan->surplus_, plan->search_surplus());
   }
   if (const auto& all = plan->surplus_.all; all.size() > options.placement.max_deletes)
-    return Error{
-        ErrorCode::kLimit,
-        absl::StrCat("the update would delete ", all.size(), " of the files and folders in ",
-                     target.string(), ", such as ", all.front(), ", but --max-delete is ",
-                     options.placement.max_deletes, "; nothing was changed. --dry-run lists them")};
+    return limit_error("the update would delete ", all.size(), " of the files and folders in ",
+                       target.string(), ", such as ", all.front(), ", but --max-delete is ",
+                       options.placement.max_deletes,
+                       "; nothing was changed. --dry-run lists them");
   P2P_TRY(plan->check_obstacles());
   P2P_TRY(plan->hash_files(options.resume_job));
   plan->mark_missing_chunks();
@@ -177,10 +175,9 @@ Status UpdatePlan::open_root(const fs::path& target) {
   }
   root_ = open_folder(shown_root_.empty() ? "." : shown_root_);
   if (!root_ && errno == ENOTDIR)
-    return Error{ErrorCode::kExists,
-                 target.string() +
-                     " is not a folder, but the content is; choose another target with -o, or "
-                     "replace it with --overwrite instead of --update"};
+    return exists_error(target.string() +
+                        " is not a folder, but the content is; choose another target with -o, or "
+                        "replace it with --overwrite instead of --update");
   if (!root_) return errno == ENOENT ? Status() : system_error("open", shown_root_, errno);
   if (name_.empty()) mounts_ = list_mounts_beneath(root_.get()).value_or(mounts_);
   return {};
@@ -446,22 +443,18 @@ Status UpdatePlan::check_obstacles() const {
     const std::string& path = path_of(i);
     if (placement_.only_adds && found.change != Change::kAdd) return differs(shown_root_ / path);
     if (is_mounted_over(path))
-      return Error{
-          ErrorCode::kExists,
-          absl::StrCat((shown_root_ / path).string(),
-                       " must change, but another file system is mounted there; unmount it",
-                       name_.empty() ? ", or exclude it with --except" : "")};
+      return exists_error((shown_root_ / path).string(),
+                          " must change, but another file system is mounted there; unmount it",
+                          name_.empty() ? ", or exclude it with --except" : "");
     if (!S_ISDIR(found.status.st_mode)) continue;
     if (std::error_code failure; fs::is_empty(shown_root_ / path, failure) ||
                                  failure == std::errc::no_such_file_or_directory)
       continue;
     if (std::ranges::count(surplus_.all, path + "/") == 0)
-      return Error{
-          ErrorCode::kExists,
-          absl::StrCat(
-              (shown_root_ / path).string(),
-              " is a non-empty folder where the content has a file or symlink; move it away",
-              placement_.deletes ? "" : ", or pass --delete")};
+      return exists_error(
+          (shown_root_ / path).string(),
+          " is a non-empty folder where the content has a file or symlink; move it away",
+          placement_.deletes ? "" : ", or pass --delete");
   }
   return {};
 }

@@ -132,10 +132,10 @@ void WalkReport::refuse(Error why, const std::string& path) {
 Status WalkReport::verdict(const std::filesystem::path& root) const {
   if (refused_ == 0) return {};
   if (refused_ == 1) return *first_refusal_;
-  return first_refusal_->reworded(
-      absl::StrCat(refused_, " paths in ", root.string(), " cannot be seeded",
-                   on_refused_ ? "; fix them, or pass the --exclude flags listed above"
-                               : ", among them: " + first_refusal_->message));
+  return first_refusal_->reworded(refused_, " paths in ", root.string(), " cannot be seeded",
+                                  on_refused_
+                                      ? "; fix them, or pass the --exclude flags listed above"
+                                      : ", among them: " + first_refusal_->message);
 }
 
 namespace fs = std::filesystem;
@@ -160,10 +160,9 @@ bool leaves_content(const Entry& link) {
 }
 
 Error special_file(const fs::path& path) {
-  return Error{ErrorCode::kIo,
-               absl::StrCat(path.string(),
-                            " is a FIFO, socket or device: only files, folders and symlinks can be "
-                            "seeded. To seed from a pipe, use `p2p seed -`")};
+  return io_error(path.string(),
+                  " is a FIFO, socket or device: only files, folders and symlinks can be "
+                  "seeded. To seed from a pipe, use `p2p seed -`");
 }
 
 Error bad_name(const fs::path& path, const Error& why) {
@@ -173,9 +172,8 @@ Error bad_name(const fs::path& path, const Error& why) {
 }
 
 Error too_many_entries(const fs::path& folder) {
-  return Error{ErrorCode::kLimit,
-               absl::StrCat(folder.string(), " is in a tree of more than ", kMaxEntries,
-                            " entries; seed it in parts, or as a tar file")};
+  return limit_error(folder.string(), " is in a tree of more than ", kMaxEntries,
+                     " entries; seed it in parts, or as a tar file");
 }
 
 // Its functions return an error only where it makes no sense to go on. Other errors are collected,
@@ -393,7 +391,7 @@ Status set_name(Manifest& manifest, const fs::path& path, const WalkOptions& opt
   manifest.name = options.name.empty() ? path.filename().string() : options.name;
   const Status sound = check_name(manifest.name);
   if (sound) return {};
-  if (!options.name.empty()) return Error{ErrorCode::kUsage, "--name: " + sound.error().message};
+  if (!options.name.empty()) return usage_error("--name: " + sound.error().message);
   const Error why = bad_name(path, sound.error());
   return Error{why.code, why.message + "; pass another name with --name"};
 }
@@ -422,10 +420,8 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
     const std::string name = given_name(given[i], real[i]);
     const auto [other, is_new] = named.emplace(name, given[i]);
     if (!is_new)
-      return Error{
-          ErrorCode::kUsage,
-          absl::StrCat("both ", other->second.string(), " and ", given[i].string(), " would be '",
-                       name, "' in the content; rename one of them, or seed their parent folder")};
+      return usage_error("both ", other->second.string(), " and ", given[i].string(), " would be '",
+                         name, "' in the content; rename one of them, or seed their parent folder");
     walked.parts.emplace(name, real[i].lexically_relative(walked.root).string());
     P2P_TRY(walk.add(AT_FDCWD, {real[i].string()}, name, given[i]));
   }
@@ -443,8 +439,8 @@ Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions&
   const bool single = paths.size() == 1;
   walked.root = single ? real.front() : common_folder(real);
   if (!single && options.name.empty() && !walked.root.has_filename())
-    return Error{ErrorCode::kUsage,
-                 "these paths have no common parent folder to name the content after; pass --name"};
+    return usage_error(
+        "these paths have no common parent folder to name the content after; pass --name");
   // A link to a folder, such as `current`, stands for the folder's own name.
   std::error_code ignored;
   const bool is_file = single && !fs::is_directory(walked.root, ignored);

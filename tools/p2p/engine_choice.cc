@@ -39,8 +39,8 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
   const bool is_name = !origin::is_url(text) && is_meant_as_name_link(text);
   // P2P_RELEASE is a common name, and may be meant for another program.
   if (source.release != 0 && !is_name && origin_of("--release") != "P2P_RELEASE")
-    return Error{ErrorCode::kUsage,
-                 "--release needs the link of a name, but this is the link of a single content"};
+    return usage_error(
+        "--release needs the link of a name, but this is the link of a single content");
   if (origin::is_url(text)) {
     P2P_ASSIGN(origin::Caller caller,
                origin::caller_for(text, {source.headers, source.is_anonymous}));
@@ -50,16 +50,16 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
   }
   for (const char* scheme : {"s3a://", "s3n://", "oss://", "r2://"})
     if (text.starts_with(scheme))
-      return Error{ErrorCode::kMalformed, std::string(scheme) +
-                                              " is not supported; write s3://, and set "
-                                              "AWS_ENDPOINT_URL for a store other than Amazon's"};
+      return malformed_error(std::string(scheme) +
+                             " is not supported; write s3://, and set "
+                             "AWS_ENDPOINT_URL for a store other than Amazon's");
   for (const char* flag : {"--header", "--no-sign-request"})
     warn_of_no_effect(flag, "without a URL");
   if (origin_of("--sha256") == "P2P_SHA256")
     net::log_warn("P2P_SHA256 is ignored: the source is not a URL");
   else if (!source.sha256.empty())
-    return Error{ErrorCode::kUsage,
-                 "--sha256 applies only to URLs; a link already identifies its content by hash"};
+    return usage_error(
+        "--sha256 applies only to URLs; a link already identifies its content by hash");
   if (is_name) {
     P2P_ASSIGN(const NameLink name, NameLink::parse(text));
     P2P_ASSIGN(request.source,

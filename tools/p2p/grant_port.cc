@@ -1,6 +1,5 @@
 #include "tools/p2p/grant_port.h"
 
-#include "absl/strings/str_cat.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "tools/p2p/flag_warnings.h"
@@ -10,7 +9,7 @@ namespace {
 
 Result<HostPort> grant_port_of(const AgentOptions& options) {
   const auto where = HostPort::parse(options.socket.substr(agent::kGrantPortScheme.size()));
-  if (!where) return Error{ErrorCode::kUsage, "--agent: " + where.error().message};
+  if (!where) return usage_error("--agent: " + where.error().message);
   return where;
 }
 
@@ -19,14 +18,13 @@ Status check_granted_flags(const SourceOptions& source, const engine::Request& r
        {std::pair(request.pin, "--pin"), std::pair(request.detach, "--detach"),
         std::pair(request.older != nullptr, "--from")})
     if (is_given)
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(flag, " needs the agent's own socket, not its grant port"),
-                   Cause::kUnsupported};
+      return usage_error(Cause::kUnsupported, flag,
+                         " needs the agent's own socket, not its grant port");
   if (origin::is_url(source.text))
-    return Error{ErrorCode::kUsage,
-                 "the agent's grant port takes no URLs; seed the files, and pass the link that "
-                 "`p2p grant` prints",
-                 Cause::kUnsupported};
+    return usage_error(
+        Cause::kUnsupported,
+        "the agent's grant port takes no URLs; seed the files, and pass the link that "
+        "`p2p grant` prints");
   for (const char* flag :
        {"--tracker", "--cluster-key", "--listen", "--gossip", "--join", "--zone", "--up-limit",
         "--down-limit", "--peer-up-limit", "--peer-down-limit", "--copy", "--release", "--sha256"})

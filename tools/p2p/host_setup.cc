@@ -44,7 +44,7 @@ std::optional<fs::path> installed_unit(const std::string& service) {
 Status run_program(const std::vector<std::string>& arguments, const ChildOptions& options = {}) {
   P2P_ASSIGN(ChildProcess child, ChildProcess::start(arguments, options));
   if (child.wait() == 0) return {};
-  return Error{ErrorCode::kIo, "`" + absl::StrJoin(arguments, " ") + "` failed"};
+  return io_error("`" + absl::StrJoin(arguments, " ") + "` failed");
 }
 
 // The services' user cannot run a program from a home folder or from /tmp.
@@ -92,7 +92,7 @@ Result<HostSetup> HostSetup::find() {
   setup.has_services_ = geteuid() == 0 && is_there("/run/systemd/system");
   setup.folder_ = setup.has_services_ ? kSystemFolder : user_config_folder();
   if (setup.folder_.empty())
-    return Error{ErrorCode::kUsage, "no folder for the configuration; set HOME or XDG_CONFIG_HOME"};
+    return usage_error("no folder for the configuration; set HOME or XDG_CONFIG_HOME");
   if (!setup.has_services_) return setup;
   if (const auto unit = installed_unit("agent")) {
     P2P_ASSIGN(const std::string text, read_whole_file(*unit, kMaxUnitBytes));
@@ -102,10 +102,9 @@ Result<HostSetup> HostSetup::find() {
     if (reads(kTarballFolder))
       setup.folder_ = kTarballFolder;
     else if (!reads(kSystemFolder))
-      return Error{ErrorCode::kExists,
-                   unit->string() +
-                       " does not read /etc/p2p/agent.toml; configure that service by "
-                       "hand, or remove it"};
+      return exists_error(unit->string() +
+                          " does not read /etc/p2p/agent.toml; configure that service by "
+                          "hand, or remove it");
   }
   const char* const name = std::getenv("SUDO_USER");
   if (const passwd* const user = name ? getpwnam(name) : nullptr; user && user->pw_uid != 0) {
@@ -132,7 +131,7 @@ Status HostSetup::prepare() {
     P2P_TRY(run_program({"useradd", "--system", "--user-group", "--home-dir", "/var/lib/p2p",
                          "--shell", "/usr/sbin/nologin", kServiceUser}));
   const group* const found = getgrnam(kServiceUser);
-  if (found == nullptr) return Error{ErrorCode::kIo, "the user p2p has no group p2p; create it"};
+  if (found == nullptr) return io_error("the user p2p has no group p2p; create it");
   group_ = found->gr_gid;
   return {};
 }

@@ -54,11 +54,10 @@ void warn_of_other_key(const agent::Client& agent, const std::string& key) {
 Result<MaybeAgent> connect(const AgentOptions& options) {
   if (options.never) return MaybeAgent();
   if (options.socket.starts_with(agent::kGrantPortScheme))
-    return Error{ErrorCode::kUsage,
-                 "--agent: this command needs the agent's own socket, not its grant port"};
+    return usage_error("--agent: this command needs the agent's own socket, not its grant port");
   if (options.socket.size() > agent::kMaxSocketPath)
-    return Error{ErrorCode::kUsage, absl::StrCat("--agent: the path of a socket is limited to ",
-                                                 agent::kMaxSocketPath, " bytes")};
+    return usage_error("--agent: the path of a socket is limited to ", agent::kMaxSocketPath,
+                       " bytes");
   const auto socket =
       options.socket.empty() ? agent::find_socket() : std::filesystem::path(options.socket);
   if (!socket) return MaybeAgent();
@@ -76,9 +75,8 @@ Result<MaybeAgent> connect(const AgentOptions& options) {
 
 Result<MaybeAgent> bypass(const std::string& flag, const AgentOptions& options, AgentUse use) {
   if (use == AgentUse::kRequired || (use == AgentUse::kIfRunning && demands_agent(options)))
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(flag, " cannot be applied to a ", origins().command,
-                              " through the agent; omit it, or pass --no-agent")};
+    return usage_error(flag, " cannot be applied to a ", origins().command,
+                       " through the agent; omit it, or pass --no-agent");
   if (!agent_listens(options)) return MaybeAgent();
   const std::string origin = origin_of(flag);
   std::string text = absl::StrCat(

@@ -4,7 +4,6 @@
 
 #include <set>
 
-#include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
 #include "net/log.h"
 #include "os/private_file.h"
@@ -45,10 +44,8 @@ Result<replica::Operators> operators_of(const std::vector<std::string>& ids, boo
   std::set<SignerId> keys;
   for (const std::string& id : ids) keys.insert(id_of_hex<SignerId>(id).value_or(SignerId()));
   if (keys.size() > replica::kMaxOperators)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("--operators: at most ", replica::kMaxOperators, " are allowed")};
-  if (!keys.empty() && !has_cluster_key)
-    return Error{ErrorCode::kUsage, "--operators: needs a --cluster-key"};
+    return usage_error("--operators: at most ", replica::kMaxOperators, " are allowed");
+  if (!keys.empty() && !has_cluster_key) return usage_error("--operators: needs a --cluster-key");
   return replica::Operators(keys.begin(), keys.end());
 }
 

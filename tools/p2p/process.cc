@@ -9,7 +9,6 @@
 #include <new>
 #include <system_error>
 
-#include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "base/exit_code.h"
 #include "base/version.h"
@@ -24,16 +23,16 @@ Error error_of(const std::exception_ptr& exception) {
   try {
     std::rethrow_exception(exception);
   } catch (const std::bad_alloc&) {
-    return {ErrorCode::kIo, "out of memory", Cause::kOutOfResources};
+    return io_error(Cause::kOutOfResources, "out of memory");
   } catch (const std::system_error& error) {
     const bool full = error.code() == std::errc::no_space_on_device;
     return {full ? ErrorCode::kDiskFull : ErrorCode::kIo, error.what(),
             cause_of_errno(error.code().value())};
   } catch (const std::exception& error) {
-    return {ErrorCode::kIo, absl::StrCat(error.what(), " (this is a bug in p2p ", kProgramVersion,
-                                         "; please report it with the command line)")};
+    return io_error(error.what(), " (this is a bug in p2p ", kProgramVersion,
+                    "; please report it with the command line)");
   } catch (...) {
-    return {ErrorCode::kIo, "unknown exception"};
+    return io_error("unknown exception");
   }
 }
 

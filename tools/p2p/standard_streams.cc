@@ -115,15 +115,13 @@ Result<bool> append_stdin_line(std::string& text, std::size_t max_bytes) {
       text += next;
       if (next == '\n') return true;
       if (text.size() > max_bytes)
-        return Error{ErrorCode::kMalformed, absl::StrCat("the first line on stdin has more than ",
-                                                         max_bytes, " characters")};
+        return malformed_error("the first line on stdin has more than ", max_bytes, " characters");
     } else if (errno == EAGAIN) {
       wait_for(STDIN_FILENO, POLLIN);
     } else if (errno != EINTR) {
       if (errno == EINTR) return Error{ErrorCode::kInterrupted, "interrupted"};
-      return Error{ErrorCode::kIo,
-                   absl::StrCat("cannot read stdin: ",
-                                errno == EBADF ? "it is closed" : std::strerror(errno))};
+      return io_error("cannot read stdin: ",
+                      errno == EBADF ? "it is closed" : std::strerror(errno));
     }
   }
 }

@@ -12,8 +12,8 @@ bool is_listed_url(const std::string& text) {
 
 Result<Subject> subject_of(const SubjectOptions& options) {
   if (origin::is_url(options.subject) && !is_listed_url(options.subject))
-    return Error{ErrorCode::kMalformed,
-                 "not a p2p link: a file at a URL has no manifest; `p2p fetch --sha256` checks it"};
+    return malformed_error(
+        "not a p2p link: a file at a URL has no manifest; `p2p fetch --sha256` checks it");
   engine::Request request;
   request.demand = engine::Demand::kManifest;
   request.timeout = from_seconds(options.timeout_seconds);

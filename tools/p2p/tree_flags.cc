@@ -16,8 +16,7 @@ Result<std::vector<std::string>> read_ignore_file(const std::string& path) {
   P2P_ASSIGN(const std::string text, read_flag_file("--exclude-from", path, kMaxIgnoreFileBytes));
   auto patterns = parse_ignore_file(text);
   if (patterns) return patterns;
-  return Error{ErrorCode::kUsage,
-               absl::StrCat("--exclude-from: ", path, ": ", patterns.error().message)};
+  return usage_error("--exclude-from: ", path, ": ", patterns.error().message);
 }
 
 // `seed app --exclude app/.env`, as a shell completes it, would ship the file.
@@ -81,7 +80,7 @@ Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<st
   }
   tree.excludes.insert(tree.excludes.end(), flags.exclude.begin(), flags.exclude.end());
   if (const auto parsed = parse_excludes(tree.excludes); !parsed)
-    return Error{ErrorCode::kUsage, "--exclude: " + parsed.error().message};
+    return usage_error("--exclude: " + parsed.error().message);
   if (paths.size() != 1) return tree;
   if (std::error_code ignored; std::filesystem::is_regular_file(paths.front(), ignored))
     for (const char* flag : {"--exclude", "--exclude-from"})

@@ -22,8 +22,7 @@ Cache::Cache(net::Loop& loop, Catalog catalog, bool keeps_records)
       clock_file_(loop, catalog_->folder() / "clock", kMaxClockBytes) {
   clock_file_.load([this](std::string_view text) -> Status {
     std::int64_t seconds = 0;
-    if (!absl::SimpleAtoi(std::string(text), &seconds))
-      return Error{ErrorCode::kMalformed, "not a number"};
+    if (!absl::SimpleAtoi(std::string(text), &seconds)) return malformed_error("not a number");
     clock_.raise(seconds);
     return {};
   });

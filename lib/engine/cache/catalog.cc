@@ -108,8 +108,7 @@ Result<Catalog> Catalog::open(const fs::path& folder) {
   P2P_TRY(make_folder(folder, 0750));
   auto lock = lock_file(folder / "lock");
   if (!lock && lock.error().code == ErrorCode::kExists)
-    return Error{ErrorCode::kExists, "another agent is using the store " + folder.string(),
-                 Cause::kInUse};
+    return exists_error(Cause::kInUse, "another agent is using the store " + folder.string());
   P2P_ASSIGN(catalog.lock_, std::move(lock));
   P2P_TRY(make_folder(folder / kContents, 0755));
   P2P_TRY(make_folder(folder / kRemoved, 0700));
@@ -147,7 +146,7 @@ std::optional<Left> Catalog::load_one(const ContentId& id) const {
     return std::nullopt;
   }
   auto decoded = !text       ? Result<EntryRecord>(text.error())
-                 : is_absent ? Error{ErrorCode::kMalformed, "its record is missing"}
+                 : is_absent ? malformed_error("its record is missing")
                              : decode_record(**text, id);
   if (decoded) return Left{*std::move(decoded), std::nullopt};
   Left left{salvage_record(text ? text->value_or("") : "", id), decoded.error(),
@@ -227,7 +226,7 @@ Result<Held> Catalog::load_manifest(const EntryRecord& record) const {
   const ContentId& content = record.content;
   if (!record.is_blob()) return read_manifest(content, content);
   if (!record.blob()->manifest)
-    return Error{ErrorCode::kIo, "this file was never fetched completely", Cause::kNotFound};
+    return io_error(Cause::kNotFound, "this file was never fetched completely");
   P2P_ASSIGN(Held held, read_manifest(content, *record.blob()->manifest));
   P2P_ASSIGN(const std::string text,
              read_whole_file(path_in(folder_, content, kProofs), kMaxHashesBytes));
@@ -247,7 +246,7 @@ Result<Held> Catalog::read_manifest(const ContentId& content, const ContentId& m
   Held held;
   held.encoded_manifest.assign(text.begin(), text.end());
   if (content_id_of(held.encoded_manifest) != manifest_id)
-    return Error{ErrorCode::kMalformed, path.string() + " is corrupt"};
+    return malformed_error(path.string() + " is corrupt");
   P2P_ASSIGN(Manifest manifest, decode_manifest(held.encoded_manifest));
   held.manifest = std::make_shared<const Manifest>(std::move(manifest));
   return held;
@@ -266,7 +265,7 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
   if (std::array<std::uint8_t, 1> first{}; record.target() != nullptr && record.bytes > 0)
     P2P_TRY(files->read(0, 0, first));  // the agent's user may not be allowed to
   if (as_checked && *as_checked != stamps)
-    return Error{ErrorCode::kCorrupt, data_of(record).string() + " changed during verification"};
+    return corrupt_error(data_of(record).string() + " changed during verification");
   // The record only saves hashing, so a full disk does not keep intact data from being served.
   const Status saved =
       save_hashes(record.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes});
@@ -382,7 +381,7 @@ Status Catalog::reopen(const ContentId& content, const Manifest& manifest, bool 
     if (file.error_number == ENOENT) continue;
     if (!file.fd) return open_error(path / name, file.error_number);
     if (file.status.st_nlink > 1 && is_shared) continue;
-    if (file.status.st_nlink > 1) return Error{ErrorCode::kExists, name + " has a hard link"};
+    if (file.status.st_nlink > 1) return exists_error(name + " has a hard link");
     if (fchmod(file.fd.get(), 0644) != 0)
       return system_error("set the mode of", path / name, errno);
   }

@@ -125,9 +125,8 @@ Result<EntryRecord> decode_record(std::string_view text, const ContentId& conten
     record.content = content;
     return record;
   } catch (const nlohmann::json::exception&) {
-    return Error{ErrorCode::kMalformed,
-                 "the record of content " + content.hex() +
-                     " is corrupt, or was written by another version of p2p"};
+    return malformed_error("the record of content " + content.hex() +
+                           " is corrupt, or was written by another version of p2p");
   }
 }
 

@@ -370,19 +370,18 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
     if (each.pinned || each.in_use) fixed += each.bytes;
   const std::uint64_t allowed = limits_.max_bytes;
   if (allowed > 0 && bytes > allowed)
-    return {ErrorCode::kLimit, absl::StrCat("no space in the store for ", what,
-                                            "the store is limited to ", format_bytes(allowed),
-                                            ". Raise the agent's --max-size, or fetch it with "
-                                            "--no-agent; a mount fits with --on-demand")};
+    return limit_error("no space in the store for ", what, "the store is limited to ",
+                       format_bytes(allowed),
+                       ". Raise the agent's --max-size, or fetch it with "
+                       "--no-agent; a mount fits with --on-demand");
   const std::uint64_t shared = cache_.files().shared_bytes(entry.record.content);
   if (allowed > 0 && fixed + bytes > allowed)
-    return {
-        ErrorCode::kLimit,
-        absl::StrCat("no space in the store for ", what, format_bytes(fixed), " of the ",
-                     format_bytes(allowed), " limit is pinned or in use (including replicas)",
-                     shared > 0 ? ", besides the " + format_bytes(shared) + " that it shares" : "",
-                     ". Unpin or remove "
-                     "contents, or raise the agent's --max-size")};
+    return limit_error(
+        "no space in the store for ", what, format_bytes(fixed), " of the ", format_bytes(allowed),
+        " limit is pinned or in use (including replicas)",
+        shared > 0 ? ", besides the " + format_bytes(shared) + " that it shares" : "",
+        ". Unpin or remove "
+        "contents, or raise the agent's --max-size");
   const std::string free = format_bytes(free_bytes().value_or(0));
   if (reclaim_)
     return {ErrorCode::kDiskFull,
@@ -409,9 +408,9 @@ Status Evictor::admit(bool is_blob) {
           free_space(kept(View::kSizes), {0, 0, retention().max_contents, kMaxBlobs}, need))
     evict(*victims, " to stay within the limit on the number of contents");
   if (has_space()) return {};
-  return Error{ErrorCode::kLimit, absl::StrCat("the agent has reached its limit of ", most,
-                                               is_blob ? " image blobs" : " contents",
-                                               ", all pinned or in use; unpin or remove some")};
+  return limit_error("the agent has reached its limit of ", most,
+                     is_blob ? " image blobs" : " contents",
+                     ", all pinned or in use; unpin or remove some");
 }
 
 void Evictor::enforce_limits() {

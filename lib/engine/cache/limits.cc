@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "absl/strings/numbers.h"
-#include "absl/strings/str_cat.h"
 #include "base/units.h"
 
 namespace p2p::engine {
@@ -17,9 +16,9 @@ Result<DiskReserve> DiskReserve::parse(const std::string& text) {
   if (const auto size = parse_size(text);
       size && (*size == 0 || *size >= kMiB || !is_bare_number(text)))
     return DiskReserve{.bytes = *size};
-  return Error{ErrorCode::kUsage, absl::StrCat("--min-free: '", text,
-                                               "' is neither a size nor a percentage below 100; "
-                                               "write it like 50GiB or 20%, or 0 for no reserve")};
+  return usage_error("--min-free: '", text,
+                     "' is neither a size nor a percentage below 100; "
+                     "write it like 50GiB or 20%, or 0 for no reserve");
 }
 
 std::uint64_t DiskReserve::bytes_on(std::uint64_t disk_bytes) const {

@@ -63,7 +63,7 @@ void Scrubber::tick(std::int64_t interval_seconds) {
         // Without a thread to spare, a DiskThread runs the job in place.
         deliver(std::this_thread::get_id() != loop_thread
                     ? scrub(manifest, path, stop)
-                    : Error{ErrorCode::kIo, "no thread is available", Cause::kOutOfResources});
+                    : io_error(Cause::kOutOfResources, "no thread is available"));
       },
       [] {});
 }

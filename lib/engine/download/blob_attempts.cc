@@ -53,7 +53,7 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
     if (!blob->origin.url.empty() || (blob->listing && source.origin.url.empty())) source = *blob;
   }
   if (record.blob()->kind == BlobKind::kListing && !source.listing)
-    return Error{ErrorCode::kCorrupt, record.name + " is incomplete; fetch it by its URL again"};
+    return corrupt_error(record.name + " is incomplete; fetch it by its URL again");
   Manifest manifest = blob_manifest(record.bytes, name);
   const auto& folder = source.folder ? source.folder : entry.manifest;
   if (folder && folder->root == Manifest::Root::kFolder) {

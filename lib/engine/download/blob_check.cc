@@ -157,14 +157,11 @@ class BlobCheck::Run {
       if ((!hasher_ || found != stated.value) && unverified++ == 0)
         first_unverified = absl::StrCat(name, ": ", expected_.obstacle);
     } else if (found != stated.value && outcome) {
-      outcome =
-          Error{ErrorCode::kCorrupt,
-                absl::StrCat(name, " has a checksum mismatch: its ", stated.name(), " is ",
-                             absl::BytesToHexString(found), ", expected ",
-                             absl::BytesToHexString(stated.value),
-                             expected_.may_be_stale
-                                 ? advice_on_stale_md5(*config_->listing, object, sha256_->finish())
-                                 : "")};
+      outcome = corrupt_error(
+          name, " has a checksum mismatch: its ", stated.name(), " is ",
+          absl::BytesToHexString(found), ", expected ", absl::BytesToHexString(stated.value),
+          expected_.may_be_stale ? advice_on_stale_md5(*config_->listing, object, sha256_->finish())
+                                 : "");
     }
     if (!config_->listing->is_folder && outcome)
       file_sha256 = sha256_ ? sha256_->finish() : object.sha256;

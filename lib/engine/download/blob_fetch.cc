@@ -204,7 +204,7 @@ void BlobFetch::check(bool contradicts_shared, std::function<void(const Status&)
   stop();
   if (contradicts_shared) {
     mismatch_ = {{}, Bitfield(layout_.chunk_count(), true)};
-    return done(Error{ErrorCode::kCorrupt, "the download differs from a file that the store has"});
+    return done(corrupt_error("the download differs from a file that the store has"));
   }
   // Version 0.2 cannot tell two versions of an object with one ETag apart.
   check_->finish(session_->has_met_undated_peer() && !proofs_->signers().empty(),

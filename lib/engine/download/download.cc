@@ -178,8 +178,7 @@ void Download::on_manifest(Bytes encoded) {
   if (disk_.is_closed()) return;
   auto decoded = decode_manifest(encoded);
   if (!decoded)
-    return end(Error{ErrorCode::kMalformed,
-                     "the content has an invalid manifest: " + decoded.error().message});
+    return end(malformed_error("the content has an invalid manifest: " + decoded.error().message));
   const EntryRecord& record = entry_.record;
   // A new entry may find the manifest of one that is still being removed.
   const bool is_saved = blob_ || (entry_.manifest && !record.name.empty());

@@ -185,7 +185,7 @@ class OriginReader::Connection {
 void OriginReader::Connection::run() {
   for (;;) {
     Status outcome = std::this_thread::get_id() == job_->loop_thread
-                         ? Error{ErrorCode::kIo, "cannot start a thread to read from the origin"}
+                         ? io_error("cannot start a thread to read from the origin")
                          : read_range();
     const std::lock_guard lock(job_->mutex);
     if (!outcome && cut_ != Cut::kStoreFailed &&
@@ -340,7 +340,7 @@ Status OriginReader::Connection::on_retry(std::optional<Duration> retry_after) {
   job_->window.on_busy();
   job_->next_request = std::max(job_->next_request, now + retry_after.value_or(Duration::zero()));
   job_->next_connection = std::max(job_->next_request, now + kReconnectPause);
-  if (is_redirected_) return Error{ErrorCode::kUnreachable, "the redirect target failed"};
+  if (is_redirected_) return unreachable_error("the redirect target failed");
   return job_->connections == 1 ? Status() : cut(Cut::kYielded);
 }
 

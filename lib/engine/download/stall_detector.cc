@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "absl/strings/str_cat.h"
 #include "base/counted.h"
 #include "base/units.h"
 #include "peer/origin_fallback.h"
@@ -70,29 +69,22 @@ std::optional<Error> StallDetector::verdict(Duration timeout, Time since, bool i
   }
   if (first_refusal_ != kNever && !search_.has_met_peer &&
       (search_.have_all_failed || now_ - first_refusal_ >= kRefusedTimeout))
-    return Error{ErrorCode::kRefused,
-                 absl::StrCat("access denied: ", search_.outcome(), search_.key_advice())};
+    return refused_error("access denied: ", search_.outcome(), search_.key_advice());
   if (!corruption_.empty() && (has_expired || waited >= kCorruptTimeout))
-    return Error{
-        ErrorCode::kCorrupt,
-        absl::StrCat(
-            "the content cannot be completed: ", corruption_,
-            ", and no other peer has the missing data. ",
-            is_resumable
-                ? "Verified data is kept; run the same command again when an intact copy is seeded"
-                : "Seed an intact copy, and try again")};
+    return corrupt_error(
+        "the content cannot be completed: ", corruption_,
+        ", and no other peer has the missing data. ",
+        is_resumable
+            ? "Verified data is kept; run the same command again when an intact copy is seeded"
+            : "Seed an intact copy, and try again");
   if (!has_expired) return std::nullopt;
   if (seen_.reads_origin)
-    return Error{ErrorCode::kUnreachable,
-                 "the origin has stalled for " + format_duration(now_ - last_progress_),
-                 Cause::kTimeout};
-  return Error{
-      ErrorCode::kUnreachable,
-      absl::StrCat(
-          "timed out after ", format_duration(timeout),
-          " waiting for a peer with the missing data: ", search_.outcome(), ". ", search_.advice(),
-          is_resumable ? " Verified data is kept; run the same command again to resume." : ""),
-      Cause::kTimeout};
+    return unreachable_error(
+        Cause::kTimeout, "the origin has stalled for " + format_duration(now_ - last_progress_));
+  return unreachable_error(
+      Cause::kTimeout, "timed out after ", format_duration(timeout),
+      " waiting for a peer with the missing data: ", search_.outcome(), ". ", search_.advice(),
+      is_resumable ? " Verified data is kept; run the same command again to resume." : "");
 }
 
 std::optional<Error> StallDetector::read_verdict(bool is_offered, Duration timeout,
@@ -103,10 +95,8 @@ std::optional<Error> StallDetector::read_verdict(bool is_offered, Duration timeo
   }
   if (auto why = verdict(timeout, since, false)) return why;
   if (timeout == Duration::zero() || now_ - since < timeout) return std::nullopt;
-  return Error{ErrorCode::kUnreachable,
-               absl::StrCat("timed out after ", format_duration(timeout),
-                            " waiting for a peer with the data being read"),
-               Cause::kTimeout};
+  return unreachable_error(Cause::kTimeout, "timed out after ", format_duration(timeout),
+                           " waiting for a peer with the data being read");
 }
 
 std::optional<FetchWait> StallDetector::waiting(Duration timeout, Time since) const {

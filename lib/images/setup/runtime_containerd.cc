@@ -122,9 +122,8 @@ Result<Config> read_config(RuntimeFiles& files, const fs::path& main_file) {
     const fs::path path = pending[next];
     if (!seen.insert(path).second) continue;
     if (seen.size() > kMaxConfigFiles)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat(files.shown(main_file).string(), " imports more than ",
-                                kMaxConfigFiles, " files")};
+      return limit_error(files.shown(main_file).string(), " imports more than ", kMaxConfigFiles,
+                         " files");
     P2P_ASSIGN(TomlText toml, read_toml(files, path));
     if (next == 0) version = version_of(toml, 1);
     const nlohmann::json& imports = toml.at({"imports"});
@@ -159,11 +158,9 @@ bool is_disabled(const Config& config) {
 // containerd does not load its CRI plugin where these stand beside config_path.
 Status check_for_conflicts(const Config& config) {
   const auto conflict = [&](const ConfigFile& file, std::size_t line, const std::string& what) {
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat(file.toml.shown(), ":", line, ": the mirror needs config_path, ",
-                     "which containerd rejects together with ", what, "; move these settings to ",
-                     config.default_root().string(), "/REGISTRY/hosts.toml and retry")};
+    return usage_error(file.toml.shown(), ":", line, ": the mirror needs config_path, ",
+                       "which containerd rejects together with ", what, "; move these settings to ",
+                       config.default_root().string(), "/REGISTRY/hosts.toml and retry");
   };
   for (const ConfigFile& file : config.files) {
     const KeyPath mirrors = file.registry_key("mirrors");
@@ -343,23 +340,21 @@ Status check_certain(const RuntimeFiles& files, const Config& config) {
     paths.insert(paths.end(), config.imports.begin(), config.imports.end());
   for (const fs::path& path : paths)
     if (!files.is_mounted(path, config.files[0].path))
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(config.files[0].toml.shown(), " names ", path.string(),
-                                ", which is not mounted below ", files.root().string(),
-                                "; mount it, or pass the folder of config_path as "
-                                "--containerd-hosts (containerd.hostsDir in the chart)")};
+      return usage_error(config.files[0].toml.shown(), " names ", path.string(),
+                         ", which is not mounted below ", files.root().string(),
+                         "; mount it, or pass the folder of config_path as "
+                         "--containerd-hosts (containerd.hostsDir in the chart)");
   const ConfigFile* first = nullptr;
   for (const ConfigFile& file : config.files) {
     if (file.toml.at(file.registry()).is_null()) continue;
     if (file.plugin == plugin_of(1) && config.running_major == 2)
-      return Error{ErrorCode::kUsage, version_1_advice(file)};
+      return usage_error(version_1_advice(file));
     if (first == nullptr) first = &file;
     if (file.plugin != first->plugin &&
         file.toml.at(file.registry()) != first->toml.at(first->registry()))
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(first->toml.shown(), " and ", file.toml.shown(),
-                                " have registry settings under different plugin names, and "
-                                "containerd's version decides which count; keep one of them")};
+      return usage_error(first->toml.shown(), " and ", file.toml.shown(),
+                         " have registry settings under different plugin names, and "
+                         "containerd's version decides which count; keep one of them");
   }
   return {};
 }
@@ -448,10 +443,9 @@ Result<std::vector<fs::path>> enable_hosts(RuntimeFiles& files, const Config& co
                                            const MirrorSetup& setup, RuntimeNotes& notes) {
   const std::string& shown = config.decides().toml.shown();
   if (config.is_generated())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(shown, " has no config_path, and k3s or RKE2 overwrites it at each ",
-                              "start; upgrade them, add config_path to your config.toml.tmpl, or ",
-                              "add the endpoint http://", setup.mirror, " to registries.yaml")};
+    return usage_error(shown, " has no config_path, and k3s or RKE2 overwrites it at each ",
+                       "start; upgrade them, add config_path to your config.toml.tmpl, or ",
+                       "add the endpoint http://", setup.mirror, " to registries.yaml");
   if (!is_disabled(config)) P2P_TRY(check_for_conflicts(config));
   const fs::path root = config.default_root();
   std::vector<fs::path> roots = {root};

@@ -78,10 +78,9 @@ Result<fs::path> config_place(RuntimeFiles& files) {
   fs::path place = kDockerConfig;
   for (const FlagLine& line : lines) {
     if (line.text.find("--registry-mirror") != line.text.npos)
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(line.shown, ": dockerd has the flag --registry-mirror, and would ",
-                                "not start if ", kDockerConfig, " also had ", kKey,
-                                "; move the flag's value to that file and retry")};
+      return usage_error(line.shown, ": dockerd has the flag --registry-mirror, and would ",
+                         "not start if ", kDockerConfig, " also had ", kKey,
+                         "; move the flag's value to that file and retry");
     constexpr std::string_view kFlag = "--config-file";
     const std::size_t at = line.text.find(kFlag);
     if (at == line.text.npos) continue;
@@ -158,11 +157,10 @@ Result<nlohmann::json> read_object(const std::string& text, const std::string& s
   try {
     nlohmann::json json = parse_trusted_json(text);
     if (json.is_object()) return json;
-    return Error{ErrorCode::kMalformed, absl::StrCat(shown, ":1: expected a JSON object")};
+    return malformed_error(shown, ":1: expected a JSON object");
   } catch (const nlohmann::json::parse_error& failure) {
-    return Error{ErrorCode::kMalformed,
-                 absl::StrCat(shown, ":", line_at(text, failure.byte == 0 ? 0 : failure.byte - 1),
-                              ": invalid JSON")};
+    return malformed_error(shown, ":", line_at(text, failure.byte == 0 ? 0 : failure.byte - 1),
+                           ": invalid JSON");
   }
 }
 
@@ -288,9 +286,8 @@ Status add_to_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes
     const std::vector<Member> members = is_blank(text) ? std::vector<Member>() : members_of(text);
     const Member* there = mirrors_of(members);
     const auto unfit =
-        Error{ErrorCode::kMalformed,
-              absl::StrCat(shown, ":", there ? line_at(text, there->begin) : 1, ": ", kKey,
-                           " must be a list of URLs, like [", toml_quoted(url), "]")};
+        malformed_error(shown, ":", there ? line_at(text, there->begin) : 1, ": ", kKey,
+                        " must be a list of URLs, like [", toml_quoted(url), "]");
     if (!mirrors.is_array() || (there && text[there->value] != '[')) return unfit;
     mirrors.insert(mirrors.begin(), url);
     text = with_mirror(text, url);

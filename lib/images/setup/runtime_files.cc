@@ -193,9 +193,8 @@ Result<fs::path> RuntimeFiles::place_of(const fs::path& path) const {
   const fs::path root = fs::weakly_canonical(root_, failure);
   const auto [end, unused] = std::mismatch(root.begin(), root.end(), place.begin(), place.end());
   if (end != root.end() && !end->empty())
-    return Error{ErrorCode::kUsage, absl::StrCat(shown(path).string(), " is a link to ",
-                                                 place.string(), ", which is outside ",
-                                                 root_.string(), "; run this command on the host")};
+    return usage_error(shown(path).string(), " is a link to ", place.string(),
+                       ", which is outside ", root_.string(), "; run this command on the host");
   return place;
 }
 
@@ -207,8 +206,7 @@ Result<std::optional<std::string>> RuntimeFiles::read(const fs::path& path) {
   if (stat(place.c_str(), &status) == 0) {
     P2P_ASSIGN(text, read_whole_file(place, kMaxRuntimeFileBytes));
     if (text->find('\0') != text->npos)
-      return Error{ErrorCode::kMalformed,
-                   absl::StrCat(place.string(), " is not UTF-8 text; save it as UTF-8")};
+      return malformed_error(place.string(), " is not UTF-8 text; save it as UTF-8");
   } else if (errno != ENOENT && errno != ENOTDIR) {
     return system_error("read", place, errno);
   }
@@ -340,8 +338,7 @@ Status RuntimeFiles::write(std::vector<std::string>& backups) const {
         // Somebody may have changed it since it was read.
         P2P_ASSIGN(const std::string now, read_whole_file(change.path, kMaxRuntimeFileBytes));
         if (now != *change.before)
-          return Error{ErrorCode::kIo, absl::StrCat(change.path.string(),
-                                                    " was just changed by another program; retry")};
+          return io_error(change.path.string(), " was just changed by another program; retry");
         P2P_ASSIGN(const std::optional<fs::path> backup, backup_place(change.path, now));
         std::error_code failure;
         const bool is_ours =

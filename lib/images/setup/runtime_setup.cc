@@ -86,20 +86,18 @@ Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
   MirrorSetup setup;
   const auto place = Endpoint::parse(mirror);
   if (!place || !place->is_dialable())
-    return Error{ErrorCode::kUsage, absl::StrCat("invalid mirror address '", mirror,
-                                                 "'; expected ADDR:PORT, like 127.0.0.1:7949")};
+    return usage_error("invalid mirror address '", mirror,
+                       "'; expected ADDR:PORT, like 127.0.0.1:7949");
   setup.mirror = place->to_string();
   for (const std::string& each : registries) {
     const std::string name = each.substr(0, each.find('='));
     if (!is_registry(name))
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat("invalid registry '", name, "'; write it as in an image name, ",
-                                "like quay.io or registry.example:5000")};
+      return usage_error("invalid registry '", name, "'; write it as in an image name, ",
+                         "like quay.io or registry.example:5000");
     if (std::ranges::count(setup.registries, name) == 0) setup.registries.push_back(name);
     if (name != each) setup.urls.emplace(name, each.substr(name.size() + 1));
   }
-  if (setup.registries.empty())
-    return Error{ErrorCode::kUsage, "no registry to set up; pass --registry HOST"};
+  if (setup.registries.empty()) return usage_error("no registry to set up; pass --registry HOST");
   return setup;
 }
 
@@ -123,10 +121,9 @@ Status replace_toml(RuntimeFiles& files, const fs::path& path, const TomlText& b
                     const std::string& by_hand) {
   const auto after = TomlText::parse(text, before.shown());
   if (!after || after->tree() != expected)
-    return Error{ErrorCode::kMalformed,
-                 absl::StrCat(before.shown(), ":", std::max<std::size_t>(line, 1),
-                              ": `p2p images setup` cannot extend this TOML syntax; ",
-                              "add this yourself: ", by_hand)};
+    return malformed_error(before.shown(), ":", std::max<std::size_t>(line, 1),
+                           ": `p2p images setup` cannot extend this TOML syntax; ",
+                           "add this yourself: ", by_hand);
   files.replace(path, text);
   return {};
 }

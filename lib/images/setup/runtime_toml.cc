@@ -13,7 +13,6 @@
 #include <utility>
 
 #include "absl/strings/match.h"
-#include "absl/strings/str_cat.h"
 #include "base/json.h"
 #include "base/text.h"
 #include "images/setup/runtime_files.h"
@@ -92,9 +91,8 @@ Result<TomlText> TomlText::parse(std::string_view text, const std::string& shown
   }
   const toml::parse_result read = toml::parse(text);
   if (!read)
-    return Error{ErrorCode::kMalformed,
-                 absl::StrCat(shown, ":", read.error().source().begin.line,
-                              ": invalid TOML: ", std::string(read.error().description()))};
+    return malformed_error(shown, ":", read.error().source().begin.line,
+                           ": invalid TOML: ", std::string(read.error().description()));
   Reading reading;
   KeyPath path;
   toml.tree_ = value_of(read.table(), path, reading);

@@ -33,7 +33,7 @@ struct Options {
   double limit_s = 0;
 };
 
-[[noreturn]] void usage_error(const std::string& text) {
+[[noreturn]] void exit_with_usage(const std::string& text) {
   std::fprintf(stderr, "p2p-sim: %s\n", text.c_str());
   std::exit(kExitUsage);
 }
@@ -181,7 +181,7 @@ int run_one(const Options& options) {
   std::unique_ptr<std::FILE, int (*)(std::FILE*)> trace(nullptr, std::fclose);
   if (!options.trace.empty()) {
     trace.reset(std::fopen(options.trace.c_str(), "w"));
-    if (!trace) usage_error(absl::StrCat("cannot write to ", options.trace));
+    if (!trace) exit_with_usage(absl::StrCat("cannot write to ", options.trace));
     std::fprintf(trace.get(), "scenario %s\n", to_flags(options.scenario).c_str());
     std::fprintf(trace.get(), "bounds %.9f %.9f\n", options.scenario.fluid_bound_seconds(),
                  options.scenario.chunks_bound_seconds());
@@ -255,7 +255,8 @@ int main_of(int argc, char** argv) {
   if (fresh) options.scenario.seed = std::random_device{}();
   if (options.scenario.origin) make_origin(options.scenario);
   if (options.scenario.gather) make_gather(options.scenario);
-  if (const Status status = check(options.scenario); !status) usage_error(status.error().message);
+  if (const Status status = check(options.scenario); !status)
+    exit_with_usage(status.error().message);
   return options.random_runs > 0 ? run_random(options) : run_one(options);
 }
 

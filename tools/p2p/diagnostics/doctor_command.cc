@@ -477,12 +477,11 @@ Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorC
 
 Result<int> run_doctor(const DoctorOptions& options) {
   if (options.agent.socket.starts_with("tcp://") && !options.agent.never)
-    return Error{ErrorCode::kUsage,
-                 "--agent: doctor needs the agent's socket; run it without --agent, as root on the "
-                 "agent's host or in its pod"};
+    return usage_error(
+        "--agent: doctor needs the agent's socket; run it without --agent, as root on the "
+        "agent's host or in its pod");
   if (options.timeout_seconds > doctor::kMaxTimeoutSeconds)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("--timeout: at most ", doctor::kMaxTimeoutSeconds, " seconds")};
+    return usage_error("--timeout: at most ", doctor::kMaxTimeoutSeconds, " seconds");
   // The findings replace the progress notes of the checks, except with --verbose.
   if (net::logs(net::LogLevel::kInfo) && !net::logs(net::LogLevel::kDebug))
     net::set_log_level(net::LogLevel::kWarn);

@@ -270,7 +270,7 @@ Status check_fetchable(const Link& link, const NetworkOptions& options,
              (finding.level == Level::kProblem || finding.cause == "incomplete");
     });
     if (lack == findings.end()) return {};
-    if (net::Loop::now() >= deadline) return Error{ErrorCode::kUnreachable, lack->message};
+    if (net::Loop::now() >= deadline) return unreachable_error(lack->message);
     P2P_TRY(net::SteppedLoop().run_until(net::Loop::now() + kRetry, [] { return false; }));
   }
 }

@@ -158,8 +158,7 @@ Result<std::string> read_file(const std::string& path, const std::string& named_
   auto text = read_file_start(path, kMaxConfigBytes + 1);
   if (!text) return text.error().prefixed(named_by + ": ");
   if (text->size() > kMaxConfigBytes)
-    return usage_error(
-        absl::StrCat(named_by, ": the file is larger than ", kMaxConfigBytes, " bytes: ", path));
+    return usage_error(named_by, ": the file is larger than ", kMaxConfigBytes, " bytes: ", path);
   return text;
 }
 
@@ -174,14 +173,13 @@ Result<std::optional<ConfigFile>> read_config(const Words& typed_paths) {
     if (file.path.empty()) return std::optional<ConfigFile>();
   }
   if (const std::string why = expand_home(file.path); !why.empty())
-    return usage_error(absl::StrCat(file.named_by, ": ", why));
+    return usage_error(file.named_by, ": ", why);
   P2P_ASSIGN(const std::string text, read_file(file.path, file.named_by));
   // Word by word, because "#word" is a comment here and not the end of a link.
   for (const auto word : absl::StrSplit(text, absl::ByAnyChar(" \t\r\n\"'"), absl::SkipEmpty()))
     if (word.front() != '#') remember_secrets(std::string(word));
   auto read = parse_config(text);
-  if (!read)
-    return usage_error(absl::StrCat(file.named_by, ": ", file.path, ": ", read.error().message));
+  if (!read) return usage_error(file.named_by, ": ", file.path, ": ", read.error().message);
   file.text = *std::move(read);
   for (const Setting& setting : file.text.settings)
     for (const std::string& value : setting.values) remember_secrets(value);
@@ -241,9 +239,8 @@ Result<Found> find_settings(const Chain& chosen, const ConfigFile& file) {
       const CommandSpec* const below = at->find_subcommand(plain_name(setting.path[i]));
       absl::StrAppend(&named, named.empty() ? "" : ".", setting.path[i]);
       if (!below)
-        return usage_error(
-            absl::StrCat(where, "unknown command ", named,
-                         on_next_line(did_you_mean(setting.path[i], names_in(*at)))));
+        return usage_error(where, "unknown command ", named,
+                           on_next_line(did_you_mean(setting.path[i], names_in(*at))));
       at = below;
     }
     const std::string& name = setting.path.back();
@@ -253,8 +250,7 @@ Result<Found> find_settings(const Chain& chosen, const ConfigFile& file) {
     if (!option) {
       std::string advice = at == &app ? section_advice(chosen, name) : "";
       if (advice.empty()) advice = on_next_line(did_you_mean(name, names_in(*at)));
-      return usage_error(
-          absl::StrCat(where, "unknown flag ", absl::StrJoin(setting.path, "."), advice));
+      return usage_error(where, "unknown flag ", absl::StrJoin(setting.path, "."), advice);
     }
     if (!option->takes_value() && !setting.values.empty() &&
         absl::StripAsciiWhitespace(setting.values.back()).empty()) {
@@ -433,8 +429,7 @@ Status settle_key(const Parser& parser, const CommandSpec& command) {
                     "for an open cluster."));
   if (!is_key_in_variable(key->name, value)) return {};
   if (const auto keys = Keyring::parse(value); !keys)
-    return usage_error(
-        absl::StrCat(origin_of(key->name), " is not a cluster key: ", keys.error().message));
+    return usage_error(origin_of(key->name), " is not a cluster key: ", keys.error().message);
   static const Fd file(memfd_create("cluster-key", MFD_CLOEXEC));
   if (!file || fchmod(file.get(), S_IRUSR | S_IWUSR) != 0 ||
       pwrite(file.get(), value.data(), value.size(), 0) != std::ssize(value))
@@ -497,7 +492,7 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
   last_read().origins.logs_json = absl::EqualsIgnoreCase(log_format_of(words, config), "json");
   last_read().origins.prints_json =
       has_json_flag(typed, typed, chosen) || std::ranges::count(typed.unmatched(), "--json") > 0;
-  if (lacks_value) return usage_error(absl::StrCat("'", words.back(), "' needs a value."));
+  if (lacks_value) return usage_error("'", words.back(), "' needs a value.");
   P2P_TRY(check_words(typed));
   P2P_ASSIGN(const auto file, std::move(config));
 

@@ -261,8 +261,7 @@ bool read_as_released(const Statement& statement, const std::vector<std::string>
 }
 
 Error without_end(std::size_t line) {
-  return Error{ErrorCode::kMalformed,
-               absl::StrCat("line ", line, ": the list that starts here has no closing ']'")};
+  return malformed_error("line ", line, ": the list that starts here has no closing ']'");
 }
 
 }  // namespace
@@ -288,10 +287,9 @@ Result<ConfigText> parse_config(std::string_view bytes) {
       auto named = section_of(with_stand_ins(words));
       if (!named) named = section_of(with_stand_ins(without_comment(words)));
       if (!named)
-        return Error{
-            ErrorCode::kMalformed,
-            absl::StrCat("line ", statement.line,
-                         ": invalid section; write a command's name in brackets, like [agent]")};
+        return malformed_error(
+            "line ", statement.line,
+            ": invalid section; write a command's name in brackets, like [agent]");
       section = *std::move(named);
       follows = false;
       continue;
@@ -300,16 +298,13 @@ Result<ConfigText> parse_config(std::string_view bytes) {
     if (open > 0 && is_value) return without_end(open);
     std::vector<Setting> read;
     if (words.find('\0') != words.npos)
-      return Error{
-          ErrorCode::kMalformed,
-          absl::StrCat("line ", statement.line, " contains NUL bytes; the file must be text")};
+      return malformed_error("line ", statement.line, " contains NUL bytes; the file must be text");
     if (!read_toml(statement, section, read)) {
       config.odd_lines.push_back(statement.line);
       if (!read_as_released(statement, section, read)) {
         if (open > 0) return without_end(open);
-        return Error{ErrorCode::kMalformed,
-                     absl::StrCat("line ", statement.line,
-                                  ": invalid setting; write it like max-size = \"200GiB\"")};
+        return malformed_error("line ", statement.line,
+                               ": invalid setting; write it like max-size = \"200GiB\"");
       }
     }
     for (Setting& setting : read) {

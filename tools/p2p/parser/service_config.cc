@@ -23,7 +23,7 @@ std::string list_line(const std::string& name, const ServiceConfig::Values& valu
 }
 
 Error cannot_edit(const std::string& line) {
-  return {ErrorCode::kExists, "it was edited by hand, and must have the line: " + line};
+  return exists_error("it was edited by hand, and must have the line: " + line);
 }
 
 }  // namespace

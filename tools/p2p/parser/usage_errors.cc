@@ -76,8 +76,8 @@ Error unknown_flag(const Chain& chain, const std::string& word) {
   const Command program = describe(*chain.front()), command = describe(*chain.back());
   std::vector<std::string> known = flags_of(command);
   if (has(known, flag))
-    return usage_error(
-        absl::StrCat("'", flag, "' is a flag of `", name_of(chain), "`: put it after the command"));
+    return usage_error("'", flag, "' is a flag of `", name_of(chain),
+                       "`: put it after the command");
   for (const std::string& each : flags_of(program)) known.push_back(each);
   std::string meant = did_you_mean(flag, known);
   // Flags of curl and the AWS CLI.
@@ -87,17 +87,16 @@ Error unknown_flag(const Chain& chain, const std::string& word) {
                                         {"--endpoint-url", " Set AWS_ENDPOINT_URL."}})
     if (flag == foreign && has(known, "--header")) meant = advice;
   if (flag == "--socket" && has(known, "--agent"))
-    return usage_error(absl::StrCat("Unknown flag '--socket' for `", name_of(chain),
-                                    "`. Give the path of the agent's socket with --agent."));
+    return usage_error("Unknown flag '--socket' for `", name_of(chain),
+                       "`. Give the path of the agent's socket with --agent.");
   std::string others = suggest_synonym(flag, known);
   if (flag == "--only" && has(known, "--exclude")) others = " Use --exclude to leave files out.";
   for (const Command* other : all_commands(program))
     if (others.empty() && has(flags_of(*other), flag))
       others = absl::StrCat(" `", other->name(), "` has this flag.");
-  return usage_error(
-      absl::StrCat("Unknown flag ", shown(flag),
-                   others.empty() && chain.size() == 1 ? "" : " for `" + name_of(chain) + "`", ".",
-                   others.empty() ? meant : others));
+  return usage_error("Unknown flag ", shown(flag),
+                     others.empty() && chain.size() == 1 ? "" : " for `" + name_of(chain) + "`",
+                     ".", others.empty() ? meant : others);
 }
 
 std::vector<std::string> names_below(const CommandSpec& app) {
@@ -115,10 +114,9 @@ Error unknown_command(const Chain& chain, const std::string& word) {
   if (meant.empty()) meant = did_you_mean(word, names);
   if (meant.empty() && chain.size() == 1 && std::filesystem::exists(word, ignored))
     meant = " To share this file or folder: p2p seed " + word;
-  return usage_error(
-      absl::StrCat("Unknown command ", shown(word), chain.size() == 1 ? "" : " for `",
-                   chain.size() == 1 ? "" : name_of(chain) + "`", ".", meant,
-                   meant.empty() ? " The commands are " + absl::StrJoin(names, ", ") + "." : ""));
+  return usage_error("Unknown command ", shown(word), chain.size() == 1 ? "" : " for `",
+                     chain.size() == 1 ? "" : name_of(chain) + "`", ".", meant,
+                     meant.empty() ? " The commands are " + absl::StrJoin(names, ", ") + "." : "");
 }
 
 std::string one_of(std::vector<std::string> choices) {
@@ -192,15 +190,14 @@ Status check_words(const Parser& parser) {
     std::vector<std::string> takes;
     for (const Parameter& argument : command.arguments) takes.push_back(argument.value);
     const bool has_target = chain.back()->find_flag("--output") && !takes.empty();
-    return usage_error(
-        absl::StrCat("`", name_of(chain), "` takes ",
-                     takes.empty() ? "no argument" : "only " + absl::StrJoin(takes, " and "),
-                     ": remove ", shown(unknown.front()),
-                     has_target ? ", or put -o before it to use it as the target" : "", "."));
+    return usage_error("`", name_of(chain), "` takes ",
+                       takes.empty() ? "no argument" : "only " + absl::StrJoin(takes, " and "),
+                       ": remove ", shown(unknown.front()),
+                       has_target ? ", or put -o before it to use it as the target" : "", ".");
   }
   if (has_commands && !chain.back()->on_chosen)
-    return usage_error(absl::StrCat(
-        "`", name_of(chain), "` needs a command: ", one_of(names_below(*chain.back())), "."));
+    return usage_error("`", name_of(chain),
+                       "` needs a command: ", one_of(names_below(*chain.back())), ".");
   return {};
 }
 
@@ -209,11 +206,10 @@ Error value_error(Parser& parser, const Chain& chain, const std::string& failure
     for (const FlagSpec& flag : command->flags) {
       const Words& values = parser.values(flag);
       if (flag.is_required && values.empty())
-        return usage_error(
-            absl::StrCat("`", name_of(chain), "` needs ", flag.name, ": ", flag.help));
+        return usage_error("`", name_of(chain), "` needs ", flag.name, ": ", flag.help);
       if (values.empty()) continue;
       if (const auto text = parser.rejection(flag))
-        return usage_error(absl::StrCat(flag.name, ": ", value_text(flag, values, *text)));
+        return usage_error(flag.name, ": ", value_text(flag, values, *text));
     }
   }
   return usage_error(failure);

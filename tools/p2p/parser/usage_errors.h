@@ -10,10 +10,6 @@
 
 namespace p2p::cli {
 
-inline Error usage_error(std::string message) {
-  return Error{ErrorCode::kUsage, std::move(message)};
-}
-
 // "p2p keys add"
 std::string name_of(const Chain& chain);
 

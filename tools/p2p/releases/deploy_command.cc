@@ -45,7 +45,7 @@ struct NamedRelease {
 };
 
 Result<NamedRelease> read_release(const std::string& argument) {
-  if (argument.empty()) return Error{ErrorCode::kUsage, "the link or id of a release is missing"};
+  if (argument.empty()) return usage_error("the link or id of a release is missing");
   P2P_ASSIGN(const std::string text, read_link_text(argument));
   if (const auto id = id_of_hex<ContentId>(std::string(absl::StripAsciiWhitespace(text))))
     return NamedRelease{*id, std::nullopt};
@@ -85,8 +85,7 @@ class DeployRun {
                     chosen.error().message);
     release::Backend backend = chosen ? *std::move(chosen) : release::Backend();
     if (must_fetch && options_.pin && !backend.uses_agent)
-      return Error{ErrorCode::kUnreachable, "--pin needs an agent; start one, or omit --pin",
-                   Cause::kNoAgent};
+      return unreachable_error(Cause::kNoAgent, "--pin needs an agent; start one, or omit --pin");
     if (!named.link && (must_fetch || backend.uses_agent)) {  // a repair needs the link too
       const auto found = link_or_content(named.id.hex(), options_.agent);
       if (!found && must_fetch) return found.error();
@@ -191,14 +190,14 @@ Result<int> deploy(const DeployCommandOptions& options) {
   const release::ReleasesFolder folder(std::filesystem::absolute(options.folder, failure));
   if (failure) return system_error("find", options.folder, failure.value());
   if (options.action == "status") {
-    if (!options.link.empty()) return Error{ErrorCode::kUsage, "status takes no link"};
+    if (!options.link.empty()) return usage_error("status takes no link");
     P2P_TRY(print_history(folder, prints_only_json(options)));
     return kOk;
   }
   if (options.action == "rollback" && options.link.empty())
-    return Error{ErrorCode::kUsage,
-                 "the link or id of a release is missing: rollback takes the bad release, not the "
-                 "one to return to; `p2p deploy DIR status` lists the ids"};
+    return usage_error(
+        "the link or id of a release is missing: rollback takes the bad release, not the "
+        "one to return to; `p2p deploy DIR status` lists the ids");
   P2P_ASSIGN(const NamedRelease named, read_release(options.link));
   if (options.action == "path") {
     const std::string path = folder.path_of(named.id).string();

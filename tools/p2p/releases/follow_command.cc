@@ -64,7 +64,7 @@ std::function<void(const HostReport&)> report_printer() {
 Result<int> follow(const FollowOptions& options) {
   P2P_ASSIGN(const NameLink link, read_name_link(options.link));
   if (options.into.empty())
-    return Error{ErrorCode::kUsage, "--into FOLDER is required: it receives the releases"};
+    return usage_error("--into FOLDER is required: it receives the releases");
   if (options.check.empty()) warn_of_no_effect("--check-interval", "without --check");
   if (options.check.empty() && options.then.empty())
     for (const char* flag : {"--then-timeout", "--rollback-on-failure"})

@@ -45,19 +45,18 @@ bool wants_replicas(const PublishOptions& options) {
 Status check(const PublishOptions& options) {
   P2P_TRY(NameLink::check_name(options.name));
   if (options.key.empty())
-    return Error{ErrorCode::kUsage,
-                 "--key is required: the file from `p2p keygen --publisher -o FILE`, or its text "
-                 "in P2P_KEY"};
+    return usage_error(
+        "--key is required: the file from `p2p keygen --publisher -o FILE`, or its text "
+        "in P2P_KEY");
   const int ways =
       !options.seed.paths.empty() + options.rollback + options.confirm + options.promote;
   if (ways != 1)
-    return Error{ErrorCode::kUsage,
-                 "give exactly one of PATH, --rollback [N] (to release N, or the last good one), "
-                 "--promote [N] (past "
-                 "the canary stage) and --confirm (to sign the current release again)"};
+    return usage_error(
+        "give exactly one of PATH, --rollback [N] (to release N, or the last good one), "
+        "--promote [N] (past "
+        "the canary stage) and --confirm (to sign the current release again)");
   if (options.start_over && options.seed.paths.empty())
-    return Error{ErrorCode::kUsage,
-                 "--start-over needs the PATH of the first release of the new history"};
+    return usage_error("--start-over needs the PATH of the first release of the new history");
   if (options.seed.paths.empty()) {
     warn_of_no_effect("--copies", "without a PATH to seed");
     warn_of_unused_tree_flags("without a PATH to seed");
@@ -68,8 +67,8 @@ Status check(const PublishOptions& options) {
     for (const char* flag : {"--canary", "--note"})
       warn_of_no_effect(flag, "with --promote, which adds no release");
   if (options.note.size() > kMaxNoteBytes)
-    return Error{ErrorCode::kUsage, absl::StrCat("--note: ", options.note.size(),
-                                                 " bytes, above the limit of ", kMaxNoteBytes)};
+    return usage_error("--note: ", options.note.size(), " bytes, above the limit of ",
+                       kMaxNoteBytes);
   return {};
 }
 
@@ -98,12 +97,12 @@ std::string name_of(const SeedOptions& seed) {
 Status check_path(const std::string& path, const TreeOptions& tree) {
   std::error_code failure;
   if (std::filesystem::is_directory(path, failure) && std::filesystem::is_empty(path, failure))
-    return Error{ErrorCode::kUsage, path + " is empty; refusing to publish an empty release"};
+    return usage_error(path + " is empty; refusing to publish an empty release");
   if (tree.excludes.empty()) return {};
   if (const auto walked = walk_paths({path}, {"", true, tree});
       walked && walked->manifest.entries.empty())
-    return Error{ErrorCode::kUsage,
-                 "everything in " + path + " is excluded; refusing to publish an empty release"};
+    return usage_error("everything in " + path +
+                       " is excluded; refusing to publish an empty release");
   return {};
 }
 
@@ -127,10 +126,9 @@ Result<NameLink> link_to_publish(const PublishOptions& options, const release::P
     join.resize(std::min(join.size(), kMaxLinkAddresses));
   }
   if (trackers.empty() && join.empty())
-    return Error{
-        ErrorCode::kUsage,
+    return usage_error(
         "--tracker or --join is required: hosts get releases from trackers or gossip members. Use "
-        "the same addresses every time, so that the name's link does not change"};
+        "the same addresses every time, so that the name's link does not change");
   return key.link_of(options.name, trackers, join);
 }
 
@@ -183,9 +181,8 @@ Status check_target(const PublishOptions& options, const std::optional<agent::Cl
       absl::StrCat("release ", options.rollback ? release.restores : release.number, " of ",
                    options.name, " cannot be fetched from here: ", found.error().message);
   if (!plan.may_be_on_hosts)
-    return found.error().reworded(
-        absl::StrCat("nothing was published, since ", problem,
-                     ". Start a host that has it, or publish its files again"));
+    return found.error().reworded("nothing was published, since ", problem,
+                                  ". Start a host that has it, or publish its files again");
   net::log_warn(problem + "; going on, since followers may have it on their disks");
   return {};
 }
@@ -257,8 +254,7 @@ Result<int> seed_and_publish(const PublishOptions& options,
   }
   // The refusal of a repeated dry run may have this prefix already.
   if (const char* const prefix = "nothing was published: "; !seeded && wants_replicas(options))
-    return seeded.error().reworded(
-        absl::StrCat(prefix, absl::StripPrefix(seeded.error().message, prefix)));
+    return seeded.error().reworded(prefix, absl::StripPrefix(seeded.error().message, prefix));
   if (!seeded) return seeded;
   return result ? *result : run_without_seeding(publisher, std::move(plan));
 }

@@ -72,8 +72,8 @@ Status NameReferences::free_space(ListChange change, const ContentId& next, std:
   const auto failure = [&](const Error& why) {
     return why.code == ErrorCode::kInterrupted
                ? why
-               : shortage.reworded(absl::StrCat(
-                     shortage.message, ". Cannot free the space of older releases: ", why.message));
+               : shortage.reworded(shortage.message,
+                                   ". Cannot free the space of older releases: ", why.message);
   };
   // A request that cannot be withdrawn calls for a new plan without it.
   std::set<ContentId> tried;

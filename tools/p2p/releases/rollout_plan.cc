@@ -1,7 +1,6 @@
 #include "tools/p2p/releases/rollout_plan.h"
 
 #include "absl/strings/numbers.h"
-#include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 
@@ -25,31 +24,29 @@ Status plan_stages(const std::string& text, ListChange& change) {
   if (list.ends_with('%') || list.find("%,") != std::string::npos)
     stages = absl::StrSplit(list, ',');
   if (stages.size() > kMaxCanaryStages)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("--canary: ", stages.size(), " stages, above the limit of ",
-                              +kMaxCanaryStages)};
+    return usage_error("--canary: ", stages.size(), " stages, above the limit of ",
+                       +kMaxCanaryStages);
   CanaryStage& first = change.release.canary.emplace();
   std::uint16_t before = 0;
   for (const std::string& stage : stages) {
     const bool is_first = &stage == &stages.front();
     if (stage.find_first_not_of("0123456789.,") == std::string::npos)
-      return Error{ErrorCode::kUsage,
-                   "--canary takes a percentage like 30%, several like 5%,25%, or a zone, not '" +
-                       text + "'"};
+      return usage_error(
+          "--canary takes a percentage like 30%, several like 5%,25%, or a zone, not '" + text +
+          "'");
     if (is_first && !stage.ends_with('%')) {
       P2P_ASSIGN(first.zone, parse_zone(stage));
       continue;
     }
     const std::uint16_t permille = permille_of(stage);
     if (permille == 0)
-      return Error{
-          ErrorCode::kUsage,
+      return usage_error(
           "--canary takes a percentage from 0.1% to 100%, or a zone as its first stage, not '" +
-              stage + "'"};
+          stage + "'");
     if (permille <= std::exchange(before, permille))
-      return Error{ErrorCode::kUsage,
-                   "--canary: each stage includes the earlier ones, so the percentages must rise, "
-                   "as in 5%,25%,50%"};
+      return usage_error(
+          "--canary: each stage includes the earlier ones, so the percentages must rise, "
+          "as in 5%,25%,50%");
     (is_first ? first.permille : change.wave_permilles.emplace_back()) = permille;
   }
   return {};
@@ -89,10 +86,9 @@ Status plan_rollout(const RolloutOptions& options, ListChange& change) {
   if (change.unavailable_permille > 0 || (absl::SimpleAtoi(text, &change.release.max_unavailable) &&
                                           change.release.max_unavailable > 0))
     return {};
-  return Error{
-      ErrorCode::kUsage,
+  return usage_error(
       "--max-unavailable takes a number of hosts from 1, or a percentage from 0.1% to 100%, not '" +
-          text + "'"};
+      text + "'");
 }
 
 }  // namespace p2p::cli

@@ -51,7 +51,7 @@ void log_drained(const agent::DrainResult& done) {
 
 Result<int> drain_this_host(const DrainOptions& options) {
   if (options.agent.never)
-    return Error{ErrorCode::kUsage, "--no-agent needs a HOST: only its agent can drain this host"};
+    return usage_error("--no-agent needs a HOST: only its agent can drain this host");
   for (const char* flag : {"--tracker", "--join", "--cluster-key"})
     warn_of_no_effect(flag, "without a HOST");
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
@@ -86,10 +86,8 @@ Result<int> drain_this_host(const DrainOptions& options) {
 Result<int> retire_host(const DrainOptions& options) {
   const std::string& text = options.host.front();
   if (options.undo)
-    return Error{ErrorCode::kUsage,
-                 "--undo takes no HOST; a retired host rejoins when its agent starts again"};
-  if (text.empty())
-    return Error{ErrorCode::kUsage, "HOST is empty; pass a name or an address from `p2p hosts`"};
+    return usage_error("--undo takes no HOST; a retired host rejoins when its agent starts again");
+  if (text.empty()) return usage_error("HOST is empty; pass a name or an address from `p2p hosts`");
   P2P_ASSIGN(const auto agent, choose_agent(options));
   agent::HostsRequest query{.timeout = from_seconds(options.timeout_seconds)};
   P2P_ASSIGN(const agent::ClusterListing known, read_hosts(query, options, agent));
@@ -127,10 +125,9 @@ Result<int> retire_host(const DrainOptions& options) {
   const auto followers = retired.cluster.retired_followers;
   const bool has_follower = retired.cluster.running_followers != 0;
   if (retired.hosts.empty() && followers == 0)
-    return has_follower ? is_up
-                        : Error{ErrorCode::kUsage,
-                                absl::StrCat("no host is named '", text, "'; see `p2p hosts`"),
-                                Cause::kNotFound};
+    return has_follower
+               ? is_up
+               : usage_error(Cause::kNotFound, "no host is named '", text, "'; see `p2p hosts`");
   if (has_follower && !is_running)
     net::log_warn("a follower on " + query.retire +
                   " still seems to be connected; repeat this in a few minutes");

@@ -73,7 +73,7 @@ Result<std::vector<std::string>> platform_names(const std::vector<std::string>& 
     for (const absl::string_view text : absl::StrSplit(value, ',')) {
       has_all |= text == images::kAllPlatforms;
       const auto platform = images::parse_platform(std::string(text));
-      if (!platform) return Error{ErrorCode::kUsage, "--platform: " + platform.error().message};
+      if (!platform) return usage_error("--platform: " + platform.error().message);
       names.insert(platform->to_string());
     }
   if (has_all) names = {images::kAllPlatforms};
@@ -109,7 +109,7 @@ Result<nlohmann::json> replicate_image(const images::ImageName& image, const Ima
   images::ImagePull hold{image.to_string(), platforms};
   for (const std::string& text : choice.registries) {
     const auto registry = images::parse_registry_address(text);
-    if (!registry) return Error{ErrorCode::kUsage, "--registry: " + registry.error().message};
+    if (!registry) return usage_error("--registry: " + registry.error().message);
     if (registry->name == image.registry) hold.registry = text;
   }
   if (agent) P2P_TRY(images::check_can_hold(*agent, hold));

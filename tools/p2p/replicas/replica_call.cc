@@ -124,12 +124,11 @@ Status check_can_replicate(const NetworkOptions& options, const std::optional<ag
     has_owners |= agent->status().gossip || !agent->status().trackers.empty();
   } else if (options.cluster_key.empty()) {
     if (joined_folder() && !options.agent.never) return agent::no_agent_error();
-    return Error{ErrorCode::kUsage,
-                 "replicas need a cluster key: pass --cluster-key FILE, or use this host's agent"};
+    return usage_error(
+        "replicas need a cluster key: pass --cluster-key FILE, or use this host's agent");
   }
   if (has_owners || (!agent && options.gossip.given())) return {};
-  return Error{ErrorCode::kUsage,
-               "replicas need a tracker or a gossip member; pass --tracker or --join"};
+  return usage_error("replicas need a tracker or a gossip member; pass --tracker or --join");
 }
 
 Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& options,
@@ -188,10 +187,9 @@ Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
   P2P_ASSIGN(agent::ClusterListing listing, run_hosts_query(query, options, agent));
   if (std::ranges::none_of(listing.cluster.planners,
                            [](const auto& each) { return each.knows_hosts; }))
-    return Error{
-        ErrorCode::kRefused,
-        "the trackers or members run a version of p2p that keeps no list of hosts; upgrade one",
-        Cause::kUnsupported};
+    return refused_error(
+        Cause::kUnsupported,
+        "the trackers or members run a version of p2p that keeps no list of hosts; upgrade one");
   return listing;
 }
 

@@ -29,13 +29,10 @@ struct ReplicateOptions : NetworkOptions {
 
 Result<replica::ReplicateOrder> order_of(const ReplicateOptions& options) {
   if (options.copies.copies.empty())
-    return Error{ErrorCode::kUsage,
-                 "--copies is required: a number, all, or 0 to withdraw the request"};
-  if (options.purge && !options.withdraws())
-    return Error{ErrorCode::kUsage, "--purge needs --copies 0"};
+    return usage_error("--copies is required: a number, all, or 0 to withdraw the request");
+  if (options.purge && !options.withdraws()) return usage_error("--purge needs --copies 0");
   if (options.withdraws() && (!options.only_zone.empty() || options.copies.lifetime_seconds > 0))
-    return Error{ErrorCode::kUsage,
-                 "--copies 0 withdraws the whole request, and takes no --zone or --for"};
+    return usage_error("--copies 0 withdraws the whole request, and takes no --zone or --for");
   replica::ReplicateOrder order = copies_order(options.copies);
   P2P_ASSIGN(order.zone, parse_zone(options.only_zone));
   order.purge = options.purge;
@@ -170,14 +167,14 @@ Result<int> replicate(const ReplicateOptions& given) {
   const std::string& text = options.source.text;
   const bool is_url = origin::is_url(text);
   if (!is_url && !options.part.empty())
-    return Error{ErrorCode::kUsage,
-                 "--only and --except apply only to a folder in S3 or a hub; other contents are "
-                 "replicated whole"};
+    return usage_error(
+        "--only and --except apply only to a folder in S3 or a hub; other contents are "
+        "replicated whole");
   // "ghcr.io/org/p2p:v1" is an image.
   const bool is_link = text.starts_with("p2p:") ||
                        (text.find("p2p:") != std::string::npos && !images::parse_image_name(text));
   if ((is_url || is_link) && !options.image.platforms.empty())
-    return Error{ErrorCode::kUsage, "--platform applies only to images"};
+    return usage_error("--platform applies only to images");
   const auto run = is_url ? replicate_url : is_link ? replicate_link : replicate_named;
   CopiesProgress progress(options.json);
   P2P_ASSIGN(const nlohmann::json done, run(options, order, [&](const nlohmann::json& event) {

@@ -50,8 +50,7 @@ Result<MirrorSetup> mirror_setup_of(const SetupOptions& options) {
   for (const auto& [flag, path] : {std::pair("--containerd-config", options.containerd_config),
                                    std::pair("--containerd-hosts", options.containerd_hosts)})
     if (!path.empty() && !path.starts_with('/'))
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(flag, ": expected an absolute path on the host, not ", path)};
+      return usage_error(flag, ": expected an absolute path on the host, not ", path);
   setup.prunes = options.prune;
   setup.containerd_config = options.containerd_config;
   setup.containerd_hosts = options.containerd_hosts;
@@ -67,18 +66,15 @@ Result<std::vector<Runtime>> chosen_runtimes(const SetupOptions& options) {
   if (options.docker) runtimes.push_back(Runtime::kDocker);
   if (!runtimes.empty()) return runtimes;
   if (std::error_code failure; !std::filesystem::exists(options.root, failure) && !failure)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("--root: the folder ", options.root, " does not exist")};
+    return usage_error("--root: the folder ", options.root, " does not exist");
   for (const images::setup::FoundRuntime& found : images::setup::find_runtimes(options.root)) {
     if (!options.json)
       print(absl::StrCat("found ", std::string(name_of(found.runtime)), ": ", found.trace, "\n"));
     runtimes.push_back(found.runtime);
   }
   if (runtimes.empty())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("found no containerd, Podman, CRI-O or Docker in ", options.root,
-                              "; install one, or pass --containerd, --podman or --docker"),
-                 Cause::kNotFound};
+    return usage_error(Cause::kNotFound, "found no containerd, Podman, CRI-O or Docker in ",
+                       options.root, "; install one, or pass --containerd, --podman or --docker");
   return runtimes;
 }
 

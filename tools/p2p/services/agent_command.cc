@@ -69,7 +69,7 @@ Result<engine::CacheLimits> policy_of(const AgentDaemonOptions& options) {
   policy.min_free.is_default = origin_of("--min-free").empty();
   if (options.max_size.empty()) return policy;
   auto bytes = parse_size(options.max_size);
-  if (!bytes) return Error{ErrorCode::kUsage, "--max-size: " + bytes.error().message};
+  if (!bytes) return usage_error("--max-size: " + bytes.error().message);
   policy.max_bytes = *bytes;
   if (is_bare_number(options.max_size) && *bytes != 0 && *bytes < kLeastLikelyStore)
     net::log_warn(with_origin(absl::StrCat("--max-size: ", options.max_size, " means ", *bytes,
@@ -82,7 +82,7 @@ Result<std::uint64_t> replica_space_of(const AgentDaemonOptions& options,
                                        const engine::CacheLimits& limits) {
   if (options.replica_space.empty()) return 0;
   const auto bytes = parse_size(options.replica_space);
-  if (!bytes) return Error{ErrorCode::kUsage, "--replica-space: " + bytes.error().message};
+  if (!bytes) return usage_error("--replica-space: " + bytes.error().message);
   if (is_bare_number(options.replica_space) && *bytes != 0 && *bytes < kLeastLikelyStore)
     net::log_warn(
         with_origin(absl::StrCat("--replica-space is only ", *bytes, " bytes; did you mean ",
@@ -399,8 +399,7 @@ Result<AgentConfig> check_config(const std::string& file) {
   P2P_TRY(parse_listen(options.listen));
   if (!options.gossip.gossip.empty()) P2P_TRY(parse_place("--gossip", options.gossip.gossip));
   if (!options.replica_space.empty() && !parse_size(options.replica_space))
-    return Error{ErrorCode::kUsage,
-                 "--replica-space: " + parse_size(options.replica_space).error().message};
+    return usage_error("--replica-space: " + parse_size(options.replica_space).error().message);
   AgentConfig config{options, options.store, options.socket};
   config.settings = fixed_settings_of_file(options);
   for (const char* flag :

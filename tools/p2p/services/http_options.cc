@@ -1,6 +1,5 @@
 #include "tools/p2p/services/http_options.h"
 
-#include "absl/strings/str_cat.h"
 #include "tools/p2p/commands.h"
 
 namespace p2p::cli {
@@ -22,8 +21,8 @@ Result<HttpAddresses> parse_http_addresses(const std::string& http, const std::s
       where.all->port == where.metrics->port &&
       (where.all->address == where.metrics->address || where.all->address.is_any() ||
        where.metrics->address.is_any()))
-    return Error{ErrorCode::kUsage, absl::StrCat("--metrics: ", metrics, " and --http ", http,
-                                                 " overlap; give one of them another port")};
+    return usage_error("--metrics: ", metrics, " and --http ", http,
+                       " overlap; give one of them another port");
   return where;
 }
 

@@ -34,7 +34,7 @@ Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& o
     if (options.registries.empty() && options.private_registries.empty())
       return std::optional<images::MirrorConfig>();
     const std::string flag = options.registries.empty() ? "--serve-private" : "--registry";
-    return Error{ErrorCode::kUsage, flag + " configures the registry mirror, and needs --images"};
+    return usage_error(flag + " configures the registry mirror, and needs --images");
   }
   images::MirrorConfig config;
   P2P_ASSIGN(config.listen, parse_place("--images", options.listen));
@@ -47,8 +47,8 @@ Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& o
   }
   for (const std::string& name : options.private_registries)
     if (std::ranges::count(config.registries, name, &images::RegistryAddress::name) == 0)
-      return Error{ErrorCode::kUsage, "--serve-private: '" + name +
-                                          "' is not mirrored; name the HOST of a --registry"};
+      return usage_error("--serve-private: '" + name +
+                         "' is not mirrored; name the HOST of a --registry");
   for (images::RegistryAddress& registry : config.registries)
     registry.serves_private = std::ranges::count(options.private_registries, registry.name) > 0;
   if (!options.hub.empty()) {

@@ -26,7 +26,7 @@ Result<int> run_kubernetes(const KubernetesOptions& options) {
   const auto role = roles.find(options.role);
   const auto settings = kube::parse_json(options.settings);
   if (role == roles.end() || !settings)
-    return Error{ErrorCode::kUsage, "invalid role or settings; use the chart of this version"};
+    return usage_error("invalid role or settings; use the chart of this version");
   umask(022);  // pods of any user read the models
   P2P_TRY(kube::run_role(role->second, *settings, options.arguments));
   return kOk;

@@ -38,14 +38,13 @@ struct TrackerOptions {
 Result<std::optional<redis::StoreAddress>> store_of(const TrackerOptions& options) {
   const std::string& file = options.store_password_file;
   if (options.store.empty()) {
-    if (!file.empty()) return Error{ErrorCode::kUsage, "--store-password-file: needs --store"};
+    if (!file.empty()) return usage_error("--store-password-file: needs --store");
     return std::optional<redis::StoreAddress>();
   }
   P2P_ASSIGN(redis::StoreAddress store, redis::StoreAddress::parse(options.store));
   if (!file.empty()) {
     if (!store.password.empty())
-      return Error{ErrorCode::kUsage,
-                   "--store-password-file: --store contains a password too; give only one"};
+      return usage_error("--store-password-file: --store contains a password too; give only one");
     // A password has no recognisable form, so a value that is no file is not repeated.
     if (std::error_code failure; !std::filesystem::exists(std::filesystem::status(file, failure)))
       return Error{ErrorCode::kUsage,
@@ -54,18 +53,16 @@ Result<std::optional<redis::StoreAddress>> store_of(const TrackerOptions& option
                    cause_of_errno(failure.value())};
     P2P_ASSIGN(store.password, read_short_file("--store-password-file", file));
     if (store.password.empty() || store.password.size() > redis::kMaxStorePasswordBytes)
-      return Error{ErrorCode::kUsage, "--store-password-file: " + file + " holds no password"};
+      return usage_error("--store-password-file: " + file + " holds no password");
   }
   if (!store.user.empty() && store.password.empty())
-    return Error{ErrorCode::kUsage,
-                 "--store: the URL has a user but no password; pass --store-password-file"};
+    return usage_error("--store: the URL has a user but no password; pass --store-password-file");
   return std::optional(std::move(store));
 }
 
 Result<std::optional<node::TrackerHttpConfig>> http_of(const TrackerOptions& options) {
   if (options.http.empty() && options.metrics.empty()) {
-    if (!options.http_hosts.empty())
-      return Error{ErrorCode::kUsage, "--http-host: needs --http or --metrics"};
+    if (!options.http_hosts.empty()) return usage_error("--http-host: needs --http or --metrics");
     return std::optional<node::TrackerHttpConfig>();
   }
   P2P_ASSIGN(const HttpAddresses where, parse_http_addresses(options.http, options.metrics));
@@ -129,8 +126,7 @@ struct KeygenOptions {
 
 Result<int> make_publisher(const KeygenOptions& options) {
   if (options.output.empty())
-    return Error{ErrorCode::kUsage,
-                 "-o FILE is required: a publisher's keys are written to FILE and FILE.root"};
+    return usage_error("-o FILE is required: a publisher's keys are written to FILE and FILE.root");
   P2P_TRY(release::PublisherKey::make(options.output, options.root));
   if (options.json)
     print_json({{"path", options.output},

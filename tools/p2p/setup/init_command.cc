@@ -59,20 +59,17 @@ Result<ServiceConfig> read_service_config(const HostSetup& setup, const std::str
 }
 
 Error in_other_cluster(const std::filesystem::path& file) {
-  return {ErrorCode::kExists,
-          absl::StrCat("this host is set up for another cluster, or with a newer key, by ",
-                       file.string(),
-                       "; nothing was changed. To leave that cluster, stop its services, and move "
-                       "that folder and the agent's store away")};
+  return exists_error("this host is set up for another cluster, or with a newer key, by ",
+                      file.string(),
+                      "; nothing was changed. To leave that cluster, stop its services, and move "
+                      "that folder and the agent's store away");
 }
 
 Result<HostFiles> read_host_files() {
   P2P_ASSIGN(HostSetup setup, HostSetup::find());
   if (const auto folder = joined_folder(); folder && *folder != setup.folder())
-    return Error{
-        ErrorCode::kExists,
-        absl::StrCat("p2p is set up in ", folder->string(), "; run this ",
-                     setup.has_services() ? "after you have moved that away" : "with sudo")};
+    return exists_error("p2p is set up in ", folder->string(), "; run this ",
+                        setup.has_services() ? "after you have moved that away" : "with sudo");
   P2P_ASSIGN(ServiceConfig agent, read_service_config(setup, "agent"));
   P2P_ASSIGN(ServiceConfig tracker, read_service_config(setup, "tracker"));
   std::filesystem::path key_file = agent.first("cluster-key");
@@ -95,7 +92,7 @@ Result<HostPort> own_tracker(const JoinOptions& options, const HostFiles& host) 
   }
   P2P_ASSIGN(const auto given, parse_advertised({options.advertised}));
   if (const auto address = IpAddress::parse(given.front().host); address && address->is_any())
-    return Error{ErrorCode::kUsage, "--advertise needs an address that other hosts can reach"};
+    return usage_error("--advertise needs an address that other hosts can reach");
   return HostPort{given.front().host, given.front().port != 0 ? given.front().port : listen.port};
 }
 
@@ -220,7 +217,7 @@ Result<Invite> read_invite(const std::string& argument) {
     P2P_ASSIGN(has_more, append_stdin_line(text, kMaxInviteBytes));
   }
   if (text.empty() && argument.empty())
-    return Error{ErrorCode::kUsage, "INVITE is required, as an argument or on stdin"};
+    return usage_error("INVITE is required, as an argument or on stdin");
   return Invite::parse(text);
 }
 
@@ -245,11 +242,10 @@ Error explain_refused_join(const doctor::Contact& tracker) {
   const std::string port = tracker.address.substr(tracker.address.rfind(':') + 1);
   const std::string name = "the tracker " + tracker.address;
   if (tracker.outcome == kWrongKey || tracker.outcome == kOpenCluster)
-    return {ErrorCode::kRefused,
-            name + " does not accept the invite's key; `p2p init` there prints the current invite"};
-  return {ErrorCode::kUnreachable,
-          absl::StrCat("cannot reach ", name, ": ", tracker.detail,
-                       ". Check that it runs, and that TCP port ", port, " is open there")};
+    return refused_error(
+        name + " does not accept the invite's key; `p2p init` there prints the current invite");
+  return unreachable_error("cannot reach ", name, ": ", tracker.detail,
+                           ". Check that it runs, and that TCP port ", port, " is open there");
 }
 
 Result<std::vector<doctor::Contact>> contact_trackers(const Cluster& cluster,
@@ -293,12 +289,10 @@ Result<std::vector<std::string>> check_cluster(const Invite& invite, const Secre
   P2P_ASSIGN(const agent::ClusterListing listing, read_hosts({}, asking, std::nullopt));
   const std::vector<std::string>& operators = listing.cluster.operators;
   if (invite.expires && std::ranges::count(operators, invite.operator_id.hex()) == 0)
-    return Error{
-        ErrorCode::kRefused,
-        absl::StrCat(
-            "the tracker ", working->address, " lacks the invite's operator ",
-            invite.operator_id.short_hex(),
-            "; if its `operators` were changed on purpose, restart it, and make a new invite")};
+    return refused_error(
+        "the tracker ", working->address, " lacks the invite's operator ",
+        invite.operator_id.short_hex(),
+        "; if its `operators` were changed on purpose, restart it, and make a new invite");
   return operators.empty() ? std::vector{invite.operator_id.hex()} : operators;
 }
 
@@ -317,11 +311,9 @@ Result<int> init_cluster(const JoinOptions& given) {
     P2P_ASSIGN(cluster.trackers, parse_trackers(host.agent.get("tracker")));
     P2P_ASSIGN(const auto trackers, contact_trackers(cluster, host));
     if (!has_operator_key && !is_survivor(host, trackers))
-      return Error{
-          ErrorCode::kExists,
-          absl::StrCat("this host is in a cluster already, by ", host.key_file.string(),
-                       "; nothing was changed. `p2p init` prints the invite on a host whose "
-                       "tracker.toml has `operators`")};
+      return exists_error("this host is in a cluster already, by ", host.key_file.string(),
+                          "; nothing was changed. `p2p init` prints the invite on a host whose "
+                          "tracker.toml has `operators`");
     cluster.operators = host.agent.get("operators");
     needs_address = true;
   }

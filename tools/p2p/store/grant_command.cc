@@ -142,8 +142,7 @@ Result<Link> grant_of(const Link& link, const GrantOptions& options) {
                                    ", which this host's agent does not have"));
   } else {
     if (options.agent.socket.empty() && !agent_listens(options.agent))
-      return Error{ErrorCode::kUsage, "no agent runs on this host; pass --cluster-key FILE",
-                   Cause::kNoAgent};
+      return usage_error(Cause::kNoAgent, "no agent runs on this host; pass --cluster-key FILE");
     P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
     P2P_ASSIGN(grant, agent::request_grant(agent, link, expiry));
     if (const auto ids = agent.status().key_hints(); !ids.empty()) key_id = ids.front();
@@ -159,8 +158,8 @@ Result<int> revoke_grant(const GrantOptions& options) {
     const auto read = read_link(options.content);
     if (!read && read.error().code == ErrorCode::kIo) return read.error();
     if (!read || !read->secret)
-      return Error{ErrorCode::kUsage,
-                   "--revoke takes a grant, or its id from --list; check it for a typing error"};
+      return usage_error(
+          "--revoke takes a grant, or its id from --list; check it for a typing error");
     link = *read;
     id = agent::id_of_grant(*read->secret);
   }
@@ -189,7 +188,7 @@ Result<int> revoke_grant(const GrantOptions& options) {
 
 Result<int> list_grants(const GrantOptions& options) {
   if (!options.content.empty() || options.revokes)
-    return Error{ErrorCode::kUsage, "--list takes no CONTENT, and cannot be used with --revoke"};
+    return usage_error("--list takes no CONTENT, and cannot be used with --revoke");
   P2P_ASSIGN(GrantHistory grants, read_grant_history());
   P2P_ASSIGN(const auto agent, agent_for_revocations(options));
   std::vector<std::string> keys = agent ? agent->status().key_hints() : std::vector<std::string>();
@@ -233,7 +232,7 @@ Result<int> list_grants(const GrantOptions& options) {
 
 Result<int> print_grant(const GrantOptions& options) {
   if (options.content.empty() && !options.lists)
-    return Error{ErrorCode::kUsage, "CONTENT is required, unless you pass --list"};
+    return usage_error("CONTENT is required, unless you pass --list");
   if (options.lists) return list_grants(options);
   if (options.revokes) return revoke_grant(options);
   P2P_ASSIGN(const Link link, link_or_content(options.content, options.agent));

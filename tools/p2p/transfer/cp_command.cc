@@ -57,7 +57,7 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   P2P_TRY(make_folder(folder, 0700));
   if (struct stat found{};
       lstat(folder.c_str(), &found) != 0 || found.st_uid != geteuid() || !S_ISDIR(found.st_mode))
-    return Error{ErrorCode::kExists, folder.string() + " belongs to another user; set TMPDIR"};
+    return exists_error(folder.string() + " belongs to another user; set TMPDIR");
   auto lock = lock_file(folder / "lock");
   if (!lock && lock.error().code == ErrorCode::kExists)
     return lock.error().reworded("the same copy is running in another process");
@@ -94,9 +94,9 @@ Status check_remote_path(const std::string& path) {
   if (const std::size_t comma = path.rfind(','); comma != path.npos)
     if (const auto next = copy::split_remote_path(path.substr(comma + 1));
         next && (next->path.starts_with('/') || path.starts_with(next->path + ",")))
-      return Error{ErrorCode::kUsage, "all hosts go before one path, as in a,b:" + next->path};
+      return usage_error("all hosts go before one path, as in a,b:" + next->path);
   if (!path.starts_with('~') || path == "~" || path.starts_with("~/")) return {};
-  return Error{ErrorCode::kUsage, "'" + path + "': only ~/ is expanded; write the whole path"};
+  return usage_error("'" + path + "': only ~/ is expanded; write the whole path");
 }
 
 // Returns the source's host, which is empty for this one, and its path.
@@ -110,8 +110,7 @@ Result<std::pair<std::string, std::string>> locate_source(const std::string& tex
   P2P_TRY(check_remote_path(remote->path));
   copy::HostList host;
   P2P_TRY(host.add(remote->hosts));
-  if (host.names().size() != 1)
-    return Error{ErrorCode::kUsage, "a source of the form HOST:PATH has one host"};
+  if (host.names().size() != 1) return usage_error("a source of the form HOST:PATH has one host");
   return std::pair(host.names().front(), remote->path);
 }
 
@@ -124,13 +123,12 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
         {"--only", !options.part.only.empty()},
         {"--max-delete", options.placement.max_deletes != UINT64_MAX}})
     if (has_several && is_given)
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(flag, " needs a single source; copy their folder instead")};
+      return usage_error(flag, " needs a single source; copy their folder instead");
   std::vector<std::string> paths(is_staged ? 1 : 0);
   for (std::size_t i = 0; !is_staged && i < options.sources.size(); ++i) {
     P2P_ASSIGN(const auto place, locate_source(options.sources[i]));
     if (std::exchange(plan.names[0], place.first) != place.first && i > 0)
-      return Error{ErrorCode::kUsage, "several sources must be on one host"};
+      return usage_error("several sources must be on one host");
     paths.push_back(place.second);
   }
   const bool is_local = !is_staged && plan.names[0].empty();
@@ -144,7 +142,7 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
     P2P_ASSIGN(const std::string warning,
                copy::check_pattern_starts(tree.excludes, paths, plan.fetch.path));
     if (!warning.empty() && !options.dry_run && (options.overwrite || options.placement.deletes))
-      return Error{ErrorCode::kUsage, warning + ", and would protect no file there from deletion"};
+      return usage_error(warning + ", and would protect no file there from deletion");
     if (!warning.empty()) net::log_warn(warning);
   }
   P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(tree.excludes));
@@ -160,8 +158,7 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
                       plan.fetch.up_limit,
                       options.same_owner};
     if (has_several && name.empty())
-      return Error{ErrorCode::kUsage,
-                   "'" + path + "' has no name of its own, so it must be the only source"};
+      return usage_error("'" + path + "' has no name of its own, so it must be the only source");
     if (has_several) {
       P2P_ASSIGN(job.tree.excludes, copy::patterns_within(tree.excludes, name, job.has_slash));
     }
@@ -173,7 +170,7 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
     else if (job.has_slash)
       net::log_warn("leaving out all of " + path + ", since an exclude matches its name");
   }
-  if (plan.seeds.empty()) return Error{ErrorCode::kUsage, "all sources are excluded"};
+  if (plan.seeds.empty()) return usage_error("all sources are excluded");
   return {};
 }
 
@@ -207,9 +204,9 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
                            access(options.source.text.c_str(), F_OK) != 0;
   if (is_download) destination = {"", options.destination};
   if (!destination)
-    return Error{ErrorCode::kUsage,
-                 "the destination must be HOSTS:PATH, like 'gpu[01-16]:/data', or :PATH with "
-                 "--hosts. A plain path needs one source on a host"};
+    return usage_error(
+        "the destination must be HOSTS:PATH, like 'gpu[01-16]:/data', or :PATH with "
+        "--hosts. A plain path needs one source on a host");
   P2P_TRY(check_remote_path(destination->path));
   copy::HostList hosts;
   P2P_TRY(hosts.add(destination->hosts));
@@ -220,8 +217,7 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
       return added.error().prefixed("--hosts: " + options.hosts_file + ": ");
   }
   if (hosts.names().empty() && !is_download)
-    return Error{ErrorCode::kUsage,
-                 "no hosts: name them before the colon, or in the file of --hosts"};
+    return usage_error("no hosts: name them before the colon, or in the file of --hosts");
 
   plan.names.insert(plan.names.end(), hosts.names().begin(), hosts.names().end());
   if (is_download) plan.names.emplace_back();
@@ -236,18 +232,18 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
   CopyOptions options = given;
   if (options.sources.size() < 2) {
     P2P_TRY(options.ssh.check(origins().words));
-    return Error{ErrorCode::kUsage, "HOSTS:PATH is required"};
+    return usage_error("HOSTS:PATH is required");
   }
   options.destination = options.sources.back();
   options.sources.pop_back();
   if (options.destination.empty())
-    return Error{ErrorCode::kUsage, "the destination is empty; write . for the current folder"};
+    return usage_error("the destination is empty; write . for the current folder");
   options.source.text = options.sources.front();
   const auto is_url = [](const std::string& text) {
     return text.find("://") != std::string::npos && access(text.c_str(), F_OK) != 0;
   };
   if (options.sources.size() > 1 && std::ranges::any_of(options.sources, is_url))
-    return Error{ErrorCode::kUsage, "a link or URL must be the only source"};
+    return usage_error("a link or URL must be the only source");
   const bool reads_link = options.sources.size() == 1 &&
                           (options.source.text == "-" || names_link_file(options.source.text));
   if (reads_link) {

@@ -169,10 +169,9 @@ class CopyHost {
           // A glob names symlinks too, which rsync keeps and scp follows.
           if (std::error_code ignored;
               job.is_one_of_several && !job.tree.dereference && is_symlink(path, ignored))
-            return Error{
-                ErrorCode::kUsage,
+            return usage_error(
                 path.string() +
-                    " is a symlink; pass -L to follow symlinks, or copy its folder to keep them"};
+                " is a symlink; pass -L to follow symlinks, or copy its folder to keep them");
           return engine::scan_with_kept_hashes({path}, how, use);
         },
         [=, this](Result<Scan> found) {
@@ -367,11 +366,11 @@ void take_own_home() {
 Result<int> serve_copy(const CopyHostOptions& given) {
   CopyHostOptions options = given;
   if (options.version == 0 || options.version > copy::kProtocolVersion)
-    return Error{ErrorCode::kUsage, "unknown version of `p2p cp`", Cause::kUnsupported};
+    return usage_error(Cause::kUnsupported, "unknown version of `p2p cp`");
   struct stat input {};
   if (!options.only_checks &&
       (fstat(STDIN_FILENO, &input) != 0 || !(S_ISFIFO(input.st_mode) || S_ISSOCK(input.st_mode))))
-    return Error{ErrorCode::kUsage, "only `p2p cp` runs this command, with a pipe as its stdin"};
+    return usage_error("only `p2p cp` runs this command, with a pipe as its stdin");
   P2P_TRY(write_to_stdout(absl::StrCat("\n", std::string(copy::kMarker), "ready\n")));
   if (options.only_checks) return kOk;
   net::set_log_format(net::LogFormat::kJson);

@@ -219,10 +219,9 @@ class CopyRun {
     std::vector<std::string> failed;
     for (const auto& [number, why] : failures_) failed.push_back(names_[number]);
     const std::string list = copy::host_ranges(failed);
-    return all.reworded(
-        absl::StrCat(totals.failed, " of ", counted(totals.hosts, "host"), " failed",
-                     list.empty() ? "" : ": '" + list + "'",
-                     all.code == ErrorCode::kUnreachable ? "; run it again to resume" : ""));
+    return all.reworded(totals.failed, " of ", counted(totals.hosts, "host"), " failed",
+                        list.empty() ? "" : ": '" + list + "'",
+                        all.code == ErrorCode::kUnreachable ? "; run it again to resume" : "");
   }
 
   void tell_result(const copy::Coordinator::Totals& totals) const {

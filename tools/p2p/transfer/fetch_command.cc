@@ -330,15 +330,14 @@ Status adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& 
 Result<engine::Request> fetch_request(const FetchOptions& options) {
   const bool stays_in_store = options.store_only || options.detach;
   if (stays_in_store && !options.output.empty())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(options.detach ? "--detach" : "--store-only",
-                              " fetches only into the agent's store, and cannot write -o ",
-                              options.output, "; omit -o, and later run `p2p fetch LINK -o ",
-                              options.output, "` to copy it from the store")};
+    return usage_error(options.detach ? "--detach" : "--store-only",
+                       " fetches only into the agent's store, and cannot write -o ", options.output,
+                       "; omit -o, and later run `p2p fetch LINK -o ", options.output,
+                       "` to copy it from the store");
   engine::Request request;
   request.reads = options.output == "-";
   if (request.reads && options.json)
-    return Error{ErrorCode::kUsage, "--json and -o - would both write to stdout"};
+    return usage_error("--json and -o - would both write to stdout");
   P2P_TRY(check_write_options(options, !stays_in_store && !request.reads));
   Placement placement = options.placement;
   placement.restore = options.same_owner ? Restore::kAll : Restore::kUnprivileged;
@@ -364,22 +363,18 @@ Status check_write_options(const WriteOptions& options, bool has_target) {
        {std::pair(placement.updates, "--update"), std::pair(placement.allocates, "--allocate"),
         std::pair(options.same_owner, "--same-owner")})
     if (is_given && !has_target)
-      return Error{
-          ErrorCode::kUsage,
-          absl::StrCat(
-              flag,
-              " needs a target path, and cannot be combined with -o -, --store-only or --detach")};
+      return usage_error(
+          flag, " needs a target path, and cannot be combined with -o -, --store-only or --detach");
   for (const auto& [is_given, flag] :
        {std::pair(placement.deletes, "--delete"), std::pair(options.dry_run, "--dry-run"),
         std::pair(placement.rehashes, "--rehash")})
-    if (is_given && !placement.updates)
-      return Error{ErrorCode::kUsage, absl::StrCat(flag, " needs --update")};
+    if (is_given && !placement.updates) return usage_error(flag, " needs --update");
   if (placement.max_deletes != UINT64_MAX && !placement.deletes)
-    return Error{ErrorCode::kUsage, "--max-delete needs --delete"};
+    return usage_error("--max-delete needs --delete");
   if (placement.updates && origin_of("--overwrite") == "--overwrite")
-    return Error{ErrorCode::kUsage,
-                 "--update and --overwrite cannot be combined: --update replaces changed files, "
-                 "--overwrite the whole target"};
+    return usage_error(
+        "--update and --overwrite cannot be combined: --update replaces changed files, "
+        "--overwrite the whole target");
   return {};
 }
 

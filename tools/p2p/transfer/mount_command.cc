@@ -39,7 +39,7 @@ Result<std::filesystem::path> cache_folder(const std::string& given) {
     return std::filesystem::path(xdg) / "p2p" / "mounts";
   if (const char* home = std::getenv("HOME"); home && *home == '/')
     return std::filesystem::path(home) / ".cache" / "p2p" / "mounts";
-  return Error{ErrorCode::kUsage, "no cache folder, because HOME is not set; pass --cache FOLDER"};
+  return usage_error("no cache folder, because HOME is not set; pass --cache FOLDER");
 }
 
 // Shows a handle as a folder until it is unmounted, or until a signal.
@@ -139,9 +139,8 @@ class MountRun {
 Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
   if (!options.cache.empty()) {
     if (!job.may_bypass_agent)
-      return Error{
-          ErrorCode::kUsage,
-          "--cache and --agent cannot be combined: a mount through the agent uses its store"};
+      return usage_error(
+          "--cache and --agent cannot be combined: a mount through the agent uses its store");
     if (std::holds_alternative<engine::StoredSource>(job.request.source)) {
       P2P_ASSIGN(job.request.source, link_or_content(options.source.text, options.agent));
     }

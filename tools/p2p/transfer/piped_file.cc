@@ -48,9 +48,9 @@ PipedFile::~PipedFile() { handle_signals(SIG_DFL); }
 
 Result<std::unique_ptr<PipedFile>> PipedFile::read() {
   if (isatty(STDIN_FILENO) == 1)
-    return Error{ErrorCode::kUsage,
-                 "- reads stdin, but stdin is a terminal; pipe the data in, like `tar c FOLDER | "
-                 "p2p seed - --name FOLDER.tar`"};
+    return usage_error(
+        "- reads stdin, but stdin is a terminal; pipe the data in, like `tar c FOLDER | "
+        "p2p seed - --name FOLDER.tar`");
   P2P_ASSIGN(auto folder, TemporaryFolder::make("seed"));
   const std::filesystem::path path = folder->path() / "stdin";
   auto piped = std::make_unique<PipedFile>(std::move(folder), path);
@@ -70,9 +70,8 @@ Status PipedFile::fill() {
     if (count == 0) return {};
     if (count < 0 && errno == EINTR) continue;
     if (count < 0)
-      return Error{ErrorCode::kIo,
-                   absl::StrCat("cannot read stdin: ",
-                                errno == EBADF ? "it is closed" : std::strerror(errno))};
+      return io_error("cannot read stdin: ",
+                      errno == EBADF ? "it is closed" : std::strerror(errno));
     const auto bytes = static_cast<std::size_t>(count);
     P2P_TRY(write_all(file.get(), block.data(), bytes, static_cast<off_t>(total), path_));
     total += bytes;

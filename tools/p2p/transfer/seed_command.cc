@@ -70,8 +70,7 @@ Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
       scanned && content_id_of(encode_manifest(*scanned->manifest)) == link.content)
     return scanned;
   if (options.paths.size() > 1)
-    return Error{ErrorCode::kUsage,
-                 "these paths do not match the link; give the one file or folder that does"};
+    return usage_error("these paths do not match the link; give the one file or folder that does");
   P2P_ASSIGN(const FoundManifest found, fetch_manifest({{link}}, options));
   Scan source;
   source.manifest = found.manifest;
@@ -166,13 +165,12 @@ class SeedRun {
     if (!callee_.agent || seeded_.error().code != ErrorCode::kIo ||
         !walk_paths(request.paths, walk))
       return seeded_.error();
-    return Error{ErrorCode::kIo,
-                 absl::StrCat("this user can read ", absl::StrJoin(options_.paths, ", "),
-                              ", but the agent cannot seed it. Give the agent's user read access, "
-                              "or pass --no-agent with the cluster's --tracker and --cluster-key. "
-                              "The agent's error: ",
-                              seeded_.error().message),
-                 seeded_.error().cause};
+    return io_error(seeded_.error().cause, "this user can read ",
+                    absl::StrJoin(options_.paths, ", "),
+                    ", but the agent cannot seed it. Give the agent's user read access, "
+                    "or pass --no-agent with the cluster's --tracker and --cluster-key. "
+                    "The agent's error: ",
+                    seeded_.error().message);
   }
 
   // Prints the link. Returns when the seeding has ended, or the agent or replicas have taken over.
@@ -303,7 +301,7 @@ class SeedRun {
     if (seeded_) return kOk;
     // The agent was interrupted, not this command.
     if (seeded_.error().code != ErrorCode::kInterrupted) return seeded_.error();
-    return Error{ErrorCode::kUnreachable, seeded_.error().message, Cause::kConnectionLost};
+    return unreachable_error(Cause::kConnectionLost, seeded_.error().message);
   }
 
   const SeedOptions& options_;
@@ -341,8 +339,7 @@ Result<std::optional<agent::Client>> agent_for_seed(const SeedOptions& options, 
   if (options.is_piped) {
     const std::string why = "an agent cannot seed stdin";
     if (demands_agent(options.agent))
-      return Error{ErrorCode::kUsage,
-                   why + "; pass --no-agent, or put the data in one file or folder"};
+      return usage_error(why + "; pass --no-agent, or put the data in one file or folder");
     if (agent_listens(options.agent)) warn_of_bypass(why);
     return none;
   }
@@ -411,23 +408,23 @@ Status prepare_seed(SeedOptions& options) {
   const TreeFlags& flags = options.tree_flags;
   if (options.paths == std::vector<std::string>{"-"} &&
       (!flags.exclude.empty() || !flags.exclude_from.empty() || flags.dereference || flags.archive))
-    return Error{ErrorCode::kUsage,
-                 "--exclude, --exclude-from, --dereference and --archive need a path: stdin has no "
-                 "file names or metadata"};
+    return usage_error(
+        "--exclude, --exclude-from, --dereference and --archive need a path: stdin has no "
+        "file names or metadata");
   P2P_ASSIGN(options.tree, read_tree_flags(flags, options.paths));
   return {};
 }
 
 Result<int> seed(const SeedOptions& options) {
   if (options.copies.copies == "0")
-    return Error{ErrorCode::kUsage,
-                 "--copies needs at least 1; `p2p replicate LINK --copies 0` withdraws a request"};
+    return usage_error(
+        "--copies needs at least 1; `p2p replicate LINK --copies 0` withdraws a request");
   if (std::find(options.paths.begin(), options.paths.end(), "-") == options.paths.end())
     return seed_what_is_there(options);
   if (options.paths.size() > 1)
-    return Error{ErrorCode::kUsage,
-                 "- (stdin) cannot be combined with other paths; seed them separately, or write "
-                 "./- for a file of that name"};
+    return usage_error(
+        "- (stdin) cannot be combined with other paths; seed them separately, or write "
+        "./- for a file of that name");
   P2P_ASSIGN(const auto piped, PipedFile::read());
   SeedOptions of_file = options;
   of_file.paths = {piped->path().string()};

@@ -46,7 +46,7 @@ Status decide_by_reading(const std::shared_ptr<UpdatePlan>& plan, Job job,
   P2P_ASSIGN(const auto engine, make_engine(loop, options, job.agent, job.members()));
   return run_request(loop, *engine, job.request, [&](auto& handle, const EndRequest& end) {
     if (handle.manifest()->entries != plan->manifest().entries)
-      return end(Error{ErrorCode::kCorrupt, "the source has changed; run the command again"});
+      return end(corrupt_error("the source has changed; run the command again"));
     const FetchedChunks chunks(handle.bytes(), plan->manifest().layout());
     net::run_job(
         loop, ".", net::Loop::Job::kLong, [plan, chunks] { return plan->decide(chunks); }, end);

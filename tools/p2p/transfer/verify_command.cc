@@ -212,11 +212,10 @@ Result<int> verify_url(Job job, const TreeOptions& tree, const VerifyOptions& op
 }
 
 Result<int> verify_in_store(const VerifyOptions& options) {
-  const auto agent = options.agent.never ? Error{ErrorCode::kUsage, "--no-agent was given"}
-                                         : require_agent(options.agent);
+  const auto agent =
+      options.agent.never ? usage_error("--no-agent was given") : require_agent(options.agent);
   if (!agent && !agent_listens(options.agent))
-    return Error{ErrorCode::kUsage,
-                 "PATH is required, unless this host's agent is to verify its own copy"};
+    return usage_error("PATH is required, unless this host's agent is to verify its own copy");
   P2P_TRY(agent);
   P2P_ASSIGN(const std::string text, read_link_text(options.subject));
   const auto link = parse_pasted_link(text);
