@@ -147,9 +147,9 @@ CopyOut with_usable_files(CopyOut job) {
   if (access(job.data.c_str(), R_OK) == 0 && complete_hashes(job)) return job;
   if (!job.store && !(job.target.placement.updates && job.data.empty()) &&
       (job.target.copy == CopyMode::kLink || job.target.copy == CopyMode::kClone))
-    net::log_warn(absl::StrCat("--copy: the files cannot be ", verb_of(job.target.copy), ", since ",
-                               job.data.empty() ? "the agent has only a part of the content"
-                                                : "this user cannot open the agent's store"));
+    net::log_warn("--copy: the files cannot be ", verb_of(job.target.copy), ", since ",
+                  job.data.empty() ? "the agent has only a part of the content"
+                                   : "this user cannot open the agent's store");
   job.data.clear();
   job.target.copy = CopyMode::kCopy;
   return job;
@@ -198,8 +198,7 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
   const char* obstacle = store.why_not_shared(job.target.copy);
   if (obstacle == nullptr && job.target.copy == CopyMode::kLink) obstacle = why_writable(job);
   if (obstacle != nullptr && !is_auto && job.target.copy != CopyMode::kCopy)
-    net::log_warn(
-        absl::StrCat("--copy: the files are not ", verb_of(job.target.copy), ": ", obstacle));
+    net::log_warn("--copy: the files are not ", verb_of(job.target.copy), ": ", obstacle);
   if (job.target.copy != CopyMode::kCopy && obstacle == nullptr && job.written.none()) {
     Result<CopyMode> shared = share(is_auto ? CopyMode::kClone : job.target.copy);
     if (shared) return shared;
@@ -219,10 +218,9 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
   for (int polls = 0; !is_only_linked_copy(job, store.part());
        std::this_thread::sleep_for(kEvictionPoll))
     if (++polls == kUnlinkPolls) return copied.error();
-  net::log_warn(absl::StrCat("no space for a second copy of ", job.manifest->name, ": ",
-                             store.target().string(),
-                             " gets read-only hard links to the agent's store. `p2p rm ",
-                             job.content.short_hex(), "` removes the store's links"));
+  net::log_warn("no space for a second copy of ", job.manifest->name, ": ", store.target().string(),
+                " gets read-only hard links to the agent's store. `p2p rm ",
+                job.content.short_hex(), "` removes the store's links");
   return CopyMode::kLink;
 }
 
@@ -280,10 +278,10 @@ Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchPr
   P2P_TRY(store->commit());
   report_placed(*store, progress);
   if (!progress.updated)
-    net::log_info(absl::StrCat(
+    net::log_info(
         verb_of(*mode), " from ",
         job.is_seeded ? job.data.string() + ", which the agent seeds," : "the agent's store",
-        " to ", progress.path.string()));
+        " to ", progress.path.string());
   if (const Part* part = store->part(); part != nullptr && !job.target.placement.url_copy)
     progress.part = {part->entries, part->chosen.size(), part->bytes};
   return {};

@@ -7,7 +7,6 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
-#include "absl/strings/str_cat.h"
 #include "agent/caller_json.h"
 #include "agent/command_target.h"
 #include "agent/detached_urls.h"
@@ -146,11 +145,10 @@ class FetchSession : public Session {
 
  private:
   void log_access() const {
-    net::log_info(absl::StrCat(
-        "grant ", id_of_grant(*link_in(untrusted_request_)->secret).hex(), " reads ",
-        request_.part.empty() ? "" : "a part of ", handle_->manifest()->name, " (",
-        handle_->content().short_hex(), ") for ", untrusted_request_.value("client", ""),
-        untrusted_request_.contains("encrypted") ? "" : ", without encryption"));
+    net::log_info("grant ", id_of_grant(*link_in(untrusted_request_)->secret).hex(), " reads ",
+                  request_.part.empty() ? "" : "a part of ", handle_->manifest()->name, " (",
+                  handle_->content().short_hex(), ") for ", untrusted_request_.value("client", ""),
+                  untrusted_request_.contains("encrypted") ? "" : ", without encryption");
   }
 
   void on_supplied() { target_ && target_->is_only_copy() ? send("target", {token_}) : open(); }

@@ -73,8 +73,7 @@ void evict_unused_stores(const fs::path& folder, const engine::Shortage& shortag
     const fs::path store = folder / id.hex();
     const auto lock = lock_file(store / "lock");
     if (!lock) continue;
-    net::log_info(
-        absl::StrCat("evicting the unused mount cache ", store.string(), shortage.reason));
+    net::log_info("evicting the unused mount cache ", store.string(), shortage.reason);
     // The lock file stays, since another mount may be about to take it.
     if (const Status removed = remove_tree(store / "contents"); !removed)
       net::log_warn(removed.error().message);

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "engine/cache/cache.h"
 #include "gossip/ownership.h"
@@ -39,10 +38,10 @@ void Revocations::on_loaded() {
   is_incomplete_ = is_set_aside_ || file_->found() == Found::kCorrupt;
   is_unsaved_ |= file_->found() != Found::kAbsent;  // adds the checksum to a file of version 0.3
   if (is_incomplete_)
-    net::log_warn(absl::StrCat(
+    net::log_warn(
         "grants are refused until a tracker or member has restored the list of revoked grants. "
         "Without one, rotate the cluster key or revoke those grants again, and then remove ",
-        aside.string()));
+        aside.string());
   for (Followed& each : followed_) {
     each.list.add(saved_[each.list.swarm()], engine::wall_clock_seconds());
     each.announce();

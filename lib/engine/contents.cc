@@ -32,9 +32,8 @@ void drop_excess(std::vector<Left>& all) {
     std::erase_if(
         all, [&](const Left& each) { return each.record.is_blob() == blobs && ++count > most; });
     if (count > most)
-      net::log_warn(absl::StrCat("the store has ", count, blobs ? " image blobs" : " contents",
-                                 ", above the agent's limit of ", most,
-                                 "; the rest are not served"));
+      net::log_warn("the store has ", count, blobs ? " image blobs" : " contents",
+                    ", above the agent's limit of ", most, "; the rest are not served");
   }
 }
 
@@ -62,10 +61,10 @@ void warn_about_access(const Contents& contents, const Network& network) {
                                          : !entry.record.has_link_secret);
   });
   if (count == 0) return;
-  net::log_warn(absl::StrCat(
+  net::log_warn(
       count, count == 1 ? " stored content is " : " stored contents are ",
       has_key ? "open to anyone with the link, without the cluster key; see `p2p list`"
-              : "protected by a cluster key and not served, since the agent has no --cluster-key"));
+              : "protected by a cluster key and not served, since the agent has no --cluster-key");
 }
 
 }  // namespace
@@ -85,9 +84,9 @@ void Contents::restore(Left left) {
   const bool is_changed = follow_keys(left.record, context_.network) && context_.is_daemon;
   transfer.edit().load(std::move(left), is_changed, *context_.store_time());
   if (entry.is_unknown) {
-    net::log_warn(absl::StrCat(entry.title(), " is not served: ", entry.problem.text,
-                               entry.is_unreadable ? ". It is kept until the file can be read"
-                                                   : ". Fetch it again by its link, or remove it"));
+    net::log_warn(entry.title(), " is not served: ", entry.problem.text,
+                  entry.is_unreadable ? ". It is kept until the file can be read"
+                                      : ". Fetch it again by its link, or remove it");
   } else if (entry.record.is_transient && !entry.record.is_pinned()) {
     remove(entry.record.content);
   } else if (context_.is_daemon) {

@@ -1,6 +1,5 @@
 #include "engine/kept_hashes.h"
 
-#include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "crypto/digest.h"
 #include "net/log.h"
@@ -46,8 +45,8 @@ Result<Scan> scan_with_kept_hashes(const std::vector<std::filesystem::path>& pat
   if (how.known && scanned.hashed_bytes == 0)
     net::log_info("nothing has changed since it was last hashed");
   else if (how.known && scanned.hashed_bytes < total)
-    net::log_info(absl::StrCat("hashed ", format_bytes(scanned.hashed_bytes), " of ",
-                               format_bytes(total), "; the rest is unchanged"));
+    net::log_info("hashed ", format_bytes(scanned.hashed_bytes), " of ", format_bytes(total),
+                  "; the rest is unchanged");
   return scanned;
 }
 

@@ -558,8 +558,8 @@ std::vector<std::string> LocalEngine::purge(const ContentId& id) {
     net::log_info("purging " + transfer->entry().title() + " from the store");
     contents_->remove(id);
   } else if (!record.is_transient) {
-    net::log_warn(absl::StrCat(transfer->entry().title(), " is purged, but stays for now for ",
-                               absl::StrJoin(keepers, "; ")));
+    net::log_warn(transfer->entry().title(), " is purged, but stays for now for ",
+                  absl::StrJoin(keepers, "; "));
     transfer->edit().set_transient(true);
     transfer->edit().save();
   }

@@ -2,7 +2,6 @@
 
 #include <thread>
 
-#include "absl/strings/str_cat.h"
 #include "net/lane.h"
 #include "net/log.h"
 #include "node/own_address.h"
@@ -20,10 +19,9 @@ Network::Network(net::Loop& loop, NetworkConfig config) : loop_(loop), config_(s
 Status Network::listen(const Endpoint& where) {
   if (where.port == 0 && config_.preferred_port != 0) {
     if (node_->transport().listen({where.address, config_.preferred_port})) return {};
-    net::log_warn(
-        absl::StrCat("port ", config_.preferred_port,
-                     " from this content's previous link is in use by another process; the link "
-                     "has changed, and the old one no longer reaches this host"));
+    net::log_warn("port ", config_.preferred_port,
+                  " from this content's previous link is in use by another process; the link "
+                  "has changed, and the old one no longer reaches this host");
   }
   return node_->transport().listen(where);
 }

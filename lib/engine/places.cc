@@ -1,6 +1,5 @@
 #include "engine/places.h"
 
-#include "absl/strings/str_cat.h"
 #include "engine/cache/cache.h"
 #include "engine/transfer.h"
 #include "net/log.h"
@@ -14,7 +13,7 @@ bool SeededPaths::use_spare_path(bool keeps_path) {
   steps.unhost();
   if (!entry.record.is_seeded()) context.cache->remove_data(entry);
   transfer.edit().use_spare_path(keeps_path);
-  net::log_info(absl::StrCat("serving ", entry.title(), " from ", entry.record.source()));
+  net::log_info("serving ", entry.title(), " from ", entry.record.source());
   transfer.edit().save();
   steps.look();
   return true;
@@ -71,8 +70,7 @@ std::shared_ptr<Consumer> OnlyCopies::next_keeper() const {
 void OnlyCopies::leave(const std::string& why) {
   const EntryRecord& record = transfer.entry().record;
   Consumers& consumers = transfer.consumers();
-  net::log_info(absl::StrCat("no longer serving ", record.title(), " from ", record.target()->path,
-                             ": ", why));
+  net::log_info("no longer serving ", record.title(), " from ", record.target()->path, ": ", why);
   const Download* const download = transfer.last_download();
   const auto keeper = download != nullptr ? download->keeper() : nullptr;
   steps.unhost();

@@ -3,7 +3,6 @@
 
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "engine/local_engine.h"
 #include "engine/seeder.h"
@@ -126,10 +125,10 @@ class LocalEngine::LocalSeed : public SeedHandle {
     if (engine_.stopping() || swarm() == nullptr) return;
     for (const node::AnnounceClient& announcer : swarm()->announcers())
       if (announcer.all_failed())
-        return net::log_warn(absl::StrCat(
+        return net::log_warn(
             "cannot announce to any tracker or cluster member, so other hosts may not find this "
             "content; retrying: ",
-            absl::StrJoin(announcer.failures(), "; ")));
+            absl::StrJoin(announcer.failures(), "; "));
     timer_.arm(net::Loop::now() + kAnnounceCheckInterval);
   }
 

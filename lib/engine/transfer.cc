@@ -299,9 +299,8 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   must_check_ |= next == Recovery::kLeaveTarget;
   if (next == Recovery::kLeaveTarget) return only_copies_.leave(why.message);
   if (why.cause != Cause::kOutOfResources)
-    net::log_warn(absl::StrCat(
-        entry_.title(),
-        proves_loss(why) ? " has changed on disk: " : " cannot be read: ", why.message));
+    net::log_warn(entry_.title(),
+                  proves_loss(why) ? " has changed on disk: " : " cannot be read: ", why.message);
   if (next == Recovery::kSetAside) return set_aside();
   must_check_ |= next == Recovery::kWait && why.cause == Cause::kPermissionDenied;
   if (next == Recovery::kWait) return fail_unreadable(why);
@@ -396,8 +395,7 @@ std::function<void(const Error&)> Transfer::watch_damage() {
       if (why.code == ErrorCode::kCorrupt) edit_.set_problem(Problem::of(why));
       return;
     }
-    net::log_warn(
-        absl::StrCat("a read of ", entry_.title(), " from the store failed verification"));
+    net::log_warn("a read of ", entry_.title(), " from the store failed verification");
     is_suspect_ = true;
     handle_damage();
   });
@@ -417,7 +415,7 @@ void Transfer::handle_damage() {
 bool Transfer::begin_repair() {
   const EntryRecord& record = entry_.record;
   if (record.is_blob() && !context_.is_kept(entry_.record) && !consumers_.any()) {
-    net::log_warn(absl::StrCat("dropping ", entry_.title(), "; its next request fetches it again"));
+    net::log_warn("dropping ", entry_.title(), "; its next request fetches it again");
     std::function<void()>{remove_}();
     return false;
   }
@@ -484,7 +482,7 @@ bool Transfer::evict_chunks() {
   oldest.resize((oldest.size() + 1) / 2);
   Bitfield chunks(consumers_.have().size());
   for (const ChunkIndex chunk : oldest) chunks.set(chunk);
-  net::log_debug(absl::StrCat("evicting ", chunks.count(), " chunks of ", entry_.title()));
+  net::log_debug("evicting ", chunks.count(), " chunks of ", entry_.title());
   consumers_.remove_chunks(chunks);
   restart();
   context_.cache->evict_chunks(edit_, chunks,
@@ -498,8 +496,8 @@ void Transfer::on_downloaded(bool is_part) {
   repairs_ = 0;
   context_.counters.older_bytes += done.bytes_older;
   if (context_.is_daemon)
-    net::log_info(absl::StrCat("fetched ", is_part ? "a part of " : "", done.name, " (",
-                               entry_.record.content.short_hex(), "): ", summary_of(done)));
+    net::log_info("fetched ", is_part ? "a part of " : "", done.name, " (",
+                  entry_.record.content.short_hex(), "): ", summary_of(done));
   if (is_part) {
     stage_.begin(Step::kServingPart);
     return update();
@@ -534,7 +532,7 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
       return download(false);
   } else if (recovery(After::kDownloadFailed) == Recovery::kLook) {
     ++repairs_;
-    net::log_warn(absl::StrCat("retrying ", entry_.title(), " after a store error: ", why.message));
+    net::log_warn("retrying ", entry_.title(), " after a store error: ", why.message);
     context_.counters.damaged_copies += why.cause != Cause::kOutOfResources;
     is_suspect_ = true;
     return look();
@@ -548,7 +546,7 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   const bool is_fault = outcome.kind != Ending::kDismissed && !is_missing_replica && !is_outdated;
   context_.counters.failed += is_fault;
   if (is_fault && context_.is_daemon)
-    net::log_warn(absl::StrCat("the fetch of ", entry_.title(), " failed: ", why.message));
+    net::log_warn("the fetch of ", entry_.title(), " failed: ", why.message);
   download_->fail_consumers(why);
   const Recovery next = recovery(After::kDownloadEnded);
   if (next == Recovery::kLook) {

@@ -527,7 +527,7 @@ class UrlResolver::Resolution {
     if (why.empty()) return why;
     isolate(blob);
     if (can_find_peers() && !request_.is_replica && !is_delta_)
-      net::log_info(absl::StrCat(blob.name, " is not shared with peers: ", why));
+      net::log_info(blob.name, " is not shared with peers: ", why);
     return why;
   }
 

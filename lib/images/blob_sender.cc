@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "net/log.h"
 #include "origin/headers.h"
@@ -165,7 +164,7 @@ class BlobSender::Delivery {
   }
 
   void read_upstream() {
-    net::log_debug(absl::StrCat("forwarding ", order_.blob.name, " from byte ", at_));
+    net::log_debug("forwarding ", order_.blob.name, " from byte ", at_);
     sender_.counter_->add_forwarded();
     for (int fruitless = 0; fruitless < kMaxFruitlessRequests; ++fruitless) {
       const std::uint64_t before = at_;
@@ -174,7 +173,7 @@ class BlobSender::Delivery {
         if (at_ == end_) return;
         refused_ = {Refusal::kFailed, read ? "the response ended early" : read.error().message};
         if (!read && read.error().code == ErrorCode::kCorrupt) {
-          net::log_warn(absl::StrCat("cannot forward ", order_.blob.name, ": ", refused_.why));
+          net::log_warn("cannot forward ", order_.blob.name, ": ", refused_.why);
           return sender_.add_doubt(order_.blob.digest, true);
         }
       }

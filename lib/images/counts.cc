@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "engine/report.h"
 #include "net/log.h"
@@ -43,8 +42,7 @@ void Counter::add_forwarded() {
 void Counter::add_remembered(const std::string& name, std::int64_t told, const std::string& why) {
   const std::int64_t now = engine::wall_clock_seconds();
   const std::chrono::seconds age(now - std::clamp<std::int64_t>(told, 0, now));
-  net::log_warn(
-      absl::StrCat("serving the cached ", name, " from ", format_duration(age), " ago: ", why));
+  net::log_warn("serving the cached ", name, " from ", format_duration(age), " ago: ", why);
   const std::lock_guard lock(mutex_);
   ++counts_.remembered;
 }

@@ -43,7 +43,7 @@ Result<MaybeLogin> ask_helper(const std::string& program, const std::string& ser
 
 MaybeLogin usable_login(Result<MaybeLogin> found, const std::string& place) {
   if (!found) {
-    net::log_warn(absl::StrCat("cannot use the logins of ", place, ": ", found.error().message));
+    net::log_warn("cannot use the logins of ", place, ": ", found.error().message);
     return std::nullopt;
   }
   MaybeLogin login = *std::move(found);

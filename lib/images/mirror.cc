@@ -143,7 +143,7 @@ class RegistryCall {
     const std::string image = source_.image_of(route_.name);
     parts_.counter->refused(refused.reason == Refusal::kNotListed ? "" : image,
                             call_.request.remote.address, refused);
-    net::log_debug(absl::StrCat("images: cannot serve ", image, ": ", refused.why));
+    net::log_debug("images: cannot serve ", image, ": ", refused.why);
     if (!refused.redirect.empty())
       return call_.reply.text(307, refused.why, {{"Location", refused.redirect}});
     if (refused.response && relay_refusal(*refused.response)) return;

@@ -55,13 +55,6 @@ std::string json_entry(spdlog::level::level_enum level, const std::string& text)
       "}");
 }
 
-void write(spdlog::level::level_enum level, const std::string& message) {
-  if (!logger().should_log(level)) return;
-  const std::string text = redact_secrets(message);
-  if (auto wipe = before_line.load()) wipe();
-  logger().log(level, format == LogFormat::kJson ? json_entry(level, text) : terminal_text(text));
-}
-
 }  // namespace
 
 void set_log_level(LogLevel level) { logger().set_level(level_of(level)); }
@@ -72,10 +65,13 @@ void set_log_format(LogFormat chosen) {
 LogFormat log_format() { return format; }
 bool logs(LogLevel level) { return logger().should_log(level_of(level)); }
 
-void log_debug(const std::string& text) { write(spdlog::level::debug, text); }
-void log_info(const std::string& text) { write(spdlog::level::info, text); }
-void log_warn(const std::string& text) { write(spdlog::level::warn, text); }
-void log_error(const std::string& text) { write(spdlog::level::err, text); }
+void write_log(LogLevel level, const std::string& message) {
+  if (!logs(level)) return;
+  const std::string text = redact_secrets(message);
+  if (auto wipe = before_line.load()) wipe();
+  logger().log(level_of(level), format == LogFormat::kJson ? json_entry(level_of(level), text)
+                                                           : terminal_text(text));
+}
 
 void set_before_log_line(void (*wipe)()) { before_line = wipe; }
 

@@ -4,6 +4,8 @@
 
 #include <string>
 
+#include "absl/strings/str_cat.h"
+
 namespace p2p::net {
 
 enum class LogLevel { kDebug, kInfo, kWarn, kError };
@@ -16,10 +18,12 @@ void set_log_level(LogLevel level);
 void set_log_format(LogFormat format);
 LogFormat log_format();
 bool logs(LogLevel level);  // is a line of this level shown?
-void log_debug(const std::string& text);
-void log_info(const std::string& text);
-void log_warn(const std::string& text);
-void log_error(const std::string& text);
+void write_log(LogLevel level, const std::string& message);
+// The parts are joined as by absl::StrCat().
+void log_debug(const auto&... parts) { write_log(LogLevel::kDebug, absl::StrCat(parts...)); }
+void log_info(const auto&... parts) { write_log(LogLevel::kInfo, absl::StrCat(parts...)); }
+void log_warn(const auto&... parts) { write_log(LogLevel::kWarn, absl::StrCat(parts...)); }
+void log_error(const auto&... parts) { write_log(LogLevel::kError, absl::StrCat(parts...)); }
 
 // A terminal's progress line is below the log: it is wiped before a log line is written. Called on
 // the logging thread.

@@ -2,7 +2,6 @@
 
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "net/log.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -34,8 +33,7 @@ void SavedState::read() {
   if (!decoded) {
     problem_ = decoded.error();
     const std::string aside = path_.string() + ".corrupt";
-    log_warn(
-        absl::StrCat(path_.string(), " is corrupt (", problem_.message, "); moving it to ", aside));
+    log_warn(path_.string(), " is corrupt (", problem_.message, "); moving it to ", aside);
     std::error_code ignored;
     std::filesystem::rename(path_, aside, ignored);
   }

@@ -370,10 +370,10 @@ void OwnerConnections::on_opened(net::ConnectionId id, const net::Opened& opened
       is_on_one_network(listener) && owner.address.is_tracker &&
       transport_.cluster_keys().current().empty() && !opened.remote.address.is_loopback() &&
       !owner.local)
-    net::log_warn(absl::StrCat("tracker ", owner.address.where.to_string(),
-                               " sees this host at another address than that of --listen, so peers "
-                               "may not reach it; listen on :",
-                               listener.port, ", or use a cluster key"));
+    net::log_warn("tracker ", owner.address.where.to_string(),
+                  " sees this host at another address than that of --listen, so peers "
+                  "may not reach it; listen on :",
+                  listener.port, ", or use a cluster key");
   owner.open = true;
   owner.failure.reset();
   owner.said.reset();

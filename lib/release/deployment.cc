@@ -66,7 +66,7 @@ bool has_pin(const engine::ListedContent& content, const std::string& owner) {
 }
 
 void warn_not_removed(const ContentId& id, const Error& why) {
-  net::log_warn(absl::StrCat("cannot remove old release ", id.short_hex(), ": ", why.message));
+  net::log_warn("cannot remove old release ", id.short_hex(), ": ", why.message);
 }
 
 }  // namespace
@@ -146,10 +146,9 @@ Status Deployment::begin_install(const Link& link) {
   if (has_suspect_files(folder_, id_)) return verify(keep_current);
   // Applications write into their releases, so this is no failure.
   if (!options_.restores && has_changed_files(folder_, id_))
-    net::log_warn(
-        absl::StrCat("files of the current release ", id_.short_hex(),
-                     " were changed, replaced or deleted after its installation, and stay "
-                     "so; `p2p verify` lists them"));
+    net::log_warn("files of the current release ", id_.short_hex(),
+                  " were changed, replaced or deleted after its installation, and stay "
+                  "so; `p2p verify` lists them");
   return keep_current({});
 }
 
@@ -184,8 +183,7 @@ Status Deployment::verify(std::function<Status(const Status&)> then) {
                      "was modified after its installation, at or after " + (*checked)->string();
                  is_only_rewritten_ = options_.restores;
                  if (options_.restores) return fail_unless(then(corrupt_error("it " + change)));
-                 net::log_warn(absl::StrCat("release ", id_.short_hex(), " ", change,
-                                            "; the changes are kept"));
+                 net::log_warn("release ", id_.short_hex(), " ", change, "; the changes are kept");
                  fail_unless(then({}));
                }));
   return {};
@@ -193,8 +191,8 @@ Status Deployment::verify(std::function<Status(const Status&)> then) {
 
 Status Deployment::repair(const Link& link, const Error& damage) {
   P2P_ASSIGN(damaged_, folder_.set_aside(id_));
-  net::log_warn(absl::StrCat("release ", id_.short_hex(), " is corrupt: ", damage.message,
-                             ". Fetching it again; its old files are in ", damaged_.string()));
+  net::log_warn("release ", id_.short_hex(), " is corrupt: ", damage.message,
+                ". Fetching it again; its old files are in ", damaged_.string());
   return fetch(link);
 }
 
@@ -288,8 +286,8 @@ Status Deployment::free_space(const Link& link, const Error& why) {
         may_exist(folder_.path_of(*next)))
       ended_pins_.insert(*next);
     unpinned_.insert(*next);
-    net::log_info(absl::StrCat("unpinning release ", next->short_hex(),
-                               ", since the agent's store has no space for ", id_.short_hex()));
+    net::log_info("unpinning release ", next->short_hex(),
+                  ", since the agent's store has no space for ", id_.short_hex());
     if (events_.on_invalidate) events_.on_invalidate(*next);
     set_pinned(*next, false, [this, link](const auto&) { fail_unless(fetch(link)); });
   });
@@ -302,11 +300,10 @@ void Deployment::undo_unpinning(const std::function<void()>& then) {
   const ContentId id = ended_pins_.extract(ended_pins_.begin()).value();
   set_pinned(id, true, [this, id, then](const auto& pinned) {
     if (pinned)
-      net::log_info(absl::StrCat("pinned release ", id.short_hex(), " again"));
+      net::log_info("pinned release ", id.short_hex(), " again");
     else
-      net::log_warn(absl::StrCat("cannot pin release ", id.short_hex(),
-                                 " again: ", pinned.error().message, "; its files stay in ",
-                                 folder_.path_of(id).string()));
+      net::log_warn("cannot pin release ", id.short_hex(), " again: ", pinned.error().message,
+                    "; its files stay in ", folder_.path_of(id).string());
     undo_unpinning(then);
   });
 }
@@ -315,8 +312,7 @@ void Deployment::undo_unpinning(const std::function<void()>& then) {
 void Deployment::pin() {
   set_pinned(id_, true, [this](const auto& pinned) {
     if (!pinned)
-      net::log_warn(
-          absl::StrCat("cannot pin release ", id_.short_hex(), ": ", pinned.error().message));
+      net::log_warn("cannot pin release ", id_.short_hex(), ": ", pinned.error().message);
     fail_unless(on_staged());
   });
 }

@@ -262,9 +262,9 @@ void Follower::start_deployment(std::function<void(const Result<Outcome>&)> on_d
   events.on_invalidate = [this](const ContentId& content) { seeder_->close(content); };
   events.on_fetched = [this](std::unique_ptr<engine::Handle> handle,
                              const engine::FetchProgress& progress) {
-    net::log_info(absl::StrCat("fetched ", progress.name, ": ", format_bytes(progress.bytes_total),
-                               " in ", format_duration(progress.elapsed), "; downloaded ",
-                               format_bytes(progress.bytes_fetched)));
+    net::log_info("fetched ", progress.name, ": ", format_bytes(progress.bytes_total), " in ",
+                  format_duration(progress.elapsed), "; downloaded ",
+                  format_bytes(progress.bytes_fetched));
     seeder_->adopt(std::move(handle), *newest_);
   };
   // The deployment goes on after these calls, so the actions are left to the timer.
@@ -359,22 +359,22 @@ void Follower::act(const RolloutNews& news) {
   const std::string release = absl::StrCat("release ", news.release.number, " of ", name);
   switch (news.kind) {
     case RolloutNews::Kind::kNewRelease:
-      return net::log_info(absl::StrCat("found ", release, news.release.note.empty() ? "" : ": ",
-                                        news.release.note));
+      return net::log_info("found ", release, news.release.note.empty() ? "" : ": ",
+                           news.release.note);
     case RolloutNews::Kind::kHealthy:
       net::log_info(release + " is current in " + folder_.releases.path().string());
       if (config_.on_current) config_.on_current();
       return;
     case RolloutNews::Kind::kFailed:
-      return net::log_warn(absl::StrCat(
+      return net::log_warn(
           release, news.is_current ? " is current, but " : " could not be installed: ", news.why,
-          news.retry ? ". Retrying in " + format_duration(*news.retry) : ""));
+          news.retry ? ". Retrying in " + format_duration(*news.retry) : "");
     case RolloutNews::Kind::kRollingBack:
       return net::log_warn("rolling back to " + release);
     case RolloutNews::Kind::kWaiting:
       return net::log_info("waiting for the canaries: " + news.why);
     case RolloutNews::Kind::kQueued:
-      return net::log_info(absl::StrCat(release, " is on this host, and ", news.why));
+      return net::log_info(release, " is on this host, and ", news.why);
     case RolloutNews::Kind::kStaying:
       return net::log_warn("keeping the current release: " + news.why);
   }
@@ -386,8 +386,8 @@ void Follower::check_health() {
   if (deployment_ || !is_current_gone(folder_.releases) ||
       !rollout_.on_current_lost(net::Loop::now()))
     return;
-  net::log_warn(absl::StrCat("the current release of ", folder_.link.name, " has disappeared from ",
-                             folder_.releases.path().string()));
+  net::log_warn("the current release of ", folder_.link.name, " has disappeared from ",
+                folder_.releases.path().string());
   drain();
 }
 

@@ -44,8 +44,8 @@ Status save_link(const NameLink& link) {
 
 void remember_name(const NameLink& link) {
   if (const Status saved = save_link(link); !saved)
-    net::log_info(absl::StrCat("`p2p releases ", link.name,
-                               "` will need the whole link: ", saved.error().message));
+    net::log_info("`p2p releases ", link.name,
+                  "` will need the whole link: ", saved.error().message);
 }
 
 std::vector<NameLink> known_names() {

@@ -176,9 +176,8 @@ void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& en
   if (!verified) {
     if (net::Loop::now() < next_warning_) return;
     next_warning_ = net::Loop::now() + net::ServiceHealth::kMinWarningGap;
-    return net::log_warn(
-        absl::StrCat(owner.to_string(), " sent a record for ", request_.link.name,
-                     " that its publisher did not sign, or that needs a later version of p2p"));
+    return net::log_warn(owner.to_string(), " sent a record for ", request_.link.name,
+                         " that its publisher did not sign, or that needs a later version of p2p");
   }
   const bool is_news = !request_.known || verified->record.rank() > request_.known->rank();
   if (is_news) set_known(verified->record);

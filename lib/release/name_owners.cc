@@ -55,8 +55,8 @@ Result<NameState> NameOwners::read(FleetView::Scope scope) {
     if (state) fallback_ = nullptr;
     if (state || state.error().code != ErrorCode::kRefused || !fallback_) return state;
     if (!is_direct)
-      net::log_info(absl::StrCat("the trackers of ", link_.name,
-                                 " rejected the agent; contacting them directly"));
+      net::log_info("the trackers of ", link_.name,
+                    " rejected the agent; contacting them directly");
     // If that is refused too, the agent gets another try: it may be about to read a new key.
     open_ = std::exchange(fallback_, is_direct ? nullptr : open_);
   }
@@ -107,8 +107,8 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
     net::log_warn(state_of(*newest) +
                   "; using the last good release. To get the newest, pass --release newest");
   warn_if_stale(link_, state.releases);
-  net::log_info(absl::StrCat(link_.name, " release ", release->number,
-                             release->note.empty() ? "" : ": ", release->note));
+  net::log_info(link_.name, " release ", release->number, release->note.empty() ? "" : ": ",
+                release->note);
   return release->link(link_);
 }
 

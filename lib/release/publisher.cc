@@ -4,7 +4,6 @@
 #include <utility>
 #include <variant>
 
-#include "absl/strings/str_cat.h"
 #include "net/lifetime.h"
 #include "net/log.h"
 #include "release/known_names.h"
@@ -138,9 +137,9 @@ Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
   if (own && !change.starts_over) {
     P2P_TRY(run({}));
     if (!publisher.record_ && !change.depends_on_history())
-      net::log_warn(absl::StrCat("no tracker, member or running host has the history of ", name,
-                                 "; continuing from this machine's copy. Hosts that return with a "
-                                 "later release will keep it, and report a fork"));
+      net::log_warn("no tracker, member or running host has the history of ", name,
+                    "; continuing from this machine's copy. Hosts that return with a "
+                    "later release will keep it, and report a fork");
     else if (!publisher.record_)
       return unreachable_error(
           Cause::kNotFound,
@@ -156,10 +155,9 @@ Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
       found && !change.starts_over &&
       found->record.appointment.serial < publisher.key_.appointment().serial &&
       (!own || own->record != found->record))
-    net::log_warn(absl::StrCat(
-        "the history of ", name,
-        " continues with releases that another machine has signed with the previous key. "
-        "If that key was stolen, publish with --start-over to drop them"));
+    net::log_warn("the history of ", name,
+                  " continues with releases that another machine has signed with the previous key. "
+                  "If that key was stolen, publish with --start-over to drop them");
   return publisher;
 }
 

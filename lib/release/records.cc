@@ -4,7 +4,6 @@
 #include <string>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "base/units.h"
 #include "net/log.h"
@@ -45,10 +44,10 @@ void save_record(const std::filesystem::path& file, const SignedRecord& record) 
 void warn_if_stale(const NameLink& link, const ReleaseList& releases) {
   const std::chrono::seconds age(unix_time() - releases.confirmed_ms / 1000);
   if (releases.confirmed_ms == 0 || age <= kStaleAfter) return;
-  net::log_warn(absl::StrCat(
+  net::log_warn(
       "the publisher of ", link.name, " has not renewed its signed record for ",
       format_duration(age),
-      ": there may be a later release that these trackers have not seen, or a clock is wrong"));
+      ": there may be a later release that these trackers have not seen, or a clock is wrong");
 }
 
 std::int64_t unix_time() { return absl::ToUnixSeconds(absl::Now()); }

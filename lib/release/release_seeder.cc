@@ -4,7 +4,6 @@
 #include <climits>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
 #include "base/units.h"
 #include "net/log.h"
@@ -97,7 +96,7 @@ void ReleaseSeeder::open(Entry& entry) {
   events.on_complete = [this, &entry](const engine::FetchProgress&) {
     entry.fetch.reset();
     save_manifest(*entry.durable);
-    net::log_info(absl::StrCat("serving release ", entry.release->number, " of ", link_.name));
+    net::log_info("serving release ", entry.release->number, " of ", link_.name);
   };
   events.on_failed = [this, &entry](const Error& why) { on_failed(entry, why); };
   entry.durable =
@@ -107,8 +106,8 @@ void ReleaseSeeder::open(Entry& entry) {
 void ReleaseSeeder::on_failed(Entry& entry, const Error& why) {
   const Duration delay = entry.retry.next();
   entry.retry_timer->arm(net::Loop::now() + delay);
-  net::log_warn(absl::StrCat("cannot serve release ", entry.release->number, " of ", link_.name,
-                             ": ", why.message, ". Retrying in ", format_duration(delay)));
+  net::log_warn("cannot serve release ", entry.release->number, " of ", link_.name, ": ",
+                why.message, ". Retrying in ", format_duration(delay));
   entry.durable.reset();
   // The folder of an earlier version has no manifests. Peers may have the one that the retry needs.
   std::error_code ignored;

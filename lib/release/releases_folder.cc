@@ -307,8 +307,8 @@ Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder&
   if (!encoded && encoded.error().cause == Cause::kOutOfResources) return encoded.error();
   // Several users may deploy to one folder, and only one of them can read its records.
   if (!encoded || !*encoded) {
-    net::log_warn(absl::StrCat("release ", id.short_hex(), " is not verified: ",
-                               encoded ? "its manifest was not saved" : encoded.error().message));
+    net::log_warn("release ", id.short_hex(), " is not verified: ",
+                  encoded ? "its manifest was not saved" : encoded.error().message);
     return rewritten;
   }
   P2P_ASSIGN(Manifest decoded, decode_manifest(bytes_of(**encoded)));

@@ -50,8 +50,8 @@ Result<StoredState> load_state(const engine::Catalog& catalog) {
     if (!text && text.error().code != ErrorCode::kMalformed) return text.error();
     const Status decoded = !text ? text.error() : *text ? decode(bytes_of(**text)) : Status();
     if (decoded) return {};
-    net::log_warn(absl::StrCat("ignoring ", path.string(), ": ", decoded.error().message,
-                               ". The cluster will reassign the missing replicas"));
+    net::log_warn("ignoring ", path.string(), ": ", decoded.error().message,
+                  ". The cluster will reassign the missing replicas");
     std::error_code ignored;
     std::filesystem::rename(path, corrupt_file(catalog, name), ignored);
     return {};
@@ -177,12 +177,11 @@ void HolderService::await_handover(Time began, const std::function<void()>& done
   if (may_improve || (handover && handover->moving > 0 && now - began < kStopTimeout))
     return stop_timer_->arm(now + kHandoverPoll);
   if (!handover || handover->remaining > 0)
-    net::log_warn(
-        absl::StrCat(handover ? "no other running host has " +
-                                    counted(handover->remaining, "replica") + " of this one"
-                              : "a tracker or member did not respond, so this host may have the "
-                                "last copy of a replica",
-                     "; start it again, and run `p2p drain` before you discard its disk"));
+    net::log_warn(handover ? "no other running host has " +
+                                 counted(handover->remaining, "replica") + " of this one"
+                           : "a tracker or member did not respond, so this host may have the "
+                             "last copy of a replica",
+                  "; start it again, and run `p2p drain` before you discard its disk");
   is_stopped_ = true;
   if (links_)
     links_->flush();  // without the role, planners would take this for a change of planners
@@ -217,8 +216,8 @@ void HolderService::drain() {
 void HolderService::start_copy(const StartCopy& start) {
   std::unique_ptr<StoredCopy>& copy = copies_[start.request->id];
   if (!copy && !is_starting_)
-    net::log_info(absl::StrCat("keeping a replica of ", start.request->name, ", ",
-                               format_bytes(start.request->bytes())));
+    net::log_info("keeping a replica of ", start.request->name, ", ",
+                  format_bytes(start.request->bytes()));
   copy = std::make_unique<StoredCopy>(
       agent_, start, std::move(copy),
       [this, request = start.request](const Status& outcome) { on_outcome(*request, outcome); });
@@ -234,7 +233,7 @@ void HolderService::on_outcome(const Request& request, const Status& outcome) {
     if (request.is_image && config_.on_image) config_.on_image(request);
   } else {
     const Error why = outcome.error().reworded(redact_secrets(outcome.error().message));
-    net::log_warn(absl::StrCat("cannot keep a replica of ", request.name, ": ", why.message));
+    net::log_warn("cannot keep a replica of ", request.name, ": ", why.message);
     holder_.on_failed(request.id, why, net::Loop::now());
   }
   wake();
@@ -417,9 +416,9 @@ void AgentReplicas::load() {
       if (stored.is_held) marks_.push_back(agent_.keep(item.content, stored.request->owner_text()));
   if (!marks_.empty())
     net::log_warn(
-        absl::StrCat("this store has replicas, which are kept, but need the --cluster-key to be "
-                     "served. If the host has left the cluster, remove ",
-                     (catalog.folder() / kHolderFileName).string(), "* and restart the agent"));
+        "this store has replicas, which are kept, but need the --cluster-key to be "
+        "served. If the host has left the cluster, remove ",
+        (catalog.folder() / kHolderFileName).string(), "* and restart the agent");
 }
 
 agent::HolderStatus AgentReplicas::status() const {

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "base/json.h"
 #include "http/metrics.h"
@@ -71,9 +70,9 @@ void PlannerService::load() {
       return {};
     }
     file_->set_aside("other-key");
-    net::log_warn(absl::StrCat(
+    net::log_warn(
         "the replica requests in ", folder.string(),
-        " were saved under another cluster key, and are set aside; the agents report their own"));
+        " were saved under another cluster key, and are set aside; the agents report their own");
     return {};
   });
 }

@@ -46,9 +46,9 @@ void warn_of_other_key(const agent::Client& agent, const std::string& key) {
       std::filesystem::is_regular_file(key, ignored) ? read_cluster_keys(key) : Keyring::parse(key);
   if (!keys || keys->empty() || !agent.status().cluster_keys || shares_key(agent, *keys)) return;
   const std::vector<std::string> ids = agent.status().key_hints();
-  net::log_warn(absl::StrCat(
-      "P2P_CLUSTER_KEY has the cluster key ", hint_text(keys->hint(0)), ", but the agent uses ",
-      ids.empty() ? "none" : "its own, " + ids.front(), "; to use yours, pass --no-agent"));
+  net::log_warn("P2P_CLUSTER_KEY has the cluster key ", hint_text(keys->hint(0)),
+                ", but the agent uses ", ids.empty() ? "none" : "its own, " + ids.front(),
+                "; to use yours, pass --no-agent");
 }
 
 Result<MaybeAgent> connect(const AgentOptions& options) {

@@ -50,12 +50,11 @@ void warn_of_failing_services(const agent::Client& agent, const Link& link) {
   }
   for (const ServiceRow& row : rows) {
     if (is_pending(row))
-      net::log_warn(absl::StrCat("tracker ", row.address,
-                                 " has not responded to the agent yet; see `p2p status`"));
+      net::log_warn("tracker ", row.address,
+                    " has not responded to the agent yet; see `p2p status`");
     else if (row.state == "down")
-      net::log_warn(
-          absl::StrCat(row.kind, " ", row.address,
-                       " is failing, so other hosts may not find this content: ", row.problem));
+      net::log_warn(row.kind, " ", row.address,
+                    " is failing, so other hosts may not find this content: ", row.problem);
   }
 }
 

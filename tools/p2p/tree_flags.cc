@@ -32,9 +32,8 @@ void warn_of_patterns_with_root(const std::vector<std::string>& patterns, const 
     const std::string inside =
         fs::weakly_canonical(given, ignored).lexically_relative(folder).string();
     if (inside.empty() || inside == "." || inside.starts_with("../") || inside == "..") continue;
-    net::log_warn(absl::StrCat("--exclude ", pattern,
-                               " does not match that path, because patterns ", "are relative to ",
-                               root, "; write --exclude ", exclude_argument(inside)));
+    net::log_warn("--exclude ", pattern, " does not match that path, because patterns ",
+                  "are relative to ", root, "; write --exclude ", exclude_argument(inside));
   }
 }
 

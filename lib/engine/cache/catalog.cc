@@ -341,8 +341,8 @@ Result<std::unique_ptr<FileSet>> Catalog::open_files(
   if (hashes && hashes->stamps.size() == static_cast<std::size_t>(files)) {
     opened->expect_stamps(std::move(hashes->stamps));
   } else {
-    net::log_warn(absl::StrCat("cannot read the saved hashes of ", data_of(record).string(),
-                               "; they will be recomputed as needed"));
+    net::log_warn("cannot read the saved hashes of ", data_of(record).string(),
+                  "; they will be recomputed as needed");
     opened->expect_anything();
   }
   return opened;

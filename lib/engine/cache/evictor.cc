@@ -90,9 +90,9 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
 void Evictor::start() {
   if (!needs_lower_reserve()) return;
   limits_.min_free.ceiling = least_free(*free_bytes());
-  net::log_info(absl::StrCat("keeping only ", format_bytes(limits_.min_free.ceiling),
-                             " of the disk free while the store has unused contents of an earlier "
-                             "version; set --min-free to change that"));
+  net::log_info("keeping only ", format_bytes(limits_.min_free.ceiling),
+                " of the disk free while the store has unused contents of an earlier "
+                "version; set --min-free to change that");
 }
 
 // Once the answer is no, the entries of earlier versions are like all others.
@@ -472,10 +472,10 @@ void Evictor::check_reserve() {
   if (std::exchange(is_below_reserve_, is_short) == is_short) return;
   const std::string name = "the disk of " + cache_.catalog()->folder().string();
   if (!is_short) return net::log_info(name + " has enough free space (--min-free) again");
-  net::log_warn(absl::StrCat(
-      name, " is ", format_bytes(shortage.bytes),
-      " short of its reserve, so unpinned contents are evicted at most ", kRecentSeconds / 60,
-      " minutes after their last use. Free some space, or lower --min-free"));
+  net::log_warn(name, " is ", format_bytes(shortage.bytes),
+                " short of its reserve, so unpinned contents are evicted at most ",
+                kRecentSeconds / 60,
+                " minutes after their last use. Free some space, or lower --min-free");
 }
 
 void Evictor::evict_unused() {
@@ -485,8 +485,7 @@ void Evictor::evict_unused() {
 
 void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason) {
   for (const ContentId& id : ids) {
-    net::log_info(
-        absl::StrCat("evicting ", contents_.get(id)->entry().title(), " from the store", reason));
+    net::log_info("evicting ", contents_.get(id)->entry().title(), " from the store", reason);
     if (!contents_.get(id)->paths().use_spare_path()) contents_.remove(id);
   }
 }
@@ -513,8 +512,7 @@ OlderVersions Evictor::older_versions_of(const CacheEntry& entry) const {
     if (contents_.get(id) == nullptr) continue;
     const CacheEntry& older = contents_.get(id)->entry();
     paths.push_back(cache_.data_of(older.record));
-    net::log_info(
-        absl::StrCat("searching ", older.title(), " for data shared with ", entry.title()));
+    net::log_info("searching ", older.title(), " for data shared with ", entry.title());
   }
   if (paths.empty()) return nullptr;
   // They need not be intact: each chunk that is made of them is verified.

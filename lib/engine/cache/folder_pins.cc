@@ -84,8 +84,8 @@ void FolderPins::on_checked(const ContentId& id, const std::string& owner,
     transfer->edit().set_pin_volume(owner, sighting.volume);
     transfer->edit().save();
   } else if (was_seen ? is_same_volume : sighting.has_folder) {
-    net::log_info(absl::StrCat("unpinning ", transfer->entry().title(), ", since the ", owner,
-                               " no longer has it"));
+    net::log_info("unpinning ", transfer->entry().title(), ", since the ", owner,
+                  " no longer has it");
     unpin_(id, owner);
   }
 }

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <future>
 
-#include "absl/strings/str_cat.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "engine/stored_trees.h"
@@ -83,8 +82,7 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
 // The signer with the fewest chunks is the most likely to have lied.
 bool BlobAttempts::may_retry(const BlobFetch& failed, const std::string& name, const Error& why) {
   if (failed.borrowed_bytes() > 0 && std::exchange(borrows_, false)) {
-    net::log_warn(
-        absl::StrCat(name, ": ", why.message, "; retrying without the files of other versions"));
+    net::log_warn(name, ": ", why.message, "; retrying without the files of other versions");
     return true;
   }
   const Mismatch& wrong = *failed.mismatch();
@@ -102,14 +100,14 @@ bool BlobAttempts::may_retry(const BlobFetch& failed, const std::string& name, c
         !(listing.is_folder || (listing.bucket && !listing.objects.front().sha256)))
       return false;
     const std::string which = listing.is_folder ? *wrong.paths.begin() : "the file";
-    net::log_warn(absl::StrCat(name, ": ", which, " has a checksum mismatch; reading it again"));
+    net::log_warn(name, ": ", which, " has a checksum mismatch; reading it again");
     return true;
   }
   refused_.insert(
       std::ranges::min_element(signers, {}, [](const auto& each) { return each.second; })->first);
-  net::log_warn(absl::StrCat(name, ": ", why.message,
-                             ". Either the origin or a peer sent corrupt data; retrying without "
-                             "the chunks that this peer signed"));
+  net::log_warn(name, ": ", why.message,
+                ". Either the origin or a peer sent corrupt data; retrying without "
+                "the chunks that this peer signed");
   return true;
 }
 

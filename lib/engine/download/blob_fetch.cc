@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -63,8 +62,7 @@ void BlobFetch::tick(Time now, Duration timeout) {
                      session_->swarm().is_deferred(), timeout},
                     now);
   if (bypasses_peers() && !was_bypassing && !failure_)
-    net::log_warn(absl::StrCat("peers are not delivering ", config_.shown_name,
-                               "; reading it from its origin"));
+    net::log_warn("peers are not delivering ", config_.shown_name, "; reading it from its origin");
   update_shortcut(now);
   update_reader();
   if (reader_) reader_->tick(now);
@@ -174,7 +172,7 @@ void BlobFetch::on_end(const Status& read) {
   failure_ = read.error();
   // A command lists a bucket again, or else reports the change itself.
   if (failure_->cause != Cause::kSourceChanged)
-    net::log_warn(absl::StrCat("cannot read a file from its origin: ", failure_->message));
+    net::log_warn("cannot read a file from its origin: ", failure_->message);
   fallback_->on_origin_failed(net::Loop::now());
   session_->leases().set_helping(false);
   if (std::exchange(turn_, false)) session_->on_reading_failed();

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
@@ -275,8 +274,8 @@ void Download::on_store_open() {
   const FetchProgress found = progress();
   if (const std::uint64_t resumed = found.bytes_reused - found.bytes_zero - found.bytes_older;
       resumed > 0 && store.update() == nullptr && !consumers_.any(&Consumer::is_open))
-    net::log_info(absl::StrCat("resuming: ", format_bytes(resumed), " of ",
-                               format_bytes(found.bytes_total), " already on disk and verified"));
+    net::log_info("resuming: ", format_bytes(resumed), " of ", format_bytes(found.bytes_total),
+                  " already on disk and verified");
   Bitfield settled = store.resumed();  // stored or not wanted
   for (ChunkIndex i = wanted.next_clear(0); i < wanted.size(); i = wanted.next_clear(i + 1))
     settled.set(i);

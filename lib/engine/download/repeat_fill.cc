@@ -4,7 +4,6 @@
 #include <set>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "net/log.h"
 
@@ -69,7 +68,7 @@ void RepeatFill::on_list(const RepeatList& list) {
   }
   plan_.emplace(*io_->manifest, list, chunks, io_->reader, max_ranges);
   const ReusePlan& reuse = *plan_->reuse;
-  net::log_debug(absl::StrCat(format_bytes(reuse.known_bytes()), " duplicated in other files"));
+  net::log_debug(format_bytes(reuse.known_bytes()), " duplicated in other files");
   io_->repeats->set(plan_->reuse);
   dependents_.resize(count);
   Bitfield held = reuse.whole();

@@ -84,10 +84,9 @@ Status NameReferences::free_space(ListChange change, const ContentId& next, std:
     for (const auto& [content, request] : own)
       if (tried.empty() && content != next && request.release >= rules_.next_number() &&
           plan.releases.find_content(content) == nullptr)
-        net::log_warn(absl::StrCat("another publish of ", link_.name,
-                                   " takes replica space. If it was killed, run `p2p replicate ",
-                                   replica::request_id(content, copies_.owner_key).short_hex(),
-                                   " --copies 0`"));
+        net::log_warn("another publish of ", link_.name,
+                      " takes replica space. If it was killed, run `p2p replicate ",
+                      replica::request_id(content, copies_.owner_key).short_hex(), " --copies 0`");
     std::vector<OwnRequest> spare = rules_.spare_requests(own, plan, next);
     std::erase_if(spare, [&](const OwnRequest& one) { return tried.contains(one.content); });
     std::vector<std::string> ids;
@@ -138,12 +137,12 @@ void NameReferences::undo() const {
     if (request_again(request)) requested.push_back(request);
   for (const OwnRequest& request : requested) {
     if (!is_lost(request.content)) {
-      net::log_info(absl::StrCat("requested the replicas of release ", request.release, " again"));
+      net::log_info("requested the replicas of release ", request.release, " again");
       continue;
     }
-    net::log_warn(absl::StrCat(
-        "release ", request.release, " of ", link_.name,
-        " is lost: its replicas were evicted, and no reachable host has it. ", kNewReplicasAdvice));
+    net::log_warn("release ", request.release, " of ", link_.name,
+                  " is lost: its replicas were evicted, and no reachable host has it. ",
+                  kNewReplicasAdvice);
     (void)withdraw(link_of(request.content), request.release, "which is lost");
   }
 }
@@ -161,12 +160,11 @@ bool NameReferences::request_again(const OwnRequest& request) const {
   if (!done && done.error().code == ErrorCode::kLimit &&
       (!replaced_ || replaced_->content != request.content) && std::exchange(order.copies, 1) > 1) {
     done = run_order(order, options_, agent_);
-    if (done)
-      net::log_warn(absl::StrCat("release ", request.release, " has space for only one replica"));
+    if (done) net::log_warn("release ", request.release, " has space for only one replica");
   }
   if (!done)
-    net::log_warn(absl::StrCat("cannot restore the replicas of release ", request.release, " of ",
-                               link_.name, ": ", done.error().message, ". ", kNewReplicasAdvice));
+    net::log_warn("cannot restore the replicas of release ", request.release, " of ", link_.name,
+                  ": ", done.error().message, ". ", kNewReplicasAdvice);
   return done.has_value();
 }
 
@@ -190,10 +188,9 @@ Status NameReferences::keep_next(const ContentId& content, const std::string& pa
   if (copied)
     net::log_info("the agent seeds a copy of " + path + " from its store");
   else
-    net::log_warn(absl::StrCat(
-        "the agent seeds ", path,
-        " in place, so changing it breaks the release; copying it to the store failed: ",
-        copied.error().message));
+    net::log_warn("the agent seeds ", path,
+                  " in place, so changing it breaks the release; copying it to the store failed: ",
+                  copied.error().message);
   return {};
 }
 
@@ -207,8 +204,8 @@ void NameReferences::update() const {
                                                   last->restores != 0 && last->has_copies)
     if (const auto requested = requests();
         requested && !requested->contains(last->content) && !rules_.was_needed(last->content))
-      net::log_warn(absl::StrCat("release ", last->restores, " gave up its replicas for space. ",
-                                 kNewReplicasAdvice));
+      net::log_warn("release ", last->restores, " gave up its replicas for space. ",
+                    kNewReplicasAdvice);
   renumber(after);
   // The name's new request takes the place of one for an earlier release of the same bytes.
   if (const Release* const earlier =
@@ -235,8 +232,8 @@ void NameReferences::renumber(const ReleaseList& after) const {
   order.text = replica::request_id(*rules_.next, copies_.owner_key).hex();
   order.owner = rules_.owner_of(release->number);
   if (const auto done = run_order(order, options_, agent_); !done)
-    net::log_warn(absl::StrCat("`p2p replicas` shows a wrong number for release ", release->number,
-                               ": ", done.error().message));
+    net::log_warn("`p2p replicas` shows a wrong number for release ", release->number, ": ",
+                  done.error().message);
 }
 
 void NameReferences::update_pins(const ReleaseList& after) const {
@@ -246,8 +243,7 @@ void NameReferences::update_pins(const ReleaseList& after) const {
     const auto change = rules_.pin_change(content, after, agent::knows_owners(*agent_));
     if (!change) continue;
     if (const auto changed = agent::set_pinned(*agent_, content.id, *change); !changed)
-      net::log_warn(
-          absl::StrCat("cannot update the pin of ", content.name, ": ", changed.error().message));
+      net::log_warn("cannot update the pin of ", content.name, ": ", changed.error().message);
   }
 }
 
@@ -265,24 +261,24 @@ Result<bool> NameReferences::withdraw(const Link& link, std::uint64_t number,
       run_order({.link = link, .owner = rules_.owner, .owner_key = link_.key().swarm().hex()},
                 options_, agent_);
   if (!done) {
-    net::log_warn(absl::StrCat("cannot withdraw the replicas of release ", number, ": ",
-                               done.error().message, "; a later publish tries again"));
+    net::log_warn("cannot withdraw the replicas of release ", number, ": ", done.error().message,
+                  "; a later publish tries again");
     return done.error();
   }
   if (has_unowned_request(*done))
     P2P_TRY(withdraw_unowned(link));
   else if (!done->get<agent::ReplicateResult>().was_requested)
     return false;
-  net::log_info(absl::StrCat("withdrew the replicas of release ", number, ", ", why));
+  net::log_info("withdrew the replicas of release ", number, ", ", why);
   return true;
 }
 
 Status NameReferences::withdraw_unowned(const Link& link) const {
   const auto done = run_order({.link = link}, options_, agent_);
   if (done) return {};
-  net::log_warn(absl::StrCat(
+  net::log_warn(
       "cannot withdraw the replicas that an earlier version requested: ", done.error().message,
-      "; run `p2p replicate ", link.content.short_hex(), " --copies 0`"));
+      "; run `p2p replicate ", link.content.short_hex(), " --copies 0`");
   return done.error();
 }
 

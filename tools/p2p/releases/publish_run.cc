@@ -23,9 +23,9 @@ void tell_canaries(const CanaryStage& stage) {
     tell(absl::StrCat("canary stage: a random share of ", counted(stage.hosts, "host"),
                       "; the number may vary, because of followers with an older version of p2p"));
   else
-    net::log_warn(absl::StrCat(
+    net::log_warn(
         "no host", stage.zone.empty() ? "" : " in zone " + stage.zone,
-        " follows the name yet; the release waits for a canary, or for `p2p publish --promote`"));
+        " follows the name yet; the release waits for a canary, or for `p2p publish --promote`");
   std::uint32_t hosts = stage.canaries;
   for (std::uint8_t wave = 1; wave < stage.stages() && stage.hosts > 0; ++wave)
     tell(absl::StrCat("canary stage ", wave + 1, ": ", hosts += stage.drawn(wave), " of ",
@@ -94,8 +94,8 @@ Status PublishRun::print_published(const Release& release, bool is_repeated) con
                       release.number, " of ", link.name, release.note.empty() ? "" : ": ",
                       release.note));
   else
-    net::log_warn(absl::StrCat("this is release ", release.number, " of ", link.name,
-                               ", but another publisher has just published release ", newest));
+    net::log_warn("this is release ", release.number, " of ", link.name,
+                  ", but another publisher has just published release ", newest);
   return {};
 }
 

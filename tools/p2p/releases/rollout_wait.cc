@@ -54,10 +54,10 @@ void name_hosts(const std::vector<HostReport>& hosts) {
                       : absl::StrCat(host.name, " is ", state_text(host),
                                      host.why.empty() ? "" : ": ", host.why));
     for (const absl::string_view line : absl::StrSplit(host.output, '\n', absl::SkipWhitespace()))
-      net::log_warn(absl::StrCat(host.name, "> ", line));
+      net::log_warn(host.name, "> ", line);
   }
   if (hosts.size() > kMaxNamedHosts)
-    net::log_warn(absl::StrCat("and ", hosts.size() - kMaxNamedHosts, " more; --json lists all"));
+    net::log_warn("and ", hosts.size() - kMaxNamedHosts, " more; --json lists all");
 }
 
 }  // namespace
@@ -93,8 +93,7 @@ void RolloutDisplay::show(const RolloutProgress& progress) {
   for (std::vector<HostReport>* hosts : {&last_.failed, &last_.pending, &last_.down})
     std::ranges::sort(*hosts, {}, &HostReport::name);
   if (has_passed)
-    net::log_info(absl::StrCat("release ", last_.release.number, " of ", name_,
-                               " has passed its canary stage"));
+    net::log_info("release ", last_.release.number, " of ", name_, " has passed its canary stage");
   if (!is_news || progress.outcome != RolloutProgress::Outcome::kRunning) return;
   repeat_at_ = now + kProgressRepeat;
   if (json_) return print_json_event(progress_event("progress", progress));

@@ -38,15 +38,14 @@ void log_drained(const agent::DrainResult& done) {
   auto titles = done.unreplicated;
   if (const std::size_t count = titles.size(); count > 0) {
     titles.resize(std::min(count, kShownUnreplicated));
-    net::log_warn(absl::StrCat("not handed over, since they are not replicas on this host: ",
-                               counted(count, "pinned or seeded content"), ": ",
-                               absl::StrJoin(titles, ", "), count > titles.size() ? ", ..." : "",
-                               ". If `p2p replicas` does not list one, `p2p replicate ID --copies "
-                               "N --wait` keeps it in the cluster"));
+    net::log_warn("not handed over, since they are not replicas on this host: ",
+                  counted(count, "pinned or seeded content"), ": ", absl::StrJoin(titles, ", "),
+                  count > titles.size() ? ", ..." : "",
+                  ". If `p2p replicas` does not list one, `p2p replicate ID --copies "
+                  "N --wait` keeps it in the cluster");
   }
-  net::log_info(absl::StrCat(
-      "handed over ", counted(done.replicas, "replica"),
-      "; this host can be switched off, and takes no replicas until `p2p drain --undo`"));
+  net::log_info("handed over ", counted(done.replicas, "replica"),
+                "; this host can be switched off, and takes no replicas until `p2p drain --undo`");
 }
 
 Result<int> drain_this_host(const DrainOptions& options) {
@@ -134,9 +133,8 @@ Result<int> retire_host(const DrainOptions& options) {
   if (options.json)
     print_json_event({{"event", "done"}, {"retired", retired.hosts}, {"followers", followers}});
   else
-    net::log_info(absl::StrCat("retired ", text, ": ", counted(retired.hosts.size(), "agent"),
-                               " and ", counted(followers, "follower"),
-                               "; `p2p replicas` shows the repairs"));
+    net::log_info("retired ", text, ": ", counted(retired.hosts.size(), "agent"), " and ",
+                  counted(followers, "follower"), "; `p2p replicas` shows the repairs");
   return kOk;
 }
 

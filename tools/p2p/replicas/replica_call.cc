@@ -66,9 +66,8 @@ void log_withdrawal(const agent::ReplicateResult& result) {
       (is_purged ? "; agents will evict the replicas that are neither pinned nor in use" : ""));
   for (const auto& [id, owner, unowned] : others) {
     is_purged ? net::log_warn("also withdrew its replicas for " + owner)
-              : net::log_info(absl::StrCat("its replicas for ", owner, " stay; `p2p replicate ",
-                                           id.substr(0, kRequestIdDigits),
-                                           " --copies 0` withdraws those"));
+              : net::log_info("its replicas for ", owner, " stay; `p2p replicate ",
+                              id.substr(0, kRequestIdDigits), " --copies 0` withdraws those");
   }
   if (is_purged && !reason.empty()) net::log_warn(reason);
 }

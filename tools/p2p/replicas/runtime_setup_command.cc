@@ -175,9 +175,9 @@ Result<int> set_up(const SetupOptions& given) {
     return kOk;
   }
   if (!options.undo && !Endpoint::parse(setup.mirror)->address.is_loopback())
-    net::log_warn(absl::StrCat("--mirror: ", setup.mirror,
-                               " is not a loopback address; unless it is this host's, pulls and "
-                               "their credentials cross the network without TLS"));
+    net::log_warn("--mirror: ", setup.mirror,
+                  " is not a loopback address; unless it is this host's, pulls and "
+                  "their credentials cross the network without TLS");
   if (options.json)
     print_json(setup_json(options, *outcome));
   else

@@ -132,9 +132,9 @@ Status complete_config(ServiceConfig& config, bool is_agent, const HostFiles& ho
   const ServiceConfig::Values operators = config.get("operators");
   if (operators.empty()) P2P_TRY(config.set_list("operators", cluster.operators));
   if (!operators.empty() && !std::ranges::is_permutation(operators, cluster.operators))
-    net::log_warn(absl::StrCat(host.setup.config_of(is_agent ? "agent" : "tracker").string(),
-                               " has other `operators` than the cluster, whose list is: ",
-                               absl::StrJoin(cluster.operators, ", ")));
+    net::log_warn(host.setup.config_of(is_agent ? "agent" : "tracker").string(),
+                  " has other `operators` than the cluster, whose list is: ",
+                  absl::StrJoin(cluster.operators, ", "));
   P2P_TRY(config.set_default("cluster-key", host.key_file));
   if (!is_agent) return config.set_default("listen", kUsualTrackerListen);
   P2P_TRY(config.set_default("replica-space", default_replica_space(host)));
@@ -278,9 +278,9 @@ Result<std::vector<std::string>> check_cluster(const Invite& invite, const Secre
   for (const doctor::Contact& tracker : trackers)
     if (!tracker.is_ok()) net::log_warn(explain_refused_join(tracker).message);
   if (const auto& back = working->connect_back; back && !back->reached)
-    net::log_warn(absl::StrCat("the cluster cannot connect to this host at ",
-                               back->dialled.to_string(), "; open TCP port ", back->dialled.port,
-                               " here, or this host serves only those that it can reach"));
+    net::log_warn("the cluster cannot connect to this host at ", back->dialled.to_string(),
+                  "; open TCP port ", back->dialled.port,
+                  " here, or this host serves only those that it can reach");
 
   P2P_ASSIGN(const auto folder, TemporaryFolder::make("join"));
   NetworkOptions asking{.cluster_key = folder->path() / kClusterKeyName,

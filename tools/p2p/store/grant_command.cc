@@ -3,7 +3,6 @@
 #include <array>
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/str_cat.h"
 #include "agent/grant.h"
 #include "agent/grant_service.h"
 #include "net/log.h"
@@ -113,11 +112,11 @@ Status check_not_revoked_in_cluster(const agent::GrantId& id, const GrantOptions
     const bool asked_agent = agent && agent::check_op(*agent, agent::RevocationsRequest::kOp);
     if (names_cluster_for_grant() || !is_inconclusive(revoked.error(), options, asked_agent))
       return revoked.error();
-    net::log_warn(absl::StrCat("renewing grant ", id.hex(), " offline: ", revoked.error().message,
-                               "; pass --tracker or --join to fail instead"));
+    net::log_warn("renewing grant ", id.hex(), " offline: ", revoked.error().message,
+                  "; pass --tracker or --join to fail instead");
   } else if (!*revoked) {
-    net::log_warn(absl::StrCat("cannot tell whether grant ", id.hex(),
-                               " was revoked on another host; pass --tracker or --join to check"));
+    net::log_warn("cannot tell whether grant ", id.hex(),
+                  " was revoked on another host; pass --tracker or --join to check");
   }
   return {};
 }
@@ -137,9 +136,8 @@ Result<Link> grant_of(const Link& link, const GrantOptions& options) {
     key_id = hint_text(keys.hint(0));
     if (origin_of("--cluster-key") != "--cluster-key" && agent_listens(options.agent))
       if (const auto agent = require_agent(options.agent); agent && !shares_key(*agent, keys))
-        net::log_warn(absl::StrCat("this grant is made with the key ", key_id, " from ",
-                                   origin_of("--cluster-key"),
-                                   ", which this host's agent does not have"));
+        net::log_warn("this grant is made with the key ", key_id, " from ",
+                      origin_of("--cluster-key"), ", which this host's agent does not have");
   } else {
     if (options.agent.socket.empty() && !agent_listens(options.agent))
       return usage_error(Cause::kNoAgent, "no agent runs on this host; pass --cluster-key FILE");

@@ -210,7 +210,7 @@ Result<int> pin_contents(const StoreFlags& options) {
       P2P_ASSIGN(changed, unpin_removed_releases(agent, changed));
     }
     if (!kPinned && !changed.owners.empty())
-      net::log_info(absl::StrCat(content, " is still kept: ", absl::StrJoin(changed.owners, "; ")));
+      net::log_info(content, " is still kept: ", absl::StrJoin(changed.owners, "; "));
     if (options.json) print_change(changed, "pinned", kPinned);
     return {};
   });

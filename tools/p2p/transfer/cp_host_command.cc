@@ -157,7 +157,7 @@ class CopyHost {
     const std::filesystem::path path = copy::expand_home(job.path);
     ScanOptions how{.name = job.name.empty() ? copy::typed_name(path) : job.name,
                     .tree = job.tree,
-                    .on_refused = net::log_warn};
+                    .on_refused = net::log_warn<std::string>};
     how.job.progress = [this](std::uint64_t done, std::uint64_t total) {
       bytes_ = done;
       total_ = total;
@@ -210,7 +210,7 @@ class CopyHost {
     engine::SeedRequest request{.paths = {path}, .name = manifest->name, .tree = job.tree};
     request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, secret_};
     request.scan = std::make_shared<Scan>(std::move(scan));
-    engine::SeedEvents events{.on_warning = net::log_warn};
+    engine::SeedEvents events{.on_warning = net::log_warn<std::string>};
     std::error_code ignored;
     const std::string real = std::filesystem::canonical(path, ignored);
     struct stat source {};

@@ -97,9 +97,9 @@ void warn_of_unrestored(const Manifest& manifest, Restore restore) {
   };
   if (std::ranges::any_of(manifest.archive->entries, loses) ||
       std::ranges::any_of(manifest.archive->folders, loses))
-    net::log_warn(absl::StrCat(manifest.name,
-                               " has owners, setuid bits, capabilities or ACLs that are not "
-                               "restored; pass --same-owner as root if you trust its publisher"));
+    net::log_warn(manifest.name,
+                  " has owners, setuid bits, capabilities or ACLs that are not "
+                  "restored; pass --same-owner as root if you trust its publisher");
 }
 
 // An update keeps its manifest, so that running it again needs no peer.

@@ -3,7 +3,6 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
-#include "absl/strings/str_cat.h"
 #include "agent/mount_cache.h"
 #include "agent/store_client.h"
 #include "engine/durable_handle.h"
@@ -102,8 +101,8 @@ class MountRun {
     mount_ = *std::move(mounted);
     was_mounted_ = true;
     line_.wipe();
-    net::log_info(absl::StrCat(handle_->manifest()->name, " is mounted at ", folder_.string(),
-                               "; unmount with Ctrl-C or `p2p umount`"));
+    net::log_info(handle_->manifest()->name, " is mounted at ", folder_.string(),
+                  "; unmount with Ctrl-C or `p2p umount`");
     if (options_.json)
       print_json_event({{"event", "mounted"},
                         {"id", handle_->content().hex()},

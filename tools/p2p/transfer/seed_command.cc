@@ -116,8 +116,8 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
   std::optional<SeedState> state;
   if (!request.link) {
     if (options.paths.size() > 1)
-      net::log_info(absl::StrCat("these ", options.paths.size(),
-                                 " paths are seeded as one folder, ", manifest.name));
+      net::log_info("these ", options.paths.size(), " paths are seeded as one folder, ",
+                    manifest.name);
     request.link.emplace().content = content_id_of(encode_manifest(manifest));
     P2P_ASSIGN(state, load_seed_state(request.link->content));
     if (network.cluster_keys.empty()) request.link->secret = state->secret;

@@ -128,8 +128,8 @@ void SeedProgress::log_complete() {
   const auto log = [&](std::vector<std::string>& whose, const char* what) {
     const std::vector<std::string> new_ones = std::exchange(whose, {});
     if (new_ones.empty()) return;
-    net::log_info(absl::StrCat(list_of(new_ones, kShown), new_ones.size() == 1 ? " has " : " have ",
-                               what, done_ > 1 ? absl::StrCat(" (", done_, " so far)") : ""));
+    net::log_info(list_of(new_ones, kShown), new_ones.size() == 1 ? " has " : " have ", what,
+                  done_ > 1 ? absl::StrCat(" (", done_, " so far)") : "");
     next_log_ = net::Loop::now() + kLogInterval;
   };
   log(to_log_, "the whole content");
@@ -145,10 +145,10 @@ void SeedProgress::on_signal(int number) {
       absl::StrCat(list_of(texts_of(fetchers), kShown),
                    fetchers.size() == 1 ? " is still downloading" : " are still downloading");
   if (number != SIGINT || !line_.enabled()) {
-    net::log_info(absl::StrCat("stopping, although ", who));
+    net::log_info("stopping, although ", who);
     return stop();
   }
-  net::log_info(absl::StrCat(who, "; seeding stops after that, or press Ctrl-C again to stop now"));
+  net::log_info(who, "; seeding stops after that, or press Ctrl-C again to stop now");
   seeder_.stop_announcing();
 }
 

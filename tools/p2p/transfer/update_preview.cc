@@ -97,8 +97,8 @@ void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifes
   const std::filesystem::path place = intended_place(target.output, manifest);
   if (manifest.root == Manifest::Root::kFolder && target.output && place != *target.output &&
       !Store::is_updated(place, target.placement))
-    net::log_warn(absl::StrCat("creating ", place.string(), "; to update ", target.output->string(),
-                               " itself, pass its name to -o without a trailing '/' or '.'"));
+    net::log_warn("creating ", place.string(), "; to update ", target.output->string(),
+                  " itself, pass its name to -o without a trailing '/' or '.'");
 }
 
 Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& options,
@@ -137,9 +137,9 @@ Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
   for (const UpdatePlan::Line& line : plan->lines()) print_change(line, as_json);
   const UpdateCounts counts = plan->counts();
   if (counts.unverified > 0)
-    net::log_warn(absl::StrCat(counted(counts.unverified, "file"), " in ", path.string(),
-                               " could not be compared without a download, and may differ; "
-                               "pass --rehash to download and compare"));
+    net::log_warn(counted(counts.unverified, "file"), " in ", path.string(),
+                  " could not be compared without a download, and may differ; "
+                  "pass --rehash to download and compare");
   if (as_json) {
     nlohmann::json updated = counts;
     updated["unverified"] = counts.unverified;

@@ -84,13 +84,13 @@ void RecordStore::write(const SwarmId& name, ByteView signed_record) {
   if (!commands_) return;
   const std::string life =
       absl::StrCat(std::chrono::ceil<std::chrono::milliseconds>(tracker::kNameLife).count());
-  commands_->call(
-      {"HSET", key_of(name), kField, text_of(signed_record)},
-      [this, name](const redisReply& reply) {
-        if (reply.type != REDIS_REPLY_ERROR || std::exchange(told_of_refusal_, true)) return;
-        net::log_warn(absl::StrCat("the store refuses to store a name's signed record (",
-                                   key_of(name), "): ", shown(reply)));
-      });
+  commands_->call({"HSET", key_of(name), kField, text_of(signed_record)},
+                  [this, name](const redisReply& reply) {
+                    if (reply.type != REDIS_REPLY_ERROR || std::exchange(told_of_refusal_, true))
+                      return;
+                    net::log_warn("the store refuses to store a name's signed record (",
+                                  key_of(name), "): ", shown(reply));
+                  });
   commands_->call({"PEXPIRE", key_of(name), life}, [](const redisReply&) {});
   commands_->call({"PUBLISH", channel_, text_of(signed_record)}, [](const redisReply&) {});
   commands_->flush();
