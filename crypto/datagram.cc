@@ -38,9 +38,7 @@ Secret datagram_key(const Secret& root, const PeerId& sender, std::uint64_t epoc
   std::array<std::uint8_t, PeerId::kSize + 8> session;
   std::copy(sender.bytes.begin(), sender.bytes.end(), session.begin());
   put_u64(session.data() + PeerId::kSize, epoch);
-  Hasher hasher = Hasher::keyed(root);
-  hasher.update(session);
-  return key_of(hasher);
+  return key_of(Hasher::keyed(root).update(session));
 }
 
 }  // namespace
@@ -48,10 +46,8 @@ Secret datagram_key(const Secret& root, const PeerId& sender, std::uint64_t epoc
 SessionTag session_tag_of(const PeerId& id, std::uint64_t epoch) {
   std::array<std::uint8_t, 8> number;
   put_u64(number.data(), epoch);
-  Hasher hasher = Hasher::derive("p2p 1 session tag");
-  hasher.update(id.view());
-  hasher.update(number);
-  const Digest digest = hasher.finish();
+  const Digest digest =
+      Hasher::derive("p2p 1 session tag").update(id.view()).update(number).finish();
   SessionTag tag;
   std::copy_n(digest.bytes.begin(), tag.size(), tag.begin());
   return tag;

@@ -43,8 +43,9 @@ Hasher Hasher::keyed(const Secret& key) {
 // no secret of p2p is that long.
 Hasher::~Hasher() { sodium_memzero(state_, offsetof(blake3_hasher, cv_stack_len)); }
 
-void Hasher::update(ByteView bytes) {
+Hasher& Hasher::update(ByteView bytes) {
   blake3_hasher_update(hasher_in(state_), bytes.data(), bytes.size());
+  return *this;
 }
 
 Digest Hasher::finish() const {
@@ -54,11 +55,7 @@ Digest Hasher::finish() const {
   return digest;
 }
 
-Digest chunk_digest(ByteView bytes) {
-  Hasher hasher;
-  hasher.update(bytes);
-  return hasher.finish();
-}
+Digest chunk_digest(ByteView bytes) { return Hasher().update(bytes).finish(); }
 
 // Segments are short: the state is not copied from another, and only what is used of it is written.
 std::uint64_t segment_hash(ByteView bytes) {
@@ -72,16 +69,12 @@ std::uint64_t segment_hash(ByteView bytes) {
 }
 
 ContentId content_id_of(ByteView encoded_manifest) {
-  Hasher hasher = Hasher::derive("p2p 1 content id");
-  hasher.update(encoded_manifest);
-  return ContentId{hasher.finish().bytes};
+  return ContentId{Hasher::derive("p2p 1 content id").update(encoded_manifest).finish().bytes};
 }
 
 SwarmId swarm_id_of(const ContentId& content, const Secret& psk) {
-  Hasher hasher = Hasher::derive("p2p 1 swarm id");
-  hasher.update(content.view());
-  hasher.update(psk.view());
-  return SwarmId{hasher.finish().bytes};
+  return SwarmId{
+      Hasher::derive("p2p 1 swarm id").update(content.view()).update(psk.view()).finish().bytes};
 }
 
 }  // namespace p2p

@@ -21,7 +21,7 @@ class Hasher {
   Hasher& operator=(const Hasher&) = default;
   ~Hasher();  // wipes the key, and what was hashed under it
 
-  void update(ByteView bytes);
+  Hasher& update(ByteView bytes);
   Digest finish() const;
 
  private:

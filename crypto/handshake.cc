@@ -69,9 +69,8 @@ std::optional<Cipher> choose_cipher(const std::vector<Cipher>& ours, ByteView th
 }
 
 Secret stream_key(Cipher cipher, const Secret& split_key) {
-  Hasher hasher = Hasher::derive("p2p 1 stream " + std::string(cipher_name(cipher)));
-  hasher.update(split_key.view());
-  return key_of(hasher);
+  return key_of(
+      Hasher::derive("p2p 1 stream " + std::string(cipher_name(cipher))).update(split_key.view()));
 }
 
 }  // namespace

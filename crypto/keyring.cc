@@ -18,17 +18,13 @@ namespace {
 constexpr std::string_view kBlanks = " \t\r\n\"'";
 
 Secret datagram_root_of(const Secret& cluster_key) {
-  Hasher hasher = Hasher::derive("p2p 1 datagram");
-  hasher.update(cluster_key.view());
-  return key_of(hasher);
+  return derive_key("p2p 1 datagram", {cluster_key.view()});
 }
 
 }  // namespace
 
 KeyHint key_hint_of(const Secret& cluster_key) {
-  Hasher hasher = Hasher::derive("p2p 1 key hint");
-  hasher.update(cluster_key.view());
-  const Digest digest = hasher.finish();
+  const Digest digest = Hasher::derive("p2p 1 key hint").update(cluster_key.view()).finish();
   KeyHint hint;
   std::copy_n(digest.bytes.begin(), hint.size(), hint.begin());
   return hint;

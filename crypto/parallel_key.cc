@@ -38,15 +38,11 @@ ParallelHello ParallelHello::parse(ByteView bytes) {
 
 ParallelKey::ParallelKey(const Secret& secret) : secret_(secret) {
   static constexpr std::uint8_t kName[] = {'n', 'a', 'm', 'e'};
-  Hasher hasher = Hasher::keyed(secret_);
-  hasher.update(kName);
-  name_ = first_half(hasher.finish());
+  name_ = first_half(Hasher::keyed(secret_).update(kName).finish());
 }
 
 std::array<std::uint8_t, 16> ParallelKey::proof_of(std::uint8_t number) const {
-  Hasher hasher = Hasher::keyed(secret_);
-  hasher.update(ByteView(&number, 1));
-  return first_half(hasher.finish());
+  return first_half(Hasher::keyed(secret_).update(ByteView(&number, 1)).finish());
 }
 
 Bytes ParallelKey::hello(std::uint8_t number) const {

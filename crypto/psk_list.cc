@@ -20,9 +20,7 @@ Secret hint_key_of(const Secret& psk) {
 }
 
 PskHint make_hint(const Secret& hint_key, const PeerId& ephemeral) {
-  Hasher hasher = Hasher::keyed(hint_key);
-  hasher.update(ephemeral.view());
-  const Digest digest = hasher.finish();
+  const Digest digest = Hasher::keyed(hint_key).update(ephemeral.view()).finish();
   PskHint hint;
   std::copy_n(digest.bytes.begin(), hint.size(), hint.begin());
   return hint;

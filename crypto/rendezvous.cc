@@ -9,9 +9,7 @@ namespace p2p {
 namespace {
 
 Secret key_of(const SwarmId& swarm) {
-  Hasher hasher = Hasher::derive("p2p 1 owner");
-  hasher.update(swarm.view());
-  return *Secret::from_bytes(hasher.finish().view());
+  return *Secret::from_bytes(Hasher::derive("p2p 1 owner").update(swarm.view()).finish().view());
 }
 
 struct Candidate {
@@ -24,9 +22,7 @@ struct Candidate {
 Rendezvous::Rendezvous(const SwarmId& swarm) : key_(key_of(swarm)) {}
 
 std::uint64_t Rendezvous::score(ByteView name) const {
-  Hasher hasher = Hasher::keyed(key_);
-  hasher.update(name);
-  return get_u64(hasher.finish().bytes.data());
+  return get_u64(Hasher::keyed(key_).update(name).finish().bytes.data());
 }
 
 std::vector<std::size_t> best_owners(const SwarmId& swarm, std::span<const ByteView> names,

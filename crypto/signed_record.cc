@@ -8,11 +8,7 @@
 namespace p2p {
 namespace {
 
-Secret seal_key_of(const Secret& secret) {
-  Hasher hasher = Hasher::derive("p2p 1 name seal");
-  hasher.update(secret.view());
-  return key_of(hasher);
-}
+Secret seal_key_of(const Secret& secret) { return derive_key("p2p 1 name seal", {secret.view()}); }
 
 void add_number(Hasher& hasher, std::uint64_t number) {
   std::uint8_t bytes[8];
@@ -62,24 +58,17 @@ bool Appointment::is_genuine() const {
 }
 
 NameKey NameKey::of(const SignerId& root, std::string_view name, const Secret& secret) {
-  Hasher hasher = Hasher::derive("p2p 1 name label");
-  hasher.update(secret.view());
-  hasher.update(bytes_of(name));
-  return {root, hasher.finish()};
+  return {root,
+          Hasher::derive("p2p 1 name label").update(secret.view()).update(bytes_of(name)).finish()};
 }
 
 SwarmId NameKey::swarm() const {
-  Hasher hasher = Hasher::derive("p2p 1 name");
-  hasher.update(root.view());
-  hasher.update(label.view());
-  return *SwarmId::from_bytes(hasher.finish().view());
+  return *SwarmId::from_bytes(
+      Hasher::derive("p2p 1 name").update(root.view()).update(label.view()).finish().view());
 }
 
 Secret name_secret(const Secret& of_publisher, std::string_view name) {
-  Hasher hasher = Hasher::derive("p2p 1 name secret");
-  hasher.update(of_publisher.view());
-  hasher.update(bytes_of(name));
-  return key_of(hasher);
+  return derive_key("p2p 1 name secret", {of_publisher.view(), bytes_of(name)});
 }
 
 SignedRecord SignedRecord::sign(const Appointment& appointment, const Signer& signer,

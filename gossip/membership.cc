@@ -455,9 +455,7 @@ void Membership::send(const Endpoint& where, const MemberKey& to, Packet packet)
 std::uint32_t Membership::fresh_number() {
   std::uint8_t count[8];
   put_u64(count, ++numbers_);
-  Hasher hasher = Hasher::keyed(secret_);
-  hasher.update(count);
-  return number_of_skipper(get_u32(hasher.finish().bytes.data()));
+  return number_of_skipper(get_u32(Hasher::keyed(secret_).update(count).finish().bytes.data()));
 }
 
 const Membership::Member* Membership::random_other() {

@@ -14,12 +14,6 @@ constexpr std::size_t kGrantIdBytes = sizeof(GrantId::bytes);
 // An id outlasts its grant by this much, for hosts whose clocks are behind.
 constexpr std::int64_t kRevocationMarginSeconds = std::int64_t{24} * 3600;
 
-Secret revocation_key(const char* context, const Secret& cluster_key) {
-  Hasher hasher = Hasher::derive(context);
-  hasher.update(cluster_key.view());
-  return key_of(hasher);
-}
-
 bool is_obsolete(const GrantId& id, std::int64_t now) {
   return id.has_expired(now - kRevocationMarginSeconds);
 }
@@ -61,8 +55,8 @@ Status decode_revoked(std::string_view text, RevokedIds& lists) {
 }
 
 RevocationList::RevocationList(const Secret& cluster_key, unsigned number)
-    : secret_(revocation_key("p2p 1 revocation secret", cluster_key)),
-      signer_(Signer::from_seed(revocation_key("p2p 1 revocation signer", cluster_key))),
+    : secret_(derive_key("p2p 1 revocation secret", {cluster_key.view()})),
+      signer_(Signer::from_seed(derive_key("p2p 1 revocation signer", {cluster_key.view()}))),
       name_(NameKey::of(signer_.id(), std::to_string(number), secret_)) {}
 
 bool RevocationList::has_space_for(const GrantId& id, std::int64_t now) const {

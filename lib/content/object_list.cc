@@ -9,9 +9,7 @@ namespace p2p {
 namespace {
 
 Digest file_key(std::uint8_t kind, std::string_view text) {
-  Hasher hasher = Hasher::derive("p2p 1 file key");
-  hasher.update(bytes_of(text));
-  Digest key = hasher.finish();
+  Digest key = Hasher::derive("p2p 1 file key").update(bytes_of(text)).finish();
   key.bytes[0] = kind;
   return key;
 }

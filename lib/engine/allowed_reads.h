@@ -71,9 +71,7 @@ class AllowedReads {
 
   // Callers cannot predict it, so they cannot make two objects collide.
   std::uint64_t tag(const Digest& file_key) const {
-    Hasher hasher;
-    for (const ByteView part : {secret_.view(), file_key.view()}) hasher.update(part);
-    return get_u64(hasher.finish().bytes.data());
+    return get_u64(Hasher().update(secret_.view()).update(file_key.view()).finish().bytes.data());
   }
 
   const Secret secret_ = Secret::random();

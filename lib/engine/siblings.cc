@@ -16,9 +16,7 @@ namespace p2p::engine {
 namespace {
 
 ContentId note_id_of(const std::string& topic) {
-  Hasher hasher = Hasher::derive("p2p 1 objects");
-  hasher.update(bytes_of(topic));
-  return ContentId{hasher.finish().bytes};
+  return ContentId{Hasher::derive("p2p 1 objects").update(bytes_of(topic)).finish().bytes};
 }
 
 bool is_offered_folder(const Transfer& transfer, const Network& network) {

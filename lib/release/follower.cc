@@ -36,9 +36,10 @@ std::uint32_t machine_of(const ReleasesFolder& folder) {
     std::getline(std::ifstream(file), line);
     absl::StrAppend(&facts, "\n", line);
   }
-  Hasher hasher = Hasher::derive("p2p 1 machine");
-  hasher.update(bytes_of(facts));
-  return std::max(static_cast<std::uint32_t>(get_u64(hasher.finish().bytes.data())), 1u);
+  return std::max(
+      static_cast<std::uint32_t>(
+          get_u64(Hasher::derive("p2p 1 machine").update(bytes_of(facts)).finish().bytes.data())),
+      1u);
 }
 
 // Only version 0.1 leaves a record with neither a memory nor the records of its releases.

@@ -9,10 +9,10 @@ namespace {
 Digest signed_digest(Request request, const RequestId& base) {
   request.owner.clear();
   request.seal.reset();
-  Hasher hasher = Hasher::derive("p2p 1 replica signature");
-  hasher.update(base.view());
-  hasher.update(request.encode());
-  return hasher.finish();
+  return Hasher::derive("p2p 1 replica signature")
+      .update(base.view())
+      .update(request.encode())
+      .finish();
 }
 
 Digest signed_digest(const Query& query, std::int64_t unix_time) {
@@ -28,10 +28,11 @@ Digest signed_digest(const Query& query, std::int64_t unix_time) {
 }  // namespace
 
 RequestId request_id(const RequestId& base, const SignerId& maker) {
-  Hasher hasher = Hasher::derive("p2p 1 replica maker");
-  hasher.update(base.view());
-  hasher.update(maker.view());
-  return {hasher.finish().bytes};
+  return {Hasher::derive("p2p 1 replica maker")
+              .update(base.view())
+              .update(maker.view())
+              .finish()
+              .bytes};
 }
 
 Request sign_request(Request request, const RequestId& base, const Signer& signer) {

@@ -153,16 +153,15 @@ void request_field(FieldReader& fields, RequestPtr& request) {
 RequestId request_id(const ContentId& content) { return {content.bytes}; }
 
 RequestId request_id(const ContentId& content, std::string_view owner_key) {
-  Hasher hasher = Hasher::derive("p2p 1 replica reference");
-  hasher.update(content.view());
-  hasher.update(bytes_of(owner_key));
-  return {hasher.finish().bytes};
+  return {Hasher::derive("p2p 1 replica reference")
+              .update(content.view())
+              .update(bytes_of(owner_key))
+              .finish()
+              .bytes};
 }
 
 RequestId request_id(std::string_view name) {
-  Hasher hasher = Hasher::derive("p2p 1 replica request");
-  hasher.update(bytes_of(name));
-  return {hasher.finish().bytes};
+  return {Hasher::derive("p2p 1 replica request").update(bytes_of(name)).finish().bytes};
 }
 
 }  // namespace p2p::replica
