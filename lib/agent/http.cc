@@ -199,58 +199,46 @@ std::string metrics_text(engine::LocalEngine& agent,
   http::MetricsText metrics;
   metrics.gauge("p2p_agent_contents", "Contents in the store, by state.");
   for (const engine::Activity activity : engine::kActivities)
-    metrics.sample(static_cast<double>(activities[activity]),
-                   {{"activity", activity_name(activity)}});
-  metrics.gauge("p2p_agent_contents_pinned", "Pinned contents.")
-      .sample(static_cast<double>(pinned));
-  metrics
-      .gauge("p2p_agent_contents_with_problems",
-             "Contents that failed a check, or that are pinned and failed to download.")
-      .sample(static_cast<double>(problems));
-  metrics.gauge("p2p_agent_store_bytes", "Size of all contents in the store.")
-      .sample(static_cast<double>(agent.stored_bytes()));
-  metrics.gauge("p2p_agent_store_limit_bytes", "Maximum size of the store; 0 means no limit.")
-      .sample(static_cast<double>(agent.limits().max_bytes));
+    metrics.sample(activities[activity], {{"activity", activity_name(activity)}});
+  metrics.gauge("p2p_agent_contents_pinned", "Pinned contents.", pinned);
+  metrics.gauge("p2p_agent_contents_with_problems",
+                "Contents that failed a check, or that are pinned and failed to download.",
+                problems);
+  metrics.gauge("p2p_agent_store_bytes", "Size of all contents in the store.",
+                agent.stored_bytes());
+  metrics.gauge("p2p_agent_store_limit_bytes", "Maximum size of the store; 0 means no limit.",
+                agent.limits().max_bytes);
   if (const engine::StoreSpace space = agent.space(); space.free_bytes != UINT64_MAX) {
-    metrics.gauge("p2p_agent_disk_free_bytes", "Free space on the store's disk.")
-        .sample(static_cast<double>(space.free_bytes));
-    metrics.gauge("p2p_agent_disk_reserve_bytes", "Space that --min-free tries to keep free.")
-        .sample(static_cast<double>(space.reserve_bytes));
+    metrics.gauge("p2p_agent_disk_free_bytes", "Free space on the store's disk.", space.free_bytes);
+    metrics.gauge("p2p_agent_disk_reserve_bytes", "Space that --min-free tries to keep free.",
+                  space.reserve_bytes);
   }
   if (!agent.network().config().cluster_keys.empty())
     http::add_key_file_metric(metrics, agent.network().key_file_problem());
   if (const node::OwnerService* owner = agent.network().node().owner_service())
     owner->add_metrics(metrics);
-  metrics.gauge("p2p_agent_peers", "Connected peers, summed over all swarms.")
-      .sample(static_cast<double>(peers));
-  metrics
-      .gauge("p2p_agent_receive_bytes_per_second",
-             "Current download rate, summed over all fetches.")
-      .sample(rate);
+  metrics.gauge("p2p_agent_peers", "Connected peers, summed over all swarms.", peers);
+  metrics.gauge("p2p_agent_receive_bytes_per_second",
+                "Current download rate, summed over all fetches.", rate);
   const engine::Counters& counts = agent.counters();
   metrics.counter("p2p_agent_fetches_total", "Finished fetches, by result.");
-  metrics.sample(static_cast<double>(counts.fetched), {{"outcome", "complete"}});
-  metrics.sample(static_cast<double>(counts.failed), {{"outcome", "failed"}});
+  metrics.sample(counts.fetched, {{"outcome", "complete"}});
+  metrics.sample(counts.failed, {{"outcome", "failed"}});
   const node::PayloadBytes payload = agent.network().node().payload();
-  metrics
-      .counter("p2p_agent_received_bytes_total",
-               "Payload bytes received, including discarded ones.")
-      .sample(static_cast<double>(payload.received));
-  metrics
-      .counter("p2p_agent_sent_bytes_total", "Payload bytes sent, counting complete chunks only.")
-      .sample(static_cast<double>(payload.sent));
-  metrics
-      .counter("p2p_agent_older_bytes_total",
-               "Bytes that finished fetches reused from older contents instead of downloading.")
-      .sample(static_cast<double>(counts.older_bytes));
-  metrics.counter("p2p_agent_damaged_copies_total", "Stored copies that failed verification.")
-      .sample(static_cast<double>(counts.damaged_copies));
-  metrics.counter("p2p_agent_contents_removed_total", "Contents removed from the store.")
-      .sample(static_cast<double>(counts.removed));
-  metrics
-      .counter("p2p_agent_origin_bytes_total",
-               "Bytes read from origins such as registries and web servers.")
-      .sample(static_cast<double>(counts.origin_bytes));
+  metrics.counter("p2p_agent_received_bytes_total",
+                  "Payload bytes received, including discarded ones.", payload.received);
+  metrics.counter("p2p_agent_sent_bytes_total",
+                  "Payload bytes sent, counting complete chunks only.", payload.sent);
+  metrics.counter("p2p_agent_older_bytes_total",
+                  "Bytes that finished fetches reused from older contents instead of downloading.",
+                  counts.older_bytes);
+  metrics.counter("p2p_agent_damaged_copies_total", "Stored copies that failed verification.",
+                  counts.damaged_copies);
+  metrics.counter("p2p_agent_contents_removed_total", "Contents removed from the store.",
+                  counts.removed);
+  metrics.counter("p2p_agent_origin_bytes_total",
+                  "Bytes read from origins such as registries and web servers.",
+                  counts.origin_bytes);
   add_service_metrics(metrics, agent.network().node());
   if (more) more(metrics);
   http::add_process_metrics(metrics);

@@ -101,35 +101,31 @@ MetricsText& MetricsText::sample(double value, Labels labels) {
 }
 
 void add_key_file_metric(MetricsText& metrics, const std::string& problem) {
-  metrics
-      .gauge("p2p_key_file_invalid",
-             "1 while the key file is unusable and the previous keys stay in force.")
-      .sample(problem.empty() ? 0 : 1);
+  metrics.gauge("p2p_key_file_invalid",
+                "1 while the key file is unusable and the previous keys stay in force.",
+                problem.empty() ? 0 : 1);
 }
 
 void add_process_metrics(MetricsText& metrics) {
   metrics.gauge("p2p_build_info", "Version of the running binary, as a label.")
       .sample(1, {{"version", kProgramVersion}});
-  metrics.counter("process_cpu_seconds_total", "User and system CPU time, in seconds.")
-      .sample(cpu_seconds());
+  metrics.counter("process_cpu_seconds_total", "User and system CPU time, in seconds.",
+                  cpu_seconds());
   std::ifstream memory("/proc/self/statm");
   double size_pages = 0, resident_pages = 0;
   memory >> size_pages >> resident_pages;
   const auto page = static_cast<double>(sysconf(_SC_PAGESIZE));
-  metrics.gauge("process_virtual_memory_bytes", "Virtual memory size, in bytes.")
-      .sample(size_pages * page);
-  metrics.gauge("process_resident_memory_bytes", "Resident memory size, in bytes.")
-      .sample(resident_pages * page);
-  metrics.gauge("process_open_fds", "Open file descriptors.")
-      .sample(static_cast<double>(open_descriptors()));
+  metrics.gauge("process_virtual_memory_bytes", "Virtual memory size, in bytes.",
+                size_pages * page);
+  metrics.gauge("process_resident_memory_bytes", "Resident memory size, in bytes.",
+                resident_pages * page);
+  metrics.gauge("process_open_fds", "Open file descriptors.", open_descriptors());
   rlimit limit{};
   getrlimit(RLIMIT_NOFILE, &limit);
-  metrics.gauge("process_max_fds", "Limit on open file descriptors.")
-      .sample(static_cast<double>(limit.rlim_cur));
+  metrics.gauge("process_max_fds", "Limit on open file descriptors.", limit.rlim_cur);
   static const double started = start_seconds();
-  metrics
-      .gauge("process_start_time_seconds", "Process start time, in seconds since the Unix epoch.")
-      .sample(started);
+  metrics.gauge("process_start_time_seconds",
+                "Process start time, in seconds since the Unix epoch.", started);
 }
 
 }  // namespace p2p::http

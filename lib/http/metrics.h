@@ -3,6 +3,7 @@
 // nothing to say of it.
 #pragma once
 
+#include <concepts>
 #include <initializer_list>
 #include <string>
 #include <string_view>
@@ -19,8 +20,18 @@ class MetricsText {
   // Begins a family of samples, of which each name is begun once.
   MetricsText& gauge(std::string_view name, std::string_view help);
   MetricsText& counter(std::string_view name, std::string_view help);
+  // The same for a family with a single sample.
+  void gauge(std::string_view name, std::string_view help, auto value) {
+    gauge(name, help).sample(value);
+  }
+  void counter(std::string_view name, std::string_view help, auto value) {
+    counter(name, help).sample(value);
+  }
   // Of the family that was begun last. Label values may hold any bytes.
   MetricsText& sample(double value, Labels labels = {});
+  MetricsText& sample(std::integral auto value, Labels labels = {}) {
+    return sample(static_cast<double>(value), labels);
+  }
 
   std::string take() { return std::move(text_); }
 

@@ -324,32 +324,27 @@ nlohmann::json MirrorService::status() const {
 
 void MirrorService::add_metrics(http::MetricsText& metrics) const {
   const MirrorCounts counts = mirror_->counts();
-  metrics
-      .counter("p2p_images_requests_total",
-               "Requests for manifests and blobs of images and models.")
-      .sample(static_cast<double>(counts.requests));
-  metrics
-      .counter("p2p_images_hits_total",
-               "Requests for data that the store or a peer had or was downloading, even from the "
-               "upstream for this very request.")
-      .sample(static_cast<double>(counts.hits));
-  metrics.counter("p2p_images_sent_bytes_total", "Bytes sent to clients of this host.")
-      .sample(static_cast<double>(counts.bytes));
-  metrics
-      .counter("p2p_images_forwarded_total",
-               "Responses forwarded from a registry or hub, bypassing the store.")
-      .sample(static_cast<double>(counts.forwarded));
-  metrics
-      .counter(
-          "p2p_images_remembered_total",
-          "Tags and revisions that were resolved from the cache while their upstream was down.")
-      .sample(static_cast<double>(counts.remembered));
+  metrics.counter("p2p_images_requests_total",
+                  "Requests for manifests and blobs of images and models.", counts.requests);
+  metrics.counter(
+      "p2p_images_hits_total",
+      "Requests for data that the store or a peer had or was downloading, even from the "
+      "upstream for this very request.",
+      counts.hits);
+  metrics.counter("p2p_images_sent_bytes_total", "Bytes sent to clients of this host.",
+                  counts.bytes);
+  metrics.counter("p2p_images_forwarded_total",
+                  "Responses forwarded from a registry or hub, bypassing the store.",
+                  counts.forwarded);
+  metrics.counter(
+      "p2p_images_remembered_total",
+      "Tags and revisions that were resolved from the cache while their upstream was down.",
+      counts.remembered);
   metrics.counter("p2p_images_refusals_total",
                   "Requests that the mirror did not serve, by reason. Each private pull has a "
                   "login challenge.");
   for (std::size_t i = 0; i < std::size(kRefusals); ++i)
-    metrics.sample(static_cast<double>(counts.refusals[i]),
-                   {{"reason", refusal_name(kRefusals[i])}});
+    metrics.sample(counts.refusals[i], {{"reason", refusal_name(kRefusals[i])}});
   metrics.gauge(
       "p2p_images_upstream_up",
       "0 from a failed request to a registry or hub until a request or probe succeeds. Absent "

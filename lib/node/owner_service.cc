@@ -110,16 +110,16 @@ std::string OwnerService::state_problem() const {
 }
 
 void OwnerService::add_metrics(http::MetricsText& metrics) const {
-  metrics
-      .gauge("p2p_state_failing",
-             "1 if the control state cannot be saved, and for an hour after a start with a corrupt "
-             "one.")
-      .sample(state_problem().empty() ? 0 : 1);
+  metrics.gauge(
+      "p2p_state_failing",
+      "1 if the control state cannot be saved, and for an hour after a start with a corrupt "
+      "one.",
+      state_problem().empty() ? 0 : 1);
   const auto views = owner_.names().views(kMaxNamesWithMetrics, net::Loop::now());
   const auto add = [&](const char* name, const char* help, const auto& value) {
     metrics.gauge(name, help);
     for (const tracker::NameView& view : views)
-      metrics.sample(static_cast<double>(std::invoke(value, view)),
+      metrics.sample(std::invoke(value, view),
                      {{"name", view.shown_name}, {"id", view.name.short_hex()}});
   };
   using View = tracker::NameView;

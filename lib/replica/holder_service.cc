@@ -356,17 +356,17 @@ agent::HolderStatus HolderService::status() const {
 void HolderService::add_metrics(http::MetricsText& metrics) const {
   const agent::HolderStatus now = status();
   metrics.gauge("p2p_agent_replicas", "Replicas assigned to this agent, by state.");
-  metrics.sample(static_cast<double>(now.complete), {{"state", "complete"}});
-  metrics.sample(static_cast<double>(now.fetching), {{"state", "fetching"}});
-  metrics.sample(static_cast<double>(now.failed), {{"state", "failed"}});
-  metrics.gauge("p2p_agent_replica_bytes", "Size of the replicas assigned to this agent.")
-      .sample(static_cast<double>(now.used_bytes));
-  metrics.gauge("p2p_agent_replica_space_bytes", "Replica space that this agent offers.")
-      .sample(static_cast<double>(now.space_bytes));
-  metrics.gauge("p2p_agent_replica_planners", "Trackers and members that this agent reports to.")
-      .sample(static_cast<double>(now.planners));
-  metrics.gauge("p2p_agent_draining", "1 from `p2p drain` until `p2p drain --undo`.")
-      .sample(holder_.is_draining() ? 1 : 0);
+  metrics.sample(now.complete, {{"state", "complete"}});
+  metrics.sample(now.fetching, {{"state", "fetching"}});
+  metrics.sample(now.failed, {{"state", "failed"}});
+  metrics.gauge("p2p_agent_replica_bytes", "Size of the replicas assigned to this agent.",
+                now.used_bytes);
+  metrics.gauge("p2p_agent_replica_space_bytes", "Replica space that this agent offers.",
+                now.space_bytes);
+  metrics.gauge("p2p_agent_replica_planners", "Trackers and members that this agent reports to.",
+                now.planners);
+  metrics.gauge("p2p_agent_draining", "1 from `p2p drain` until `p2p drain --undo`.",
+                holder_.is_draining() ? 1 : 0);
 }
 
 AgentReplicas::AgentReplicas(engine::LocalEngine& agent, agent::Control& control,

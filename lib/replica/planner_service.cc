@@ -208,14 +208,12 @@ void PlannerService::add_metrics(http::MetricsText& metrics) const {
   const auto unavailable = std::ranges::count_if(short_ids, [&](const RequestId& id) {
     return planner_->ledger().entries.at(id).complete == 0;
   });
-  metrics.gauge("p2p_replica_requests", "Contents that the cluster is asked to replicate.")
-      .sample(static_cast<double>(planner_->request_count()));
-  metrics.gauge("p2p_replica_requests_short", "Requests with fewer complete copies than wanted.")
-      .sample(static_cast<double>(short_ids.size()));
-  metrics
-      .gauge("p2p_replica_requests_unavailable",
-             "Requests without any complete copy on a host that is up.")
-      .sample(static_cast<double>(unavailable));
+  metrics.gauge("p2p_replica_requests", "Contents that the cluster is asked to replicate.",
+                planner_->request_count());
+  metrics.gauge("p2p_replica_requests_short", "Requests with fewer complete copies than wanted.",
+                short_ids.size());
+  metrics.gauge("p2p_replica_requests_unavailable",
+                "Requests without any complete copy on a host that is up.", unavailable);
   metrics.gauge("p2p_replica_missing_copies",
                 "Missing copies per request, for the requests with the fewest copies.");
   for (const Entry* entry : shortest()) {
@@ -224,12 +222,10 @@ void PlannerService::add_metrics(http::MetricsText& metrics) const {
                    {{"id", entry->request->id.hex().substr(0, kLabelIdDigits)},
                     {"name", entry->request->name}});
   }
-  metrics.gauge("p2p_replica_hosts", "Agents that are up and keep replicas.")
-      .sample(overview.hosts);
-  metrics.gauge("p2p_replica_space_bytes", "Replica space offered by the agents that are up.")
-      .sample(static_cast<double>(overview.space));
-  metrics.gauge("p2p_replica_used_bytes", "Replica space that is in use.")
-      .sample(static_cast<double>(overview.used));
+  metrics.gauge("p2p_replica_hosts", "Agents that are up and keep replicas.", overview.hosts);
+  metrics.gauge("p2p_replica_space_bytes", "Replica space offered by the agents that are up.",
+                overview.space);
+  metrics.gauge("p2p_replica_used_bytes", "Replica space that is in use.", overview.used);
 }
 
 }  // namespace p2p::replica

@@ -129,52 +129,43 @@ std::string TrackerHttp::metrics() const {
   const tracker::PeerTable& table = service.owner().table();
   const tracker::OwnerStats& done = service.owner().stats();
   const net::TurnedAway& away = node_.transport().turned_away();
-  const auto number = [](auto count) { return static_cast<double>(count); };
   const auto announces = [&](tracker::Event event) {
-    return number(done.announces[static_cast<std::size_t>(event)]);
+    return done.announces[static_cast<std::size_t>(event)];
   };
   http::MetricsText text;
-  text.gauge("p2p_tracker_swarms", "Swarms with at least one peer.")
-      .sample(number(table.swarm_count()));
+  text.gauge("p2p_tracker_swarms", "Swarms with at least one peer.", table.swarm_count());
   text.gauge("p2p_tracker_peers", "Peers, counted once per swarm.")
-      .sample(number(table.entry_count() - table.complete_count()), {{"complete", "false"}})
-      .sample(number(table.complete_count()), {{"complete", "true"}});
+      .sample(table.entry_count() - table.complete_count(), {{"complete", "false"}})
+      .sample(table.complete_count(), {{"complete", "true"}});
   const tracker::NameTable& names = service.owner().names();
-  text.gauge("p2p_tracker_names", "Names that this tracker has a signed record for.")
-      .sample(number(names.size()));
-  text.gauge("p2p_tracker_followers", "Followers, counted once per name.")
-      .sample(number(names.follower_count()));
+  text.gauge("p2p_tracker_names", "Names that this tracker has a signed record for.", names.size());
+  text.gauge("p2p_tracker_followers", "Followers, counted once per name.", names.follower_count());
   text.counter("p2p_tracker_announces_total", "Announces received, including rejected ones.")
       .sample(announces(tracker::Event::kNone), {{"event", "none"}})
       .sample(announces(tracker::Event::kStarted), {{"event", "started"}})
       .sample(announces(tracker::Event::kCompleted), {{"event", "completed"}})
       .sample(announces(tracker::Event::kStopped), {{"event", "stopped"}});
-  text.counter("p2p_tracker_lookups_total", "Lookups received, including rejected ones.")
-      .sample(number(done.lookups));
-  text.counter("p2p_tracker_handouts_total", "Responses to announces and lookups.")
-      .sample(number(done.handouts));
-  text.counter("p2p_tracker_news_total", "Peer lists pushed to peers without a request.")
-      .sample(number(done.news));
-  text.counter("p2p_tracker_refusals_total", "Rejected announces and lookups.")
-      .sample(number(done.refusals));
-  text.gauge("p2p_connections_open", "Open connections that have completed the handshake.")
-      .sample(number(node_.transport().open_connections()));
+  text.counter("p2p_tracker_lookups_total", "Lookups received, including rejected ones.",
+               done.lookups);
+  text.counter("p2p_tracker_handouts_total", "Responses to announces and lookups.", done.handouts);
+  text.counter("p2p_tracker_news_total", "Peer lists pushed to peers without a request.",
+               done.news);
+  text.counter("p2p_tracker_refusals_total", "Rejected announces and lookups.", done.refusals);
+  text.gauge("p2p_connections_open", "Open connections that have completed the handshake.",
+             node_.transport().open_connections());
   text.counter("p2p_connections_turned_away_total", "Connections rejected by a limit, by reason.")
-      .sample(number(away.by_rate), {{"reason", "address_rate"}})
-      .sample(number(away.by_number), {{"reason", "address_number"}})
-      .sample(number(away.full), {{"reason", "full"}});
+      .sample(away.by_rate, {{"reason", "address_rate"}})
+      .sample(away.by_number, {{"reason", "address_number"}})
+      .sample(away.full, {{"reason", "full"}});
   text.counter("p2p_connections_refused_by_key_total",
-               "Connections rejected for a wrong or missing cluster key.")
-      .sample(number(away.by_key));
+               "Connections rejected for a wrong or missing cluster key.", away.by_key);
   if (const redis::RedisStore* store = service.store()) {
-    text.gauge("p2p_store_up", "1 while the shared Redis store is reachable.")
-        .sample(store->up() ? 1 : 0);
-    text.gauge("p2p_store_waiting_changes", "Peers with changes not yet written to the store.")
-        .sample(number(store->waiting_changes()));
+    text.gauge("p2p_store_up", "1 while the shared Redis store is reachable.", store->up() ? 1 : 0);
+    text.gauge("p2p_store_waiting_changes", "Peers with changes not yet written to the store.",
+               store->waiting_changes());
   }
   if (const ReplicaOwner* replicas = service.replica_owner()) replicas->add_metrics(text);
-  text.gauge("p2p_tracker_time_seconds", "The tracker's Unix time.")
-      .sample(number(clock_ms() / 1000));
+  text.gauge("p2p_tracker_time_seconds", "The tracker's Unix time.", clock_ms() / 1000);
   service.add_metrics(text);
   if (more_metrics_) more_metrics_(text);
   http::add_process_metrics(text);
