@@ -18,26 +18,11 @@ constexpr const char* kOldestGcrypt = "1.9.4";
 class Gcrypt {
  public:
   Gcrypt() {
-    OptionalLibrary library({"libgcrypt.so.20"});
-    if (!library) return;
-    decltype(&gcry_check_version) check_version = nullptr;
-    decltype(&gcry_control) control = nullptr;
-    check_version = library.find<decltype(check_version)>("gcry_check_version");
-    control = library.find<decltype(control)>("gcry_control");
-    open_ = library.find<decltype(open_)>("gcry_cipher_open");
-    close_ = library.find<decltype(close_)>("gcry_cipher_close");
-    set_key_ = library.find<decltype(set_key_)>("gcry_cipher_setkey");
-    set_nonce_ = library.find<decltype(set_nonce_)>("gcry_cipher_setiv");
-    authenticate_ = library.find<decltype(authenticate_)>("gcry_cipher_authenticate");
-    cipher_control_ = library.find<decltype(cipher_control_)>("gcry_cipher_ctl");
-    encrypt_ = library.find<decltype(encrypt_)>("gcry_cipher_encrypt");
-    decrypt_ = library.find<decltype(decrypt_)>("gcry_cipher_decrypt");
-    get_tag_ = library.find<decltype(get_tag_)>("gcry_cipher_gettag");
-    check_tag_ = library.find<decltype(check_tag_)>("gcry_cipher_checktag");
     // The version check also initialises the library.
-    if (!library.missing().empty() || check_version(kOldestGcrypt) == nullptr) return;
-    control(GCRYCTL_INITIALIZATION_FINISHED, 0);
-    is_usable_ = control(GCRYCTL_FIPS_MODE_P, 0) == 0 && passes_test();
+    if (!library_ || !library_.missing().empty() || check_version_(kOldestGcrypt) == nullptr)
+      return;
+    control_(GCRYCTL_INITIALIZATION_FINISHED, 0);
+    is_usable_ = control_(GCRYCTL_FIPS_MODE_P, 0) == 0 && passes_test();
   }
 
   bool is_usable() const { return is_usable_; }
@@ -85,16 +70,22 @@ class Gcrypt {
   }
 
   bool is_usable_ = false;
-  decltype(&gcry_cipher_open) open_ = nullptr;
-  decltype(&gcry_cipher_close) close_ = nullptr;
-  decltype(&gcry_cipher_setkey) set_key_ = nullptr;
-  decltype(&gcry_cipher_setiv) set_nonce_ = nullptr;
-  decltype(&gcry_cipher_authenticate) authenticate_ = nullptr;
-  decltype(&gcry_cipher_ctl) cipher_control_ = nullptr;
-  decltype(&gcry_cipher_encrypt) encrypt_ = nullptr;
-  decltype(&gcry_cipher_decrypt) decrypt_ = nullptr;
-  decltype(&gcry_cipher_gettag) get_tag_ = nullptr;
-  decltype(&gcry_cipher_checktag) check_tag_ = nullptr;
+  OptionalLibrary library_{{"libgcrypt.so.20"}};
+#define P2P_GCRYPT(member, name) \
+  decltype(&gcry_##name) member = library_.find<decltype(member)>("gcry_" #name)  // NOLINT
+  P2P_GCRYPT(check_version_, check_version);
+  P2P_GCRYPT(control_, control);
+  P2P_GCRYPT(open_, cipher_open);
+  P2P_GCRYPT(close_, cipher_close);
+  P2P_GCRYPT(set_key_, cipher_setkey);
+  P2P_GCRYPT(set_nonce_, cipher_setiv);
+  P2P_GCRYPT(authenticate_, cipher_authenticate);
+  P2P_GCRYPT(cipher_control_, cipher_ctl);
+  P2P_GCRYPT(encrypt_, cipher_encrypt);
+  P2P_GCRYPT(decrypt_, cipher_decrypt);
+  P2P_GCRYPT(get_tag_, cipher_gettag);
+  P2P_GCRYPT(check_tag_, cipher_checktag);
+#undef P2P_GCRYPT
 };
 
 const Gcrypt& gcrypt() {
