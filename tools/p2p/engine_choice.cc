@@ -118,8 +118,9 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
           "Send the header 'NAME: VALUE' to the URL's host; @FILE sends each line of a file")
       ->group(FlagGroup::kOrigin);
   command
-      .add_flag("--no-sign-request", options.is_anonymous,
-                "Request the URL anonymously: without a store's credentials, a hub token or netrc")
+      .add_option(
+          "--no-sign-request", options.is_anonymous,
+          "Request the URL anonymously: without a store's credentials, a hub token or netrc")
       ->group(FlagGroup::kOrigin);
 }
 

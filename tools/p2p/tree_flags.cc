@@ -56,17 +56,18 @@ void add_selection_flags(CommandSpec& command, TreeFlags& flags) {
                   "Read exclude patterns from this file, in .gitignore syntax")
       ->group(FlagGroup::kSelection);
   command
-      .add_flag("-L,--dereference", flags.dereference,
-                "Follow symlinks, and take their targets instead")
+      .add_option("-L,--dereference", flags.dereference,
+                  "Follow symlinks, and take their targets instead")
       ->group(FlagGroup::kSelection);
 }
 
 void add_tree_flags(CommandSpec& command, TreeFlags& flags) {
   add_selection_flags(command, flags);
   command
-      .add_flag("-a,--archive", flags.archive,
-                "Preserve modes, times, hard links, owners and extended attributes. The content id "
-                "covers them, and fetching needs p2p 0.2 or later")
+      .add_option(
+          "-a,--archive", flags.archive,
+          "Preserve modes, times, hard links, owners and extended attributes. The content id "
+          "covers them, and fetching needs p2p 0.2 or later")
       ->group(FlagGroup::kSelection)
       ->frequent();
 }

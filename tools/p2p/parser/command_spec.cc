@@ -5,15 +5,7 @@
 
 namespace p2p::cli {
 
-FlagSpec* FlagSpec::envname(std::string_view text) {
-  variable = text;
-  return this;
-}
-
-FlagSpec* FlagSpec::from_environment() {
-  variable = shared_name(name);
-  return this;
-}
+FlagSpec* FlagSpec::from_environment() { return envname(shared_name(name)); }
 
 FlagSpec* FlagSpec::formerly(std::string_view old) {
   old_name = old;
@@ -21,28 +13,8 @@ FlagSpec* FlagSpec::formerly(std::string_view old) {
   return this;
 }
 
-FlagSpec* FlagSpec::frequent() {
-  is_frequent = true;
-  return this;
-}
-
-FlagSpec* FlagSpec::group(FlagGroup section) {
-  in_group = section;
-  return this;
-}
-
-FlagSpec* FlagSpec::type_name(std::string_view text) {
-  placeholder = text;
-  return this;
-}
-
 FlagSpec* FlagSpec::inherits(std::string_view command) {
   inherited_from.emplace_back(command);
-  return this;
-}
-
-FlagSpec* FlagSpec::required() {
-  is_required = true;
   return this;
 }
 
@@ -52,11 +24,6 @@ FlagSpec* FlagSpec::show_default() {
     default_text = absl::StrCat(**value);
   if (const auto* value = std::get_if<double*>(&target)) default_text = absl::StrCat(**value, "s");
   if (const auto* value = std::get_if<std::string*>(&target)) default_text = absl::StrCat(**value);
-  return this;
-}
-
-FlagSpec* FlagSpec::range(std::uint64_t min, std::uint64_t max) {
-  bounds = {min, max};
   return this;
 }
 
@@ -70,23 +37,8 @@ FlagSpec* FlagSpec::one_of(std::initializer_list<const char*> names) {
   return this;
 }
 
-FlagSpec* FlagSpec::ignore_case() {
-  ignores_case = true;
-  return this;
-}
-
-FlagSpec* FlagSpec::transform(Validator function) {
-  validator = std::move(function);
-  return this;
-}
-
 FlagSpec* FlagSpec::time(Validator to_seconds) {
   return transform(std::move(to_seconds))->type_name("TIME");
-}
-
-FlagSpec* FlagSpec::at_most_one() {
-  is_single = true;
-  return this;
 }
 
 bool FlagSpec::is_positional() const { return !name.starts_with('-'); }

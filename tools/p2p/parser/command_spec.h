@@ -56,7 +56,7 @@ struct FlagSpec {
     int number;
   };
 
-  FlagSpec* envname(std::string_view text);
+  FlagSpec* envname(std::string_view text) { return set(variable, text); }
   // Derives the variable from the name: --chunk-size is P2P_CHUNK_SIZE.
   FlagSpec* from_environment();
   // The flag's name in earlier releases, which works wherever the new one does. The shared variable
@@ -65,23 +65,23 @@ struct FlagSpec {
   // Unless the flag is set for its own command, it takes the setting of that command: its section
   // in the file, then its variable (P2P_FETCH_ZONE). Both override the shared variable.
   FlagSpec* inherits(std::string_view command);
-  FlagSpec* group(FlagGroup section);
+  FlagSpec* group(FlagGroup section) { return set(in_group, section); }
   // The short help describes it beside the common flags.
-  FlagSpec* frequent();
+  FlagSpec* frequent() { return set(is_frequent, true); }
   // The placeholder in --help. FILE, PATH, SOCKET and FOLDER mark a path: completions offer paths,
   // and a leading ~/ is the home folder.
-  FlagSpec* type_name(std::string_view text);
-  FlagSpec* required();
+  FlagSpec* type_name(std::string_view text) { return set(placeholder, text); }
+  FlagSpec* required() { return set(is_required, true); }
   // Shows the target's present value in --help. A double is a time in seconds.
   FlagSpec* show_default();
-  FlagSpec* range(std::uint64_t min, std::uint64_t max);
+  FlagSpec* range(std::uint64_t min, std::uint64_t max) { return set(bounds, std::pair(min, max)); }
   FlagSpec* one_of(std::initializer_list<const char*> names);
-  FlagSpec* ignore_case();
-  FlagSpec* transform(Validator function);
+  FlagSpec* ignore_case() { return set(ignores_case, true); }
+  FlagSpec* transform(Validator function) { return set(validator, std::move(function)); }
   // The value is a TIME, which `to_seconds` checks and converts.
   FlagSpec* time(Validator to_seconds);
   // For a positional list.
-  FlagSpec* at_most_one();
+  FlagSpec* at_most_one() { return set(is_single, true); }
 
   bool is_positional() const;
   bool is_builtin() const;  // --help or --version
@@ -104,6 +104,12 @@ struct FlagSpec {
   // A switch that may be followed by a number, which the command gets as a positional argument.
   bool takes_number = false;
   bool is_required = false, ignores_case = false, splits_at_commas = false, is_single = false;
+
+ private:
+  FlagSpec* set(auto& member, auto value) {
+    member = std::move(value);
+    return this;
+  }
 };
 
 // Pointers to a command's flags and subcommands stay valid for as long as it lives.
@@ -124,9 +130,6 @@ struct CommandSpec {
   FlagSpec* add(std::string_view names, FlagSpec::Target target, std::string_view description);
   template <typename T>
   FlagSpec* add_option(std::string_view names, T& value, std::string_view description) {
-    return add(names, &value, description);
-  }
-  FlagSpec* add_flag(std::string_view names, bool& value, std::string_view description) {
     return add(names, &value, description);
   }
   template <typename E>

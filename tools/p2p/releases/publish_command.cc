@@ -306,26 +306,27 @@ void add_publish(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--note", options->note, "A one-line release note");
   add_rollout_options(*command, options->rollout);
   command
-      ->add_flag("--rollback", options->rollback,
-                 "`--rollback N` rolls back to release N, and is safe to retry. Without N, each "
-                 "run goes one good release further back")
+      ->add_option("--rollback", options->rollback,
+                   "`--rollback N` rolls back to release N, and is safe to retry. Without N, each "
+                   "run goes one good release further back")
       ->formerly("--back")
       ->group(FlagGroup::kRollout)
       ->takes_number = true;
   command
-      ->add_flag("--confirm", options->confirm,
-                 "Sign the current release again, so that hosts do not warn that it is stale")
+      ->add_option("--confirm", options->confirm,
+                   "Sign the current release again, so that hosts do not warn that it is stale")
       ->group(FlagGroup::kRollout)
       ->frequent();
   command
-      ->add_flag("--promote", options->promote,
-                 "End the canary stages now, and release to all hosts. `--promote N` does so only "
-                 "for release N, and is safe to retry")
+      ->add_option(
+          "--promote", options->promote,
+          "End the canary stages now, and release to all hosts. `--promote N` does so only "
+          "for release N, and is safe to retry")
       ->group(FlagGroup::kRollout)
       ->takes_number = true;
   command
-      ->add_flag("--start-over", options->start_over,
-                 "Drop all earlier releases, after the history has forked or the key was stolen")
+      ->add_option("--start-over", options->start_over,
+                   "Drop all earlier releases, after the history has forked or the key was stolen")
       ->group(FlagGroup::kRollout);
   add_copies_option(*command, options->seed.copies,
                     "Replicate to this many agents before publishing, and do not keep seeding");

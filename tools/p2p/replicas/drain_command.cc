@@ -154,7 +154,7 @@ void add_drain(CommandSpec& app, Run& run) {
   add_own_option(*command, "--timeout", &options->timeout_seconds,
                  "Fail if this host is not drained within this time, like 20m; no limit by default")
       ->time(seconds_from(0));
-  command->add_flag("--undo", options->undo, "Let this host take replicas again");
+  command->add_option("--undo", options->undo, "Let this host take replicas again");
   add_operator_key_option(*command, *options);
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");

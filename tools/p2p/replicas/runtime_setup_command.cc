@@ -201,10 +201,10 @@ void add_runtime_setup(CommandSpec& images, Run& run) {
                   "Show the changes as a diff, and write nothing");
   add_flag_option(*command, "--undo", options->undo,
                   "Remove the mirror, and restore the original files");
-  command->add_flag("--prune", options->prune,
-                    "Also remove the mirror from registries that are no longer listed");
-  command->add_flag("--best-effort", options->best_effort,
-                    "If a configuration cannot be changed, warn and exit with 0");
+  command->add_option("--prune", options->prune,
+                      "Also remove the mirror from registries that are no longer listed");
+  command->add_option("--best-effort", options->best_effort,
+                      "If a configuration cannot be changed, warn and exit with 0");
   add_json_flag(*command, options->json);
   add_flag_option(*command, "--containerd", options->containerd,
                   "Only containerd, also of k3s and RKE2");

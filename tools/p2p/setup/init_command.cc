@@ -395,8 +395,8 @@ void add_join(CommandSpec& app, Run& run) {
   command->add_option(
       "INVITE", options->invite,
       "From `p2p init`; by default, or with -, it is read from stdin, where `ps` cannot see it");
-  command->add_flag("--with-tracker", options->with_tracker,
-                    "Also run a tracker here, for failover, and print an invite that names it");
+  command->add_option("--with-tracker", options->with_tracker,
+                      "Also run a tracker here, for failover, and print an invite that names it");
   add_join_options(*command, *options);
   command->footer("Example:\n  sudo p2p join\n  sudo p2p join <invite.txt");
 }

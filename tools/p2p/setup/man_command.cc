@@ -270,7 +270,7 @@ void add_man(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ManOptions>();
   CommandSpec* command = app.add_subcommand("man", "Print a manual page, for man -l")->hidden();
   command->add_option("COMMAND", options->command, "The command; p2p itself by default");
-  command->add_flag("--list", options->list, "List the pages");
+  command->add_option("--list", options->list, "List the pages");
   command->callback([options, &app, &run] {
     run = [options, &app] { return print_man(*options, describe(app)); };
   });

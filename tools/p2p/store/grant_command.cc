@@ -259,10 +259,10 @@ void add_grant(CommandSpec& app, Run& run) {
   add_own_option(*command, "--for", &options->lifetime_seconds,
                  "Make a grant that expires after this time, like 30d, and can be revoked alone")
       ->time(check_lifetime);
-  command->add_flag("--revoke", options->revokes,
-                    "CONTENT is a grant or its id: revoke it at all agents");
-  command->add_flag("--list", options->lists,
-                    "List the grants that you created on this host, and all that are revoked");
+  command->add_option("--revoke", options->revokes,
+                      "CONTENT is a grant or its id: revoke it at all agents");
+  command->add_option("--list", options->lists,
+                      "List the grants that you created on this host, and all that are revoked");
   add_list_option(*command, "--tracker HOST[:PORT]", options->trackers,
                   "With --cluster-key: a tracker that keeps the revocations");
   add_list_option(*command, "--join HOST:PORT", options->gossip.join,

@@ -308,9 +308,9 @@ void add_cp(CommandSpec& app, Run& run) {
       ->add_option("--up-limit RATE", options->limits.up,
                    "Limit what each host sends, the source too, like 50MB/s or 400Mbit")
       ->group(FlagGroup::kLimits);
-  command->add_flag("--sudo", options->as_root, "Write as root, by `sudo -n` on each host");
-  command->add_flag("-T,--no-target-directory", options->is_copy_itself,
-                    "Make PATH the copy itself, and not its parent");
+  command->add_option("--sudo", options->as_root, "Write as root, by `sudo -n` on each host");
+  command->add_option("-T,--no-target-directory", options->is_copy_itself,
+                      "Make PATH the copy itself, and not its parent");
   add_write_options(*command, *options)->help =
       "Replace an existing copy as a whole, which deletes all other files in it";
   for (FlagSpec& flag : command->flags)
@@ -318,11 +318,11 @@ void add_cp(CommandSpec& app, Run& run) {
       flag.help = "With --update or --overwrite: only list what would change";
   add_selection_flags(*command, options->tree_flags);
   command
-      ->add_flag("-a,--archive", options->tree_flags.archive,
-                 "The default for a path: modes, times, hard links and attributes are preserved")
+      ->add_option("-a,--archive", options->tree_flags.archive,
+                   "The default for a path: modes, times, hard links and attributes are preserved")
       ->group(FlagGroup::kSelection);
   for (const char* names : {"-r,--recursive", "-p,--preserve"})
-    command->add_flag(names, options->is_habit, "The default, and accepted as in scp")
+    command->add_option(names, options->is_habit, "The default, and accepted as in scp")
         ->group(FlagGroup::kSelection);
   add_part_options(*command, options->part,
                    "Copy only the files that match this .gitignore pattern",

@@ -393,7 +393,7 @@ void add_cp_host(CommandSpec& app, Run& run) {
   command->hidden();
   command->add_option("VERSION", options->version, "Of the protocol")->required();
   command->add_option("SECONDS", options->timeout_seconds, "End after this silence")->required();
-  command->add_flag("--check", options->only_checks, "Only say whether the version is supported");
+  command->add_option("--check", options->only_checks, "Only say whether the version is supported");
   command->add_option("--home", options->home, "Under sudo: the login's HOME");
   command->add_option("--connection", options->connection, "Under sudo: its SSH_CONNECTION");
 }

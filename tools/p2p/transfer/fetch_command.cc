@@ -420,17 +420,17 @@ Result<int> fetch(const FetchOptions& options) {
 
 FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
   FlagSpec* const overwrite =
-      command.add_flag("--overwrite", options.overwrite,
-                       "Replace an existing target; only a folder replaces a folder");
+      command.add_option("--overwrite", options.overwrite,
+                         "Replace an existing target; only a folder replaces a folder");
   command
-      .add_flag(
+      .add_option(
           "--update", options.placement.updates,
           "Update an existing copy in place: replace only the files that differ, each atomically")
       ->group(FlagGroup::kUpdate)
       ->frequent();
   command
-      .add_flag("--delete", options.placement.deletes,
-                "With --update: delete files that are not in the content")
+      .add_option("--delete", options.placement.deletes,
+                  "With --update: delete files that are not in the content")
       ->group(FlagGroup::kUpdate)
       ->frequent();
   command
@@ -439,20 +439,20 @@ FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
           "With --delete: fail, and change nothing, if more files and folders would be deleted")
       ->range(0, UINT32_MAX)
       ->group(FlagGroup::kUpdate);
-  command.add_flag("--dry-run", options.dry_run, "With --update: only list what would change")
+  command.add_option("--dry-run", options.dry_run, "With --update: only list what would change")
       ->group(FlagGroup::kUpdate);
   command
-      .add_flag("--rehash", options.placement.rehashes,
-                "With --update: also hash the files that look unchanged since the last update")
+      .add_option("--rehash", options.placement.rehashes,
+                  "With --update: also hash the files that look unchanged since the last update")
       ->group(FlagGroup::kUpdate);
   command
-      .add_flag("--same-owner", options.same_owner,
-                "Restore the owners, setuid bits, capabilities and ACLs of a content that was "
-                "seeded with --archive. Needs root, and a publisher that you trust")
+      .add_option("--same-owner", options.same_owner,
+                  "Restore the owners, setuid bits, capabilities and ACLs of a content that was "
+                  "seeded with --archive. Needs root, and a publisher that you trust")
       ->group(FlagGroup::kWriting);
   command
-      .add_flag("--allocate", options.placement.allocates,
-                "Allocate disk space for zeros instead of writing sparse files")
+      .add_option("--allocate", options.placement.allocates,
+                  "Allocate disk space for zeros instead of writing sparse files")
       ->group(FlagGroup::kWriting);
   return overwrite;
 }

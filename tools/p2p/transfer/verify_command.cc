@@ -270,8 +270,8 @@ void add_verify(CommandSpec& app, Run& run) {
       ->add_option("PATH", options->paths,
                    "The copy to check. Without it, the agent rehashes and repairs its own")
       ->at_most_one();
-  command->add_flag("--same-owner", options->same_owner,
-                    "For an archive: also check owners, setuid bits, capabilities and ACLs");
+  command->add_option("--same-owner", options->same_owner,
+                      "For an archive: also check owners, setuid bits, capabilities and ACLs");
   add_json_flag(*command, options->json);
   add_selection_flags(*command, options->tree_flags);
   add_cluster_key_option(*command, *options)->group(FlagGroup::kNetwork);
