@@ -4,9 +4,6 @@
 #include <openssl/evp.h>
 #include <sodium.h>
 
-#include <algorithm>
-#include <string>
-
 #include "base/check.h"
 #include "base/hex_id.h"
 #include "base/text.h"

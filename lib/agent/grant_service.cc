@@ -4,7 +4,6 @@
 
 #include <nlohmann/json.hpp>
 
-#include "agent/call.h"
 #include "agent/fetch_service.h"
 #include "agent/grant.h"
 #include "agent/read_channel.h"

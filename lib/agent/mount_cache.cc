@@ -1,7 +1,6 @@
 #include "agent/mount_cache.h"
 
 #include <fcntl.h>
-#include <sys/stat.h>
 
 #include "absl/strings/str_cat.h"
 #include "agent/agent_engine.h"

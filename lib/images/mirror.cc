@@ -10,7 +10,6 @@
 #include "agent/service_status.h"
 #include "base/json.h"
 #include "engine/network.h"
-#include "images/image_service.h"
 #include "images/route.h"
 #include "images/tokens.h"
 #include "net/log.h"

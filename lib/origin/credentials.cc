@@ -10,7 +10,6 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "base/json.h"
-#include "origin/document.h"
 #include "origin/environment.h"
 #include "origin/retry.h"
 #include "origin/url.h"

@@ -1,6 +1,5 @@
 #include "origin/s3_bucket.h"
 
-#include <cstdlib>
 #include <ctime>
 
 #include "absl/strings/match.h"

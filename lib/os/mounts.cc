@@ -7,8 +7,6 @@
 
 #include <array>
 #include <cerrno>
-#include <climits>
-#include <cstdint>
 #include <cstdio>
 #include <mutex>
 

@@ -1,8 +1,6 @@
 #include "release/publisher_key.h"
 
 #include <map>
-#include <optional>
-#include <string_view>
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"

@@ -1,7 +1,5 @@
 #include "release/release_seeder.h"
 
-#include <algorithm>
-#include <climits>
 #include <utility>
 
 #include "base/hex_id.h"

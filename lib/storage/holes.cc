@@ -10,7 +10,6 @@
 
 #include "content/zeros.h"
 #include "os/reflink.h"
-#include "os/rooted.h"
 
 namespace p2p {
 namespace {

@@ -1,6 +1,5 @@
 #include "tools/p2p/engine_choice.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "agent/agent_engine.h"

@@ -14,7 +14,6 @@
 #include "release/name_link.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/parser/command_line.h"
-#include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
 namespace {

@@ -1,6 +1,5 @@
 #include "tools/p2p/tree_flags.h"
 
-#include <cstring>
 #include <filesystem>
 
 #include "absl/strings/str_cat.h"

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "content/zeros.h"
-#include "doctor/agent_checks.h"
 #include "doctor/host_probes.h"
 #include "doctor/rollout_verdicts.h"
 #include "engine/access.h"

@@ -14,7 +14,6 @@
 #include "origin/url.h"
 #include "storage/place.h"
 #include "storage/store.h"
-#include "storage/update_plan.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/fetch_progress.h"
