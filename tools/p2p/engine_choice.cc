@@ -90,19 +90,17 @@ void check_agent(Job& job, AgentUse use) {
 
 void add_source_options(CommandSpec& command, SourceOptions& options,
                         const std::string& variable_prefix) {
-  command
-      .add_option("--sha256 HEX", options.sha256,
-                  "Expected SHA-256 of the file at the URL, 64 hexadecimal digits")
+  add_option(command, "--sha256 HEX", options.sha256,
+             "Expected SHA-256 of the file at the URL, 64 hexadecimal digits")
       ->envname(variable_prefix + "SHA256")
       ->transform([](const std::string& text) {
         return parse_sha256(text) ? "" : "a SHA-256 has 64 hexadecimal digits";
       })
       ->group(FlagGroup::kOrigin)
       ->frequent();
-  command
-      .add_option("--release N", options.release,
-                  "For the link of a name: use this release instead of the last good one; `newest` "
-                  "also gets one in its canary stage")
+  add_option(command, "--release N", options.release,
+             "For the link of a name: use this release instead of the last good one; `newest` "
+             "also gets one in its canary stage")
       ->envname(variable_prefix + "RELEASE")
       ->transform([](std::string& text) {
         if (text == "newest") text = absl::StrCat(release::kNewestRelease);
@@ -111,15 +109,11 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
                    : "expected a release number from 1, or newest";
       })
       ->range(1, release::kNewestRelease);
-  command
-      .add_option(
-          "--header HEADER", options.headers,
-          "Send the header 'NAME: VALUE' to the URL's host; @FILE sends each line of a file")
+  add_option(command, "--header HEADER", options.headers,
+             "Send the header 'NAME: VALUE' to the URL's host; @FILE sends each line of a file")
       ->group(FlagGroup::kOrigin);
-  command
-      .add_option(
-          "--no-sign-request", options.is_anonymous,
-          "Request the URL anonymously: without a store's credentials, a hub token or netrc")
+  add_option(command, "--no-sign-request", options.is_anonymous,
+             "Request the URL anonymously: without a store's credentials, a hub token or netrc")
       ->group(FlagGroup::kOrigin);
 }
 

@@ -45,28 +45,23 @@ Result<std::string> read_flag_file(const char* flag, const std::string& path,
 }
 
 void add_selection_flags(CommandSpec& command, TreeFlags& flags) {
-  command
-      .add_option("--exclude PATTERN", flags.exclude,
-                  "Exclude the files that match this .gitignore pattern")
+  add_option(command, "--exclude PATTERN", flags.exclude,
+             "Exclude the files that match this .gitignore pattern")
       ->group(FlagGroup::kSelection)
       ->frequent();
-  command
-      .add_option("--exclude-from FILE", flags.exclude_from,
-                  "Read exclude patterns from this file, in .gitignore syntax")
+  add_option(command, "--exclude-from FILE", flags.exclude_from,
+             "Read exclude patterns from this file, in .gitignore syntax")
       ->group(FlagGroup::kSelection);
-  command
-      .add_option("-L,--dereference", flags.dereference,
-                  "Follow symlinks, and take their targets instead")
+  add_option(command, "-L,--dereference", flags.dereference,
+             "Follow symlinks, and take their targets instead")
       ->group(FlagGroup::kSelection);
 }
 
 void add_tree_flags(CommandSpec& command, TreeFlags& flags) {
   add_selection_flags(command, flags);
-  command
-      .add_option(
-          "-a,--archive", flags.archive,
-          "Preserve modes, times, hard links, owners and extended attributes. The content id "
-          "covers them, and fetching needs p2p 0.2 or later")
+  add_option(command, "-a,--archive", flags.archive,
+             "Preserve modes, times, hard links, owners and extended attributes. The content id "
+             "covers them, and fetching needs p2p 0.2 or later")
       ->group(FlagGroup::kSelection)
       ->frequent();
 }

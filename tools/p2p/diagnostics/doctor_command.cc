@@ -508,8 +508,8 @@ Result<int> run_doctor(const DoctorOptions& options) {
 void add_doctor(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
       app, run, "doctor", run_doctor, "Find out why transfers on this host fail or are slow");
-  command->add_option(
-      "SOURCE", options->source.text,
+  add_option(
+      *command, "SOURCE", options->source.text,
       "Also check this link, name link, URL, or name or id from `p2p list`; - reads it from stdin");
   add_json_flag(*command, options->json, "Print one JSON object per finding");
   add_own_option(*command, "--timeout", &options->timeout_seconds,

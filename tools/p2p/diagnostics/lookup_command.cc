@@ -50,10 +50,9 @@ Result<int> lookup(const QueryOptions& options) {
 void add_lookup(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
       app, run, "lookup", lookup, "Show which peers have a content, and how much of it");
-  command
-      ->add_option("LINK", options->link,
-                   "The link of a content or a name, a name or id from `p2p list`, or - to read a "
-                   "link from stdin")
+  add_option(*command, "LINK", options->link,
+             "The link of a content or a name, a name or id from `p2p list`, or - to read a "
+             "link from stdin")
       ->required()
       ->envname("P2P_LINK");
   add_query_options(*command, *options);

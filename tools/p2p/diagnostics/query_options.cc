@@ -73,8 +73,8 @@ void add_query_options(CommandSpec& command, QueryOptions& options) {
 }
 
 void add_cluster_options(CommandSpec& command, QueryOptions& options) {
-  command.add_option("LINK", options.link,
-                     "A link that names the cluster, or - to read it from stdin");
+  add_option(command, "LINK", options.link,
+             "A link that names the cluster, or - to read it from stdin");
   add_query_options(command, options);
 }
 

@@ -128,10 +128,6 @@ struct CommandSpec {
   // for a positional argument. A flag whose target is a list may be repeated, and takes one word
   // each time.
   FlagSpec* add(std::string_view names, FlagSpec::Target target, std::string_view description);
-  template <typename T>
-  FlagSpec* add_option(std::string_view names, T& value, std::string_view description) {
-    return add(names, &value, description);
-  }
   template <typename E>
   FlagSpec* add_enum(std::string_view names, E& value, std::string_view description,
                      std::initializer_list<std::pair<const char*, E>> choices) {
@@ -162,11 +158,16 @@ struct CommandSpec {
   bool is_hidden = false;
 };
 
+// An argument, or a flag without a variable.
+FlagSpec* add_option(CommandSpec& command, std::string_view names, auto& value,
+                     std::string_view help) {
+  return command.add(names, &value, help);
+}
 // A flag that can also be set in the environment.
 template <typename T>
 FlagSpec* add_flag_option(CommandSpec& command, std::string_view names, T& value,
                           std::string_view help) {
-  return command.add_option(names, value, help)->from_environment();
+  return add_option(command, names, value, help)->from_environment();
 }
 // The same with a variable of this command alone: --keep of `deploy` is P2P_DEPLOY_KEEP.
 FlagSpec* add_own_option(CommandSpec& command, std::string_view names, FlagSpec::Target target,

@@ -215,18 +215,15 @@ Result<int> deploy(const DeployCommandOptions& options) {
 void add_deploy(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
       app, run, "deploy", deploy, "Install a release in a folder of this host, or roll it back");
-  command
-      ->add_option("FOLDER", options->folder,
-                   "The folder that holds `releases` and the symlink `current`")
+  add_option(*command, "FOLDER", options->folder,
+             "The folder that holds `releases` and the symlink `current`")
       ->required();
-  command
-      ->add_option(
-          "ACTION", options->action,
-          "release: fetch LINK and switch to it. rollback: if LINK is current, switch to the "
-          "previous release. status: list the history. path: print where LINK is installed")
+  add_option(*command, "ACTION", options->action,
+             "release: fetch LINK and switch to it. rollback: if LINK is current, switch to the "
+             "previous release. status: list the history. path: print where LINK is installed")
       ->required()
       ->one_of({"release", "rollback", "status", "path"});
-  command->add_option("LINK", options->link, "A link or a content id, or - to read it from stdin");
+  add_option(*command, "LINK", options->link, "A link or a content id, or - to read it from stdin");
   // P2P_THEN and P2P_KEEP are meant for the host's follower.
   add_own_option(
       *command, "--then COMMAND", &options->then,

@@ -112,7 +112,7 @@ Result<int> follow(const FollowOptions& options) {
 void add_follow(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "follow", follow, "Keep a folder at the newest release of a name");
-  command->add_option("NAME-LINK", options->link, "The name's link, or - to read it from stdin")
+  add_option(*command, "NAME-LINK", options->link, "The name's link, or - to read it from stdin")
       ->required();
   add_flag_option(*command, "--into FOLDER", options->into,
                   "The folder for the releases; its symlink `current` points to the active one");

@@ -295,38 +295,32 @@ Result<int> publish(const PublishOptions& given) {
 void add_publish(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
       app, run, "publish", publish, "Publish a release under a name, and print the name's link");
-  command->add_option("NAME", options->name, "The name that hosts follow, like app")->required();
-  command
-      ->add_option("PATH", options->seed.paths,
-                   "The file or folder to release; after --rollback or --promote, a release number")
+  add_option(*command, "NAME", options->name, "The name that hosts follow, like app")->required();
+  add_option(*command, "PATH", options->seed.paths,
+             "The file or folder to release; after --rollback or --promote, a release number")
       ->at_most_one();
   add_file_option(*command, "--key", options->key,
                   "Signing key file, made by `p2p keygen --publisher`. Its variable, like that of "
                   "--cluster-key, may hold the key's text instead");
   add_flag_option(*command, "--note", options->note, "A one-line release note");
   add_rollout_options(*command, options->rollout);
-  command
-      ->add_option("--rollback", options->rollback,
-                   "`--rollback N` rolls back to release N, and is safe to retry. Without N, each "
-                   "run goes one good release further back")
+  add_option(*command, "--rollback", options->rollback,
+             "`--rollback N` rolls back to release N, and is safe to retry. Without N, each "
+             "run goes one good release further back")
       ->formerly("--back")
       ->group(FlagGroup::kRollout)
       ->takes_number = true;
-  command
-      ->add_option("--confirm", options->confirm,
-                   "Sign the current release again, so that hosts do not warn that it is stale")
+  add_option(*command, "--confirm", options->confirm,
+             "Sign the current release again, so that hosts do not warn that it is stale")
       ->group(FlagGroup::kRollout)
       ->frequent();
-  command
-      ->add_option(
-          "--promote", options->promote,
-          "End the canary stages now, and release to all hosts. `--promote N` does so only "
-          "for release N, and is safe to retry")
+  add_option(*command, "--promote", options->promote,
+             "End the canary stages now, and release to all hosts. `--promote N` does so only "
+             "for release N, and is safe to retry")
       ->group(FlagGroup::kRollout)
       ->takes_number = true;
-  command
-      ->add_option("--start-over", options->start_over,
-                   "Drop all earlier releases, after the history has forked or the key was stolen")
+  add_option(*command, "--start-over", options->start_over,
+             "Drop all earlier releases, after the history has forked or the key was stolen")
       ->group(FlagGroup::kRollout);
   add_copies_option(*command, options->seed.copies,
                     "Replicate to this many agents before publishing, and do not keep seeding");

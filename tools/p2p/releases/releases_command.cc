@@ -202,10 +202,9 @@ Result<int> list_releases(const ReleasesOptions& options) {
 void add_releases(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(app, run, "releases", list_releases,
                                               "List a name's releases and the state of its hosts");
-  command
-      ->add_option("NAME-LINK", options->link,
-                   "The link that `p2p publish` prints, - to read it from stdin, or the plain name "
-                   "if this user publishes or follows it here")
+  add_option(*command, "NAME-LINK", options->link,
+             "The link that `p2p publish` prints, - to read it from stdin, or the plain name "
+             "if this user publishes or follows it here")
       ->required();
   // P2P_TRACKER must not change what existing scripts list.
   add_own_option(*command, "--tracker HOST[:PORT]", &options->trackers,

@@ -147,14 +147,13 @@ Result<int> drain(const DrainOptions& options) {
 void add_drain(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
       app, run, "drain", drain, "Hand this host's replicas to others, or retire a dead host");
-  command
-      ->add_option("HOST", options->host,
-                   "A dead host to retire, by its name or address in `p2p hosts`")
+  add_option(*command, "HOST", options->host,
+             "A dead host to retire, by its name or address in `p2p hosts`")
       ->at_most_one();
   add_own_option(*command, "--timeout", &options->timeout_seconds,
                  "Fail if this host is not drained within this time, like 20m; no limit by default")
       ->time(seconds_from(0));
-  command->add_option("--undo", options->undo, "Let this host take replicas again");
+  add_option(*command, "--undo", options->undo, "Let this host take replicas again");
   add_operator_key_option(*command, *options);
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");

@@ -59,9 +59,8 @@ replica::ReplicateOrder named_for_image(replica::ReplicateOrder order,
 
 void add_platform_option(CommandSpec& command, std::vector<std::string>& platforms,
                          std::string_view variable) {
-  command
-      .add_option("--platform PLATFORM", platforms,
-                  "For an image: the platform, like linux/arm64, or all; this host's by default")
+  add_option(command, "--platform PLATFORM", platforms,
+             "For an image: the platform, like linux/arm64, or all; this host's by default")
       ->envname(variable)
       ->group(FlagGroup::kSelection);
 }

@@ -126,9 +126,8 @@ void add_images(CommandSpec& app, Run& run) {
   add_runtime_setup(*command, run);
 
   CommandSpec* fetch = command->add_subcommand("fetch", "Pre-pull an image into the agent's store");
-  fetch
-      ->add_option("IMAGE", options->image,
-                   "An image reference, like debian:12 or HOST:5000/app:v1")
+  add_option(*fetch, "IMAGE", options->image,
+             "An image reference, like debian:12 or HOST:5000/app:v1")
       ->required();
   add_platform_option(*fetch, options->platforms, "P2P_IMAGES_PLATFORM");
   fetch->footer("Example:\n  p2p images fetch debian:12 --platform linux/arm64");

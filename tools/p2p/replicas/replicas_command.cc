@@ -103,7 +103,7 @@ Result<int> list_replicas(const ReplicasOptions& options) {
 void add_replicas(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(app, run, "replicas", list_replicas,
                                               "Show where the replicas are, and which are missing");
-  command->add_option("CONTENT", options->content, "Show only this name, id or link");
+  add_option(*command, "CONTENT", options->content, "Show only this name, id or link");
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonLinesHelp)->envname("P2P_JSON");
   command->footer("Example:\n  p2p replicas");

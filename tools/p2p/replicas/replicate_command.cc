@@ -192,10 +192,9 @@ void add_replicate(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "replicate", replicate,
                   "Keep replicas of a content on agents, and replace lost ones");
-  command
-      ->add_option("SOURCE", options->source.text,
-                   "A link; an https://, s3://, gs://, az:// or hf:// URL; an image with its tag; "
-                   "a name or id from `p2p list` or `p2p replicas`; or - to read it from stdin")
+  add_option(*command, "SOURCE", options->source.text,
+             "A link; an https://, s3://, gs://, az:// or hf:// URL; an image with its tag; "
+             "a name or id from `p2p list` or `p2p replicas`; or - to read it from stdin")
       ->required();
   add_copies_option(*command, options->copies,
                     "Number of replicas. all: one on every agent with --replica-space, including "

@@ -201,21 +201,20 @@ void add_runtime_setup(CommandSpec& images, Run& run) {
                   "Show the changes as a diff, and write nothing");
   add_flag_option(*command, "--undo", options->undo,
                   "Remove the mirror, and restore the original files");
-  command->add_option("--prune", options->prune,
-                      "Also remove the mirror from registries that are no longer listed");
-  command->add_option("--best-effort", options->best_effort,
-                      "If a configuration cannot be changed, warn and exit with 0");
+  add_option(*command, "--prune", options->prune,
+             "Also remove the mirror from registries that are no longer listed");
+  add_option(*command, "--best-effort", options->best_effort,
+             "If a configuration cannot be changed, warn and exit with 0");
   add_json_flag(*command, options->json);
   add_flag_option(*command, "--containerd", options->containerd,
                   "Only containerd, also of k3s and RKE2");
   add_flag_option(*command, "--podman", options->podman, "Only Podman, CRI-O, Buildah and Skopeo");
   add_flag_option(*command, "--docker", options->docker, "Only Docker");
-  command->add_option("--containerd-config FILE", options->containerd_config,
-                      "Path of containerd's config.toml on the host; implies --containerd");
-  command->add_option(
-      "--containerd-hosts FOLDER", options->containerd_hosts,
-      "Write the hosts.toml files to this folder of the host, and leave config.toml "
-      "alone; implies --containerd");
+  add_option(*command, "--containerd-config FILE", options->containerd_config,
+             "Path of containerd's config.toml on the host; implies --containerd");
+  add_option(*command, "--containerd-hosts FOLDER", options->containerd_hosts,
+             "Write the hosts.toml files to this folder of the host, and leave config.toml "
+             "alone; implies --containerd");
   add_flag_option(*command, "--root FOLDER", options->root,
                   "Where the host's file system is mounted, when running in a container")
       ->show_default();

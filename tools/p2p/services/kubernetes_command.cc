@@ -38,9 +38,9 @@ void add_kubernetes(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "kubernetes", run_kubernetes, "One container's part of the Helm chart");
   command->hidden();
-  command->add_option("ROLE", options->role, "The container's job")->required();
-  command->add_option("SETTINGS", options->settings, "A JSON object")->required();
-  command->add_option("ARGUMENT", options->arguments, "After --, for the command that it runs");
+  add_option(*command, "ROLE", options->role, "The container's job")->required();
+  add_option(*command, "SETTINGS", options->settings, "A JSON object")->required();
+  add_option(*command, "ARGUMENT", options->arguments, "After --, for the command that it runs");
 }
 
 }  // namespace p2p::cli

@@ -330,7 +330,7 @@ std::string fish_script(const Command& program) {
 void add_completion(CommandSpec& app, Run& run) {
   auto shell = std::make_shared<std::string>();
   CommandSpec* command = app.add_subcommand("completion", "Print a shell completion script");
-  command->add_option("SHELL", *shell, "bash, zsh or fish")
+  add_option(*command, "SHELL", *shell, "bash, zsh or fish")
       ->required()
       ->one_of({"bash", "zsh", "fish"});
   command->footer(

@@ -367,9 +367,9 @@ Result<int> join_cluster(const JoinOptions& options) {
 }
 
 void add_join_options(CommandSpec& command, JoinOptions& options) {
-  command.add_option("--advertise HOST", options.advertised,
-                     "The name or address at which other hosts reach this host's tracker; its main "
-                     "address by default");
+  add_option(command, "--advertise HOST", options.advertised,
+             "The name or address at which other hosts reach this host's tracker; its main "
+             "address by default");
   add_json_flag(command, options.json);
 }
 
@@ -380,9 +380,8 @@ void add_init(CommandSpec& app, Run& run) {
       add_command(app, run, "init", init_cluster,
                   "Make a secure cluster with this host as its first, and print an invite");
   add_join_options(*command, *options);
-  command
-      ->add_option("--for", options->lifetime_seconds,
-                   "Print an invite that expires after this time, like 1h, and holds no key")
+  add_option(*command, "--for", options->lifetime_seconds,
+             "Print an invite that expires after this time, like 1h, and holds no key")
       ->time(seconds_from(1));
   command->footer(
       "Example:\n  sudo p2p init --for 1h\n\nRun it again for another invite. If the cluster's "
@@ -392,11 +391,11 @@ void add_init(CommandSpec& app, Run& run) {
 void add_join(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "join", join_cluster, "Add this host to the cluster of an invite");
-  command->add_option(
-      "INVITE", options->invite,
+  add_option(
+      *command, "INVITE", options->invite,
       "From `p2p init`; by default, or with -, it is read from stdin, where `ps` cannot see it");
-  command->add_option("--with-tracker", options->with_tracker,
-                      "Also run a tracker here, for failover, and print an invite that names it");
+  add_option(*command, "--with-tracker", options->with_tracker,
+             "Also run a tracker here, for failover, and print an invite that names it");
   add_join_options(*command, *options);
   command->footer("Example:\n  sudo p2p join\n  sudo p2p join <invite.txt");
 }

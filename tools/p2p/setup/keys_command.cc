@@ -85,9 +85,9 @@ Result<int> remove_key(const KeysOptions& options) {
 FlagSpec* add_edit(CommandSpec& keys, Run& run, const char* name, Edit edit, const char* help,
                    const char* key_help = nullptr) {
   const auto [command, options] = add_command(keys, run, name, edit, help);
-  command->add_option("FILE", options->file, "Cluster key file, made by `p2p keygen`")->required();
+  add_option(*command, "FILE", options->file, "Cluster key file, made by `p2p keygen`")->required();
   add_json_flag(*command, options->json, kJsonLinesHelp)->envname("P2P_KEYS_JSON");
-  return key_help != nullptr ? command->add_option("KEY", options->key, key_help) : nullptr;
+  return key_help != nullptr ? add_option(*command, "KEY", options->key, key_help) : nullptr;
 }
 
 }  // namespace

@@ -269,8 +269,8 @@ int print_man(const ManOptions& options, const Command& program) {
 void add_man(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ManOptions>();
   CommandSpec* command = app.add_subcommand("man", "Print a manual page, for man -l")->hidden();
-  command->add_option("COMMAND", options->command, "The command; p2p itself by default");
-  command->add_option("--list", options->list, "List the pages");
+  add_option(*command, "COMMAND", options->command, "The command; p2p itself by default");
+  add_option(*command, "--list", options->list, "List the pages");
   command->callback([options, &app, &run] {
     run = [options, &app] { return print_man(*options, describe(app)); };
   });

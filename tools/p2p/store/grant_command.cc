@@ -253,16 +253,16 @@ void add_grant(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "grant", print_grant,
                   "Print a link with which a pod gets one content without the cluster key");
-  command->add_option(
-      "CONTENT", options->content,
+  add_option(
+      *command, "CONTENT", options->content,
       "A link, a name or id from `p2p list`, a grant to renew, or - to read a link from stdin");
   add_own_option(*command, "--for", &options->lifetime_seconds,
                  "Make a grant that expires after this time, like 30d, and can be revoked alone")
       ->time(check_lifetime);
-  command->add_option("--revoke", options->revokes,
-                      "CONTENT is a grant or its id: revoke it at all agents");
-  command->add_option("--list", options->lists,
-                      "List the grants that you created on this host, and all that are revoked");
+  add_option(*command, "--revoke", options->revokes,
+             "CONTENT is a grant or its id: revoke it at all agents");
+  add_option(*command, "--list", options->lists,
+             "List the grants that you created on this host, and all that are revoked");
   add_list_option(*command, "--tracker HOST[:PORT]", options->trackers,
                   "With --cluster-key: a tracker that keeps the revocations");
   add_list_option(*command, "--join HOST:PORT", options->gossip.join,

@@ -255,9 +255,8 @@ std::pair<CommandSpec*, StoreFlags*> add(CommandSpec& app, Run& run, const char*
 
 void add_for_contents(CommandSpec& app, Run& run, const char* name, const char* help, Body body) {
   const auto [command, options] = add(app, run, name, help, body);
-  command
-      ->add_option("CONTENT", options->contents,
-                   "A name, a link, or an id; 4 or more leading digits of the id are enough")
+  add_option(*command, "CONTENT", options->contents,
+             "A name, a link, or an id; 4 or more leading digits of the id are enough")
       ->required();
   command->footer(absl::StrCat("Example:\n  p2p ", name, " big.iso\n  p2p ", name, " 3b1f09ac"));
 }

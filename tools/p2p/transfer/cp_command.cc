@@ -276,53 +276,45 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
 void add_cp(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "cp", copy_to_hosts, "Copy a file or folder to many hosts by ssh");
-  command
-      ->add_option(
-          "SOURCE", options->sources,
-          "Paths, or HOST:PATH; or one link, or an https://, s3://, gs://, az:// or hf:// URL")
+  add_option(*command, "SOURCE", options->sources,
+             "Paths, or HOST:PATH; or one link, or an https://, s3://, gs://, az:// or hf:// URL")
       ->required();
-  command
-      ->add_option(
-          "HOSTS:PATH", options->destination,
-          "Hosts like a,user@b,gpu[01-16]. A folder becomes PATH/NAME; a file does if PATH "
-          "is a folder or ends in a slash. For a source on a host, a plain PATH is on this host")
+  add_option(*command, "HOSTS:PATH", options->destination,
+             "Hosts like a,user@b,gpu[01-16]. A folder becomes PATH/NAME; a file does if PATH "
+             "is a folder or ends in a slash. For a source on a host, a plain PATH is on this host")
       ->required();
-  command->add_option("--hosts FILE", options->hosts_file, "Also copy to the hosts in this file");
-  command->add_option(
-      "--rsh COMMAND", options->ssh.rsh,
-      "Use this shell command in place of ssh. It gets the host and sh as arguments");
+  add_option(*command, "--hosts FILE", options->hosts_file, "Also copy to the hosts in this file");
+  add_option(*command, "--rsh COMMAND", options->ssh.rsh,
+             "Use this shell command in place of ssh. It gets the host and sh as arguments");
   const auto add_for_ssh = [spec = command](const char* names, auto& value,
                                             const std::string& help) {
-    spec->add_option(names, value, "For ssh: " + help)->group(FlagGroup::kNetwork);
+    add_option(*spec, names, value, "For ssh: " + help)->group(FlagGroup::kNetwork);
   };
   add_for_ssh("-i,--identity FILE", options->ssh.identities, "log in with this key");
   add_for_ssh("-P,--ssh-port PORT", options->ssh.port, "the hosts' port");
   add_for_ssh("-o,--ssh-option OPTION", options->ssh.options, "an option, like User=root");
   add_for_ssh("-J,--jump HOST", options->ssh.jump, "connect through this jump host");
   add_for_ssh("-F,--ssh-config FILE", options->ssh.config, "its configuration file");
-  command
-      ->add_option("--port PORT", options->port,
-                   "The TCP port on which the hosts serve each other; any free one by default")
+  add_option(*command, "--port PORT", options->port,
+             "The TCP port on which the hosts serve each other; any free one by default")
       ->range(1, UINT16_MAX);
-  command
-      ->add_option("--up-limit RATE", options->limits.up,
-                   "Limit what each host sends, the source too, like 50MB/s or 400Mbit")
+  add_option(*command, "--up-limit RATE", options->limits.up,
+             "Limit what each host sends, the source too, like 50MB/s or 400Mbit")
       ->group(FlagGroup::kLimits);
-  command->add_option("--sudo", options->as_root, "Write as root, by `sudo -n` on each host");
-  command->add_option("-T,--no-target-directory", options->is_copy_itself,
-                      "Make PATH the copy itself, and not its parent");
+  add_option(*command, "--sudo", options->as_root, "Write as root, by `sudo -n` on each host");
+  add_option(*command, "-T,--no-target-directory", options->is_copy_itself,
+             "Make PATH the copy itself, and not its parent");
   add_write_options(*command, *options)->help =
       "Replace an existing copy as a whole, which deletes all other files in it";
   for (FlagSpec& flag : command->flags)
     if (flag.name == "--dry-run")
       flag.help = "With --update or --overwrite: only list what would change";
   add_selection_flags(*command, options->tree_flags);
-  command
-      ->add_option("-a,--archive", options->tree_flags.archive,
-                   "The default for a path: modes, times, hard links and attributes are preserved")
+  add_option(*command, "-a,--archive", options->tree_flags.archive,
+             "The default for a path: modes, times, hard links and attributes are preserved")
       ->group(FlagGroup::kSelection);
   for (const char* names : {"-r,--recursive", "-p,--preserve"})
-    command->add_option(names, options->is_habit, "The default, and accepted as in scp")
+    add_option(*command, names, options->is_habit, "The default, and accepted as in scp")
         ->group(FlagGroup::kSelection);
   add_part_options(*command, options->part,
                    "Copy only the files that match this .gitignore pattern",

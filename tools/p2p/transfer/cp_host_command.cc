@@ -391,11 +391,12 @@ void add_cp_host(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "cp-host", serve_copy, "One host's part of `p2p cp`");
   command->hidden();
-  command->add_option("VERSION", options->version, "Of the protocol")->required();
-  command->add_option("SECONDS", options->timeout_seconds, "End after this silence")->required();
-  command->add_option("--check", options->only_checks, "Only say whether the version is supported");
-  command->add_option("--home", options->home, "Under sudo: the login's HOME");
-  command->add_option("--connection", options->connection, "Under sudo: its SSH_CONNECTION");
+  add_option(*command, "VERSION", options->version, "Of the protocol")->required();
+  add_option(*command, "SECONDS", options->timeout_seconds, "End after this silence")->required();
+  add_option(*command, "--check", options->only_checks,
+             "Only say whether the version is supported");
+  add_option(*command, "--home", options->home, "Under sudo: the login's HOME");
+  add_option(*command, "--connection", options->connection, "Under sudo: its SSH_CONNECTION");
 }
 
 }  // namespace p2p::cli

@@ -420,39 +420,32 @@ Result<int> fetch(const FetchOptions& options) {
 
 FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
   FlagSpec* const overwrite =
-      command.add_option("--overwrite", options.overwrite,
-                         "Replace an existing target; only a folder replaces a folder");
-  command
-      .add_option(
-          "--update", options.placement.updates,
-          "Update an existing copy in place: replace only the files that differ, each atomically")
+      add_option(command, "--overwrite", options.overwrite,
+                 "Replace an existing target; only a folder replaces a folder");
+  add_option(
+      command, "--update", options.placement.updates,
+      "Update an existing copy in place: replace only the files that differ, each atomically")
       ->group(FlagGroup::kUpdate)
       ->frequent();
-  command
-      .add_option("--delete", options.placement.deletes,
-                  "With --update: delete files that are not in the content")
+  add_option(command, "--delete", options.placement.deletes,
+             "With --update: delete files that are not in the content")
       ->group(FlagGroup::kUpdate)
       ->frequent();
-  command
-      .add_option(
-          "--max-delete N", options.placement.max_deletes,
-          "With --delete: fail, and change nothing, if more files and folders would be deleted")
+  add_option(command, "--max-delete N", options.placement.max_deletes,
+             "With --delete: fail, and change nothing, if more files and folders would be deleted")
       ->range(0, UINT32_MAX)
       ->group(FlagGroup::kUpdate);
-  command.add_option("--dry-run", options.dry_run, "With --update: only list what would change")
+  add_option(command, "--dry-run", options.dry_run, "With --update: only list what would change")
       ->group(FlagGroup::kUpdate);
-  command
-      .add_option("--rehash", options.placement.rehashes,
-                  "With --update: also hash the files that look unchanged since the last update")
+  add_option(command, "--rehash", options.placement.rehashes,
+             "With --update: also hash the files that look unchanged since the last update")
       ->group(FlagGroup::kUpdate);
-  command
-      .add_option("--same-owner", options.same_owner,
-                  "Restore the owners, setuid bits, capabilities and ACLs of a content that was "
-                  "seeded with --archive. Needs root, and a publisher that you trust")
+  add_option(command, "--same-owner", options.same_owner,
+             "Restore the owners, setuid bits, capabilities and ACLs of a content that was "
+             "seeded with --archive. Needs root, and a publisher that you trust")
       ->group(FlagGroup::kWriting);
-  command
-      .add_option("--allocate", options.placement.allocates,
-                  "Allocate disk space for zeros instead of writing sparse files")
+  add_option(command, "--allocate", options.placement.allocates,
+             "Allocate disk space for zeros instead of writing sparse files")
       ->group(FlagGroup::kWriting);
   return overwrite;
 }
@@ -460,12 +453,11 @@ FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
 void add_fetch(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "fetch", fetch, "Download a file or folder by its link or URL");
-  command
-      ->add_option(
-          "LINK", options->source.text,
-          "A link; an https://, s3://, gs://, az:// or hf:// URL, which one host downloads for "
-          "all; a "
-          "name or id from `p2p list`; or - or @/PATH to read a link or URL from stdin or a file")
+  add_option(
+      *command, "LINK", options->source.text,
+      "A link; an https://, s3://, gs://, az:// or hf:// URL, which one host downloads for "
+      "all; a "
+      "name or id from `p2p list`; or - or @/PATH to read a link or URL from stdin or a file")
       ->required()
       ->envname("P2P_LINK");
   add_flag_option(*command, "-o,--output PATH", options->output,

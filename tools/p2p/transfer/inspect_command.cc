@@ -253,10 +253,9 @@ Result<int> inspect(const InspectOptions& options) {
 void add_inspect(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
       app, run, "inspect", inspect, "Show what a link contains, or the id that a path would get");
-  command
-      ->add_option("LINK-OR-PATH", options->subject,
-                   "A link, an s3://, gs://, az:// or hf:// URL, a file, a folder, or a name or id "
-                   "from `p2p list`")
+  add_option(*command, "LINK-OR-PATH", options->subject,
+             "A link, an s3://, gs://, az:// or hf:// URL, a file, a folder, or a name or id "
+             "from `p2p list`")
       ->required();
   add_flag_option(*command, "--chunk-size SIZE", options->chunk_size,
                   "For a path: the chunk size, as in `p2p seed`");

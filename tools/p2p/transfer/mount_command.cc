@@ -214,12 +214,11 @@ void add_mount(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "mount", mount_link,
                   "Mount a content as a read-only folder, before it is downloaded");
-  command
-      ->add_option("LINK", options->source.text,
-                   "A link, a URL, a name or id from `p2p list`, or - or @/PATH to read a link "
-                   "from stdin or a file")
+  add_option(*command, "LINK", options->source.text,
+             "A link, a URL, a name or id from `p2p list`, or - or @/PATH to read a link "
+             "from stdin or a file")
       ->required();
-  command->add_option("DIR", options->folder, "The mount point: an empty or new folder")
+  add_option(*command, "DIR", options->folder, "The mount point: an empty or new folder")
       ->required()
       ->type_name("FOLDER");
   add_flag_option(*command, "--on-demand", options->on_demand,
@@ -265,7 +264,7 @@ void add_mount(CommandSpec& app, Run& run) {
 void add_umount(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "umount", unmount_folder, "Unmount a folder of `p2p mount`");
-  command->add_option("DIR", options->folder, "The mount point")->required()->type_name("FOLDER");
+  add_option(*command, "DIR", options->folder, "The mount point")->required()->type_name("FOLDER");
   add_json_flag(*command, options->json);
   command->footer("Example:\n  p2p umount /srv/model");
 }

@@ -460,9 +460,8 @@ void add_seeding_options(CommandSpec& command, SeedOptions& options) {
 void add_seed(CommandSpec& app, Run& run) {
   const auto [command, options] =
       add_command(app, run, "seed", run_seed, "Share a file or folder, and print its link");
-  command
-      ->add_option("PATH", options->paths,
-                   "The file or folder; several paths become one folder, and - reads stdin")
+  add_option(*command, "PATH", options->paths,
+             "The file or folder; several paths become one folder, and - reads stdin")
       ->required();
   add_flag_option(*command, "--name NAME", options->name,
                   "The content's name; by default the path's, or that of the paths' common folder");

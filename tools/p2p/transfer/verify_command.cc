@@ -260,18 +260,16 @@ Result<int> verify(const VerifyOptions& options) {
 void add_verify(CommandSpec& app, Run& run) {
   const auto [command, options] = add_command(
       app, run, "verify", verify, "Check a file, a folder or the agent's copy against a link");
-  command
-      ->add_option("LINK", options->subject,
-                   "The link, an s3://, gs://, az:// or hf:// URL, a name or id from `p2p list`, "
-                   "or - to read it from stdin")
+  add_option(*command, "LINK", options->subject,
+             "The link, an s3://, gs://, az:// or hf:// URL, a name or id from `p2p list`, "
+             "or - to read it from stdin")
       ->required()
       ->envname("P2P_LINK");
-  command
-      ->add_option("PATH", options->paths,
-                   "The copy to check. Without it, the agent rehashes and repairs its own")
+  add_option(*command, "PATH", options->paths,
+             "The copy to check. Without it, the agent rehashes and repairs its own")
       ->at_most_one();
-  command->add_option("--same-owner", options->same_owner,
-                      "For an archive: also check owners, setuid bits, capabilities and ACLs");
+  add_option(*command, "--same-owner", options->same_owner,
+             "For an archive: also check owners, setuid bits, capabilities and ACLs");
   add_json_flag(*command, options->json);
   add_selection_flags(*command, options->tree_flags);
   add_cluster_key_option(*command, *options)->group(FlagGroup::kNetwork);
