@@ -4,6 +4,7 @@
 #include <tuple>
 
 #include "base/rate_limiter.h"
+#include "base/transformed.h"
 #include "tracker/follower_state.h"
 
 namespace p2p::tracker {
@@ -306,10 +307,7 @@ bool NameTable::free_space(Time now) {
 }
 
 std::vector<SwarmId> NameTable::all() const {
-  std::vector<SwarmId> all;
-  all.reserve(names_.size());
-  for (const auto& [id, name] : names_) all.push_back(id);
-  return all;
+  return transformed(names_, [](const auto& each) { return each.first; });
 }
 
 NameView NameTable::view_of(const SwarmId& id, const Name& name, Time now) {

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/cache.h"
 #include "base/check.h"
+#include "base/transformed.h"
 
 namespace p2p::tracker {
 namespace {
@@ -246,10 +247,7 @@ std::vector<TableEntry> PeerTable::sample_site(const SwarmId& swarm, const PeerI
         slots.push_back(other);
     }
   }
-  std::vector<TableEntry> entries;
-  entries.reserve(slots.size());
-  for (const Slot other : slots) entries.push_back(entry_at(other));
-  return entries;
+  return transformed(slots, [this](Slot other) { return entry_at(other); });
 }
 
 void PeerTable::set_site(const SwarmId& swarm, const PeerId& peer, const SiteAddress& site) {
@@ -283,10 +281,7 @@ std::vector<PeerId> PeerTable::draw_peers(const Groups& lists, std::span<const s
   std::array<Slot, kMaxPeersInMessage> slots;
   const std::span<Slot> out(slots.data(), std::min(want, slots.size()));
   const std::size_t count = draw(lists, groups, skip, out);
-  std::vector<PeerId> peers;
-  peers.reserve(count);
-  for (const Slot slot : out.first(count)) peers.push_back(at(slot).peer);
-  return peers;
+  return transformed(out.first(count), [this](Slot slot) { return at(slot).peer; });
 }
 
 // Draws as many different members as fit into `out`, each equally likely and in random order, from

@@ -7,6 +7,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "base/transformed.h"
 #include "crypto/sha256.h"
 #include "engine/notes.h"
 #include "engine/report.h"
@@ -132,10 +133,7 @@ Registry* Source::registry(const std::string& name) const {
 }
 
 std::vector<UpstreamReport> Source::health() const {
-  std::vector<UpstreamReport> reports;
-  reports.reserve(registries_.size());
-  for (const auto& [name, registry] : registries_) reports.push_back(registry->report());
-  return reports;
+  return transformed(registries_, [](const auto& each) { return each.second->report(); });
 }
 
 void Source::recheck() {

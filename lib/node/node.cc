@@ -9,6 +9,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/str_join.h"
 #include "base/check.h"
+#include "base/transformed.h"
 #include "crypto/keys.h"
 #include "net/address.h"
 #include "net/log.h"
@@ -116,9 +117,7 @@ void Node::on_moved(const std::vector<IpAddress>& addresses, bool any_gone) {
   if (addresses.front().is_loopback()) {
     net::log_warn("this host has lost its network address; waiting for a new one");
   } else {
-    std::vector<std::string> texts;
-    texts.reserve(addresses.size());
-    for (const IpAddress& address : addresses) texts.push_back(address.to_string());
+    const auto texts = transformed(addresses, &IpAddress::to_string);
     net::log_info("this host's address is now " + absl::StrJoin(texts, ", ") +
                   "; notifying trackers and peers");
   }

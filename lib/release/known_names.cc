@@ -6,6 +6,7 @@
 #include <map>
 
 #include "absl/strings/str_cat.h"
+#include "base/transformed.h"
 #include "net/log.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -62,10 +63,7 @@ std::vector<NameLink> known_names() {
   }
   if (failure && may_exist(links_folder()))
     net::log_warn(system_error("list", links_folder(), failure.value()).message);
-  std::vector<NameLink> links;
-  links.reserve(by_time.size());
-  for (const auto& [time, link] : by_time) links.push_back(link);
-  return links;
+  return transformed(by_time, [](const auto& each) { return each.second; });
 }
 
 Result<NameLink> find_known_name(const std::string& name) {

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/take_front.h"
+#include "base/transformed.h"
 #include "crypto/rendezvous.h"
 #include "replica/targets.h"
 
@@ -796,10 +797,7 @@ void Planner::retire(Session& session, const Query& query) {
 }
 
 std::vector<RequestPtr> Planner::requests() const {
-  std::vector<RequestPtr> all;
-  all.reserve(ledger_.entries.size());
-  for (const auto& [id, entry] : ledger_.entries) all.push_back(entry.request);
-  return all;
+  return transformed(ledger_.entries, [](const auto& each) { return each.second.request; });
 }
 
 std::vector<HostRow> Planner::hosts() const {

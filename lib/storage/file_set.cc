@@ -16,6 +16,7 @@
 #include <shared_mutex>
 
 #include "base/check.h"
+#include "base/transformed.h"
 #include "content/zeros.h"
 #include "crypto/digest.h"
 #include "os/mounts.h"
@@ -750,10 +751,7 @@ std::vector<FileStamp> FileSet::suspects_in(const Bitfield& bad_chunks) const {
       if (const auto stamp = stamp_if_unchanged(span.file)) in_chunk[span.file] = *stamp;
     if (in_chunk.size() == spans.size()) suspects.merge(in_chunk);
   }
-  std::vector<FileStamp> stamps;
-  stamps.reserve(suspects.size());
-  for (const auto& [file, stamp] : suspects) stamps.push_back(stamp);
-  return stamps;
+  return transformed(suspects, [](const auto& each) { return each.second; });
 }
 
 Status FileSet::check_lengths(std::size_t most) const {

@@ -11,6 +11,7 @@
 #include "absl/strings/str_replace.h"
 #include "agent/call.h"
 #include "agent/socket_path.h"
+#include "base/transformed.h"
 #include "base/version.h"
 #include "doctor/agent_checks.h"
 #include "doctor/host_probes.h"
@@ -247,9 +248,7 @@ Result<Findings> check_runtimes(const DoctorContext& context,
   if (std::error_code ignored; !std::filesystem::is_directory(root, ignored))
     facts.missing_root = root;
   std::string mirror = kUsualMirror;
-  std::vector<std::string> registries;
-  for (const images::RegistryAddress& registry : images::public_registries())
-    registries.push_back(registry.name);
+  auto registries = transformed(images::public_registries(), &images::RegistryAddress::name);
   if (const auto status = agent ? images::mirror_status(*agent) : Error{}) {
     facts.has_mirror = true;
     P2P_ASSIGN(Endpoint listen, Endpoint::parse(status->mirror));

@@ -8,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "base/transformed.h"
 #include "content/pasted_link.h"
 #include "tools/p2p/parser/command_tree.h"
 
@@ -100,9 +101,7 @@ Error unknown_flag(const Chain& chain, const std::string& word) {
 }
 
 std::vector<std::string> names_below(const CommandSpec& app) {
-  std::vector<std::string> names;
-  for (const Command& below : describe(app).commands) names.push_back(below.words.back());
-  return names;
+  return transformed(describe(app).commands, [](const Command& each) { return each.words.back(); });
 }
 
 Error unknown_command(const Chain& chain, const std::string& word) {
@@ -130,10 +129,7 @@ std::string one_of(std::vector<std::string> choices) {
 std::vector<std::string> choices_of(const FlagSpec& flag) {
   std::multimap<int, const char*> sorted;
   for (const auto& choice : flag.choices) sorted.emplace(choice.number, choice.name);
-  std::vector<std::string> names;
-  names.reserve(sorted.size());
-  for (const auto& [number, name] : sorted) names.emplace_back(name);
-  return names;
+  return transformed(sorted, [](const auto& each) { return std::string(each.second); });
 }
 
 // Explains why the parser rejected `values` with the message `text`.
@@ -186,9 +182,7 @@ Status check_words(const Parser& parser) {
   if (flag != unknown.end()) return unknown_flag(chain, *flag);
   if (!unknown.empty() && has_commands) return unknown_command(chain, unknown.front());
   if (!unknown.empty()) {
-    const Command command = describe(*chain.back());
-    std::vector<std::string> takes;
-    for (const Parameter& argument : command.arguments) takes.push_back(argument.value);
+    const auto takes = transformed(describe(*chain.back()).arguments, &Parameter::value);
     const bool has_target = chain.back()->find_flag("--output") && !takes.empty();
     return usage_error("`", name_of(chain), "` takes ",
                        takes.empty() ? "no argument" : "only " + absl::StrJoin(takes, " and "),

@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/store_client.h"
+#include "base/transformed.h"
 #include "net/log.h"
 #include "replica/request.h"
 #include "tools/p2p/diagnostics/doctor_source.h"
@@ -89,9 +90,7 @@ Status NameReferences::free_space(ListChange change, const ContentId& next, std:
                       replica::request_id(content, copies_.owner_key).short_hex(), " --copies 0`");
     std::vector<OwnRequest> spare = rules_.spare_requests(own, plan, next);
     std::erase_if(spare, [&](const OwnRequest& one) { return tried.contains(one.content); });
-    std::vector<std::string> ids;
-    ids.reserve(spare.size());
-    for (const OwnRequest& one : spare) ids.push_back(one.row.id);
+    const auto ids = transformed(spare, [](const OwnRequest& one) { return one.row.id; });
     const auto chosen =
         replica::plan_withdrawals(*listing, {next.hex(), bytes, copies_order(copies_).copies}, ids);
     if (!chosen || (chosen->empty() && given_up_.empty())) return shortage;

@@ -8,6 +8,7 @@
 #include "absl/time/time.h"
 #include "base/counted.h"
 #include "base/exit_code.h"
+#include "base/transformed.h"
 #include "base/units.h"
 #include "content/part.h"
 #include "content/pasted_link.h"
@@ -64,20 +65,13 @@ void print_top(const Manifest& manifest) {
     print(absl::StrCat("and ", tops.size() - kShownTops, " more; --files lists everything\n"));
 }
 
-std::vector<std::string> xattr_names(const Metadata& metadata) {
-  std::vector<std::string> names;
-  names.reserve(metadata.xattrs.size());
-  for (const Xattr& xattr : metadata.xattrs) names.push_back(xattr.name);
-  return names;
-}
-
 nlohmann::json metadata_json(const Metadata& metadata) {
   return {{"mode", absl::StrFormat("%04o", metadata.mode)},
           {"uid", metadata.uid},
           {"gid", metadata.gid},
           {"mtime", metadata.mtime_seconds},
           {"mtime_nanoseconds", metadata.mtime_nanoseconds},
-          {"xattrs", xattr_names(metadata)}};
+          {"xattrs", transformed(metadata.xattrs, &Xattr::name)}};
 }
 
 // Null unless the entry is a further name of a file in an archive.
@@ -133,7 +127,8 @@ void print_entry(const Entry& entry, const Metadata* metadata, const std::string
   absl::StrAppend(&line, entry.path, entry.target.empty() ? "" : " -> ", entry.target);
   if (hard_link != nullptr) absl::StrAppend(&line, " (hard link to ", *hard_link, ")");
   if (metadata != nullptr && !metadata->xattrs.empty())
-    absl::StrAppend(&line, " [", absl::StrJoin(xattr_names(*metadata), ", "), "]");
+    absl::StrAppend(&line, " [", absl::StrJoin(transformed(metadata->xattrs, &Xattr::name), ", "),
+                    "]");
   print(net::terminal_text(line) + "\n");  // an attribute's name may have a newline
 }
 

@@ -9,6 +9,7 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "base/json.h"
+#include "base/transformed.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
@@ -42,13 +43,6 @@ std::string list_of(const std::vector<std::string>& texts, std::size_t shown) {
   return list;
 }
 
-std::vector<std::string> texts_of(const std::vector<node::Fetcher>& fetchers) {
-  std::vector<std::string> texts;
-  texts.reserve(fetchers.size());
-  for (const node::Fetcher& fetcher : fetchers) texts.push_back(fetcher_text(fetcher));
-  return texts;
-}
-
 // As many of those who fetch are named as there is space for.
 std::string line_of(const std::vector<node::Fetcher>& fetchers, double rate, std::size_t done,
                     std::size_t columns) {
@@ -57,7 +51,7 @@ std::string line_of(const std::vector<node::Fetcher>& fetchers, double rate, std
     return absl::StrCat(done == 0 ? "no peers yet" : "no active peers", are_done);
   const std::string count = absl::StrCat(fetchers.size(), " downloading");
   const std::string figures = absl::StrCat("  ", format_rate(rate), are_done);
-  const std::vector<std::string> texts = texts_of(fetchers);
+  const std::vector<std::string> texts = transformed(fetchers, fetcher_text);
   for (std::size_t shown = std::min(kShown, texts.size()); shown > 0; --shown)
     if (std::string text = absl::StrCat(count, ": ", list_of(texts, shown), figures);
         net::text_width(text) <= columns)
@@ -142,7 +136,7 @@ void SeedProgress::on_signal(int number) {
   const bool asked_before = std::exchange(is_ending_, true);
   if (fetchers.empty() || asked_before) return stop();
   const std::string who =
-      absl::StrCat(list_of(texts_of(fetchers), kShown),
+      absl::StrCat(list_of(transformed(fetchers, fetcher_text), kShown),
                    fetchers.size() == 1 ? " is still downloading" : " are still downloading");
   if (number != SIGINT || !line_.enabled()) {
     net::log_info("stopping, although ", who);
