@@ -2,7 +2,7 @@
 #include <span>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
+#include "base/counted.h"
 #include "content/peer_secret.h"
 #include "crypto/digest.h"
 #include "gossip/ownership.h"
@@ -103,8 +103,7 @@ class PeerLookup {
     if (!owner.request) return "not queried";
     if (!response(owner)) return "no response";
     if (!*response(owner)) return response(owner)->error().message;
-    const std::size_t count = (*response(owner))->size();
-    return absl::StrCat(count, count == 1 ? " peer" : " peers");
+    return counted((*response(owner))->size(), "peer");
   }
 
   net::SteppedLoop& loop_;

@@ -389,33 +389,27 @@ void OwnerConnections::on_message(net::ConnectionId id, const tracker::Message& 
   const OwnerId owner_id = connection->second;
   Owner& owner = owners_.at(owner_id);
   owner.heard_at = net::Loop::now();
-  const SwarmId* swarm = nullptr;
+  const SwarmId swarm = std::visit([](const auto& each) { return each.swarm; }, message);
   std::optional<bool> accepts;  // where it is an answer
   if (const auto* handout = std::get_if<tracker::Handout>(&message)) {
-    swarm = &handout->swarm;
     if (handout->interval != Duration::zero()) accepts = true;
     owner.retry.reset();
     owner.has_responded = true;
     owner.health = Status();
   } else if (const auto* refusal = std::get_if<tracker::Refusal>(&message)) {
-    swarm = &refusal->swarm;
     accepts = false;
     owner.health = limit_error("it rejects requests: " + refusal->text);
-    if (*swarm == SwarmId()) owner.said = refusal->text;
-  } else if (const auto* watch = std::get_if<tracker::Watch>(&message)) {
-    swarm = &watch->swarm;
-  } else if (const auto* reports = std::get_if<tracker::Reports>(&message)) {
-    swarm = &reports->swarm;
-  } else if (const auto* frame = std::get_if<tracker::ReplicaFrame>(&message)) {
-    swarm = &frame->swarm;
+    if (swarm == SwarmId()) owner.said = refusal->text;
+  } else if (std::holds_alternative<tracker::ReplicaFrame>(message)) {
     owner.retry.reset();
     owner.has_responded = true;
-  } else {
+  } else if (!std::holds_alternative<tracker::Watch>(message) &&
+             !std::holds_alternative<tracker::Reports>(message)) {
     return fail(owner_id, malformed_error(owner.address.where.to_string(),
                                           ": unexpected message on an announce connection"));
   }
   if (accepts) count(owner);
-  const auto found = owner.places.find(*swarm);
+  const auto found = owner.places.find(swarm);
   if (found == owner.places.end()) return;  // it has left
   Place& place = places_.at(found->second);
   if (!place.open) return;
@@ -423,7 +417,7 @@ void OwnerConnections::on_message(net::ConnectionId id, const tracker::Message& 
   if (std::holds_alternative<tracker::ReplicaFrame>(message)) accepts = false;
   if (accepts) {
     if (!std::exchange(place.answered, true)) --owner.opening;
-    if (*swarm == kProbeSwarm) accepts = false;  // only announced swarms raise the allowed rate
+    if (swarm == kProbeSwarm) accepts = false;  // only announced swarms raise the allowed rate
     owner.accepted += *accepts ? 1 : 0;
     owner.accepted -= std::exchange(place.accepted, *accepts) ? 1 : 0;
   }

@@ -7,12 +7,12 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/time/clock.h"
 #include "gossip/ownership.h"
 #include "net/log.h"
 #include "net/service_health.h"
 #include "node/link_owners.h"
 #include "node/node.h"
+#include "node/observer.h"
 #include "os/host_name.h"
 #include "release/records.h"
 #include "tracker/name_table.h"
@@ -68,12 +68,7 @@ node::AnnounceClient& NameClient::announce_at(const std::vector<HostPort>& owner
 }
 
 void NameClient::join_cluster() {
-  node::GossipConfig config;
-  config.listen = node::default_listen_endpoint();
-  config.join = request_.link.members;
-  config.is_closed = !keys_.empty();
-  config.keys = config.is_closed ? keys_ : Keyring::of({psk()}).value();
-  config.epoch = static_cast<std::uint64_t>(absl::ToUnixMillis(absl::Now()));
+  node::GossipConfig config = node::observer_config(keys_, request_.link.members, {});
   config.observer = !request_.follows;
   node::GossipHandlers handlers;
   if (request_.follows) handlers.on_change = [this] { on_members_changed(); };

@@ -8,13 +8,11 @@ TableDaemon::TableDaemon(net::Loop& loop, TableDaemonConfig config)
     : loop_(loop), config_(std::move(config)), leave_timer_(loop, [this] { loop_.stop(); }) {}
 
 Result<Endpoint> TableDaemon::start() {
-  net::TransportConfig transport;
+  net::TransportConfig transport = short_messages();
   transport.keys = config_.identity;
   transport.accepted_psks = config_.gossip.keys.secrets();
   transport.max_connections = kMaxTrackerConnections;
   transport.connections_per_address = kMaxConnectionsOfAddress;
-  transport.lanes = 0;
-  transport.short_messages = true;
   node_ = std::make_unique<Node>(loop_, std::move(transport));
   P2P_TRY(node_->transport().listen(config_.listen));
   tracker::OwnerConfig owner;

@@ -31,14 +31,12 @@ TrackerDaemon::TrackerDaemon(net::Loop& loop, TrackerDaemonConfig config)
     : loop_(loop), config_(std::move(config)) {}
 
 Result<Endpoint> TrackerDaemon::start() {
-  net::TransportConfig transport;
+  net::TransportConfig transport = short_messages();
   transport.accepted_psks = config_.cluster_keys.empty() ? std::vector{open_tracker_key()}
                                                          : config_.cluster_keys.secrets();
   transport.max_connections = kMaxTrackerConnections;
   transport.limits_flag = "--handshakes-per-second";
   transport.trades_invites = !config_.cluster_keys.empty();
-  transport.lanes = 0;
-  transport.short_messages = true;
   tracker::OwnerConfig owner;
   set_address_limits(config_.handshakes_per_second, transport, owner);
   node_ = std::make_unique<Node>(loop_, std::move(transport));

@@ -82,17 +82,11 @@ Words with_whole_links(Words words) {
   return words;
 }
 
-bool takes_value(const CommandSpec& app, const std::string& flag) {
-  const FlagSpec* option = app.find_flag(flag);
-  if (option) return option->takes_value();
-  return std::any_of(app.subcommands.begin(), app.subcommands.end(),
-                     [&](const CommandSpec& each) { return takes_value(each, flag); });
-}
-
-bool is_switch(const CommandSpec& app, const std::string& flag) {
-  if (const FlagSpec* option = app.find_flag(flag)) return !option->takes_value();
-  return std::any_of(app.subcommands.begin(), app.subcommands.end(),
-                     [&](const CommandSpec& each) { return is_switch(each, flag); });
+// Whether some command has this flag, with a value or as a switch.
+bool has_flag(const CommandSpec& app, const std::string& flag, bool with_value) {
+  if (const FlagSpec* option = app.find_flag(flag)) return option->takes_value() == with_value;
+  return std::ranges::any_of(app.subcommands,
+                             [&](const auto& each) { return has_flag(each, flag, with_value); });
 }
 
 // An empty value is what a script or a template leaves of an unset variable.
@@ -109,9 +103,9 @@ Words with_empty_values(const CommandSpec& app, const Words& words) {
     const std::string flag = word.substr(0, word.size() - (word.empty() ? 0 : 1));
     const bool lacks_value =
         absl::StartsWith(word, "--") && word.back() == '=' && std::ranges::count(all, "--") == 0;
-    const bool empty = lacks_value && takes_value(app, flag);
-    if (lacks_value && !empty && is_switch(app, flag) &&
-        (all.empty() || !all.back().starts_with("--") || !takes_value(app, all.back()))) {
+    const bool empty = lacks_value && has_flag(app, flag, true);
+    if (lacks_value && !empty && has_flag(app, flag, false) &&
+        (all.empty() || !all.back().starts_with("--") || !has_flag(app, all.back(), true))) {
       warn_of_empty_switch(flag);
       continue;
     }

@@ -48,15 +48,8 @@ void print_at_once(const nlohmann::json& json) {
   (void)flush_answer();
 }
 
-nlohmann::json to_json(const char* event, const engine::FetchProgress& progress) {
-  nlohmann::json json = progress;
+nlohmann::json to_json(const char* event, nlohmann::json json) {
   json["event"] = event;
-  return json;
-}
-
-nlohmann::json to_json(const engine::FetchWait& wait) {
-  nlohmann::json json = wait;
-  json["event"] = "waiting";
   return json;
 }
 
@@ -217,7 +210,7 @@ class FetchRun {
     if (turn_ != nullptr && (wait.gives_up_in || job_.request.timeout == Duration::zero()))
       turn_->report_stall();
     if (!options_.json) return line_.on_waiting(wait);
-    if (is_due(next_waiting_)) print_at_once(to_json(wait));
+    if (is_due(next_waiting_)) print_at_once(to_json("waiting", wait));
   }
 
   void on_complete(engine::FetchProgress done) {
@@ -302,7 +295,7 @@ class FetchRun {
 };
 
 void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
-  if (options.json) print_at_once(to_json(wait));
+  if (options.json) print_at_once(to_json("waiting", wait));
   net::log_info(wait.what);
 }
 
