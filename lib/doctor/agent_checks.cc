@@ -21,6 +21,7 @@ namespace {
 constexpr Duration kMeasureTime = std::chrono::seconds(2);
 // Further fetches are only counted.
 constexpr std::size_t kMaxMeasuredFetches = 20;
+constexpr Duration kLookInterval = std::chrono::milliseconds(10);
 
 // Watches the running fetches of an engine for a moment, and names their bottlenecks.
 // It only reads counters, on the engine's loop.
@@ -28,15 +29,82 @@ class FetchMeter {
  public:
   // Measures the contents in `only`, or all if that is empty. Calls `done` once, on the loop.
   FetchMeter(engine::LocalEngine& engine, const std::vector<ContentId>& only,
-             std::function<void(const Findings&)> done);
+             std::function<void(const Findings&)> done)
+      : engine_(engine),
+        done_(std::move(done)),
+        before_(traffic_so_far()),
+        is_needed_by_peers_(engine.is_needed_by_peers()),
+        timer_(engine.loop(), [this] { look(); }) {
+    bool may_upload = is_needed_by_peers_;
+    for (const engine::ContentReport& report : engine.report()) {
+      const ContentId& id = report.record.content;
+      may_upload |= engine.step(id) == engine::Step::kFetching;
+      if (!only.empty() && std::ranges::count(only, id) == 0) continue;
+      auto sample = engine.sample(id);
+      if (sample && fetches_.size() == kMaxMeasuredFetches)
+        ++left_out_;
+      else if (sample)
+        fetches_[id].first = *std::move(sample);
+    }
+    end_ = began_ + (fetches_.empty() && !may_upload ? Duration::zero() : kMeasureTime);
+    timer_.arm(began_);
+  }
 
  private:
-  HostTraffic traffic_so_far() const;
+  HostTraffic traffic_so_far() const {
+    net::Bandwidth& bandwidth = *engine_.network().bandwidth();
+    return {to_seconds(net::Loop::now() - began_), engine_.network().config().limits,
+            bandwidth.down.taken(), bandwidth.up.taken(), engine_.network().node().payload().sent};
+  }
+
   // Updates `facts`, or returns false if the fetch has ended.
-  bool resample(const ContentId& id, FetchFacts& facts) const;
-  bool has_starved_fetch();
-  void look();
-  void finish();
+  bool resample(const ContentId& id, FetchFacts& facts) const {
+    auto sample = engine_.sample(id);
+    if (!sample) return false;
+    facts.name = engine_.report(id)->record.title();
+    facts.last = *std::move(sample);
+    return true;
+  }
+
+  bool has_starved_fetch() {
+    for (auto& [id, facts] : fetches_)
+      if (resample(id, facts) && is_starved(facts)) return true;
+    return false;
+  }
+
+  void look() {
+    ++looks_;
+    for (auto& [id, facts] : fetches_) facts.write_share += engine_.is_writing(id) ? 1 : 0;
+    const Time now = net::Loop::now();
+    const Time latest = began_ + from_seconds(kStalledSeconds);
+    if (now >= end_ && now < latest && has_starved_fetch())
+      end_ = std::min(now + kMeasureTime, latest);
+    now < end_ ? timer_.arm(now + kLookInterval) : finish();
+  }
+
+  void finish() {
+    HostTraffic traffic = traffic_so_far();
+    traffic.down_bytes -= std::min(traffic.down_bytes, before_.down_bytes);
+    traffic.up_bytes -= std::min(traffic.up_bytes, before_.up_bytes);
+    traffic.sent_chunk_bytes -= std::min(traffic.sent_chunk_bytes, before_.sent_chunk_bytes);
+    traffic.is_needed_by_peers = is_needed_by_peers_;
+    Findings findings = end_ > began_ ? judge_uploads(traffic) : Findings();
+    bool has_fetch = false;
+    for (auto& [id, facts] : fetches_) {
+      if (!resample(id, facts)) continue;
+      facts.write_share /= static_cast<double>(looks_);
+      findings.push_back(judge_fetch(facts, traffic));
+      has_fetch = true;
+    }
+    if (left_out_ > 0)
+      findings.push_back({"fetch", Level::kInfo, "more", "",
+                          std::to_string(left_out_) + " more are running, and were not measured",
+                          "name one from `p2p list`: `p2p doctor ID`"});
+    else if (!has_fetch)
+      findings.push_back(
+          {"fetch", Level::kInfo, "none", "", "the agent has no running fetch to measure"});
+    done_(findings);
+  }
 
   engine::LocalEngine& engine_;
   const std::function<void(const Findings&)> done_;
@@ -48,84 +116,6 @@ class FetchMeter {
   std::size_t looks_ = 0, left_out_ = 0;
   net::Timer timer_;
 };
-
-constexpr Duration kLookInterval = std::chrono::milliseconds(10);
-
-FetchMeter::FetchMeter(engine::LocalEngine& engine, const std::vector<ContentId>& only,
-                       std::function<void(const Findings&)> done)
-    : engine_(engine),
-      done_(std::move(done)),
-      before_(traffic_so_far()),
-      is_needed_by_peers_(engine.is_needed_by_peers()),
-      timer_(engine.loop(), [this] { look(); }) {
-  bool may_upload = is_needed_by_peers_;
-  for (const engine::ContentReport& report : engine.report()) {
-    const ContentId& id = report.record.content;
-    may_upload |= engine.step(id) == engine::Step::kFetching;
-    if (!only.empty() && std::ranges::count(only, id) == 0) continue;
-    auto sample = engine.sample(id);
-    if (sample && fetches_.size() == kMaxMeasuredFetches)
-      ++left_out_;
-    else if (sample)
-      fetches_[id].first = *std::move(sample);
-  }
-  end_ = began_ + (fetches_.empty() && !may_upload ? Duration::zero() : kMeasureTime);
-  timer_.arm(began_);
-}
-
-HostTraffic FetchMeter::traffic_so_far() const {
-  net::Bandwidth& bandwidth = *engine_.network().bandwidth();
-  return {to_seconds(net::Loop::now() - began_), engine_.network().config().limits,
-          bandwidth.down.taken(), bandwidth.up.taken(), engine_.network().node().payload().sent};
-}
-
-bool FetchMeter::resample(const ContentId& id, FetchFacts& facts) const {
-  auto sample = engine_.sample(id);
-  if (!sample) return false;
-  facts.name = engine_.report(id)->record.title();
-  facts.last = *std::move(sample);
-  return true;
-}
-
-bool FetchMeter::has_starved_fetch() {
-  for (auto& [id, facts] : fetches_)
-    if (resample(id, facts) && is_starved(facts)) return true;
-  return false;
-}
-
-void FetchMeter::look() {
-  ++looks_;
-  for (auto& [id, facts] : fetches_) facts.write_share += engine_.is_writing(id) ? 1 : 0;
-  const Time now = net::Loop::now();
-  const Time latest = began_ + from_seconds(kStalledSeconds);
-  if (now >= end_ && now < latest && has_starved_fetch())
-    end_ = std::min(now + kMeasureTime, latest);
-  now < end_ ? timer_.arm(now + kLookInterval) : finish();
-}
-
-void FetchMeter::finish() {
-  HostTraffic traffic = traffic_so_far();
-  traffic.down_bytes -= std::min(traffic.down_bytes, before_.down_bytes);
-  traffic.up_bytes -= std::min(traffic.up_bytes, before_.up_bytes);
-  traffic.sent_chunk_bytes -= std::min(traffic.sent_chunk_bytes, before_.sent_chunk_bytes);
-  traffic.is_needed_by_peers = is_needed_by_peers_;
-  Findings findings = end_ > began_ ? judge_uploads(traffic) : Findings();
-  bool has_fetch = false;
-  for (auto& [id, facts] : fetches_) {
-    if (!resample(id, facts)) continue;
-    facts.write_share /= static_cast<double>(looks_);
-    findings.push_back(judge_fetch(facts, traffic));
-    has_fetch = true;
-  }
-  if (left_out_ > 0)
-    findings.push_back({"fetch", Level::kInfo, "more", "",
-                        std::to_string(left_out_) + " more are running, and were not measured",
-                        "name one from `p2p list`: `p2p doctor ID`"});
-  else if (!has_fetch)
-    findings.push_back(
-        {"fetch", Level::kInfo, "none", "", "the agent has no running fetch to measure"});
-  done_(findings);
-}
 
 using agent::DoctorRequest;
 using engine::LocalEngine;
