@@ -175,8 +175,8 @@ void remember_secrets(std::string_view input) {
     // A lone login may be a user's name, and a short word may occur in any message.
     const bool is_login =
         input.substr(0, static_cast<std::size_t>(secret.data() - input.data())).ends_with("://");
-    const bool is_word = secret.size() < kSecretFragmentLength &&
-                         std::all_of(secret.begin(), secret.end(), absl::ascii_islower);
+    const bool is_word =
+        secret.size() < kSecretFragmentLength && std::ranges::all_of(secret, absl::ascii_islower);
     if (!is_login && !is_word) KnownSecrets::instance().add(secret);
     // Parsers of URLs and lists cut a password at these characters.
     if (const std::size_t cut = secret.find_first_of("#?,"); cut != Text::npos) {

@@ -28,7 +28,7 @@ Error malformed(std::string why) {
 // It goes into a header of the answer, and a browser must not take the answer for a page.
 bool is_media_type(std::string_view text) {
   return text.starts_with("application/") && text.size() <= kMaxMediaTypeBytes &&
-         std::all_of(text.begin(), text.end(), [](char c) {
+         std::ranges::all_of(text, [](char c) {
            return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
                   std::string_view("!#$&-^_.+/").find(c) != std::string_view::npos;
          });

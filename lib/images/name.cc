@@ -38,7 +38,7 @@ bool is_repository_part(std::string_view part) {
 
 bool is_host_part(std::string_view part) {
   return !part.empty() && part.front() != '-' && part.back() != '-' &&
-         std::all_of(part.begin(), part.end(), [](char c) {
+         std::ranges::all_of(part, [](char c) {
            return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '-';
          });
 }
@@ -78,7 +78,7 @@ bool is_repository(std::string_view text) {
 bool is_tag(std::string_view text) {
   if (text.empty() || text.size() > kMaxTagBytes || text.front() == '.' || text.front() == '-')
     return false;
-  return std::all_of(text.begin(), text.end(), [](char c) {
+  return std::ranges::all_of(text, [](char c) {
     return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '_' || c == '.' || c == '-';
   });
 }

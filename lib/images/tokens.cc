@@ -31,7 +31,7 @@ class Reader {
     return true;
   }
   std::string token() {
-    const auto end = std::find_if_not(text_.begin(), text_.end(), origin::is_token_char);
+    const auto end = std::ranges::find_if_not(text_, origin::is_token_char);
     std::string token(text_.begin(), end);
     text_.remove_prefix(token.size());
     return token;

@@ -91,8 +91,7 @@ Pod Pod::of(const json& object) {
   if (is_being_deleted(object)) return pod;
   const json& containers = list_at(object, "status.containerStatuses");
   const auto has_started = [](const json& status) { return field_at(status, "started") == true; };
-  pod.has_started =
-      !containers.empty() && std::all_of(containers.begin(), containers.end(), has_started);
+  pod.has_started = !containers.empty() && std::ranges::all_of(containers, has_started);
   pod.is_ready = text_at(ready_condition(object), "status") == "True";
   return pod;
 }

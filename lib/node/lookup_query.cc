@@ -82,8 +82,8 @@ class PeerLookup {
       rest = rest.subspan(batch.size());
       for (Candidate& owner : batch) owner.request = client_.ask(owner.address);
       P2P_TRY(loop_.run_until(net::Loop::now() + config_.timeout, [&] {
-        return std::all_of(batch.begin(), batch.end(),
-                           [&](const Candidate& owner) { return response(owner).has_value(); });
+        return std::ranges::all_of(
+            batch, [&](const Candidate& owner) { return response(owner).has_value(); });
       }));
       for (const Candidate& owner : batch)
         if (has_responded(owner)) --wanted;

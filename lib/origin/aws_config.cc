@@ -182,7 +182,7 @@ Result<std::string> AwsConfig::endpoint(const std::string& service) const {
 bool is_aws_region(const std::string& region) {
   constexpr std::size_t kMaxLabelBytes = 63;
   return !region.empty() && region.size() <= kMaxLabelBytes &&
-         std::all_of(region.begin(), region.end(), [](unsigned char each) {
+         std::ranges::all_of(region, [](unsigned char each) {
            return absl::ascii_isalnum(each) || each == '-' || each == '_';
          });
 }

@@ -84,13 +84,13 @@ class NetrcWords {
 Status add_header_line(absl::string_view line, const std::string& place, Headers& headers) {
   line = absl::StripAsciiWhitespace(line);
 
-  const std::string name(line.begin(), std::find_if_not(line.begin(), line.end(), is_token_char));
+  const std::string name(line.begin(), std::ranges::find_if_not(line, is_token_char));
   const absl::string_view rest = line.substr(name.size());
   if (name.empty() || (rest != ";" && !absl::StartsWith(rest, ":")))
     return usage_error(place + " is not a valid header; write 'Name: value'");
   const std::string value(absl::StripAsciiWhitespace(rest.substr(1)));
-  if (std::any_of(value.begin(), value.end(),
-                  [](unsigned char each) { return each != '\t' && absl::ascii_iscntrl(each); }))
+  if (std::ranges::any_of(
+          value, [](unsigned char each) { return each != '\t' && absl::ascii_iscntrl(each); }))
     return usage_error(place + " has a line break or a control character in its value");
   for (const char* own : {"Range", "If-Range", "Content-Length", "Transfer-Encoding"})
     if (absl::EqualsIgnoreCase(name, own))

@@ -116,8 +116,8 @@ bool has_strong_date(const Answer& answer) {
 }
 
 bool has_header_named(const Headers& headers, const char* name) {
-  return std::any_of(headers.begin(), headers.end(),
-                     [&](const auto& each) { return absl::EqualsIgnoreCase(each.first, name); });
+  return std::ranges::any_of(
+      headers, [&](const auto& each) { return absl::EqualsIgnoreCase(each.first, name); });
 }
 
 void replace_header(Headers& headers, const std::string& name, std::string value) {

@@ -27,8 +27,8 @@ bool is_dot_or_empty(const std::string& segment) {
 
 bool is_hub_repository(const std::string& id) {
   const std::vector<std::string> names = absl::StrSplit(id, '/');
-  return names.size() == 2 && std::none_of(names.begin(), names.end(), is_dot_or_empty) &&
-         std::all_of(id.begin(), id.end(), [](unsigned char each) {
+  return names.size() == 2 && std::ranges::none_of(names, is_dot_or_empty) &&
+         std::ranges::all_of(id, [](unsigned char each) {
            return absl::ascii_isalnum(each) || absl::StrContains("-_./", static_cast<char>(each));
          });
 }
@@ -297,8 +297,7 @@ Result<HubUrl> parse_hub_url(const std::string& url) {
   if (scheme_of(url) != Scheme::kHub) return invalid;
   std::vector<std::string> segments =
       absl::StrSplit(url.substr(std::string_view("hf://").size()), '/', absl::SkipEmpty());
-  if (segments.empty() || std::any_of(segments.begin(), segments.end(), is_dot_or_empty))
-    return invalid;
+  if (segments.empty() || std::ranges::any_of(segments, is_dot_or_empty)) return invalid;
   HubUrl parsed;
   auto next = segments.begin();
   if (*next == "buckets")

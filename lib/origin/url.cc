@@ -222,7 +222,7 @@ std::optional<UrlParts> split_url(std::string_view url) {
 Result<std::string> normalize_endpoint(std::string_view url, const std::string& setting) {
   auto parts = split_url(url);
   if (!parts || !parts->login.empty() || !parts->query.empty() ||
-      !std::all_of(parts->path.begin(), parts->path.end(), absl::ascii_isgraph))
+      !std::ranges::all_of(parts->path, absl::ascii_isgraph))
     return usage_error(
         setting +
         " must have the form https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH], "

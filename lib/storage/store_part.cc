@@ -38,7 +38,7 @@ Status Store::Impl::choose() {
   Part all = earlier;
   all.add(*manifest, wanted);
   const auto is_same = [&](const PartRecord::Fetch& fetch) { return fetch.patterns == patterns; };
-  adds_fetch = all.all() || std::none_of(record.fetches.begin(), record.fetches.end(), is_same);
+  adds_fetch = all.all() || std::ranges::none_of(record.fetches, is_same);
   if (all.all()) record.fetches.clear();
   if (adds_fetch) record.fetches.push_back({all.all() ? PartPatterns() : patterns, {}});
   if (record.encode().size() > kMaxPartRecordBytes)

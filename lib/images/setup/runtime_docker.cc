@@ -282,7 +282,7 @@ Status add_to_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes
   nlohmann::json& mirrors = expected[kKey];
   if (mirrors.is_null()) mirrors = nlohmann::json::array();
   const auto is_url = [&](const nlohmann::json& each) { return each == url || each == url + "/"; };
-  if (!mirrors.is_array() || std::none_of(mirrors.begin(), mirrors.end(), is_url)) {
+  if (!mirrors.is_array() || std::ranges::none_of(mirrors, is_url)) {
     const std::vector<Member> members = is_blank(text) ? std::vector<Member>() : members_of(text);
     const Member* there = mirrors_of(members);
     const auto unfit =
@@ -318,8 +318,7 @@ Result<bool> would_hide_other_mirrors(RuntimeFiles& files, const fs::path& hub_f
              read_object(text.value_or(""), files.shown(*place).string()));
   const nlohmann::json& mirrors = setting_of(config, kKey);
   const std::string url = "http://" + setup.mirror;
-  return std::any_of(mirrors.begin(), mirrors.end(),
-                     [&](const nlohmann::json& each) { return each != url; });
+  return std::ranges::any_of(mirrors, [&](const nlohmann::json& each) { return each != url; });
 }
 
 }  // namespace

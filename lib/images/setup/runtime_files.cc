@@ -239,7 +239,7 @@ bool RuntimeFiles::has_folder(const fs::path& folder) {
   if (!place) return false;
   std::error_code failure;
   if (fs::is_directory(*place, failure)) return true;
-  return std::any_of(files_.begin(), files_.end(), [&](const auto& each) {
+  return std::ranges::any_of(files_, [&](const auto& each) {
     const fs::path below = each.first.lexically_relative(*place);
     return each.second.after && !below.empty() && *below.begin() != "..";
   });

@@ -138,7 +138,7 @@ Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::stri
   if (const TomlSection* ours = our_host(toml))
     return rename_host(files, path, toml, ours->path[1], url);
 
-  const auto first = std::find_if(toml.sections().begin(), toml.sections().end(), is_host);
+  const auto first = std::ranges::find_if(toml.sections(), is_host);
   const std::size_t index = first == toml.sections().end() ? toml.lines().size() : first->begin;
   const std::string header = absl::StrCat("[host.", toml_quoted(url), "]");
   const std::string capabilities = R"(capabilities = ["pull", "resolve"])";

@@ -57,7 +57,7 @@ bool is_registry(std::string_view name) {
            std::string_view("-.:_[]").find(c) != std::string_view::npos;
   };
   return !name.empty() && name.size() <= kMaxRegistryBytes && name[0] != '.' && name[0] != '_' &&
-         std::all_of(name.begin(), name.end(), fits);
+         std::ranges::all_of(name, fits);
 }
 
 }  // namespace

@@ -65,7 +65,7 @@ std::time_t start_of(const fs::path& root, const std::string& name) {
 bool is_stale(const RuntimeFiles& files, const std::vector<fs::path>& paths,
               const std::string& process) {
   const std::time_t start = start_of(files.root(), process);
-  return start != 0 && std::any_of(paths.begin(), paths.end(), [&](const fs::path& path) {
+  return start != 0 && std::ranges::any_of(paths, [&](const fs::path& path) {
            struct stat status {};
            return stat(files.shown(path).c_str(), &status) == 0 && status.st_mtime > start;
          });

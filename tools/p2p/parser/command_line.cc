@@ -468,7 +468,7 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
   const Parser::Outcome first = typed.parse();
   if (first.kind == Parser::Outcome::kVersion) return first.text + "\n";
   const Chain chosen = typed.chosen();
-  const bool help = std::any_of(chosen.begin(), chosen.end(), [&](const CommandSpec* each) {
+  const bool help = std::ranges::any_of(chosen, [&](const CommandSpec* each) {
     return !typed.values(*each->find_flag("--help")).empty();
   });
   const bool lacks_value = first.kind == Parser::Outcome::kValueMissing;

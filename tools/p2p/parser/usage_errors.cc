@@ -176,7 +176,7 @@ Status check_words(const Parser& parser) {
   const Chain chain = parser.chosen();
   std::vector<std::string> unknown = parser.unmatched();
   std::erase(unknown, "--");
-  const auto flag = std::find_if(unknown.begin(), unknown.end(), is_flag);
+  const auto flag = std::ranges::find_if(unknown, is_flag);
   const bool has_commands = !chain.back()->subcommands.empty();
   // The value of an unknown flag is a word too many as well.
   if (flag != unknown.end()) return unknown_flag(chain, *flag);
