@@ -4,6 +4,7 @@
 #include <string>
 #include <string_view>
 
+#include "absl/strings/str_cat.h"
 #include "base/result.h"
 
 namespace p2p::cli {
@@ -18,6 +19,10 @@ void tell(std::string_view line);
 
 // Prints what the person has asked for. It may wait here until flush_answer().
 void print(std::string_view text);
+// Joins its arguments as absl::StrCat() does.
+void print(const auto& first, const auto& second, const auto&... more) {
+  print(absl::StrCat(first, second, more...));
+}
 
 // Sees to it that all that was printed has left this process. Main does so when a command ends; who
 // prints and goes on running does it too. The first error since the process began: kDiskFull, kIo,

@@ -1,7 +1,6 @@
 // p2p reachability: which members do not answer this host, whatever the others think of them.
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/str_cat.h"
 #include "base/exit_code.h"
 #include "tools/p2p/diagnostics/query_options.h"
 #include "tools/p2p/json_output.h"
@@ -13,12 +12,12 @@ namespace {
 
 void print_silent_members(const nlohmann::json& silent, std::size_t pinged) {
   const std::string members = counted(pinged, "member", "members");
-  if (silent.empty()) return print(absl::StrCat(pinged, " of ", members, " reachable\n"));
+  if (silent.empty()) return print(pinged, " of ", members, " reachable\n");
   std::vector<std::vector<std::string>> rows = {{"UNREACHABLE", "ADDRESS", "CLUSTER STATUS"}};
   for (const auto& member : silent.get<std::vector<agent::MemberRow>>())
     rows.push_back({short_member_id(member.id), member.address, member.status});
   print(table_text(rows));
-  print(absl::StrCat(silent.size(), " of ", members, " unreachable\n"));
+  print(silent.size(), " of ", members, " unreachable\n");
 }
 
 Result<int> reachability(const QueryOptions& options) {

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/str_cat.h"
 #include "agent/fetch_json.h"
 #include "base/hex_id.h"
 #include "base/json_fields.h"
@@ -59,9 +58,9 @@ Status print_history(const release::ReleasesFolder& folder, bool json) {
     print_json({{"current", folder.current()}, {"previous", previous}});
     return {};
   }
-  for (const ContentId& id : previous) print(absl::StrCat("before ", id.hex(), "\n"));
+  for (const ContentId& id : previous) print("before ", id.hex(), "\n");
   const auto current = folder.current();
-  print(absl::StrCat("current ", current ? current->hex() : "(none)", "\n"));
+  print("current ", current ? current->hex() : "(none)", "\n");
   return {};
 }
 
@@ -148,10 +147,10 @@ class DeployRun {
                                      : is_rollback ? "rolled_back"
                                                    : "released"},
                          {"current", current}});
-    print(absl::StrCat(!has_switched ? "unchanged "
-                       : is_rollback ? "rolled back to "
-                                     : "released ",
-                       current ? current->hex() : "(nothing is current)", "\n"));
+    print(!has_switched ? "unchanged "
+          : is_rollback ? "rolled back to "
+                        : "released ",
+          current ? current->hex() : "(nothing is current)", "\n");
   }
 
   void on_done(const Result<release::Outcome>& outcome) {

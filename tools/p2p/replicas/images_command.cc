@@ -41,15 +41,15 @@ void print_images(const std::vector<images::MirrorStatus::Image>& images) {
   if (!images.empty()) print(table_text(rows));
   for (const auto& image : images) {
     if (image.remembered)
-      print(absl::StrCat(net::terminal_text(image.image),
-                         ": the registry did not respond; served the cached tag\n"));
+      print(net::terminal_text(image.image),
+            ": the registry did not respond; served the cached tag\n");
     const auto refused = image.refused;
     // Each private pull begins with a challenge.
     const bool is_login = image.refusal == "login";
     if (refused == 0 || (is_login && image.answered >= refused)) continue;
-    print(absl::StrCat(net::terminal_text(image.image),
-                       is_login ? ": needed a valid login " : ": fell back to the registry ",
-                       ago(refused), ": ", net::terminal_text(image.why), "\n"));
+    print(net::terminal_text(image.image),
+          is_login ? ": needed a valid login " : ": fell back to the registry ", ago(refused), ": ",
+          net::terminal_text(image.why), "\n");
   }
 }
 
@@ -76,17 +76,16 @@ Result<int> show_images(const ImagesCommandOptions& options) {
     print_json(answer);
     return kOk;
   }
-  print(absl::StrCat("mirror     ", mirror.mirror, ", for ",
-                     counted(mirror.registries.size(), "registry", "registries"), "\n"));
+  print("mirror     ", mirror.mirror, ", for ",
+        counted(mirror.registries.size(), "registry", "registries"), "\n");
   for (const images::setup::RuntimeStatus& runtime : runtimes)
-    print(absl::StrCat(std::string(name_of(runtime.runtime)), ": ", runtime.sentence, "\n"));
+    print(std::string(name_of(runtime.runtime)), ": ", runtime.sentence, "\n");
   if (runtimes.empty() && is_in_pod())
-    print(absl::StrCat("runtime    the node's is not visible from this pod; ", kPodRuntimeAdvice,
-                       "\n"));
+    print("runtime    the node's is not visible from this pod; ", kPodRuntimeAdvice, "\n");
   else if (runtimes.empty())
     print("runtime    no containerd, Podman, CRI-O or Docker is visible from here\n");
-  print(absl::StrCat("requests   ", mirror.requests, ", ", mirror.forwarded,
-                     " forwarded past the store; ", format_bytes(mirror.bytes), " sent\n"));
+  print("requests   ", mirror.requests, ", ", mirror.forwarded, " forwarded past the store; ",
+        format_bytes(mirror.bytes), " sent\n");
   if (const auto status = agent.full_status()) print(downloads_line(*status));
   if (mirror.services) print(service_lines(*mirror.services));
   print_images(mirror.images);
@@ -110,8 +109,8 @@ Result<int> fetch_image(const ImagesCommandOptions& options) {
   if (options.json)
     print_json(answer);
   else
-    print(absl::StrCat("fetched ", pulled.image, ": ", format_bytes(pulled.bytes), " in ",
-                       counted(pulled.blobs, "blob", "blobs"), ", ", pulled.digest, "\n"));
+    print("fetched ", pulled.image, ": ", format_bytes(pulled.bytes), " in ",
+          counted(pulled.blobs, "blob", "blobs"), ", ", pulled.digest, "\n");
   return kOk;
 }
 

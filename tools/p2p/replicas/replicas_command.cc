@@ -68,9 +68,9 @@ void print_requests(const std::vector<ListedRequest>& requests,
   for (const ListedRequest& row : requests)
     if (!row.reason.empty())
       print(row.id.substr(0, kRequestIdDigits) + ": " + net::terminal_text(row.reason) + "\n");
-  print(absl::StrCat(cluster.hosts, cluster.hosts == 1 ? " agent offers " : " agents offer ",
-                     format_bytes(cluster.space_bytes), " of replica space; ",
-                     format_bytes(cluster.used_bytes), " in use\n"));
+  print(cluster.hosts, cluster.hosts == 1 ? " agent offers " : " agents offer ",
+        format_bytes(cluster.space_bytes), " of replica space; ", format_bytes(cluster.used_bytes),
+        " in use\n");
 }
 
 Result<int> list_replicas(const ReplicasOptions& options) {

@@ -69,7 +69,7 @@ Result<std::vector<Runtime>> chosen_runtimes(const SetupOptions& options) {
     return usage_error("--root: the folder ", options.root, " does not exist");
   for (const images::setup::FoundRuntime& found : images::setup::find_runtimes(options.root)) {
     if (!options.json)
-      print(absl::StrCat("found ", std::string(name_of(found.runtime)), ": ", found.trace, "\n"));
+      print("found ", std::string(name_of(found.runtime)), ": ", found.trace, "\n");
     runtimes.push_back(found.runtime);
   }
   if (runtimes.empty())
@@ -142,8 +142,7 @@ void print_setup(const SetupOptions& options, const MirrorSetup& setup,
   for (const auto& [runtime, notes] : outcome.runtimes) {
     has_skipped |= !notes.skipped.empty();
     for (const auto* const lines : {&notes.lines, &notes.skipped})
-      for (const std::string& line : *lines)
-        print(absl::StrCat(std::string(name_of(runtime)), ": ", line, "\n"));
+      for (const std::string& line : *lines) print(std::string(name_of(runtime)), ": ", line, "\n");
   }
   if (outcome.changes.empty())
     print(options.undo  ? "nothing to undo\n"
@@ -152,8 +151,8 @@ void print_setup(const SetupOptions& options, const MirrorSetup& setup,
   if (options.dry_run && !outcome.changes.empty())
     print("dry run: no file was changed\n");
   else if (!outcome.commands.empty())
-    print(absl::StrCat("To apply this, run: ", absl::StrJoin(outcome.commands, " && "),
-                       "\nRunning containers are not affected.\n"));
+    print("To apply this, run: ", absl::StrJoin(outcome.commands, " && "),
+          "\nRunning containers are not affected.\n");
 }
 
 Result<int> set_up(const SetupOptions& given) {

@@ -78,16 +78,15 @@ void print_contents(const Contents& contents) {
   print(table_text(rows));
   for (const engine::ListedContent& content : contents)
     if (!content.problem.empty())
-      print(
-          absl::StrCat(content.id.substr(0, 12), ": ", net::terminal_text(content.problem), "\n"));
+      print(content.id.substr(0, 12), ": ", net::terminal_text(content.problem), "\n");
 }
 
 void print_open_contents(const Contents& contents) {
   for (const engine::ListedContent& content : contents)
     if (content.open)
-      print(absl::StrCat(content.id.substr(0, 12),
-                         ": open: its link works without the cluster key. To require the key, seed "
-                         "it again, or fetch it by the link without '#' and the secret\n"));
+      print(content.id.substr(0, 12),
+            ": open: its link works without the cluster key. To require the key, seed "
+            "it again, or fetch it by the link without '#' and the secret\n");
 }
 
 Result<int> list_contents(const StoreFlags& options) {
@@ -115,32 +114,30 @@ std::string replicas_line(const agent::HolderStatus& own) {
 
 void print_status(const agent::AgentStatus& status, const agent::StatusDetails& details,
                   const agent::HolderStatus& replicas) {
-  print(absl::StrCat("store      ", net::terminal_text(status.store), ": ",
-                     format_bytes(details.stored_bytes),
-                     details.max_bytes > 0 ? " of " + format_bytes(details.max_bytes) : "", "\n"));
-  print(absl::StrCat("contents   ", details.contents, ", ", details.complete, " complete, ",
-                     details.fetching, " being fetched\n"));
+  print("store      ", net::terminal_text(status.store), ": ", format_bytes(details.stored_bytes),
+        details.max_bytes > 0 ? " of " + format_bytes(details.max_bytes) : "", "\n");
+  print("contents   ", details.contents, ", ", details.complete, " complete, ", details.fetching,
+        " being fetched\n");
   print(replicas_line(replicas));
   if (details.received_bytes && details.older_bytes)
-    print(absl::StrCat(
-        "received   ", format_bytes(*details.received_bytes),
-        details.origin_bytes > 0u
-            ? " from peers and " + format_bytes(*details.origin_bytes) + " from origins"
-            : "",
-        " since the agent started, and ", format_bytes(*details.older_bytes),
-        " reused from older versions\n"));
+    print("received   ", format_bytes(*details.received_bytes),
+          details.origin_bytes > 0u
+              ? " from peers and " + format_bytes(*details.origin_bytes) + " from origins"
+              : "",
+          " since the agent started, and ", format_bytes(*details.older_bytes),
+          " reused from older versions\n");
   if (details.sent_bytes) print("sent       " + format_bytes(*details.sent_bytes) + "\n");
   if (details.rate_limits != net::BandwidthLimits())
     print("limits     " + limits_text(details.rate_limits) + "\n");
   for (const HostPort& address : details.addresses)
     print("address    " + address.to_string() + "\n");
   if (const auto keys = status.key_hints(); !keys.empty())
-    print(absl::StrCat("keys       ", absl::StrJoin(keys, " "), "\n"));
+    print("keys       ", absl::StrJoin(keys, " "), "\n");
   if (!status.key_file_problem.empty())
-    print(absl::StrCat("key file   unusable, keeping the previous keys: ",
-                       net::terminal_text(status.key_file_problem), "\n"));
+    print("key file   unusable, keeping the previous keys: ",
+          net::terminal_text(status.key_file_problem), "\n");
   print(service_lines(status.services));
-  print(absl::StrCat("process    ", status.pid, status.stopping ? ", stopping" : "", "\n"));
+  print("process    ", status.pid, status.stopping ? ", stopping" : "", "\n");
 }
 
 Result<int> show_status(const StoreFlags& options) {

@@ -62,7 +62,7 @@ void print_top(const Manifest& manifest) {
         "%12s  %s%s\n", format_bytes(tops[i].bytes), tops[i].name,
         tops[i].name.back() == '/' ? "  " + counted(tops[i].files, "file", "files") : ""));
   if (tops.size() > kShownTops)
-    print(absl::StrCat("and ", tops.size() - kShownTops, " more; --files lists everything\n"));
+    print("and ", tops.size() - kShownTops, " more; --files lists everything\n");
 }
 
 nlohmann::json metadata_json(const Metadata& metadata) {
@@ -164,10 +164,10 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
       manifest.root == Manifest::Root::kFile
           ? "file"
           : "folder of " + counted(manifest.entries.size(), "entry", "entries");
-  print(absl::StrCat("content    ", content.hex(), "\nname       ", manifest.name, "\nkind       ",
-                     kind, "\nsize       ", format_bytes(layout.total_bytes), " (",
-                     layout.total_bytes, " bytes)\nchunks     ", layout.chunk_count(), " of ",
-                     format_bytes(layout.chunk_bytes), "\n"));
+  print("content    ", content.hex(), "\nname       ", manifest.name, "\nkind       ", kind,
+        "\nsize       ", format_bytes(layout.total_bytes), " (", layout.total_bytes,
+        " bytes)\nchunks     ", layout.chunk_count(), " of ", format_bytes(layout.chunk_bytes),
+        "\n");
   if (manifest.archive)
     print("archive    with modes, owners, times, hard links and extended attributes\n");
   if (!options.part.empty())
@@ -212,18 +212,15 @@ Result<int> inspect_link(const InspectOptions& options) {
   }
   const Link& link = subject.link;
   if (!options.json) {
-    for (const HostPort& tracker : link.trackers)
-      print(absl::StrCat("tracker    ", tracker.to_string(), "\n"));
-    for (const HostPort& seeder : link.seeders)
-      print(absl::StrCat("seeder     ", seeder.to_string(), "\n"));
-    print(absl::StrCat("requires   ", link.secret ? "the secret in the link" : "a cluster key",
-                       "\n"));
+    for (const HostPort& tracker : link.trackers) print("tracker    ", tracker.to_string(), "\n");
+    for (const HostPort& seeder : link.seeders) print("seeder     ", seeder.to_string(), "\n");
+    print("requires   ", link.secret ? "the secret in the link" : "a cluster key", "\n");
     if (const auto swarm = swarm_of(link, options)) print("swarm      " + swarm->hex() + "\n");
     P2P_TRY(flush_answer());
   }
   auto manifest = fetch_manifest(subject.job, options);
   if (!manifest) {
-    if (!options.json) print(absl::StrCat("content    ", link.content.hex(), "\n"));
+    if (!options.json) print("content    ", link.content.hex(), "\n");
     return std::move(manifest).error();
   }
   // Under a cluster key that only the agent has, only the agent knows the swarm.

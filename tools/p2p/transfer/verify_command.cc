@@ -102,13 +102,13 @@ int tell_verdict(const VerifyOptions& options, const std::vector<std::string>& d
   for (std::size_t i = 0; i < differences.size() && i < kShownDifferences; ++i)
     print(differences[i] + "\n");
   if (differences.size() > kShownDifferences)
-    print(absl::StrCat("... and ", differences.size() - kShownDifferences, " more\n"));
+    print("... and ", differences.size() - kShownDifferences, " more\n");
   print_bad_chunks(bad_ranges(good));
   if (differences.empty() && good.all()) {
-    print(absl::StrCat(path, " matches: ", what, "\n"));
+    print(path, " matches: ", what, "\n");
     return kOk;
   }
-  print(absl::StrCat(path, " does not match: ", what_differs(differences.size(), good), "\n"));
+  print(path, " does not match: ", what_differs(differences.size(), good), "\n");
   return kCorrupt;
 }
 
@@ -168,7 +168,7 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
                                        ? "it is a folder, but the content is a file"
                                        : "it is a file, but the content is a folder";
     if (options.json) return print_verdict_json(options.path(), {difference}, {});
-    print(absl::StrCat(options.path(), " does not match: ", difference, "\n"));
+    print(options.path(), " does not match: ", difference, "\n");
     return kCorrupt;
   }
   P2P_ASSIGN(const auto differences,
@@ -228,9 +228,9 @@ Result<int> verify_in_store(const VerifyOptions& options) {
                 {"matches", true},
                 {"repaired", done.repaired}});
   else
-    print(absl::StrCat("the agent's copy of ", net::terminal_text(done.name),
-                       done.repaired ? " was corrupt, and is repaired: " : " matches: ",
-                       format_bytes(done.bytes), "\n"));
+    print("the agent's copy of ", net::terminal_text(done.name),
+          done.repaired ? " was corrupt, and is repaired: " : " matches: ",
+          format_bytes(done.bytes), "\n");
   return kOk;
 }
 
