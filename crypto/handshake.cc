@@ -20,13 +20,11 @@ constexpr std::size_t kRefusalBytes = 1;  // no Noise message is that short
 // Tells an ability from a cipher.
 constexpr std::uint8_t kAbilityBit = 0x80;
 
-Error malformed(std::string message) { return Error{ErrorCode::kMalformed, std::move(message)}; }
-
 Error wrong_magic(std::size_t matching_bytes) {
   // Only the last byte differs: the version.
-  return malformed(matching_bytes == kMagic.size() - 1
-                       ? "the peer uses an incompatible protocol version"
-                       : "the remote end does not use the p2p protocol");
+  return malformed_error(matching_bytes == kMagic.size() - 1
+                             ? "the peer uses an incompatible protocol version"
+                             : "the remote end does not use the p2p protocol");
 }
 
 Error refused_by_other(std::uint8_t reason) {
@@ -145,8 +143,9 @@ Status Handshake::State::take(ByteView& rest) {
   if (!gather(kLengthBytes, rest)) return {};
   const std::size_t length = get_u16(buffer.data());
   if (length == 0 || length > kMaxHandshakeMessageBytes)
-    return malformed("the peer announced a handshake message of " + std::to_string(length) +
-                     " bytes; 1 to " + std::to_string(kMaxHandshakeMessageBytes) + " are allowed");
+    return malformed_error("the peer announced a handshake message of " + std::to_string(length) +
+                           " bytes; 1 to " + std::to_string(kMaxHandshakeMessageBytes) +
+                           " are allowed");
   if (!gather(kLengthBytes + length, rest)) return {};
   gathered_bytes = 0;
   return on_message(ByteView(buffer).subspan(kLengthBytes, length));
@@ -198,7 +197,7 @@ Status Handshake::State::on_message1(ByteView message) {
     hint.resize(PskHint{}.size());
   }
   if (hint.size() != PskHint{}.size())
-    return malformed("the peer's first handshake message has no key hint");
+    return malformed_error("the peer's first handshake message has no key hint");
   const std::optional<std::size_t> index = psks.find(hint, noise->remote_ephemeral());
   if (!index) {
     output = handshake_refusal(HandshakeRefusal::kUnknownSecret);
@@ -221,7 +220,7 @@ Status Handshake::State::on_message2(ByteView message) {
   }
   P2P_ASSIGN(const Bytes theirs, noise->read_message(message));
   const std::optional<Cipher> cipher = choose_cipher(ciphers, theirs);
-  if (!cipher) return malformed("no cipher in common with the peer");
+  if (!cipher) return malformed_error("no cipher in common with the peer");
   const Abilities their_abilities = abilities_in(theirs);
   Bytes payload = {static_cast<std::uint8_t>(*cipher)};
   if (!their_abilities.none()) append_abilities(payload, abilities);
@@ -237,7 +236,7 @@ Status Handshake::State::on_message3(ByteView message) {
   const auto is_ability = [](std::uint8_t byte) { return (byte & kAbilityBit) != 0; };
   if (payload.empty() || std::find(offered.begin(), offered.end(), payload[0]) == offered.end() ||
       !std::all_of(rest.begin(), rest.end(), is_ability) || (abilities.none() && !rest.empty()))
-    return malformed("the peer chose a cipher that was not offered");
+    return malformed_error("the peer chose a cipher that was not offered");
   finish(static_cast<Cipher>(payload[0]), abilities_in(rest));
   return {};
 }

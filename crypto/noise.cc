@@ -11,8 +11,6 @@
 namespace p2p::noise {
 namespace {
 
-Error malformed(const char* message) { return Error{ErrorCode::kMalformed, message}; }
-
 Hash sha256(ByteView first, ByteView second) {
   crypto_hash_sha256_state state;
   crypto_hash_sha256_init(&state);
@@ -75,12 +73,12 @@ void CipherState::encrypt_with_ad(ByteView ad, ByteView plaintext, Bytes& out) {
 Result<Bytes> CipherState::decrypt_with_ad(ByteView ad, ByteView ciphertext) {
   if (!key_) return Bytes(ciphertext.begin(), ciphertext.end());
   P2P_CHECK(nonce_ != std::numeric_limits<std::uint64_t>::max());
-  if (ciphertext.size() < kTagBytes) return malformed("a handshake message is too short");
+  if (ciphertext.size() < kTagBytes) return malformed_error("a handshake message is too short");
   Bytes plaintext(ciphertext.size() - kTagBytes);
   if (crypto_aead_chacha20poly1305_ietf_decrypt(
           plaintext.data(), nullptr, nullptr, ciphertext.data(), ciphertext.size(), ad.data(),
           ad.size(), nonce_of(nonce_).data(), key_->view().data()) != 0)
-    return malformed(
+    return malformed_error(
         "handshake authentication failed: wrong secret, or the message was modified in transit");
   ++nonce_;
   return plaintext;
@@ -181,7 +179,7 @@ const Token* HandshakeState::begin_message(bool writing) {
 }
 
 Status HandshakeState::read_ephemeral(ByteView& message) {
-  if (message.size() < PeerId::kSize) return malformed("a handshake message is too short");
+  if (message.size() < PeerId::kSize) return malformed_error("a handshake message is too short");
   remote_ephemeral_ = PeerId::from_bytes(message.first(PeerId::kSize));
   message = message.subspan(PeerId::kSize);
   mix_ephemeral(*remote_ephemeral_);
@@ -190,7 +188,7 @@ Status HandshakeState::read_ephemeral(ByteView& message) {
 
 Status HandshakeState::read_static(ByteView& message) {
   const std::size_t length = PeerId::kSize + (symmetric_.has_key() ? kTagBytes : 0);
-  if (message.size() < length) return malformed("a handshake message is too short");
+  if (message.size() < length) return malformed_error("a handshake message is too short");
   P2P_ASSIGN(const Bytes key, symmetric_.decrypt_and_hash(message.first(length)));
   remote_static_ = PeerId::from_bytes(key);
   message = message.subspan(length);
@@ -224,7 +222,7 @@ Status HandshakeState::mix_dh(const KeyPair& ours, const std::optional<PeerId>& 
   // libsodium refuses points of low order: with one, the result would be all zero, whatever our
   // key.
   if (crypto_scalarmult(shared.data(), ours.private_key.view().data(), theirs->view().data()) != 0)
-    return malformed("the peer's public key is invalid");
+    return malformed_error("the peer's public key is invalid");
   symmetric_.mix_key(shared);
   sodium_memzero(shared.data(), shared.size());
   return {};

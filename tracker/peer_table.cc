@@ -3,17 +3,11 @@
 #include <algorithm>
 
 #include "absl/hash/hash.h"
-#include "absl/strings/str_cat.h"
 #include "base/cache.h"
 #include "base/check.h"
 #include "base/transformed.h"
 
 namespace p2p::tracker {
-namespace {
-
-Error limit(const std::string& text) { return Error{ErrorCode::kLimit, text}; }
-
-}  // namespace
 
 std::size_t PeerTable::size_of(const Groups& groups) {
   std::size_t total = 0;
@@ -48,10 +42,10 @@ Status PeerTable::put(const SwarmId& swarm, const TableEntry& entry, const IpAdd
 
 Status PeerTable::add(const SwarmId& swarm, const TableEntry& entry, const IpAddress& source) {
   if (entry_count() >= limits_.entries)
-    return limit(absl::StrCat("the table is full (", limits_.entries, " entries)"));
+    return limit_error("the table is full (", limits_.entries, " entries)");
   const bool founds = !swarm_of_id_.contains(swarm);
   if (founds && swarm_count() >= limits_.swarms)
-    return limit(absl::StrCat("the table is full (", limits_.swarms, " swarms)"));
+    return limit_error("the table is full (", limits_.swarms, " swarms)");
   P2P_TRY(count_use(source, founds));
   const Slot slot = take_slot();
   Entry& added = at(slot);
@@ -360,9 +354,9 @@ Status PeerTable::count_use(const IpAddress& network, bool founds) {
   const auto counted = use_of_network_.find(network);
   const Use use = counted == use_of_network_.end() ? Use{} : counted->second;
   if (use.entries >= entries)
-    return limit(absl::StrCat("too many entries from one address (", entries, ")"));
+    return limit_error("too many entries from one address (", entries, ")");
   if (founds && use.swarms >= swarms)
-    return limit(absl::StrCat("too many contents from one address (", swarms, ")"));
+    return limit_error("too many contents from one address (", swarms, ")");
   use_of_network_[network] = {use.entries + 1, use.swarms + (founds ? 1 : 0)};
   return {};
 }

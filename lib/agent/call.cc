@@ -41,7 +41,7 @@ void Call::interrupt() {
     if (connection_) return connection_->send(message);
     if (session_ && session_->on_message(message)) return;
   }
-  tell_(Error{ErrorCode::kInterrupted, "interrupted"});
+  tell_(interrupted_error("interrupted"));
 }
 
 }  // namespace p2p::agent

@@ -207,7 +207,7 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
 Result<nlohmann::json> Client::ask(const nlohmann::json& request, const OnInterim& on_event) const {
   if (status_) P2P_TRY(understands(request));
   net::Loop loop;
-  Result<nlohmann::json> last = Error{ErrorCode::kInterrupted, "interrupted"};
+  Result<nlohmann::json> last = interrupted_error("interrupted");
   loop.on_termination([&](int) { loop.stop(); });
   std::unique_ptr<Connection> connection;
   P2P_ASSIGN(connection, start(loop, request, [&](const Result<nlohmann::json>& event) {

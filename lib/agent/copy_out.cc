@@ -9,7 +9,6 @@
 #include <thread>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/result.h"
 #include "base/units.h"
 #include "content/bitfield.h"
@@ -98,7 +97,7 @@ Status copy_chunks(const CopyOut& job, const Bitfield& chunks, ChunkWriter& targ
   const auto take_next = [&](Run& run, const Status& previous) -> std::optional<ChunkIndex> {
     const std::lock_guard lock(mutex);
     if (outcome) outcome = previous;
-    if (stop.stop_requested()) outcome = Error{ErrorCode::kInterrupted, "interrupted"};
+    if (stop.stop_requested()) outcome = interrupted_error("interrupted");
     if (run.next >= run.end) {
       run = {next_run, static_cast<ChunkIndex>(
                            std::min<std::uint64_t>(next_run + run_chunks, chunks.size()))};
@@ -247,12 +246,11 @@ Status wait_for_space(const RequestSpace& request_space, const std::filesystem::
     const bool will_fit = request_space && request_space(disk->device, bytes);
     if (bytes <= disk->free_bytes) return {};
     if (!will_fit || net::Loop::now() >= deadline)
-      return Error{ErrorCode::kDiskFull,
-                   absl::StrCat("no space for ", target.string(), ": the copy needs ",
-                                format_bytes(bytes), " and ", format_bytes(disk->free_bytes),
-                                " is free; free some space and run the same command again")};
+      return disk_full_error("no space for ", target.string(), ": the copy needs ",
+                             format_bytes(bytes), " and ", format_bytes(disk->free_bytes),
+                             " is free; free some space and run the same command again");
   }
-  return Error{ErrorCode::kInterrupted, "interrupted"};
+  return interrupted_error("interrupted");
 }
 
 Bitfield missing_at_target(const Store& store, const Manifest& manifest) {

@@ -192,7 +192,7 @@ EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& 
     bytes += call.bytes;
     if (bytes % kSpaceCheckBytes < call.bytes &&
         !has_ample_space(folder, layout.total_bytes - bytes))
-      return Error{ErrorCode::kDiskFull, "the disk is filling up"};
+      return disk_full_error("the disk is filling up");
     copy.written.set(call.chunk);
     return copy.store->write_chunk(call.chunk, slot.first(call.bytes));
   };

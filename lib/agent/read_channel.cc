@@ -19,7 +19,7 @@ using RequestHeader = std::array<std::uint8_t, 20>;
 using ResponseHeader = std::array<std::uint8_t, 13>;
 
 Error channel_ended() {
-  return {ErrorCode::kInterrupted, "the connection between the command and the agent was closed"};
+  return interrupted_error("the connection between the command and the agent was closed");
 }
 
 // The thread is detached, since it may wait for a disk that hangs.

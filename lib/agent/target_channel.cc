@@ -55,7 +55,7 @@ Status outcome_of(const SharedMemory& memory, const TargetCall& returned) {
 }  // namespace
 
 Error command_has_ended() {
-  return {ErrorCode::kInterrupted, "the command that writes the target has ended"};
+  return interrupted_error("the command that writes the target has ended");
 }
 
 std::shared_ptr<TargetCaller> TargetCaller::start(Fd socket) {

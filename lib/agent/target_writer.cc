@@ -107,7 +107,7 @@ class TargetWriter final : public engine::ProxyHandle {
         bytes += objects.manifest->entries[i].size_bytes;
       if (checks_space->exchange(false) &&
           fits_only_once(source, intended_place(target.output, *objects.manifest), bytes, stop))
-        return Error{ErrorCode::kDiskFull, "no space for a copy in the store"};
+        return disk_full_error("no space for a copy in the store");
       return held;
     };
   }

@@ -80,6 +80,10 @@ Error unreachable_error(const auto&... parts) {
 Error refused_error(const auto&... parts) { return make_error(ErrorCode::kRefused, parts...); }
 Error exists_error(const auto&... parts) { return make_error(ErrorCode::kExists, parts...); }
 Error corrupt_error(const auto&... parts) { return make_error(ErrorCode::kCorrupt, parts...); }
+Error disk_full_error(const auto&... parts) { return make_error(ErrorCode::kDiskFull, parts...); }
+Error interrupted_error(const auto&... parts) {
+  return make_error(ErrorCode::kInterrupted, parts...);
+}
 Error io_error(const auto&... parts) { return make_error(ErrorCode::kIo, parts...); }
 
 template <typename T>

@@ -12,7 +12,7 @@ namespace {
 Status outcome_of(BlockingRead& read, const std::stop_token& stop) {
   while (!stop.stop_requested())
     if (const auto outcome = read.wait(std::chrono::hours(1), stop)) return *outcome;
-  return Error{ErrorCode::kInterrupted, "interrupted"};
+  return interrupted_error("interrupted");
 }
 
 }  // namespace

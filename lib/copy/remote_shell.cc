@@ -78,7 +78,7 @@ RemoteShell::RemoteShell(net::Loop& loop, ShellProcesses& processes, const Boots
         std::string text = is_ready_ ? "lost the connection" : "cannot run a shell there";
         if (!last_errors_.empty()) text += ": " + last_words();
         if (!is_ready_ && is_ssh_) text += " (ssh must log in without any prompt)";
-        handlers_.on_closed({ErrorCode::kUnreachable, text, Cause::kConnectionLost});
+        handlers_.on_closed(unreachable_error(Cause::kConnectionLost, text));
       }) {
   if (const Status started = start(loop, processes, command); !started) fail(started.error());
 }
@@ -156,11 +156,11 @@ void RemoteShell::on_line(std::string_view line) {
   } else if (line == "login" || line == "earlier") {
     is_earlier_ = line == "earlier";
   } else {
-    fail({ErrorCode::kIo,
-          line.starts_with(kUnsupported)
-              ? std::string(line.substr(kUnsupported.size()))
-              : "the remote shell must pass stdin and stdout on as they are, without a terminal",
-          Cause::kUnsupported});
+    fail(io_error(
+        Cause::kUnsupported,
+        line.starts_with(kUnsupported)
+            ? std::string(line.substr(kUnsupported.size()))
+            : "the remote shell must pass stdin and stdout on as they are, without a terminal"));
   }
 }
 

@@ -11,7 +11,7 @@ class Consumer::LocalHandle : public Handle {
   explicit LocalHandle(std::shared_ptr<Consumer> consumer) : consumer_(std::move(consumer)) {}
   ~LocalHandle() override {
     consumer_->state_ = State::kClosed;
-    if (consumer_->reader_) consumer_->reader_->close({ErrorCode::kInterrupted, "interrupted"});
+    if (consumer_->reader_) consumer_->reader_->close(interrupted_error("interrupted"));
     if (const auto notify = consumer_->on_close) notify();
   }
 
@@ -23,7 +23,7 @@ class Consumer::LocalHandle : public Handle {
 
   void interrupt() override {
     if (const auto notify = consumer_->on_interrupt) return notify();
-    consumer_->fail({ErrorCode::kInterrupted, "interrupted"});
+    consumer_->fail(interrupted_error("interrupted"));
   }
 
  private:

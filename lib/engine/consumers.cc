@@ -15,7 +15,7 @@ constexpr unsigned kMaxStreamedMismatches = 2;
 
 void disconnect(Consumer& consumer) {
   consumer.on_close = consumer.on_interrupt = nullptr;
-  if (consumer.reader()) consumer.reader()->close({ErrorCode::kInterrupted, "interrupted"});
+  if (consumer.reader()) consumer.reader()->close(interrupted_error("interrupted"));
 }
 
 Bitfield missing_chunks(const Manifest& manifest, const Part& wanted,

@@ -69,7 +69,7 @@ struct Context {
   std::optional<std::int64_t> store_time() const;
   bool is_stopping() const { return stop.stop_requested(); }
   Error stopping_error() const {
-    return {ErrorCode::kInterrupted, is_daemon ? "the agent is stopping" : "interrupted"};
+    return interrupted_error(is_daemon ? "the agent is stopping" : "interrupted");
   }
 };
 

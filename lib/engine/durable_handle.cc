@@ -21,7 +21,7 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
     std::unique_lock lock(mutex_);
     if (is_closed_) {
       lock.unlock();
-      return done(Error{ErrorCode::kInterrupted, "interrupted"});
+      return done(interrupted_error("interrupted"));
     }
     was_used_ = true;
     const Time now = net::Loop::now();

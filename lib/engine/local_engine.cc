@@ -574,14 +574,12 @@ Status LocalEngine::check_removable(const ContentId& id) const {
            (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
   };
   if (report_of(*context_, *transfer).is_replica)
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat("this host keeps ", transfer->entry().title(),
-                     " as a replica (owners: ", absl::StrJoin(owners(id), "; "),
-                     "). To move it to another host, lower --replica-space or run `p2p drain`. To "
-                     "delete it on all hosts, find its request in `p2p replicas`, and withdraw it "
-                     "with `p2p replicate ID --copies 0 --purge`"),
-        Cause::kInUse};
+    return usage_error(
+        Cause::kInUse, "this host keeps ", transfer->entry().title(),
+        " as a replica (owners: ", absl::StrJoin(owners(id), "; "),
+        "). To move it to another host, lower --replica-space or run `p2p drain`. To "
+        "delete it on all hosts, find its request in `p2p replicas`, and withdraw it "
+        "with `p2p replicate ID --copies 0 --purge`");
   if (!transfer->consumers().any(uses_data)) return {};
   return usage_error(Cause::kInUse, transfer->entry().record.name +
                                         " is in use by a read, a copy, a mount or a follower; "

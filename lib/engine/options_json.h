@@ -22,7 +22,7 @@ void json_fields(auto& f, TreeOptions& r) {
   if constexpr (kReadsJson<decltype(f)>)
     for (const std::string& text : escaped)
       if (!absl::CUnescape(text, &r.excludes.emplace_back()))
-        throw InvalidJsonValue({ErrorCode::kMalformed, "invalid escape in a pattern"});
+        throw InvalidJsonValue(malformed_error("invalid escape in a pattern"));
 }
 
 void json_fields(auto& f, PartPatterns& r) { P2P_KEYS(kSparse, only, except); }

@@ -82,7 +82,7 @@ void OnlyCopies::leave(const std::string& why) {
            !each.request.remote_target->is_only_copy();
   };
   // A command that was copying from it starts over, so that the store stays out of it.
-  consumers.fail({ErrorCode::kCorrupt, why},
+  consumers.fail(corrupt_error(why),
                  [&](const Consumer& each) { return !needs_data(each) && &each != keeper.get(); });
   for (const auto& consumer : consumers.all(needs_data)) choice.adopt(consumer->request);
   transfer.edit().set_transient(!consumers.any(needs_data) && record.spare_paths.empty());

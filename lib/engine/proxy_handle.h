@@ -15,7 +15,7 @@ class ProxyHandle : public Handle {
   std::optional<SwarmId> swarm() const final { return swarm_; }
   std::shared_ptr<const Manifest> manifest() const final { return manifest_; }
   const Part* part() const final { return part_ ? &*part_ : nullptr; }
-  void interrupt() override { check(Error{ErrorCode::kInterrupted, "interrupted"}); }
+  void interrupt() override { check(interrupted_error("interrupted")); }
 
  protected:
   ProxyHandle(net::Loop& loop, Request request, Events events)

@@ -107,8 +107,8 @@ Status copy_into(const Catalog& catalog, EntryRecord record,
 }
 
 Error removed_during_copy() {
-  return {ErrorCode::kUsage, "the content was removed from the agent while it was being copied",
-          Cause::kNotFound};
+  return usage_error(Cause::kNotFound,
+                     "the content was removed from the agent while it was being copied");
 }
 
 // Touches no disk. A wrong guess only supplies hashes that no file matches.
@@ -229,7 +229,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
         absl::StrCat(path, " has changed: content ", other.short_hex(), " is no longer served");
     net::log_info(ended);
     if (!has_same_options(entry, request, *scan.manifest)) scan.notes.push_back(ended);
-    stale->consumers().fail({ErrorCode::kCorrupt, path + " has changed since it was seeded"});
+    stale->consumers().fail(corrupt_error(path + " has changed since it was seeded"));
     contents_.remove(other);
   }
   Transfer* const known = contents_.get(id);
@@ -437,7 +437,7 @@ void Seeder::on_path_checked(const ContentId& id, const Status& seen) {
          absl::StrCat(why.message, "; restore it, or stop seeding it with `p2p rm ",
                       id.hex().substr(0, 12), "`")});
     // A durable handle is reopened then, and offers its own copy.
-    transfer->consumers().fail({ErrorCode::kUnreachable, problem.text}, [&](const Consumer& each) {
+    transfer->consumers().fail(unreachable_error(problem.text), [&](const Consumer& each) {
       return each.request.local_copy &&
              each.request.local_copy->path != transfer->entry().record.source();
     });

@@ -110,7 +110,7 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   consumer->on_interrupt = [this, &self = *consumer] {
     if (self.is_waiting() && stage_.is(Step::kFetching)) return download_->interrupt(self);
     if (self.is_waiting() && download_ && self.request.target) return;  // it is in place already
-    self.fail({ErrorCode::kInterrupted, "interrupted"});
+    self.fail(interrupted_error("interrupted"));
     update();
   };
   is_only_for_replicas_ = request.is_replica && (is_only_for_replicas_ || !consumers_.any());

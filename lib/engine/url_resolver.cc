@@ -319,8 +319,7 @@ class UrlResolver::Resolution {
     bandwidth->set_limits(request_.limits, net::Loop::now());
     return [throttle = std::make_shared<net::BlockingThrottle>(bandwidth),
             stop = stop_.get_token()](std::size_t bytes) {
-      return throttle->receive(bytes, stop) ? Status()
-                                            : Error{ErrorCode::kInterrupted, "interrupted"};
+      return throttle->receive(bytes, stop) ? Status() : interrupted_error("interrupted");
     };
   }
 
@@ -336,10 +335,9 @@ class UrlResolver::Resolution {
           const auto on_received = [&](std::size_t bytes) -> Status {
             const std::uint64_t total = *spooled += bytes;
             if (!has_spool_space(folder, total - bytes, total, limit))
-              return Error{
-                  ErrorCode::kDiskFull,
-                  absl::StrCat("no space for ", name, ": the server sent no Content-Length, and ",
-                               "it has at least ", format_bytes(total))};
+              return disk_full_error("no space for ", name,
+                                     ": the server sent no Content-Length, and ",
+                                     "it has at least ", format_bytes(total));
             return wait(bytes);
           };
           P2P_TRY(origin::spool_file(*client, *listing, folder, on_received, stop));

@@ -157,7 +157,7 @@ class Job {
     std::size_t next = 0;
     for (std::size_t read = 0; read < parts_.size(); ++read) {
       while (next < parts_.size() && next < read + kBlobsAtOnce) {
-        if (stop_.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+        if (stop_.stop_requested()) return interrupted_error("interrupted");
         P2P_TRY(open(parts_[next++]));
       }
       const Part& part = parts_[read];
@@ -180,7 +180,7 @@ class Job {
     };
     reader.will_read(0, reader.size());
     const Status read = read_range(reader, 0, reader.size(), reader.chunk_bytes(), on_bytes, stop_);
-    if (stop_.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+    if (stop_.stop_requested()) return interrupted_error("interrupted");
     if (!read)
       return failed(part.digest,
                     {ErrorCode::kUnreachable, read.error().message, read.error().cause});

@@ -105,8 +105,7 @@ Status Forwarder::read_limited(origin::Response& response,
   ++*limits_.connections;
   Status read = response.read(
       [&](ByteView bytes) -> Status {
-        if (!throttle.receive(bytes.size(), stop))
-          return Error{ErrorCode::kInterrupted, "interrupted"};
+        if (!throttle.receive(bytes.size(), stop)) return interrupted_error("interrupted");
         return on_bytes(bytes);
       },
       stop);

@@ -65,7 +65,7 @@ Status Output::write(ByteView bytes) {
   begin();
   counter_.add_bytes(bytes.size());
   if (pipe_->write(bytes, call_.stop)) return {};
-  return Error{ErrorCode::kInterrupted, "the client disconnected"};
+  return interrupted_error("the client disconnected");
 }
 
 void Output::finish() {

@@ -38,7 +38,7 @@ class SharedRead : public origin::Authorizer {
     on_turn_.request_stop();
     std::unique_lock lock(mutex_);
     if (!provided_.wait(lock, stop, [this] { return is_provided_; }))
-      return Error{ErrorCode::kInterrupted, "interrupted"};
+      return interrupted_error("interrupted");
     if (text_) request.local_file = local_file_of(text_);
     lock.unlock();
     return own_ ? own_->authorize(request, stop) : Status();

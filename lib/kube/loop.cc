@@ -96,7 +96,7 @@ Status run_role(MakeRole make, nlohmann::json settings, std::vector<std::string>
     wakeup.wait(pass.pause - kShortestPause, stop);
   }
   // Only a role that runs for ever has a report.
-  return report.empty() ? Error{ErrorCode::kInterrupted, "interrupted"} : Status();
+  return report.empty() ? interrupted_error("interrupted") : Status();
 }
 
 }  // namespace p2p::kube

@@ -237,7 +237,7 @@ class LocalResponse : public Response {
               const std::stop_token& stop) override {
     Bytes block;
     for (std::uint64_t at = answer_.first_byte; at < end_ && on_body; at += block.size()) {
-      if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+      if (stop.stop_requested()) return interrupted_error("interrupted");
       block.resize(std::min<std::uint64_t>(kReceiveBuffer, end_ - at));
       P2P_TRY(file_->read(at, block));
       P2P_TRY(on_body(block));
@@ -508,7 +508,7 @@ void Client::Exchange::run_until(const std::function<bool()>& has_enough,
   if (hop_.waits_since) hop_.waits_since = Clock::now();
   for (bool is_first = true; !hop_.has_ended && !hop_.error && !has_enough(); is_first = false) {
     if (!is_first) curl_.multi_poll(session_->multi, nullptr, 0, poll, nullptr);
-    if (stop.stop_requested()) return fail({ErrorCode::kInterrupted, "interrupted"});
+    if (stop.stop_requested()) return fail(interrupted_error("interrupted"));
     int running = 0;
     hop_.has_ended = curl_.multi_perform(session_->multi, &running) != CURLM_OK || running == 0;
     if (hop_.has_ended) {
@@ -516,10 +516,8 @@ void Client::Exchange::run_until(const std::function<bool()>& has_enough,
       const CURLcode code = message == nullptr ? CURLE_FAILED_INIT : message->data.result;
       if (code != CURLE_OK) fail(error_of(code));
     } else if (has_stalled()) {
-      fail({ErrorCode::kUnreachable,
-            absl::StrCat("timed out: no data received for ", to_seconds(options_.stall_time),
-                         " seconds"),
-            Cause::kTimeout});
+      fail(unreachable_error(Cause::kTimeout, "timed out: no data received for ",
+                             to_seconds(options_.stall_time), " seconds"));
     }
   }
 }
@@ -530,11 +528,11 @@ Status Client::Exchange::begin_hop(const Request& request, const Url& url, bool 
   set_up(request, url, is_first_host);
   if (request.end_byte || request.first_byte > 0) hop_.reader.expect_part();
   hop_.is_added = curl_.multi_add_handle(session_->multi, session_->easy) == CURLM_OK;
-  if (!hop_.is_added) return with_url({ErrorCode::kIo, "libcurl rejected the request"});
+  if (!hop_.is_added) return with_url(io_error("libcurl rejected the request"));
   run_until([this] { return hop_.reader.is_whole(); }, stop);
   if (!hop_.reader.is_whole())
-    fail({ErrorCode::kUnreachable, "the connection closed in the middle of the response headers",
-          Cause::kConnectionLost});
+    fail(unreachable_error(Cause::kConnectionLost,
+                           "the connection closed in the middle of the response headers"));
   // If the connection broke within the body, read() passes on what came before.
   if (hop_.error && (!hop_.reader.is_whole() || hop_.error->code != ErrorCode::kUnreachable))
     return *hop_.error;
@@ -553,7 +551,7 @@ void Client::Exchange::end_hop() {
 Status Client::Exchange::read(const std::function<Status(ByteView)>& on_body,
                               const std::stop_token& stop) {
   const auto sink = [&](ByteView bytes) -> Status {
-    if (stop.stop_requested()) return with_url({ErrorCode::kInterrupted, "interrupted"});
+    if (stop.stop_requested()) return with_url(interrupted_error("interrupted"));
     return on_body ? on_body(bytes) : Status();
   };
   if (const std::string early = std::move(hop_.body); !early.empty())

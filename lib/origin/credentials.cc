@@ -30,7 +30,7 @@ class RenewingCredentials : public CredentialSource {
   Result<Credentials> get(const std::stop_token& stop) override {
     std::unique_lock lock(mutex_);
     if (!renewed_.wait(lock, stop, [this] { return !is_renewing_ || is_usable(); }))
-      return Error{ErrorCode::kInterrupted, "interrupted"};
+      return interrupted_error("interrupted");
     if (!is_renewing_ && now_() >= renew_at_) {
       is_renewing_ = true;
       lock.unlock();

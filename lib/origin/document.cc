@@ -51,7 +51,7 @@ Result<Document> get_document_with_retries(Client& client, const Request& reques
     const Duration pause =
         document ? with_jitter(backoff.next(), random) : attempt * kDocumentPause;
     if (!is_retried || left() < pause) return document;
-    if (!pause_for(pause, stop)) return Error{ErrorCode::kInterrupted, "interrupted"};
+    if (!pause_for(pause, stop)) return interrupted_error("interrupted");
   }
 }
 

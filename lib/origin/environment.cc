@@ -52,7 +52,7 @@ Result<std::string> read_child_output(ChildProcess& child, const Fd& pipe, std::
     if (count == 0) pause_for(std::chrono::milliseconds(1), stop);
     if (output.size() > max_bytes) return limit_error("it printed more than ", max_bytes, " bytes");
   }
-  return Error{ErrorCode::kInterrupted, "interrupted"};
+  return interrupted_error("interrupted");
 }
 
 constexpr std::string_view kSpaces[] = {"\t",     "\n",     "\v",     "\f",     "\r",     "\x1c",

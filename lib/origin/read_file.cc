@@ -116,8 +116,7 @@ Status Reading::run(Client& client, const RetryLimits& retries, const std::stop_
     if (fruitless > 0 && !quota_pause_ && hooks_.on_failed_attempt)
       hooks_.on_failed_attempt({ErrorCode::kUnreachable, trouble_, cause_});
     const Duration own = with_jitter(backoff.next(), random);
-    if (!pause_for(std::max(own, asked), stop))
-      return Error{ErrorCode::kInterrupted, "interrupted"};
+    if (!pause_for(std::max(own, asked), stop)) return interrupted_error("interrupted");
   }
   return {};
 }
@@ -231,7 +230,7 @@ Status Reading::on_body(ByteView bytes) {
   if (request_.end_byte && at_ > *request_.end_byte) {
     P2P_TRY(pass(fresh.first(*request_.end_byte - position_)));
     is_beyond_end_ = true;
-    return Error{ErrorCode::kInterrupted, "the server sent more than the requested range"};
+    return interrupted_error("the server sent more than the requested range");
   }
   if (!fresh.empty() && !has_length_ && state_.bytes == at_) {
     last_byte_ = fresh.back();

@@ -63,7 +63,7 @@ Result<std::unique_ptr<Response>> open_with_retries(Client& client, const Reques
       timeout += std::min(*quota, Duration::max() - timeout);
     if (std::chrono::steady_clock::now() - began + pause > timeout) return response;
     response.reset();
-    if (!pause_for(pause, stop)) return Error{ErrorCode::kInterrupted, "interrupted"};
+    if (!pause_for(pause, stop)) return interrupted_error("interrupted");
   }
 }
 

@@ -167,7 +167,7 @@ std::shared_ptr<void> Publisher::start(net::Loop& loop, ListChange change, OnDon
 
 Result<Published> Publisher::dry_run(ListChange change) {
   net::Loop loop;
-  Result<Published> ended = Error{ErrorCode::kInterrupted, "interrupted"};
+  Result<Published> ended = interrupted_error("interrupted");
   change.is_dry_run = true;
   const auto job = start(loop, std::move(change), [&](const Result<Published>& result) {
     ended = result;

@@ -96,7 +96,7 @@ void StoredCopy::prepare(std::size_t index) {
       item.content, lifetime_.guard([this, index, &item](std::shared_ptr<const Manifest> folder) {
         if (folder && folder->layout().total_bytes == item.bytes)
           return open(index, std::move(folder));
-        fail({ErrorCode::kUnreachable, "no peer sent its manifest"});
+        fail(unreachable_error("no peer sent its manifest"));
       }));
 }
 
@@ -125,7 +125,7 @@ void StoredCopy::on_complete(std::size_t index) {
     handles_[index].reset();
     marks_[index].reset();
     engine_.remove(item.content, [](const Status&) {});
-    return fail({ErrorCode::kCorrupt, "the peers' data differs from that of the requester"});
+    return fail(corrupt_error("the peers' data differs from that of the requester"));
   }
   on_stored({});
 }

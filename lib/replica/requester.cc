@@ -116,11 +116,10 @@ void Requester::on_timeout(Time now) {
   if (now >= deadline_ && failure_) {
     outcome_ = *failure_;
   } else if (now >= deadline_) {
-    give_up({ErrorCode::kUnreachable,
-             absl::StrCat("timed out after ", format_duration(now - started_), ": ",
-                          progress_ ? copies_text(*progress_)
-                                    : "the agents have not reported to the tracker or member yet"),
-             Cause::kTimeout},
+    give_up(unreachable_error(
+                Cause::kTimeout, "timed out after ", format_duration(now - started_), ": ",
+                progress_ ? copies_text(*progress_)
+                          : "the agents have not reported to the tracker or member yet"),
             now);
   }
   if (now < next_query_) return;

@@ -79,7 +79,7 @@ class FileSharer {
   Result<std::vector<Digest>> take(const PartialFolder& partial) {
     match_all();
     std::vector<Digest> hashes = opened_.empty() ? std::vector<Digest>() : hash_chunks();
-    if (stop_.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+    if (stop_.stop_requested()) return interrupted_error("interrupted");
     FolderCursor cursor(partial.fd().get());
     for (std::size_t i = 0; i < entries_.size(); ++i) {
       if (!matches_[i].is_usable) continue;

@@ -164,8 +164,7 @@ Status Store::Impl::salvage() {
   const Layout layout = manifest->layout();
   Bytes bytes;
   for (ChunkIndex i = resumed.next_clear(0); i < resumed.size(); i = resumed.next_clear(i + 1)) {
-    if (options.resume_job.stop.stop_requested())
-      return Error{ErrorCode::kInterrupted, "interrupted"};
+    if (options.resume_job.stop.stop_requested()) return interrupted_error("interrupted");
     bytes.resize(layout.length_of(i));
     if (!(*damaged)->read(i, 0, bytes) || chunk_digest(bytes) != manifest->chunk_hashes[i])
       continue;
@@ -245,10 +244,9 @@ Status Store::Impl::check_space(Bitfield stored) const {
   if (fstatvfs(partial.fd().get(), &space) != 0 || space.f_blocks == 0) return {};
   const std::uint64_t free = std::uint64_t{space.f_bavail} * space.f_frsize;
   if (missing <= free) return {};
-  return Error{ErrorCode::kDiskFull,
-               absl::StrCat("no space for ", target.string(), ": ", format_bytes(missing),
-                            " more is needed and ", format_bytes(free),
-                            " is free; free some space and run the same command again")};
+  return disk_full_error("no space for ", target.string(), ": ", format_bytes(missing),
+                         " more is needed and ", format_bytes(free),
+                         " is free; free some space and run the same command again");
 }
 
 Status Store::Impl::find_resumed(const std::vector<Digest>& carried) {

@@ -43,7 +43,7 @@ class Store::Impl::Copier {
   }
 
  private:
-  static Error interrupted() { return {ErrorCode::kInterrupted, "interrupted"}; }
+  static Error interrupted() { return interrupted_error("interrupted"); }
   static Error damaged(const fs::path& path) {
     return corrupt_error(path.string() + " is corrupt or unreadable");
   }

@@ -208,7 +208,7 @@ Status run_request(net::Loop& loop, engine::Engine& engine, engine::Request requ
   };
   handle = engine.open(std::move(request),
                        {.on_open = [&] { on_open(*handle, end); }, .on_failed = end});
-  on_interrupt(loop, [&] { end(Error{ErrorCode::kInterrupted, "interrupted"}); });
+  on_interrupt(loop, [&] { end(interrupted_error("interrupted")); });
   loop.run();
   return outcome;
 }

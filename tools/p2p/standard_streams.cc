@@ -51,7 +51,7 @@ int try_write(std::string_view bytes) {
 }
 
 Error write_error(int error_number) {
-  if (error_number == EINTR) return {ErrorCode::kInterrupted, "interrupted"};
+  if (error_number == EINTR) return interrupted_error("interrupted");
   const bool full = error_number == ENOSPC || error_number == EDQUOT;
   return {full                    ? ErrorCode::kDiskFull
           : error_number == EFBIG ? ErrorCode::kLimit
@@ -119,7 +119,7 @@ Result<bool> append_stdin_line(std::string& text, std::size_t max_bytes) {
     } else if (errno == EAGAIN) {
       wait_for(STDIN_FILENO, POLLIN);
     } else if (errno != EINTR) {
-      if (errno == EINTR) return Error{ErrorCode::kInterrupted, "interrupted"};
+      if (errno == EINTR) return interrupted_error("interrupted");
       return io_error("cannot read stdin: ",
                       errno == EBADF ? "it is closed" : std::strerror(errno));
     }

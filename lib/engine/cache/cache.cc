@@ -90,7 +90,7 @@ std::function<Status(const std::stop_token&)> Cache::preparer(const ContentId& i
         for (bool is_done = resume == Resume::kNothing;
              !is_done && !stop.stop_requested() && net::Loop::now() < deadline;)
           is_done = threads->finish(std::chrono::milliseconds(20));
-        if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+        if (stop.stop_requested()) return interrupted_error("interrupted");
         return catalog->make_place(id);
       };
 }

@@ -21,7 +21,7 @@ constexpr int kVersion = 1;
 constexpr std::string_view kStates[] = {"wanted", "partial", "complete"};        // by State
 constexpr std::string_view kBlobKinds[] = {"open", "closed", "url", "listing"};  // by BlobKind
 
-[[noreturn]] void reject_record() { throw InvalidJsonValue({ErrorCode::kMalformed, "invalid"}); }
+[[noreturn]] void reject_record() { throw InvalidJsonValue(malformed_error("invalid")); }
 
 template <typename Enum>
 void name_field(auto& f, const char* key, Enum& value, std::span<const std::string_view> names) {

@@ -384,13 +384,12 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
         "contents, or raise the agent's --max-size");
   const std::string free = format_bytes(free_bytes().value_or(0));
   if (reclaim_)
-    return {ErrorCode::kDiskFull,
-            absl::StrCat("no space on the cache's disk for ", what, free,
-                         " is free. Free some space, pass another --cache, or use --on-demand")};
-  return {ErrorCode::kDiskFull,
-          absl::StrCat("no space on the store's disk for ", what, free,
-                       " is free, and evicting all unused contents would not be enough. Free some "
-                       "space, or unpin or remove contents")};
+    return disk_full_error("no space on the cache's disk for ", what, free,
+                           " is free. Free some space, pass another --cache, or use --on-demand");
+  return disk_full_error(
+      "no space on the store's disk for ", what, free,
+      " is free, and evicting all unused contents would not be enough. Free some "
+      "space, or unpin or remove contents");
 }
 
 Status Evictor::admit(bool is_blob) {

@@ -93,7 +93,7 @@ void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
   // A weak pointer to the store would expire before its destructor has released the lock.
   struct Owner {
     std::shared_ptr<const void> token;  // outlives the store
-    Result<std::unique_ptr<DownloadStore>> store = Error{ErrorCode::kInterrupted, "interrupted"};
+    Result<std::unique_ptr<DownloadStore>> store = interrupted_error("interrupted");
   };
   auto wait = context_.network.wait_until_closed(entry.record.content);
   const auto opened = std::make_shared<Owner>();

@@ -132,7 +132,7 @@ Download::Download(Context& context, const Storage& storage, EntryEditor& edit,
 
 Download::~Download() {
   lifetime_.end();
-  end(Error{ErrorCode::kInterrupted, "cancelled: the content is no longer needed"});
+  end(interrupted_error("cancelled: the content is no longer needed"));
   if (blob_) disk_.revoke_offers();
   if (has_opened_target()) edit_.set_stored(0);  // they are at its target
   edit_.set_borrowed({});
@@ -366,7 +366,7 @@ void Download::update() {
     consumers_.fail(
         {ErrorCode::kUnreachable, "the fetch of this content ended before it was complete"});
   if (!consumers_.any()) {
-    if (is_running) cancel({ErrorCode::kInterrupted, "cancelled: no request needs it any more"});
+    if (is_running) cancel(interrupted_error("cancelled: no request needs it any more"));
     return;
   }
   if (phase_ == Phase::kOpening && disk_.state() == DiskState::kNew && !reservation_.is_measuring())
@@ -408,7 +408,7 @@ void Download::steer() {
   if (disk_.state() == DiskState::kClosed) {
     if (disk_.is_partial() && !reservation_.is_measuring() && !needs_restart() &&
         consumers_.need(false).is_blocked)
-      consumers_.fail_reads({ErrorCode::kUsage, "read outside the selected files"}, true);
+      consumers_.fail_reads(usage_error("read outside the selected files"), true);
     return;
   }
   const Bitfield& parts = reservation_.selection().chunks;

@@ -160,7 +160,7 @@ class OriginReader::Connection {
   Status store(ChunkIndex chunk, MutableBytes bytes);
   Status cut(Cut why) {
     cut_ = why;
-    return Error{ErrorCode::kInterrupted, "interrupted"};
+    return interrupted_error("interrupted");
   }
   // These need the job's mutex.
   bool begin_slice();
@@ -363,7 +363,7 @@ Status OriginReader::Connection::count(ByteView bytes) {
   *config_.received_bytes += bytes.size();
   // A local file was throttled when it was downloaded.
   if (!config_.listing->request.local_file && !job_->throttle.receive(bytes.size(), stop_))
-    return Error{ErrorCode::kInterrupted, "interrupted"};
+    return interrupted_error("interrupted");
   const std::lock_guard lock(job_->mutex);
   job_->window.on_bytes(bytes.size());
   job_->failed_attempt.reset();

@@ -181,7 +181,7 @@ class DeployRun {
   std::optional<release::Deployment> deployment_;
   bool may_linger_ = false;
   net::Timer linger_timer_{loop_, [this] { end({}); }};
-  Status result_ = Error{ErrorCode::kInterrupted, "interrupted; run the same command to resume"};
+  Status result_ = interrupted_error("interrupted; run the same command to resume");
 };
 
 Result<int> deploy(const DeployCommandOptions& options) {

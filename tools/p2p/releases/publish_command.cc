@@ -188,7 +188,7 @@ Status check_target(const PublishOptions& options, const std::optional<agent::Cl
 }
 
 Error not_published() {
-  return {ErrorCode::kInterrupted, "interrupted; `p2p releases` shows whether it was published"};
+  return interrupted_error("interrupted; `p2p releases` shows whether it was published");
 }
 
 Result<int> run_without_seeding(release::Publisher& publisher, PublishPlan plan) {

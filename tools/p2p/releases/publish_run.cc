@@ -52,8 +52,7 @@ void PublishRun::on_published(const Result<Published>& published) {
   if (const Status printed = print_published(release, published->is_repeated); !printed)
     return end(printed.error());
   if (plan_.wait.wait) {
-    result_ = Error{ErrorCode::kInterrupted,
-                    "interrupted; the release is published, and its rollout continues"};
+    result_ = interrupted_error("interrupted; the release is published, and its rollout continues");
     deadline_timer_.arm(plan_.wait.deadline(plan_.started, release));
     return watch(release);
   }

@@ -240,7 +240,7 @@ class CopyHost {
   void start(const copy::FetchJob& job) {
     const Link& link = job.source.link;
     if (!link.secret || link.seeders.empty() || !check_name(job.source.name))
-      return fail({ErrorCode::kMalformed, "the source has sent an invalid link or name"});
+      return fail(malformed_error("the source has sent an invalid link or name"));
     fetch_jobs_.push_back(job);
     if (job_.source.link.secret) return start_targets();
     job_ = job;

@@ -64,9 +64,8 @@ class CopyRun {
       return names_[0].empty() ? *why : why->prefixed(names_[0] + ": ");
     const copy::Coordinator::Totals totals = coordinator_.totals();
     if (totals.done + totals.failed < totals.hosts)
-      return Error{ErrorCode::kInterrupted,
-                   absl::StrCat("interrupted with ", totals.done, " of ",
-                                counted(totals.hosts, "host"), " done; run it again to resume")};
+      return interrupted_error("interrupted with ", totals.done, " of ",
+                               counted(totals.hosts, "host"), " done; run it again to resume");
     if (!failures_.empty()) return failure(totals);
     tell_result(totals);
     return {};

@@ -139,7 +139,7 @@ class FetchRun {
     open(job_.first_listing());
     on_interrupt(loop_, [this] {
       is_interrupted_ = true;
-      if (stream_) return end(Error{ErrorCode::kInterrupted, "interrupted"});
+      if (stream_) return end(interrupted_error("interrupted"));
       handle_ && !is_complete_ ? handle_->interrupt() : end({});
     });
     loop_.run();

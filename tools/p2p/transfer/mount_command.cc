@@ -64,8 +64,7 @@ class MountRun {
     const auto find = [this] { return cache_ ? cache_->find_engine() : agent_.get(); };
     handle_ = engine::open_durable(loop_, find, job_.request, events());
     on_interrupt(loop_, [this] {
-      if (!was_mounted_)
-        outcome_ = Error{ErrorCode::kInterrupted, "interrupted"};  // prevents a retry
+      if (!was_mounted_) outcome_ = interrupted_error("interrupted");  // prevents a retry
       end(outcome_);
     });
     loop_.run();

@@ -312,7 +312,7 @@ class SeedRun {
   std::optional<SeedProgress> shown_;
   std::unique_ptr<engine::Engine> engine_;
   std::unique_ptr<engine::SeedHandle> handle_;
-  Result<engine::Seeded> seeded_ = Error{ErrorCode::kInterrupted, "interrupted"};
+  Result<engine::Seeded> seeded_ = interrupted_error("interrupted");
   std::string summary_;
   std::function<void(int)> on_signal_ = [this](int) { loop_.stop(); };
 };
