@@ -149,3 +149,9 @@ using Status = Result<void>;
   auto name = (expression);                              \
   if (!name.has_value()) return std::move(name).error(); \
   declaration = *std::move(name)
+
+// P2P_SET(variable, expression): the same for an existing variable, and as a single statement.
+#define P2P_SET(variable, expression) \
+  do {                                \
+    P2P_ASSIGN(variable, expression); \
+  } while (false)

@@ -144,9 +144,7 @@ Status HostList::add_pattern(std::string_view pattern) {
     const std::size_t end = rest.find(is_range ? ']' : '[');
     if (is_range && end == std::string_view::npos) return invalid_host(pattern, "']' is missing");
     std::vector<std::string> parts = {std::string(rest.substr(0, end))};
-    if (is_range) {
-      P2P_ASSIGN(parts, expand_brackets(parts.front().substr(1), pattern));
-    }
+    if (is_range) P2P_SET(parts, expand_brackets(parts.front().substr(1), pattern));
     rest.remove_prefix(std::min(rest.size(), is_range ? end + 1 : end));
     if (names.size() * parts.size() > kMaxCopyHosts) return too_many_hosts();
     std::vector<std::string> longer;

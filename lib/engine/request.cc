@@ -30,9 +30,8 @@ OlderVersions older_at(std::vector<std::filesystem::path> paths) {
   if (paths.empty()) return nullptr;
   return [paths = std::move(paths)]() -> Result<std::vector<OldSource>> {
     std::vector<OldSource> sources;
-    for (const std::filesystem::path& path : paths) {
-      P2P_ASSIGN(sources.emplace_back(), OldContents::source_at(path));
-    }
+    for (const std::filesystem::path& path : paths)
+      P2P_SET(sources.emplace_back(), OldContents::source_at(path));
     return sources;
   };
 }

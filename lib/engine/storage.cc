@@ -80,9 +80,8 @@ Result<std::unique_ptr<Store>> open_target(const Target& target,
 
 Result<std::shared_ptr<Storage>> in_place_storage(net::Loop& loop, const Request& request) {
   std::unique_ptr<TemporaryFolder> temporary;
-  if (!request.target && request.demand != Demand::kManifest) {
-    P2P_ASSIGN(temporary, TemporaryFolder::make("fetch"));
-  }
+  if (!request.target && request.demand != Demand::kManifest)
+    P2P_SET(temporary, TemporaryFolder::make("fetch"));
   return std::shared_ptr<Storage>(std::make_shared<InPlace>(loop, request, std::move(temporary)));
 }
 

@@ -75,9 +75,7 @@ class Job {
                     const ImageName& name) {
     for (bool is_last_try = !order_.login;; is_last_try = true) {
       Caller caller{.stop = stop_};
-      if (uses_login_) {
-        P2P_ASSIGN(caller.authorization, order_.login->authorization(stop_));
-      }
+      if (uses_login_) P2P_SET(caller.authorization, order_.login->authorization(stop_));
       auto outcome = (*source_.*find)(name, caller, Wait::kUntilDown);
       const auto* const refused = std::get_if<Refused>(&outcome);
       if (refused == nullptr) return std::get<Found>(std::move(outcome));

@@ -82,9 +82,8 @@ Result<LoginEntry> parse_login_file(std::string_view text, const ImageName& imag
   // With a slash it would be a path, and not a program in PATH.
   if (!is_visible_ascii(found.helper) || found.helper.find('/') != std::string::npos)
     return malformed_error("the name of its credential helper is not valid");
-  if (const auto* const entry = best_login_entry(file, "auths", image)) {
-    P2P_ASSIGN(found.login, login_of_entry(*entry));
-  }
+  if (const auto* const entry = best_login_entry(file, "auths", image))
+    P2P_SET(found.login, login_of_entry(*entry));
   return found;
 }
 

@@ -139,9 +139,7 @@ Result<Tokens::Token> LoginTokens::log_in(const std::stop_token& stop) {
 
 Result<std::string> LoginTokens::authorization(const std::stop_token& stop) {
   const std::lock_guard lock(mutex_);
-  if (!token_ || token_->until <= net::Loop::now()) {
-    P2P_ASSIGN(token_, log_in(stop));
-  }
+  if (!token_ || token_->until <= net::Loop::now()) P2P_SET(token_, log_in(stop));
   return token_->authorization;
 }
 

@@ -312,9 +312,7 @@ Result<IssuedCredentials> get_container_role(const ContainerRole& role,
   Request request{
       .url = role.url, .headers = {{"Accept", "application/json"}}, .follows_redirects = false};
   std::string token = role.token;
-  if (!role.token_file.empty()) {
-    P2P_ASSIGN(token, read_token_file(role.token_file));
-  }
+  if (!role.token_file.empty()) P2P_SET(token, read_token_file(role.token_file));
   if (!token.empty()) request.headers.emplace_back("Authorization", token);
   Client client(local_role_options(kLocalRoleTimeout));
   P2P_ASSIGN(const Document document, get_document(client, request, kLocalRoleRetryTime, stop,

@@ -188,9 +188,8 @@ std::string renewed_hub_token(const std::string& old) {
 }
 
 Status add_hub_settings(bool is_anonymous, Caller& caller) {
-  if (const std::string url = first_variable({"HF_ENDPOINT"}); !url.empty()) {
-    P2P_ASSIGN(caller.endpoint, normalize_endpoint(url, "HF_ENDPOINT"));
-  }
+  if (const std::string url = first_variable({"HF_ENDPOINT"}); !url.empty())
+    P2P_SET(caller.endpoint, normalize_endpoint(url, "HF_ENDPOINT"));
   P2P_TRY(load_default_certificates(caller.endpoint, caller));
   const std::string disabled =
       absl::AsciiStrToLower(first_variable({"HF_HUB_DISABLE_IMPLICIT_TOKEN"}));

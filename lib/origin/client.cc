@@ -277,9 +277,7 @@ struct Client::Impl {
   // Tried anew until it is there: somebody may install it while we run.
   Result<const Curl*> library() {
     const std::lock_guard lock(mutex);
-    if (!curl) {
-      P2P_ASSIGN(curl, open_curl(options.libraries));
-    }
+    if (!curl) P2P_SET(curl, open_curl(options.libraries));
     return &*curl;
   }
 
@@ -302,9 +300,8 @@ struct Client::Impl {
       return limit_error(Cause::kOutOfResources,
                          "cannot start a request: out of memory or file descriptors");
     session->certificates = certificates;
-    if (certificates) {
-      P2P_ASSIGN(session->certificate_file, certificate_file_of(*certificates, options.ca_file));
-    }
+    if (certificates)
+      P2P_SET(session->certificate_file, certificate_file_of(*certificates, options.ca_file));
     return session;
   }
 

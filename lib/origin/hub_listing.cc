@@ -66,9 +66,7 @@ class HubLister {
       entry.path.clear();
       if (!listing.is_folder) listing.objects.push_back(std::move(entry));
     }
-    if (listing.is_folder) {
-      P2P_ASSIGN(listing.objects, get_tree(folder()));
-    }
+    if (listing.is_folder) P2P_SET(listing.objects, get_tree(folder()));
     locate(listing);
     P2P_ASSIGN(listing.needs_credentials, check_access(listing));
     if (!listing.needs_credentials && !revision_.is_private && !revision_.is_gated && tree_)

@@ -107,9 +107,7 @@ void Deployment::roll_back(const ContentId& bad) {
 Status Deployment::on_disk(std::function<Status(ReleasesFolder&)> job,
                            std::function<Status()> then) {
   auto locked_job = [job = std::move(job), folder = folder_, lock = lock_]() mutable -> Status {
-    if (!*lock) {
-      P2P_ASSIGN(*lock, folder.lock());
-    }
+    if (!*lock) P2P_SET(*lock, folder.lock());
     return job ? job(folder) : Status();
   };
   run_job(thread_, locked_job, lifetime_.guard([this, then](const Status& status) {

@@ -108,9 +108,7 @@ Result<Metadata> read_metadata(int fd, const struct stat& status, const fs::path
   Metadata metadata{S_ISLNK(status.st_mode) ? 0777 : status.st_mode & 07777, status.st_uid,
                     status.st_gid, static_cast<std::uint32_t>(status.st_mtim.tv_nsec),
                     status.st_mtim.tv_sec};
-  if (fd >= 0) {
-    P2P_ASSIGN(metadata.xattrs, read_xattrs(fd, shown));
-  }
+  if (fd >= 0) P2P_SET(metadata.xattrs, read_xattrs(fd, shown));
   return metadata;
 }
 

@@ -143,11 +143,9 @@ Status Store::Impl::prepare() {
 Result<std::vector<Digest>> Store::Impl::take_earlier_files() {
   std::vector<Digest> hashes;
   const bool has_objects = options.ids && options.proofs && is_folder() && zeros.size() > 1;
-  if (auto earlier = has_objects ? earlier_download(partial) : std::nullopt) {
-    P2P_ASSIGN(hashes,
-               take_files({content, {}, staged_manifest, options.ids, {*std::move(earlier)}},
-                          partial, options.resume_job.stop));
-  }
+  if (auto earlier = has_objects ? earlier_download(partial) : std::nullopt)
+    P2P_SET(hashes, take_files({content, {}, staged_manifest, options.ids, {*std::move(earlier)}},
+                               partial, options.resume_job.stop));
   P2P_TRY(remove_tree_at(partial.fd().get(), PartialFolder::kEarlier, partial.path()));
   // The list only saves downloads.
   if (has_objects)

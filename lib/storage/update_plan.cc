@@ -98,9 +98,8 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   P2P_TRY(plan->open_root(target));
   P2P_TRY(plan->look_at_entries());
   P2P_TRY(plan->look_at_folders());
-  if (options.placement.deletes && content.root == Manifest::Root::kFolder && plan->root_) {
-    P2P_ASSIGN(plan->surplus_, plan->search_surplus());
-  }
+  if (options.placement.deletes && content.root == Manifest::Root::kFolder && plan->root_)
+    P2P_SET(plan->surplus_, plan->search_surplus());
   if (const auto& all = plan->surplus_.all; all.size() > options.placement.max_deletes)
     return limit_error("the update would delete ", all.size(), " of the files and folders in ",
                        target.string(), ", such as ", all.front(), ", but --max-delete is ",

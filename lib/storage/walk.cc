@@ -432,9 +432,7 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
 
 Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions& options) {
   std::vector<fs::path> real;
-  for (const fs::path& path : paths) {
-    P2P_ASSIGN(real.emplace_back(), real_path(path));
-  }
+  for (const fs::path& path : paths) P2P_SET(real.emplace_back(), real_path(path));
   Walked walked;
   const bool single = paths.size() == 1;
   walked.root = single ? real.front() : common_folder(real);

@@ -168,10 +168,9 @@ Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
   engine::EngineConfig config;
   P2P_ASSIGN(config.network.cluster_keys, read_cluster_keys(options.cluster_key));
   P2P_ASSIGN(config.network.trackers, parse_trackers(options.trackers));
-  if (!members.empty() || !options.gossip.join.empty()) {
-    P2P_ASSIGN(config.network.gossip,
-               observer_of(options.gossip.join, members, config.network.cluster_keys));
-  }
+  if (!members.empty() || !options.gossip.join.empty())
+    P2P_SET(config.network.gossip,
+            observer_of(options.gossip.join, members, config.network.cluster_keys));
   auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
   P2P_TRY(local->start());
   return local;
@@ -182,11 +181,10 @@ Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
   for (FoundManifest found;;) {
     net::Loop loop;
     std::unique_ptr<engine::Engine> engine;
-    if (job.agent) {
-      P2P_ASSIGN(engine, make_engine(loop, options, job.agent, {}));
-    } else {
-      P2P_ASSIGN(engine, start_observer(loop, options, job.members()));
-    }
+    if (job.agent)
+      P2P_SET(engine, make_engine(loop, options, job.agent, {}));
+    else
+      P2P_SET(engine, start_observer(loop, options, job.members()));
     const Status ended = run_request(loop, *engine, job.request, [&](auto& handle, auto& end) {
       found = {handle.manifest(), handle.swarm(), handle.content()};
       end({});

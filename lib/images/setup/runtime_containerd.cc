@@ -313,9 +313,7 @@ Result<std::string> without_ours(TomlText toml) {
         // People have added to our section: it is theirs now.
         std::size_t key =
             toml.line_of({section->path[0], section->path[1], section->path[2], "config_path"});
-        if (key != 0) {
-          P2P_ASSIGN(toml, TomlText::parse(toml.with(key - 1, key, {}), toml.shown()));
-        }
+        if (key != 0) P2P_SET(toml, TomlText::parse(toml.with(key - 1, key, {}), toml.shown()));
         text = toml.with(i, i + 1, {});
       }
     } else {

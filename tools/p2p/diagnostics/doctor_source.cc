@@ -160,9 +160,7 @@ Status resolve_link(const DoctorContext& context, const SourceOptions& source,
 Result<std::uint64_t> size_by_manifest(const DoctorContext& context, const Link& link) {
   Job job{{link}, context.agent, true};
   job.request.timeout = context.network.timeout;
-  if (context.agent) {
-    P2P_ASSIGN(job.request.trackers, parse_trackers(context.options.trackers));
-  }
+  if (context.agent) P2P_SET(job.request.trackers, parse_trackers(context.options.trackers));
   P2P_ASSIGN(const FoundManifest found, fetch_manifest(std::move(job), context.options));
   const Layout layout = found.manifest->layout();
   return layout.total_bytes - bytes_of_chunks(layout, zero_chunks(*found.manifest));
@@ -223,9 +221,7 @@ Result<DoctorSource> resolve_for_doctor(const DoctorContext& context, const Sour
 Result<Findings> check_source(const DoctorContext& context, const DoctorSource& source) {
   Findings findings;
   std::optional<std::uint64_t> bytes = source.bytes;
-  if (source.link || source.is_stored) {
-    P2P_ASSIGN(findings, check_swarm(context, source, bytes));
-  }
+  if (source.link || source.is_stored) P2P_SET(findings, check_swarm(context, source, bytes));
   if (!bytes && source.link && doctor::may_have_manifest(findings)) {
     const auto size = size_by_manifest(context, *source.link);
     if (!size && size.error().code == ErrorCode::kInterrupted) return size.error();

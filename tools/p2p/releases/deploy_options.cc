@@ -95,9 +95,7 @@ void BackendEngines::connect(release::Backend& backend, const std::vector<HostPo
   const auto finder = [&](const std::optional<agent::Client>& agent) {
     return [this, agent, members]() -> Result<engine::Engine*> {
       std::unique_ptr<engine::Engine>& engine = agent ? remote_ : local_;
-      if (!engine) {
-        P2P_ASSIGN(engine, make_engine(loop_, options_, agent, members));
-      }
+      if (!engine) P2P_SET(engine, make_engine(loop_, options_, agent, members));
       return engine.get();
     };
   };

@@ -79,9 +79,7 @@ Result<int> follow(const FollowOptions& options) {
     return backend.error().code == ErrorCode::kInterrupted ? Result<int>(kOk) : backend.error();
   config.backend = *std::move(backend);
   const auto agent = config.backend.engine_agent();
-  if (agent && config.zone.empty()) {
-    P2P_ASSIGN(config.zone, parse_zone(agent->status().zone));
-  }
+  if (agent && config.zone.empty()) P2P_SET(config.zone, parse_zone(agent->status().zone));
   P2P_ASSIGN(config.open_session, name_sessions(options, agent));
   config.deploy = options.for_deployment();
   config.deploy.command_options = {follower_child(), from_seconds(options.then_timeout_seconds),

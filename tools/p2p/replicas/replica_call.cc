@@ -143,9 +143,7 @@ Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& op
     call.reset();
     local ? local->stop({}, [&] { loop.stop(); }) : loop.stop();
   };
-  if (!agent) {
-    P2P_ASSIGN(local, start_observer(loop, options, members));
-  }
+  if (!agent) P2P_SET(local, start_observer(loop, options, members));
   call = start({loop, agent, local.get()}, {on_event, on_end});
   on_interrupt(loop, [&] {
     if (call) call->interrupt();

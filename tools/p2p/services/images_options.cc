@@ -51,9 +51,7 @@ Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& o
                          "' is not mirrored; name the HOST of a --registry");
   for (images::RegistryAddress& registry : config.registries)
     registry.serves_private = std::ranges::count(options.private_registries, registry.name) > 0;
-  if (!options.hub.empty()) {
-    P2P_ASSIGN(config.hub, images::parse_base_url(options.hub, "--hub"));
-  }
+  if (!options.hub.empty()) P2P_SET(config.hub, images::parse_base_url(options.hub, "--hub"));
   return std::optional(std::move(config));
 }
 

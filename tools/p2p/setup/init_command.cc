@@ -355,9 +355,8 @@ Result<int> join_cluster(const JoinOptions& options) {
   P2P_ASSIGN(cluster.key, cluster_key_of(invite, host));
   if (invite.expires) cluster.expiring_key = invite.key;
   P2P_ASSIGN(const auto trackers, contact_trackers(cluster, host));
-  if (!options.with_tracker || !is_survivor(host, trackers)) {
-    P2P_ASSIGN(cluster.operators, check_cluster(invite, cluster.key, trackers));
-  }
+  if (!options.with_tracker || !is_survivor(host, trackers))
+    P2P_SET(cluster.operators, check_cluster(invite, cluster.key, trackers));
   if (options.with_tracker) {
     P2P_ASSIGN(cluster.own_tracker, own_tracker(options, host));
     add_addresses(cluster.trackers, {*cluster.own_tracker});

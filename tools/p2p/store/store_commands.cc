@@ -203,9 +203,7 @@ template <bool kPinned>
 Result<int> pin_contents(const StoreFlags& options) {
   return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
     P2P_ASSIGN(engine::Changed changed, agent::set_pinned(agent, content, {kPinned}));
-    if (!kPinned) {
-      P2P_ASSIGN(changed, unpin_removed_releases(agent, changed));
-    }
+    if (!kPinned) P2P_SET(changed, unpin_removed_releases(agent, changed));
     if (!kPinned && !changed.owners.empty())
       net::log_info(content, " is still kept: ", absl::StrJoin(changed.owners, "; "));
     if (options.json) print_change(changed, "pinned", kPinned);

@@ -92,9 +92,7 @@ Result<std::optional<AlreadyFetched>> wait_for_turn(
   if (is_ready && !placed) return must_write;
   on_wait({"waiting for another process that fetches the same source to the same place"});
   for (;; is_ready = false) {
-    if (!is_ready) {
-      P2P_ASSIGN(is_ready, await_holder(turn, job.request.timeout, is_over));
-    }
+    if (!is_ready) P2P_SET(is_ready, await_holder(turn, job.request.timeout, is_over));
     job.planned = net::Loop::now();
     if (!is_ready) {
       net::log_warn("the other process makes no progress; continuing without it");

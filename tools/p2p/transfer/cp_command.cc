@@ -159,9 +159,8 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
                       options.same_owner};
     if (has_several && name.empty())
       return usage_error("'" + path + "' has no name of its own, so it must be the only source");
-    if (has_several) {
-      P2P_ASSIGN(job.tree.excludes, copy::patterns_within(tree.excludes, name, job.has_slash));
-    }
+    if (has_several)
+      P2P_SET(job.tree.excludes, copy::patterns_within(tree.excludes, name, job.has_slash));
     // A shell's glob knows nothing of the excludes.
     std::error_code ignored;
     const bool is_folder = !is_local || std::filesystem::is_directory(path, ignored);
@@ -246,18 +245,14 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
     return usage_error("a link or URL must be the only source");
   const bool reads_link = options.sources.size() == 1 &&
                           (options.source.text == "-" || names_link_file(options.source.text));
-  if (reads_link) {
-    P2P_ASSIGN(options.source.text, read_link_text(options.sources.front()));
-  }
+  if (reads_link) P2P_SET(options.source.text, read_link_text(options.sources.front()));
   const bool is_staged = reads_link || is_url(options.source.text);
   if (!is_staged)
     for (const char* flag : {"--sha256", "--release", "--header", "--no-sign-request"})
       warn_of_no_effect(flag, "on a path");
   P2P_ASSIGN(copy::Coordinator::Plan plan, plan_copy(options, is_staged));
   std::optional<Stage> stage;
-  if (is_staged) {
-    P2P_ASSIGN(stage, stage_source(options, plan.seeds.front()));
-  }
+  if (is_staged) P2P_SET(stage, stage_source(options, plan.seeds.front()));
   P2P_ASSIGN(const auto jump,
              copy::JumpHost::open(options.ssh, {plan.names[1], plan.names[0], plan.names.back()}));
   plan.has_jump_host = jump != nullptr;

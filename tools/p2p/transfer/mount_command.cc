@@ -139,9 +139,8 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
     if (!job.may_bypass_agent)
       return usage_error(
           "--cache and --agent cannot be combined: a mount through the agent uses its store");
-    if (std::holds_alternative<engine::StoredSource>(job.request.source)) {
-      P2P_ASSIGN(job.request.source, link_or_content(options.source.text, options.agent));
-    }
+    if (std::holds_alternative<engine::StoredSource>(job.request.source))
+      P2P_SET(job.request.source, link_or_content(options.source.text, options.agent));
     const auto* const link = std::get_if<Link>(&job.request.source);
     if (link != nullptr && !link->secret && options.cluster_key.empty())
       net::log_warn(

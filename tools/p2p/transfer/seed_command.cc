@@ -91,9 +91,7 @@ Result<engine::SeedRequest> seed_request(const SeedOptions& options, const ScanO
     request.paths.push_back(std::filesystem::absolute(given, failure));
     if (failure) return system_error("find", given, failure.value());
   }
-  if (!options.link.empty()) {
-    P2P_ASSIGN(request.link, read_link(options.link));
-  }
+  if (!options.link.empty()) P2P_SET(request.link, read_link(options.link));
   return request;
 }
 
