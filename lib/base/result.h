@@ -98,6 +98,7 @@ class [[nodiscard]] Result {
   T& value() & { return check(), std::get<0>(state_); }
   const T& value() const& { return check(), std::get<0>(state_); }
   T&& value() && { return check(), std::get<0>(std::move(state_)); }
+  T value_or(T other) && { return has_value() ? *std::move(*this) : std::move(other); }
   T& operator*() & { return value(); }
   const T& operator*() const& { return value(); }
   T&& operator*() && { return std::move(*this).value(); }

@@ -133,8 +133,7 @@ Duration timeout_of(const DoctorRequest& request) {
 // The name of an image stands for all its blobs.
 std::vector<ContentId> contents_of(const LocalEngine& engine, const DoctorRequest& request) {
   if (request.id.empty()) return {};
-  auto found = engine.find_all(request.id);
-  return found ? *std::move(found) : std::vector<ContentId>();
+  return engine.find_all(request.id).value_or({});
 }
 
 Result<NetworkSetup> setup_of(const LocalEngine& engine, const DoctorRequest& request) {

@@ -93,8 +93,7 @@ FileIndex HashCache::load_index(const fs::path& target) const {
   const auto key = key_of(target, 0);
   const auto bytes = key ? read(folder_ / (key->hex() + ".index")) : std::nullopt;
   if (!bytes) return {};
-  auto index = decode_file_index(*bytes, key->view());
-  return index ? *std::move(index) : FileIndex();
+  return decode_file_index(*bytes, key->view()).value_or({});
 }
 
 void HashCache::save_index(const fs::path& target, const FileIndex& index) const {

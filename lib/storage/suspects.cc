@@ -122,8 +122,7 @@ Suspects load_user_suspects() {
   const auto text =
       folder ? read_state_file(*folder / kSuspectsFile, kMaxSuspectsBytes) : folder.error();
   if (!text || !*text) return {};
-  auto list = Suspects::decode(bytes_of(**text));
-  return list ? *std::move(list) : Suspects();
+  return Suspects::decode(bytes_of(**text)).value_or({});
 }
 
 void report_suspects(const std::vector<FileStamp>& files) {

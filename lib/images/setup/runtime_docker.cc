@@ -246,8 +246,7 @@ void note_change(RuntimeNotes& notes) {
 }
 
 Status take_out_of_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes& notes) {
-  const auto flags = config_place(files);
-  const fs::path place = flags ? *flags : fs::path(kDockerConfig);
+  const fs::path place = config_place(files).value_or(fs::path(kDockerConfig));
   P2P_ASSIGN(const std::vector<std::string> earlier, earlier_mirrors(files));
   files.remove(kEntryRecord);
   P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
@@ -346,8 +345,7 @@ Result<std::string> insecure_setting_of(RuntimeFiles& files, const std::string& 
           (words[i].find_first_of("$\\") != words[i].npos || applies(words[i])))
         return describe(line.shown, words[i]);
   }
-  const auto flagged = config_place(files);
-  const fs::path place = flagged ? *flagged : fs::path(kDockerConfig);
+  const fs::path place = config_place(files).value_or(fs::path(kDockerConfig));
   P2P_ASSIGN(const std::optional<std::string> text, files.read(place));
   P2P_ASSIGN(const nlohmann::json config,
              read_object(text.value_or(""), files.shown(place).string()));

@@ -182,8 +182,7 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
 
 // As trackers know it, which do not hear of the content itself.
 std::optional<SwarmId> swarm_of(const Link& link, const InspectOptions& options) {
-  const auto cluster_key = read_cluster_key(options.cluster_key);
-  const auto psk = peer_secret(link, cluster_key ? *cluster_key : std::nullopt);
+  const auto psk = peer_secret(link, read_cluster_key(options.cluster_key).value_or({}));
   return psk ? std::optional(swarm_id_of(link.content, *psk)) : std::nullopt;
 }
 
