@@ -221,10 +221,11 @@ Status Publication::prepare(const OwnersPoll& poll) {
     release.nonce = static_cast<std::uint32_t>(1 + random_.below(UINT32_MAX));
     if (change_.kind == Kind::kRollBack) return prepare_roll_back(list);
     if (newest != nullptr && fleet_.tally(list, now_).has_failed) {
-      // A host that has left it, and is healthy again, shows that there is no outage.
+      // A host that is healthy on another release shows that there is no outage.
       const bool is_compared = std::ranges::any_of(fleet_.hosts(), [&](const auto& one) {
         const HostReport& host = one.second.report;
-        return host.has_rejected && !host.is_newcomer && host.runs != host.number &&
+        return (host.has_rejected || host.checked_ms != HostReport::kNoCheck) &&
+               is_about(host, *newest) && !host.is_newcomer && host.runs != host.number &&
                !host.is_failing && host.checked_ms != HostReport::kCheckFails &&
                fleet_.is_live(one.second, now_);
       });

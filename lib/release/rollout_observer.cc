@@ -38,6 +38,17 @@ bool lacks_witnesses(const RolloutProgress& progress) {
          });
 }
 
+// A canary's silence says nothing while all hosts that wait for it have fallen silent too.
+bool is_fleet_cut_off(const FleetView& fleet, const Release& release, Time now) {
+  bool has_waiting_host = false;
+  for (const auto& [id, host] : fleet.hosts()) {
+    if (now - host.heard <= kHostSilence - kReactionTime) return false;
+    has_waiting_host |= is_about(host.report, release) && is_renewed(host.report) &&
+                        !host.report.has_stopped && host.report.state == FollowerState::kWaiting;
+  }
+  return has_waiting_host;
+}
+
 }  // namespace
 
 RolloutObserver::RolloutObserver(ReleaseList releases, Release release, Time now, FleetView fleet)
@@ -59,7 +70,8 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
                                              std::int64_t unix_time) {
   // Owners that have run all the time lack a report only if its host was retired.
   fleet_.end_poll(poll.is_complete && poll.uptime > now - started_);
-  if (now - std::exchange(last_poll_, now) > kMaxPollGap + 2 * full_poll_interval(fleet_, {}))
+  if (now - std::exchange(last_poll_, now) > kMaxPollGap + 2 * full_poll_interval(fleet_, {}) ||
+      is_fleet_cut_off(fleet_, release_, now))
     fleet_.listen_from(now);
   // An owner that is younger than the record has lost the reports.
   const Duration record_age = std::max<Duration>(
