@@ -226,14 +226,16 @@ void NameTable::report(const SwarmId& name, const PeerId& follower, const Follow
   if (all_reports_.size() > limits_.reports) erase_report(all_reports_.begin()->first);
 }
 
-NameTable::Retired NameTable::retire(const std::string& host) {
+NameTable::Retired NameTable::retire(const std::string& host, Time now) {
   Retired retired;
   for (auto next = all_reports_.begin(); next != all_reports_.end() && !host.empty();) {
     const auto [serial, place] = *next++;
     const Name& name = names_.at(place.first);
     if (const auto& shown = name.reports.at(place.second).shown; !shown || shown->host != host)
       continue;
-    const bool is_connected = name.board.is_connected(place.second);
+    // The connection of a host that has lost power stays open for minutes.
+    const bool is_connected = name.board.is_connected(place.second) &&
+                              now - name.reports.at(place.second).changed <= kHostSilence;
     ++(is_connected ? retired.connected : retired.removed);
     if (!is_connected) erase_report(serial);
   }

@@ -101,7 +101,7 @@ class NameTable {
     std::uint32_t removed = 0, connected = 0;
   };
   // Removes the reports of the followers on this host that are no longer connected.
-  Retired retire(const std::string& host);
+  Retired retire(const std::string& host, Time now);
 
   // Adds a name from an earlier run. False if the record is invalid, or the name is known.
   bool restore(ByteView signed_record, RolloutBoard::Outcome outcome, Time now);

@@ -286,7 +286,7 @@ class Owner {
   bool restore_name(ByteView signed_record, RolloutBoard::Outcome outcome) {
     return names_.restore(signed_record, std::move(outcome), now_);
   }
-  NameTable::Retired retire_followers(const std::string& host) { return names_.retire(host); }
+  NameTable::Retired retire_followers(const std::string& host) { return names_.retire(host, now_); }
   // Of an open connection; otherwise empty.
   std::string address_of(ConnectionId id) const {
     const auto found = connections_.find(id);

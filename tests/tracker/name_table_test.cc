@@ -286,13 +286,18 @@ TEST_CASE("a host keeps its turn when it goes, until it returns or is retired") 
   CHECK(status() == RolloutStatus{1, 1, 1, 0, false});
   CHECK(status(Time() + kReconnectTime).is_settled);
   SECTION("it returns") { report(3, {Turn::State::kNone, 100}); }
-  SECTION("it is retired") { names.retire("web"); }
+  SECTION("it is retired") { names.retire("web", Time()); }
+  SECTION("a host with an open connection is retired once it is silent") {
+    CHECK(names.retire("web", Time() + kHostSilence).connected == 1);
+    CHECK(names.retire("web", Time() + 2 * kHostSilence).removed == 1);
+    report(2, {Turn::State::kWaiting, 200, 7, 1});
+  }
   SECTION("it was shut down in order") {
     report(1, {Turn::State::kSwitching, 100, 7, Turn::kStopped});
     CHECK(status(Time() + kHostSilence).taken == 1);
     CHECK(status(Time() + kHostSilence + std::chrono::seconds(1)).taken == 0);
     names.leave(kSwarm, 1, peer_id(1));
-    names.retire("web");
+    names.retire("web", Time());
   }
   SECTION("a fix is published") { report(2, {Turn::State::kWaiting, 200, 8, 2}); }
   CHECK(status().taken == 0);

@@ -129,7 +129,7 @@ Result<int> retire_host(const DrainOptions& options) {
                : usage_error(Cause::kNotFound, "no host is named '", text, "'; see `p2p hosts`");
   if (has_follower && !is_running)
     net::log_warn("a follower on " + query.retire +
-                  " still seems to be connected; repeat this in a few minutes");
+                  " still seems to be connected; repeat this in a minute");
   if (options.json)
     print_json_event({{"event", "done"}, {"retired", retired.hosts}, {"followers", followers}});
   else
