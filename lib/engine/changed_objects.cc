@@ -218,8 +218,9 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
       attempts.spooled[one.now->path] = *place;
     } else if (place.error().cause == Cause::kNotFound && listing.is_folder && may_drop(one)) {
       missing = place.error();
-      one.is_missing = true;
-      attempts.missing.push_back(local_path(one.now->path));
+      // An object that has not failed before this listing has simply been deleted since.
+      one.is_missing = attempts.failures.contains(one.now->path) || !one.differs_from(one.first);
+      if (one.is_missing) attempts.missing.push_back(local_path(one.now->path));
       std::exchange(one.now, nullptr)->state.bytes.reset();
     } else if (options.stop.stop_requested() || place.error().code == ErrorCode::kUnreachable) {
       outcome = place.error();

@@ -54,7 +54,10 @@ FileIds with_stated_checksums(origin::Client& client, const origin::Listing& lis
       if (!which.test(i) || object.has_digest() || object.md5 != Checksum()) continue;
       const auto stated =
           listing.checksums->find(client, listing.request_for(object), object, options);
-      if (stated && stated->checksum != Checksum()) ids[i].checksum = stated->checksum;
+      if (stated && stated->checksum != Checksum())
+        ids[i].checksum = stated->checksum;
+      else if (stated && stated->obstacle == nullptr && ids[i].checksum.parts == 0)
+        ids[i].checksum = stated->unproven;  // none for an encrypted object
       if (ids[i].checksum == Checksum() ||
           (!stated && stated.error().cause != Cause::kSourceChanged))
         next = which.size();

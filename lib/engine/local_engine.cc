@@ -192,8 +192,13 @@ void LocalEngine::read(Request request, OnReader done) {
 void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   const Request& request = consumer->request;
   if (const Status valid = check_request(request); !valid) return consumer->fail(valid.error());
-  if (std::holds_alternative<UrlSource>(request.source))
-    return urls_->resolve(consumer, [this, consumer] { attach(consumer); });
+  if (std::holds_alternative<UrlSource>(request.source)) {
+    const auto list = [this, consumer] {
+      urls_->resolve(consumer, [this, consumer] { attach(consumer); });
+    };
+    // The target may be an only copy that was renamed, whose entry must go first.
+    return consumer->wants_only_copy() && request.compare ? seeder_->check_paths(list) : list();
+  }
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr) return attach(consumer);
   Transfer* const known = contents_->get(link->content);

@@ -61,7 +61,7 @@ struct Comparison {
   Bitfield held;           // the objects that the target has
   bool is_cached = false;  // the cache has all of those too, or `held_files` has the others
   std::shared_ptr<const FileSource> held_files = nullptr;
-  std::filesystem::path damaged = {};
+  std::vector<std::string> damaged = {};
 };
 
 // Those of `which` that no source has.
@@ -400,20 +400,30 @@ class UrlResolver::Resolution {
           P2P_ASSIGN(const Bitfield held, compare(objects, options.stop));
           const Bitfield missing = missing_in(sources, objects.ids, held);
           if (missing.none() || !output.is_absolute()) return Comparison{held, missing.none()};
+          ObjectList stated = objects;
           if (listing)
-            objects.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options);
-          std::filesystem::path damaged;
-          const auto files = source_of_target(intended_place(output, *objects.manifest), objects,
-                                              missing, options.stop, damaged);
-          if (struct stat status{}; lstat(damaged.c_str(), &status) == 0)
-            report({stamp_of(status)});
-          return Comparison{held, files != nullptr, files, damaged};
+            stated.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options);
+          const auto target = intended_place(output, *objects.manifest);
+          std::vector<ChunkIndex> damaged;
+          const auto files = source_of_target(target, stated, missing, options.stop, damaged);
+          Comparison found{held, files != nullptr, files};
+          if (damaged.empty()) return found;
+          // No file matches an empty id, so the update replaces these.
+          const auto ids = std::make_shared<std::vector<FileId>>(*objects.ids);
+          for (const ChunkIndex i : damaged) {
+            (*ids)[i] = {};
+            found.damaged.push_back(target / objects.manifest->entries[i].path);
+            if (struct stat status{}; lstat(found.damaged.back().c_str(), &status) == 0)
+              report({stamp_of(status)});
+          }
+          objects.ids = ids;
+          P2P_ASSIGN(found.held, compare(objects, options.stop));
+          return found;
         },
         [this, blob, find_sources, count = sources.size()](Result<Comparison> found) {
           if (!found) return end(found.error());
-          if (!found->damaged.empty())
-            consumer_->warn(found->damaged.string() +
-                            " fails its checksum; update again to repair it");
+          for (const std::string& path : found->damaged)
+            consumer_->warn(path + " fails its checksum; fetching it again");
           // The command may have had entries evicted for its target.
           found->is_cached &= found->held.none() || find_sources().size() >= count;
           on_compared(blob, *found);
@@ -466,8 +476,8 @@ class UrlResolver::Resolution {
           !std::ranges::binary_search(attempts_->allowed, (*blob.ids)[i].key))
         objects.push_back(i);
     // The download itself checks each object then. An agent may go on with the credentials of a
-    // later caller.
-    if (is_from_origin && !context_.is_daemon && !objects.empty())
+    // later caller, and the first of many missing objects would end each attempt.
+    if (is_from_origin && !context_.is_daemon && !objects.empty() && attempts_->missing.empty())
       std::erase_if(objects, [&, first = objects.front()](std::size_t i) {
         return !blob.listing->objects[i].is_archived && !(request_.compare && i == first);
       });

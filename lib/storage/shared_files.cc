@@ -352,7 +352,7 @@ std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std:
 std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
                                                    const ObjectList& objects, const Bitfield& which,
                                                    const std::stop_token& stop,
-                                                   std::filesystem::path& damaged) {
+                                                   std::vector<ChunkIndex>& damaged) {
   const auto manifest = std::make_shared<Manifest>(*objects.manifest);
   const auto index = std::make_shared<FileIndex>();
   std::vector<Entry>& entries = manifest->entries = {};
@@ -381,16 +381,19 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   // The checksums must be those of the very bytes that were hashed.
   const VerifiedChunks verified(
       {layout, [&](ChunkIndex i) { return hashes[i]; }, *std::move(files)});
-  std::atomic<std::size_t> next = 0, wrong = entries.size();
+  std::atomic<std::size_t> next = 0;
   on_threads(0, entries.size(), [&] {
-    for (std::size_t i = next++; i < entries.size() && wrong == entries.size(); i = next++)
-      if (!matches(verified, i)) wrong = i;
+    for (std::size_t i = next++; i < entries.size(); i = next++)
+      if (!matches(verified, i)) (*index)[i].key = {};
   });
-  // The sizes of an upload's parts are guessed, so its mismatch proves nothing.
-  if (wrong < entries.size() && checksums[wrong].parts == 0 &&
-      std::ranges::count(hashes, Digest()) == 0 && !stop.stop_requested())
-    damaged = target / entries[wrong].path;
-  if (wrong < entries.size()) return nullptr;
+  if (std::ranges::count(hashes, Digest()) > 0 || stop.stop_requested()) return nullptr;
+  for (ChunkIndex i = 0, object = which.next_set(0); i < entries.size();
+       ++i, object = which.next_set(object + 1)) {
+    if ((*index)[i].key != Digest()) continue;
+    // The sizes of an upload's parts are guessed, so its mismatch proves nothing.
+    if (checksums[i].parts > 0) return nullptr;
+    damaged.push_back(object);
+  }
   return std::make_shared<FileSource>(FileSource{target, manifest, index, true, true});
 }
 

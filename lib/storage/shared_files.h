@@ -58,12 +58,12 @@ struct SharingJob {
 std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop);
 
 // Hashes these files of a URL's target, so that share_files() finds them. Null unless each matches
-// the checksum of its id, of whatever kind. `damaged` gets a file that does not, though the
-// smallest does. Blocks.
+// the checksum of its id, of whatever kind, or is `damaged`: it differs, though the smallest file
+// matches. The result lacks those. Blocks.
 std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
                                                    const ObjectList& objects, const Bitfield& which,
                                                    const std::stop_token& stop,
-                                                   std::filesystem::path& damaged);
+                                                   std::vector<ChunkIndex>& damaged);
 
 class PartialFolder;
 

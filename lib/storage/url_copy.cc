@@ -82,6 +82,9 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         Surplus existing,
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
+  } else if (deletable_) {
+    deleted_ = std::ranges::count_if(
+        *deletable_, [&](const std::string& path) { return !may_exist(target_ / path); });
   }
   // An object that was not found may have replaced others, as in a compaction.
   if (deletable_ && !objects.missing.empty())

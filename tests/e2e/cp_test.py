@@ -170,6 +170,7 @@ class Targets(Copies):
         origin = Origin(self.source / "weights")
         self.addCleanup(origin.close)
         self.cp(origin.url, "a,b:three/weights")
+        self.cp(origin.url, "a,b:three/weights", "--overwrite")
         self.assert_same(self.source / "weights", self.hosts / "b/three/weights")
         self.assertEqual(list(self.folder.glob("p2p-cp-*")), [])
         self.cp("first:absent", "a:four", code=FAILED)

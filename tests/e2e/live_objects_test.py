@@ -449,6 +449,33 @@ class Damage(Live):
         self.sync(self.host(agent))
         self.assertIn("d/5.json", self.files)
 
+    @cases(ALONE, AGENT)
+    def test_short_lived_objects_do_not_stop_deletions(self, agent, _):
+        def respond(request):
+            if "list-type" in request.query and "continuation-token" not in request.query:
+                self.put(f"tmp-{self.listings}", b"soon renamed")
+            elif (name := request.decoded.removeprefix("/bucket/data/")).startswith("tmp-") and name in self.files:
+                self.drop(name)
+            self.respond(request)
+
+        self.sync(host := self.host(agent))
+        self.drop("d/4.bin")
+        self.s3.respond = respond
+        self.sync(host, "--update", "--delete")
+
+    def test_many_objects_that_are_not_found_take_few_listings(self):
+        for number in range(20):
+            self.put(f"A{number}.gone", b"x")
+        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(".gone") else self.respond(request)
+        host = self.host()
+        host.run("fetch", PREFIX, "-o", host.got)
+        self.assertLessEqual(self.listings, MAX_LISTINGS)
+
+    def test_cp_copies_nothing_if_an_object_is_not_found(self):
+        self.env["TMPDIR"] = str(self.folder)
+        self.on_read["d/2.json"] = lambda request: bool((request.reply(404),))
+        self.assert_refused(self.host().start("cp", PREFIX, "a:copy", "--rsh", "false", "--update", "--delete"), (CORRUPT, "d/2.json is listed"))
+
     def test_a_waiting_fetch_adopts_no_copy_that_lacks_an_object(self):
         host, arrived, gate = self.host(), threading.Event(), threading.Event()
         self.addCleanup(gate.set)

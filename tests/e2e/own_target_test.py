@@ -247,11 +247,26 @@ class Confirmed(Sources):
         corrupt(self, host.got / "d/3.bin")
         wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
         said = host.run("fetch", PREFIX, "-o", host.got, *self.UPDATE).error_text()
-        self.assertNotIn(PREFIX, host.listed())
+        self.assertEqual(PREFIX in host.listed(), has_crcs)
         self.sync(self.host(agent=True))
         if has_crcs:
             self.assertIn("3.bin fails its checksum", said)
-            self.sync(host, *self.UPDATE)
+            self.assert_has(host.got, self.files)
+
+    def test_a_renamed_target_is_served_once_it_is_confirmed(self):
+        self.start_cluster(key=True)
+        self.sync(host := self.host(agent=True), *self.UPDATE)
+        host.got = host.got.rename(host.folder / "moved")
+        self.sync(host, *self.UPDATE, reads=0)
+        self.assert_serves(PREFIX)
+
+    def test_the_etag_of_an_encrypted_object_shows_no_damage(self):
+        self.start_cluster(key=True)
+        encrypted = {"ETag": f'"{os.urandom(16).hex()}"', "x-amz-server-side-encryption": "aws:kms"}
+        self.s3.headers_of = lambda key: encrypted if key == "data/d/3.bin" else {}
+        self.sync(host := self.host(agent=True), *self.UPDATE)
+        wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
+        self.sync(host, *self.UPDATE, reads=0)
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root, to run a command as another user")
     @cases((True,), (False,))

@@ -70,6 +70,7 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   fetching.same_owner = options.same_owner;
   fetching.timeout_seconds = options.timeout_seconds;
   fetching.linger_seconds = 0;
+  fetching.needs_all_objects = true;  // or the hosts could delete their copies of the others
   // Only a closed link may need this host's agent, which has the cluster key.
   const auto link = parse_pasted_link(options.source.text);
   fetching.agent.never = true;

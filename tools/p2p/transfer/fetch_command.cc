@@ -217,6 +217,9 @@ class FetchRun {
     is_complete_ = true;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
+    if (options_.needs_all_objects && !missing.empty())
+      return end(corrupt_error(missing.front(),
+                               " is listed, but not found; try again, or pass --except for it"));
     // A waiting fetch would not learn of objects that were left out.
     if (turn_ != nullptr && missing.empty()) turn_->hand_over(done.path);
     if (omits_result_) return end({});
@@ -364,7 +367,7 @@ Status check_write_options(const WriteOptions& options, bool has_target) {
     if (is_given && !placement.updates) return usage_error(flag, " needs --update");
   if (placement.max_deletes != UINT64_MAX && !placement.deletes)
     return usage_error("--max-delete needs --delete");
-  if (placement.updates && origin_of("--overwrite") == "--overwrite")
+  if (placement.updates && options.overwrite && origin_of("--overwrite") == "--overwrite")
     return usage_error(
         "--update and --overwrite cannot be combined: --update replaces changed files, "
         "--overwrite the whole target");

@@ -25,6 +25,7 @@ struct FetchOptions : NetworkOptions, WriteOptions {
   // These need the agent.
   bool store_only = false, detach = false, pin = false;
   CopyMode copy = CopyMode::kAuto;
+  bool needs_all_objects = false;  // fail if one is listed, but not found
   std::function<void(const Manifest&)> on_open = nullptr;
 };
 
