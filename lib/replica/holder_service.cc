@@ -107,9 +107,7 @@ Hello hello_of(const engine::LocalEngine& agent, const HolderConfig& config) {
 
 }  // namespace
 
-Status check_replica_space(const engine::LocalEngine& agent, std::uint64_t space,
-                           std::uint64_t max_store_bytes) {
-  if (space == 0) return {};
+Status check_can_hold(const engine::LocalEngine& agent) {
   const engine::NetworkConfig& network = agent.network().config();
   if (network.cluster_keys.empty())
     return usage_error(
@@ -118,11 +116,6 @@ Status check_replica_space(const engine::LocalEngine& agent, std::uint64_t space
     return usage_error(
         "--replica-space needs a --tracker, or --gossip or --join: trackers and members "
         "keep the requests");
-  if (max_store_bytes != 0 && space > max_store_bytes)
-    return usage_error("--replica-space is ", format_bytes(space),
-                       ", but --max-size limits "
-                       "the store, replicas included, to ",
-                       format_bytes(max_store_bytes));
   return {};
 }
 

@@ -28,9 +28,8 @@ struct HolderConfig {
   Operators operators = {};
 };
 
-// kUsage if the agent cannot offer this much space.
-Status check_replica_space(const engine::LocalEngine& agent, std::uint64_t space,
-                           std::uint64_t max_store_bytes);
+// kUsage if the agent lacks a key, or trackers and members.
+Status check_can_hold(const engine::LocalEngine& agent);
 
 class HolderService {
  public:

@@ -77,8 +77,9 @@ Result<engine::CacheLimits> policy_of(const AgentDaemonOptions& options) {
   return policy;
 }
 
+// Without an `agent`, only the sizes are checked.
 Result<std::uint64_t> replica_space_of(const AgentDaemonOptions& options,
-                                       const engine::LocalEngine& agent,
+                                       const engine::LocalEngine* agent,
                                        const engine::CacheLimits& limits) {
   if (options.replica_space.empty()) return 0;
   const auto bytes = parse_size(options.replica_space);
@@ -87,7 +88,11 @@ Result<std::uint64_t> replica_space_of(const AgentDaemonOptions& options,
     net::log_warn(
         with_origin(absl::StrCat("--replica-space is only ", *bytes, " bytes; did you mean ",
                                  options.replica_space, "GiB?")));
-  P2P_TRY(replica::check_replica_space(agent, *bytes, limits.max_bytes));
+  if (agent != nullptr && *bytes > 0) P2P_TRY(replica::check_can_hold(*agent));
+  if (limits.max_bytes != 0 && *bytes > limits.max_bytes)
+    return usage_error("--replica-space is ", format_bytes(*bytes),
+                       ", but --max-size limits the store, replicas included, to ",
+                       format_bytes(limits.max_bytes));
   return *bytes;
 }
 
@@ -293,7 +298,7 @@ Status AgentDaemon::start_replicas(const engine::CacheLimits& limits) {
       images_->remember_tag(request.name, first.blob->kind,
                             {first.blob->digest, first.bytes, request.resolved});
   };
-  P2P_ASSIGN(holder.space, replica_space_of(options_, *engine_, limits));
+  P2P_ASSIGN(holder.space, replica_space_of(options_, &*engine_, limits));
   P2P_ASSIGN(holder.operators, operators_of(options_.operators, !options_.cluster_key.empty()));
   holder.grace = from_seconds(options_.replica_grace_seconds);
   replicas_.emplace(*engine_, *control_, std::move(holder));
@@ -329,7 +334,7 @@ Status AgentDaemon::reload() {
   }
   P2P_ASSIGN(const engine::CacheLimits policy, policy_of(*last_parsed));
   P2P_ASSIGN(const net::BandwidthLimits rates, parse_limits(last_parsed->limits));
-  P2P_ASSIGN(const std::uint64_t replica_space, replica_space_of(*last_parsed, *engine_, policy));
+  P2P_ASSIGN(const std::uint64_t replica_space, replica_space_of(*last_parsed, &*engine_, policy));
   replicas_->set_space(replica_space);
   engine_->network().set_limits(rates);
   engine_->set_limits(policy);
@@ -388,7 +393,8 @@ Result<AgentConfig> check_config(const std::string& file) {
   P2P_TRY(parse_command_line({"agent", "--config", file}));
   const AgentDaemonOptions& options = *last_parsed;
   P2P_TRY(parse_http_addresses(options.http, options.metrics));
-  P2P_TRY(policy_of(options));
+  P2P_ASSIGN(const engine::CacheLimits limits, policy_of(options));
+  P2P_TRY(replica_space_of(options, nullptr, limits));
   P2P_TRY(parse_trackers(options.trackers));
   P2P_TRY(parse_join(options.gossip.join, {}));
   P2P_TRY(parse_advertised(options.advertised));
@@ -398,8 +404,6 @@ Result<AgentConfig> check_config(const std::string& file) {
   if (!options.images.listen.empty()) P2P_TRY(mirror_config(options.images));
   P2P_TRY(parse_listen(options.listen));
   if (!options.gossip.gossip.empty()) P2P_TRY(parse_place("--gossip", options.gossip.gossip));
-  if (!options.replica_space.empty() && !parse_size(options.replica_space))
-    return usage_error("--replica-space: " + parse_size(options.replica_space).error().message);
   AgentConfig config{options, options.store, options.socket};
   config.settings = fixed_settings_of_file(options);
   for (const char* flag :

@@ -200,10 +200,10 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
                     commands.empty() ? ", which systemd runs" : "; start or restart by:"));
   for (const std::string& command : commands) tell("  " + command);
   if (!options.with_tracker) return {};
-  tell(expires
-           ? "run this on each other host, and give it the secret invite below, which expires at " +
-                 date_text(invite_expiry(invite.key)) + ":"
-           : "run this on each other host, and keep it secret:");
+  tell(expires ? "run the next command on each other host, and give it the secret invite below, "
+                 "which expires at " +
+                     date_text(invite_expiry(invite.key)) + ":"
+               : "run this on each other host, and keep it secret:");
   print(expires ? "p2p join\n" + invite.to_string() + "\n"
                 : "p2p join '" + invite.to_string() + "'\n");
   return {};
