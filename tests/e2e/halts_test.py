@@ -70,6 +70,16 @@ class Verdicts(Checked):
         wait_release(self.join("new"), 3)
         self.assertEqual(self.release_states(), ["promoted"] * 3)
 
+    def test_a_hotfix_moves_no_healthy_host_to_the_release_that_has_failed(self):
+        self.begin("abc", "true", "--check", f"test ! -e {self.folder}/broken-$P2P_RELEASE_NUMBER", "--check-interval", "0.3")
+        self.assert_ends(self.job(self.build("two"), "--wait"), OK)
+        (self.folder / "broken-2").touch()
+        wait_until(lambda: self.release_states()[-1] == "failed", "it shows as failed")
+        wait_release(self.join("new"), 1)
+        wait_until(lambda: any(host["runs"] == 1 for host in self.releases(self.link)[-1]["hosts"]), "the new host has reported")
+        self.assert_ends(self.job(self.build("three"), "--canary", "a"), OK, "this publish makes that final")
+        self.assertEqual(self.release_states(), ["promoted", "failed", "canary"])
+
     def test_no_host_takes_a_turn_while_another_fails_checks(self):
         marks = f"{self.folder}/$FOLLOWER.marks"
         flaps = f"test $P2P_RELEASE_NUMBER = 1 -o -e {self.folder}/go || {{ echo >>{marks}; test $(($(wc -l <{marks}) % 2)) = 1; }}"

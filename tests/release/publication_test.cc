@@ -138,6 +138,18 @@ TEST_CASE("a wait fails on a silent canary, but not on the silence of its owners
   CHECK(progress.failed.at(0).why == "it has stopped responding");
 }
 
+TEST_CASE("a silent canary fails the release only if the waiting hosts can be heard") {
+  const ReleaseList list = list_of("pc");
+  RolloutObserver observer(list, *list.newest(), {});
+  const HostReport canary = report_on(*list.newest(), 1, FollowerState::kCurrent, 2);
+  HostReport other = report_on(*list.newest(), 2, FollowerState::kWaiting);
+  const bool is_heard = GENERATE(false, true);
+  RolloutProgress progress;
+  for (Time now{}; now < Time() + 2 * kHostSilence; now += 1s, other.sequence.second += is_heard)
+    progress = poll(observer, {canary, other}, now);
+  CHECK((progress.outcome == RolloutProgress::Outcome::kFailed) == is_heard);
+}
+
 TEST_CASE("a wait does not succeed while hosts that have switched are silent or fail checks") {
   const ReleaseList list = list_of("pp");
   RolloutObserver observer(list, *list.newest(), {});
