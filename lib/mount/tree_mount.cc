@@ -523,16 +523,13 @@ Status TreeMount::Impl::greet() const {
     return io_error(Cause::kTimeout, "timed out waiting for the kernel's FUSE driver");
   // Several threads ask for the next request, and only one gets it.
   if (fcntl(device, F_SETFL, fcntl(device, F_GETFL) | O_NONBLOCK) != 0)
-    return Error{ErrorCode::kIo, absl::StrCat("cannot set up FUSE: ", std::strerror(errno)),
-                 cause_of_errno(errno)};
+    return io_error(cause_of_errno(errno), "cannot set up FUSE: ", std::strerror(errno));
   return {};
 }
 
 Status TreeMount::Impl::start_threads() {
   ending = Fd(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
-  if (!ending)
-    return Error{ErrorCode::kIo, absl::StrCat("cannot set up FUSE: ", std::strerror(errno)),
-                 cause_of_errno(errno)};
+  if (!ending) return io_error(cause_of_errno(errno), "cannot set up FUSE: ", std::strerror(errno));
   try {
     for (unsigned i = 0; i < kThreads; ++i) threads.emplace_back([this] { serve(); });
   } catch (const std::system_error& failure) {

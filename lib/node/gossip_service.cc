@@ -280,8 +280,7 @@ void GossipService::on_datagram(const Endpoint& from, MutableBytes datagram) {
   const auto& good = std::get<OpenedDatagram>(opened);
   const Result<gossip::Packet> packet = gossip::decode_packet(good.packet);
   if (!packet)
-    return net::log_debug(
-        absl::StrCat("gossip from ", from.to_string(), ": ", packet.error().message));
+    return net::log_debug("gossip from ", from.to_string(), ": ", packet.error().message);
   const bool asked = membership_->asks_owners();
   membership_->on_packet({from, good.sender, good.epoch, good.greeting}, *packet, net::Loop::now());
   drain();
@@ -298,9 +297,9 @@ void GossipService::on_datagram(const Endpoint& from, MutableBytes datagram) {
 void GossipService::note_refusal(const Endpoint& from, DatagramRefusal why) {
   if (from == last_sender_ && net::Loop::now() < last_opened_at_ + kCopiesWithin) return;
   if (why != DatagramRefusal::kUnknownKey || std::exchange(warned_of_key_, true)) return;
-  net::log_warn(absl::StrCat(
+  net::log_warn(
       "dropping datagrams from ", from.to_string(),
-      ": wrong cluster key, or not p2p traffic; check that all hosts have the same --cluster-key"));
+      ": wrong cluster key, or not p2p traffic; check that all hosts have the same --cluster-key");
 }
 
 void GossipService::tell_change() {
@@ -318,10 +317,10 @@ void GossipService::update_service_port() {
       address != *config_.service_address &&
       (address.is_loopback() || std::ranges::count(net::host_addresses(), address) > 0);
   if (listens_elsewhere && membership_->self().service_port != 0)
-    net::log_warn(absl::StrCat("this member cannot keep peer lists or names, since it gossips at ",
-                               address.to_string(), " but listens only at ",
-                               config_.service_address->to_string(),
-                               "; give --gossip and --listen the same address"));
+    net::log_warn("this member cannot keep peer lists or names, since it gossips at ",
+                  address.to_string(), " but listens only at ",
+                  config_.service_address->to_string(),
+                  "; give --gossip and --listen the same address");
   membership_->set_service_port(listens_elsewhere ? 0 : first_config_.service_port,
                                 net::Loop::now());
 }

@@ -38,7 +38,7 @@ class Lister {
     Object object = object_of(listing_, "", probed->answer);
     if (!object.path.empty()) return is_prefix;
     if (!object.state.bytes)
-      return Error{ErrorCode::kMalformed, "the server does not state the size of " + url_.text()};
+      return malformed_error("the server does not state the size of " + url_.text());
     // The response to a range may lack the checksum. ObjectChecksums requests that of S3 later.
     if (url_.store != Store::kS3 && object.checksum == Checksum() && object.bytes() > 0) {
       Request head = listing_.request_for(object);
@@ -65,9 +65,7 @@ class Lister {
       if (position.empty() || !positions.insert(position).second)
         return malformed("the listing does not advance to its next page");
     }
-    if (!exists)
-      return Error{ErrorCode::kUsage, "there are no objects under " + url_.text(),
-                   Cause::kNotFound};
+    if (!exists) return usage_error(Cause::kNotFound, "there are no objects under " + url_.text());
     // The right to list does not include the right to read.
     const auto file = std::find_if(objects.begin(), objects.end(),
                                    [](const Object& each) { return !each.path.ends_with('/'); });
@@ -138,7 +136,7 @@ class Lister {
   }
 
   Error malformed(const std::string& problem) const {
-    return {ErrorCode::kMalformed, absl::StrCat("cannot list ", url_.text(), ": ", problem)};
+    return malformed_error("cannot list ", url_.text(), ": ", problem);
   }
 
   Client& client_;
@@ -206,9 +204,9 @@ Result<bool> Bucket::on_rejected(const Request& sent, const Answer& answer, std:
   if (const auto repeats = adapt(sent, answer, body)) return *repeats;
   const int status = answer.status;
   if (status == 412)
-    return Error{ErrorCode::kCorrupt,
-                 url_.text_for(sent.key) + " changed while it was read. Fetch or mount it again",
-                 Cause::kSourceChanged};
+    return corrupt_error(
+        Cause::kSourceChanged,
+        url_.text_for(sent.key) + " changed while it was read. Fetch or mount it again");
   if (status != 400 && status != 401 && status != 403 && status != 404 && status != 409)
     return false;
   const Credentials used = last_used();

@@ -115,8 +115,7 @@ std::string expand_home(const std::string& path) {
 
 Result<std::string> read_settings(const std::string& path, std::size_t max_bytes) {
   const auto failure = [&](const std::string& reason, int number = 0) {
-    return Error{ErrorCode::kUsage, absl::StrCat("cannot read ", path, ": ", reason),
-                 cause_of_errno(number)};
+    return usage_error(cause_of_errno(number), "cannot read ", path, ": ", reason);
   };
   const Fd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOCTTY));
   if (!file) return failure(std::generic_category().message(errno), errno);

@@ -38,10 +38,8 @@ std::uint32_t part_count_of_etag(const Answer& answer) {
 }
 
 Error object_changed(const Object& object) {
-  return {ErrorCode::kCorrupt,
-          absl::StrCat(object.path.empty() ? "the object" : object.path,
-                       " changed while it was read. Fetch or mount it again"),
-          Cause::kSourceChanged};
+  return corrupt_error(Cause::kSourceChanged, object.path.empty() ? "the object" : object.path,
+                       " changed while it was read. Fetch or mount it again");
 }
 
 // A status of 0 stands for a server or a policy that does not allow the request.
@@ -59,10 +57,9 @@ Result<Answer> head_object(Client& client, Request request, const Object& object
   }
   const int status = document->answer.status;
   if (status != 501 && error_code_for_status(status) == ErrorCode::kUnreachable)
-    return Error{ErrorCode::kUnreachable,
-                 absl::StrCat("cannot read the checksum of ", shown_url(request.url), ": status ",
-                              status, "; ", advice_on_busy(document->answer)),
-                 Cause::kServerBusy};
+    return unreachable_error(Cause::kServerBusy, "cannot read the checksum of ",
+                             shown_url(request.url), ": status ", status, "; ",
+                             advice_on_busy(document->answer));
   return status / 100 == 2 ? std::move(document->answer) : Answer();
 }
 

@@ -57,8 +57,7 @@ Result<std::string> read_file_start(const std::string& path, std::size_t bytes) 
   if (file) file.read(text.data(), std::ssize(text));
   // A file that is read in part would leave out what stands further down: a tracker's key.
   if (!file.is_open() || file.bad())
-    return Error{ErrorCode::kUsage, "cannot read " + path + ": " + std::strerror(errno),
-                 cause_of_errno(errno)};
+    return usage_error(cause_of_errno(errno), "cannot read " + path + ": " + std::strerror(errno));
   text.resize(static_cast<std::size_t>(file.gcount()));
   return text;
 }

@@ -23,20 +23,17 @@ constexpr std::size_t kMaxMergedRecords = 64;
 constexpr std::uint64_t kMaxPlausibleRelease = std::uint64_t{1} << 31;
 
 Error nothing_published(const std::string& name) {
-  return {ErrorCode::kUsage, "nothing has been published as " + name + " yet", Cause::kNotFound};
+  return usage_error(Cause::kNotFound, "nothing has been published as " + name + " yet");
 }
 
 Error not_listed(const std::string& name, std::uint64_t number) {
-  return {ErrorCode::kUsage,
-          absl::StrCat("release ", number, " of ", name,
-                       " was not found; `p2p releases` lists the available releases"),
-          Cause::kNotFound};
+  return usage_error(Cause::kNotFound, "release ", number, " of ", name,
+                     " was not found; `p2p releases` lists the available releases");
 }
 
 Error lost_race(const std::string& name) {
-  return {ErrorCode::kExists,
-          absl::StrCat("another process published ", name,
-                       " at the same time; check `p2p releases`, and run this again")};
+  return exists_error("another process published ", name,
+                      " at the same time; check `p2p releases`, and run this again");
 }
 
 }  // namespace
@@ -62,8 +59,8 @@ bool Publication::adds_release() const {
 void Publication::on_record(Rank rank, const ReleaseList& releases) {
   if (step_ == Step::kDone || (rank == rank_ && releases == top_)) return;
   if (rank.first > config_.serial)
-    return finish(Error{ErrorCode::kRefused, "this --key no longer signs for " + config_.name +
-                                                 ": the root key has since appointed another key"});
+    return finish(refused_error("this --key no longer signs for " + config_.name +
+                                ": the root key has since appointed another key"));
   // While reading, only records that share the highest rank are of interest.
   if (step_ == Step::kRead && rank > rank_) {
     base_rank_ = rank;
@@ -181,11 +178,10 @@ std::optional<Error> Publication::find_fork() const {
   if (!adds_release() || change_.starts_over || change_.target != 0) return std::nullopt;
   for (const auto& [id, host] : fleet_.hosts())
     if (host.report.is_forked && fleet_.is_live(host, now_))
-      return Error{ErrorCode::kExists,
-                   absl::StrCat("nothing was published: the history of ", config_.name,
-                                " has forked, and lacks the release that ", host.report.name,
-                                " runs. See `p2p releases`. To move all hosts to a new release, "
-                                "publish it with --start-over")};
+      return exists_error("nothing was published: the history of ", config_.name,
+                          " has forked, and lacks the release that ", host.report.name,
+                          " runs. See `p2p releases`. To move all hosts to a new release, "
+                          "publish it with --start-over");
   return std::nullopt;
 }
 
@@ -197,17 +193,17 @@ Status Publication::prepare(const OwnersPoll& poll) {
   if (has_plan && !poll.status &&
       (release.max_unavailable > 0 || change_.unavailable_permille > 0 ||
        !change_.wave_permilles.empty()))
-    return Error{ErrorCode::kRefused,
-                 "--max-unavailable and several canary stages need p2p 0.3.0 on the trackers or "
-                 "members, and on the agents; upgrade them first",
-                 Cause::kUnsupported};
+    return refused_error(
+        Cause::kUnsupported,
+        "--max-unavailable and several canary stages need p2p 0.3.0 on the trackers or "
+        "members, and on the agents; upgrade them first");
   if (has_plan) set_limit();
   if (has_plan && !poll.is_complete && release.hosts == 0 && !change_.starts_over &&
       std::chrono::milliseconds(top_.confirmed_ms - unix_ms()) > kReconnectTime)
-    return Error{ErrorCode::kUnreachable,
-                 "nothing was published: the last order is dated in this machine's future, and a "
-                 "tracker that does not respond may have a later one. Correct the clock, or wait "
-                 "for that tracker or for a host"};
+    return unreachable_error(
+        "nothing was published: the last order is dated in this machine's future, and a "
+        "tracker that does not respond may have a later one. Correct the clock, or wait "
+        "for that tracker or for a host");
   const ReleaseList list = merged();
   const Release* const newest = list.newest();
   is_stable_ = newest != nullptr && fleet_.is_established(list, *newest, now_) != false;
@@ -278,19 +274,18 @@ Status Publication::prepare_promotion(const ReleaseList& list) {
     return lost_race(config_.name);
   const bool is_promoted = subject->state == ReleaseState::kPromoted;
   if (subject != list.newest() && !is_promoted)
-    return Error{ErrorCode::kExists, absl::StrCat("release ", subject->number, " of ", config_.name,
-                                                  " cannot be promoted, since release ",
-                                                  list.newest()->number, " has replaced it")};
+    return exists_error("release ", subject->number, " of ", config_.name,
+                        " cannot be promoted, since release ", list.newest()->number,
+                        " has replaced it");
   const std::uint32_t limit = change_.release.max_unavailable > 0 ? change_.release.max_unavailable
                                                                   : subject->max_unavailable;
   // A retry must not undo a failure that came after the promotion.
   const bool is_retry =
       change_.target != 0 && subject->promotions > 0 && limit == subject->max_unavailable;
   if (is_retry && subject == list.newest() && fleet_.tally(list, now_).has_failed)
-    return Error{ErrorCode::kExists,
-                 absl::StrCat("release ", subject->number, " of ", config_.name,
-                              " was promoted, and has failed since. To override that too, pass "
-                              "--promote without a number")};
+    return exists_error("release ", subject->number, " of ", config_.name,
+                        " was promoted, and has failed since. To override that too, pass "
+                        "--promote without a number");
   change_.release = *subject;
   is_repeated_ = is_retry || subject != list.newest();
   if (is_repeated_) return {};
@@ -313,12 +308,10 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
                      (newest->canary && change_.release.canary && newest->restores != 0));
     is_repeated_ &= !has_failed || newest->restores != change_.target;  // it gets another try
     if (is_repeated_ && has_failed)
-      return Error{
-          ErrorCode::kExists,
-          absl::StrCat(
-              "the content of release ", change_.target, " is that of the newest release of ",
-              config_.name,
-              ", which has failed; roll back to another one, or pass --promote to try it again")};
+      return exists_error(
+          "the content of release ", change_.target, " is that of the newest release of ",
+          config_.name,
+          ", which has failed; roll back to another one, or pass --promote to try it again");
     if (is_repeated_) {
       change_.release = *newest;
       return {};
@@ -326,23 +319,21 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
     // This may be the late retry of a job, which must not undo a fix.
     for (auto one = list.releases.rbegin(); one != list.releases.rend() && !has_failed; ++one)
       if (one->restores == change_.target && one->state == ReleaseState::kPromoted)
-        return Error{ErrorCode::kExists,
-                     absl::StrCat(config_.name, " was rolled back to release ", change_.target,
-                                  " already, and release ", newest->number,
-                                  " was published since. To roll that back too, pass --rollback ",
-                                  one->number)};
+        return exists_error(config_.name, " was rolled back to release ", change_.target,
+                            " already, and release ", newest->number,
+                            " was published since. To roll that back too, pass --rollback ",
+                            one->number);
     if (good == nullptr) return not_listed(config_.name, change_.target);
   }
   if (good == nullptr)
-    return Error{ErrorCode::kUsage, "there is no release of " + config_.name + " to roll back to",
-                 Cause::kNotFound};
+    return usage_error(Cause::kNotFound,
+                       "there is no release of " + config_.name + " to roll back to");
   if (good->state != ReleaseState::kPromoted)
-    return Error{
-        ErrorCode::kUsage,
-        absl::StrCat("cannot roll back to release ", good->number, " of ", config_.name, ", which ",
-                     good->state == ReleaseState::kFailed ? "has failed or was rolled back"
-                                                          : "was never promoted",
-                     "; to run it anyway, publish its files again")};
+    return usage_error("cannot roll back to release ", good->number, " of ", config_.name,
+                       ", which ",
+                       good->state == ReleaseState::kFailed ? "has failed or was rolled back"
+                                                            : "was never promoted",
+                       "; to run it anyway, publish its files again");
   if (good->secret && !newest->secret)
     notify(absl::StrCat(
         "release ", good->number,

@@ -15,10 +15,8 @@ namespace {
 namespace fs = std::filesystem;
 
 Error changed_while_hashed(const fs::path& path) {
-  return Error{
-      ErrorCode::kCorrupt,
-      absl::StrCat(path.string(),
-                   " changed while it was being hashed; try again when nothing is writing to it")};
+  return corrupt_error(
+      path.string(), " changed while it was being hashed; try again when nothing is writing to it");
 }
 
 // All that can be refused before anything is hashed. Space for the hashes is made.
@@ -27,27 +25,25 @@ Status prepare(Manifest& manifest, const std::string& given, const ScanOptions& 
   for (const Entry& entry : manifest.entries) {
     // Sparse files may claim so much that the sum would overflow.
     if (entry.size_bytes > kMaxContentBytes - total)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat(given, " is larger than ", kMaxContentBytes, " bytes")};
+      return limit_error(given, " is larger than ", kMaxContentBytes, " bytes");
     total += entry.size_bytes;
   }
   manifest.chunk_bytes = options.chunk_bytes.value_or(pick_chunk_bytes(total));
   if (!is_valid_chunk_size(manifest.chunk_bytes))
-    return Error{ErrorCode::kUsage, absl::StrCat("invalid chunk size of ", manifest.chunk_bytes,
-                                                 " bytes: it must be a power of two from ",
-                                                 kMinChunkBytes, " to ", kMaxChunkBytes)};
+    return usage_error("invalid chunk size of ", manifest.chunk_bytes,
+                       " bytes: it must be a power of two from ", kMinChunkBytes, " to ",
+                       kMaxChunkBytes);
   const ChunkIndex chunks = Layout{total, manifest.chunk_bytes}.chunk_count();
   if (chunks > kMaxChunks)
-    return Error{ErrorCode::kLimit, absl::StrCat(given, " would have more than ", kMaxChunks,
-                                                 " chunks; choose a larger --chunk-size")};
+    return limit_error(given, " would have more than ", kMaxChunks,
+                       " chunks; choose a larger --chunk-size");
   manifest.chunk_hashes.resize(chunks);
   if (encoded_manifest_bytes(manifest) > kMaxManifestBytes)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("the manifest of ", given, " is over the limit of ",
-                              kMaxManifestBytes, " bytes; ",
-                              manifest.chunk_bytes < kMaxChunkBytes && chunks > kMaxChunks / 2
-                                  ? "choose a larger --chunk-size"
-                                  : "seed it in parts, or as a tar file")};
+    return limit_error("the manifest of ", given, " is over the limit of ", kMaxManifestBytes,
+                       " bytes; ",
+                       manifest.chunk_bytes < kMaxChunkBytes && chunks > kMaxChunks / 2
+                           ? "choose a larger --chunk-size"
+                           : "seed it in parts, or as a tar file");
   return validate_manifest(manifest);
 }
 
@@ -199,8 +195,7 @@ Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manif
                                                      Bitfield* bad_chunks) {
   P2P_ASSIGN(const fs::path path, real_path(given));
   const auto other = [&](const std::string& how) {
-    return Error{ErrorCode::kCorrupt,
-                 absl::StrCat(given.string(), " does not match the link: ", how)};
+    return corrupt_error(given.string(), " does not match the link: ", how);
   };
   std::error_code failure;
   if (fs::is_directory(path, failure) != (manifest->root == Manifest::Root::kFolder))

@@ -73,9 +73,9 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   mark_ = mark_of(index);
   if (std::error_code ignored; !placement_.updates && !objects.missing.empty() &&
                                may_exist(target_) && !is_empty(target_, ignored))
-    return Error{ErrorCode::kCorrupt, objects.missing.front() +
-                                          " is listed, but not found, and --overwrite could delete "
-                                          "its only copy; --update --delete keeps it"};
+    return corrupt_error(objects.missing.front() +
+                         " is listed, but not found, and --overwrite could delete "
+                         "its only copy; --update --delete keeps it");
   if (!placement_.updates) return held;
   if (placement_.deletes && !deletable_ && objects.manifest->root == Manifest::Root::kFolder) {
     P2P_ASSIGN(
@@ -90,13 +90,11 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   if (deletable_ && !objects.missing.empty())
     for (const std::string& path : std::exchange(*deletable_, {}))
       if (!may_exist(target_ / path))  // an earlier attempt may have needed its space
-        return Error{ErrorCode::kCorrupt, objects.missing.front() +
-                                              " is listed, but not found, and " + path +
-                                              " is deleted already"};
+        return corrupt_error(objects.missing.front() + " is listed, but not found, and " + path +
+                             " is deleted already");
   for (const std::string& path : objects.missing)
     if (struct stat status{}; lstat((target_ / path).c_str(), &status) != 0 && errno == ENOTDIR)
-      return Error{ErrorCode::kCorrupt,
-                   path + " is listed, but not found, and its folder would replace a file"};
+      return corrupt_error(path + " is listed, but not found, and its folder would replace a file");
   earlier_ = std::move(index);
   std::erase(earlier_, mark_);
   if (placement_.rehashes || !root) earlier_.clear();
@@ -124,7 +122,7 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         found_[i] = stamp;
     }
   });
-  if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+  if (stop.stop_requested()) return interrupted_error("interrupted");
   P2P_TRY(failure);
 
   std::ranges::sort(seen_);

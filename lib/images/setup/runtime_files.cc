@@ -187,9 +187,8 @@ Result<fs::path> RuntimeFiles::place_of(const fs::path& path) const {
   std::error_code failure;
   const fs::path place = fs::weakly_canonical(shown(path), failure);
   if (failure)
-    return Error{ErrorCode::kIo,
-                 absl::StrCat("cannot find ", shown(path).string(), ": ", failure.message()),
-                 cause_of_errno(failure.value())};
+    return io_error(cause_of_errno(failure.value()), "cannot find ", shown(path).string(), ": ",
+                    failure.message());
   const fs::path root = fs::weakly_canonical(root_, failure);
   const auto [end, unused] = std::mismatch(root.begin(), root.end(), place.begin(), place.end());
   if (end != root.end() && !end->empty())

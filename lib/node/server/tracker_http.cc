@@ -37,8 +37,8 @@ Result<std::unique_ptr<TrackerHttp>> TrackerHttp::start(net::Loop& loop, Node& n
     auto handler = std::bind_front(&TrackerHttp::answer, http.get());
     P2P_ASSIGN(http->server_,
                http::HttpServer::start(loop, *config.listen, handler, config.limits));
-    net::log_info(absl::StrCat("web page at http://", http->server_->local().to_string(),
-                               "/, metrics at /metrics"));
+    net::log_info("web page at http://", http->server_->local().to_string(),
+                  "/, metrics at /metrics");
   }
   if (config.metrics) {
     auto handler = [raw = http.get()](const http::HttpRequest& request, http::HttpReply reply) {
@@ -50,8 +50,7 @@ Result<std::unique_ptr<TrackerHttp>> TrackerHttp::start(net::Loop& loop, Node& n
     P2P_ASSIGN(
         http->metrics_server_,
         http::HttpServer::start(loop, *config.metrics, std::move(handler), std::move(limits)));
-    net::log_info(
-        absl::StrCat("metrics at http://", http->metrics_server_->local().to_string(), "/metrics"));
+    net::log_info("metrics at http://", http->metrics_server_->local().to_string(), "/metrics");
   }
   return http;
 }

@@ -515,8 +515,8 @@ void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const pee
   if (!neighbour.dialled) transport_.refund_handshake(neighbour.opened.remote.address);
   if (met_.size() < kMaxMet) met_.insert(neighbour.opened.peer);
   if (neighbour.dialled) failures_.erase(*neighbour.dialled);
-  net::log_debug(absl::StrCat("connected to peer ", who(id), " (",
-                              std::string(cipher_name(neighbour.opened.cipher)), ")"));
+  net::log_debug("connected to peer ", who(id), " (",
+                 std::string(cipher_name(neighbour.opened.cipher)), ")");
   if (outline_fetch_) outline_fetch_->on_connected(id, net::Loop::now());
   if (swarm_)
     enter_swarm(id, neighbour);
@@ -697,8 +697,7 @@ void SwarmSession::on_verdict(const net::Event& event, bool closing) {
     if (turn_) turn_->on_progress(now);
     if (handlers_.on_chunk) handlers_.on_chunk(verified->chunk);
   } else if (const auto* misfit = std::get_if<net::ChunkMisfit>(&event.what)) {
-    net::log_debug(
-        absl::StrCat("chunk ", misfit->chunk, " failed verification with its reused bytes"));
+    net::log_debug("chunk ", misfit->chunk, " failed verification with its reused bytes");
     swarm_->on_chunk_misfit(id, misfit->chunk, now);
   } else if (const auto* unstored = std::get_if<net::ChunkUnstored>(&event.what)) {
     handlers_.on_store_failed(unstored->why);
@@ -722,7 +721,7 @@ void SwarmSession::on_closed(net::ConnectionId id, const Error& why) {
     const Endpoint endpoint = dial->second;
     dials_.erase(dial);
     if (failures_.size() < kMaxFailures) failures_[endpoint] = why.message;
-    net::log_debug(absl::StrCat("connection failed: ", why.message));
+    net::log_debug("connection failed: ", why.message);
     // A refusal is not sealed and could be forged: the address is tried again, at the book's slow
     // pace.
     book_.on_dial_failed(endpoint, false, now);
@@ -733,7 +732,7 @@ void SwarmSession::on_closed(net::ConnectionId id, const Error& why) {
   Neighbour neighbour = std::move(found->second);
   neighbours_.erase(found);
   end_fetcher(neighbour, false);
-  if (!neighbour.closing) net::log_debug(absl::StrCat("lost a peer: ", why.message));
+  if (!neighbour.closing) net::log_debug("lost a peer: ", why.message);
   if (neighbour.joined && !neighbour.closing) {
     leave_cores(id, now);
   } else if (neighbour.dialled && !neighbour.closing) {
@@ -751,7 +750,7 @@ void SwarmSession::say_bye(net::ConnectionId id, peer::Bye bye) {
   neighbour.early.reset();
   const Time now = net::Loop::now();
   end_fetcher(neighbour, bye.reason == peer::ByeReason::kBothComplete);
-  net::log_debug(absl::StrCat("disconnecting ", who(id), ": ", bye.text));
+  net::log_debug("disconnecting ", who(id), ": ", bye.text);
   if (neighbour.joined) {
     leave_cores(id, now);
   } else if (neighbour.dialled) {

@@ -47,10 +47,9 @@ Result<std::optional<redis::StoreAddress>> store_of(const TrackerOptions& option
       return usage_error("--store-password-file: --store contains a password too; give only one");
     // A password has no recognisable form, so a value that is no file is not repeated.
     if (std::error_code failure; !std::filesystem::exists(std::filesystem::status(file, failure)))
-      return Error{ErrorCode::kUsage,
-                   "--store-password-file: cannot read the file: " + failure.message() +
-                       "; pass a file's path, not the password",
-                   cause_of_errno(failure.value())};
+      return usage_error(cause_of_errno(failure.value()),
+                         "--store-password-file: cannot read the file: " + failure.message() +
+                             "; pass a file's path, not the password");
     P2P_ASSIGN(store.password, read_short_file("--store-password-file", file));
     if (store.password.empty() || store.password.size() > redis::kMaxStorePasswordBytes)
       return usage_error("--store-password-file: " + file + " holds no password");

@@ -47,7 +47,7 @@ Result<Secret> key_to_add(const std::string& argument) {
     P2P_ASSIGN(text, read_stdin_line(kMaxKeyFileBytes));
   }
   P2P_ASSIGN(const std::optional<Secret> key, parse_key_line(text, 1));
-  if (!key) return Error{ErrorCode::kUsage, "no key on stdin"};
+  if (!key) return usage_error("no key on stdin");
   return *key;
 }
 
