@@ -230,11 +230,8 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   // A neighbour may turn out to have changed too.
   for (std::vector<Versions*> round;
        !(round = next_to_read(all, blob_chunk_bytes(fetched_bytes))).empty();) {
-    std::atomic<std::size_t> next = 0;
-    on_threads(options.connections, round.size(), [&] {
-      for (std::size_t i = next++; i < round.size(); i = next++)
-        if (!read(*round[i])) next = round.size();
-    });
+    for_each_index(options.connections, round.size(),
+                   [&](std::size_t i) { return read(*round[i]); });
     P2P_TRY(outcome);
   }
   // A server that finds none of its objects says nothing about any of them.

@@ -75,26 +75,22 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
     objects[local_path(object.path)] = &object;
   const std::vector<Entry>& entries = plan.manifest().entries;
   const bool trusts_etags = has_md5_etags(listed->listing, plan);
-  std::atomic<std::size_t> next = 0;
-  on_threads(origin::kObjectStoreConnections, entries.size(), [&] {
-    for (std::size_t i = next++; i < entries.size(); i = next++) {
-      const auto object = objects.find(entries[i].path);
-      if (plan.change_of(i) != Change::kUndecided || object == objects.end()) continue;
-      auto stated = best_checksum(client, listed->listing, *object->second);
-      if (!stated && stated.error().code == ErrorCode::kUnreachable) next = entries.size();
-      if (stated && trusts_etags && stated->unproven != Checksum()) *stated = {stated->unproven};
-      if (!stated || stated->checksum == Checksum() || stated->may_be_stale) continue;
-      std::vector<ChecksumHasher> hashers;
-      hashers.emplace_back(stated->checksum.kind, entries[i].size_bytes, stated->part_bytes);
-      if (!hash_file(try_open_beneath(plan.root().get(), plan.path_of(i), O_RDONLY, 0), hashers,
-                     {}))
-        continue;
-      const bool matches = hashers.front().finish() == stated->checksum.value;
-      if (matches
-              ? stated->checksum.is_hash()
-              : !stated->is_tentative() && !stated->may_be_random && stated->obstacle == nullptr)
-        plan.decide_file(i, matches);
-    }
+  for_each_index(origin::kObjectStoreConnections, entries.size(), [&](std::size_t i) {
+    const auto object = objects.find(entries[i].path);
+    if (plan.change_of(i) != Change::kUndecided || object == objects.end()) return true;
+    auto stated = best_checksum(client, listed->listing, *object->second);
+    if (!stated && stated.error().code == ErrorCode::kUnreachable) return false;
+    if (stated && trusts_etags && stated->unproven != Checksum()) *stated = {stated->unproven};
+    if (!stated || stated->checksum == Checksum() || stated->may_be_stale) return true;
+    std::vector<ChecksumHasher> hashers;
+    hashers.emplace_back(stated->checksum.kind, entries[i].size_bytes, stated->part_bytes);
+    if (!hash_file(try_open_beneath(plan.root().get(), plan.path_of(i), O_RDONLY, 0), hashers, {}))
+      return true;
+    const bool matches = hashers.front().finish() == stated->checksum.value;
+    if (matches ? stated->checksum.is_hash()
+                : !stated->is_tentative() && !stated->may_be_random && stated->obstacle == nullptr)
+      plan.decide_file(i, matches);
+    return true;
   });
 }
 

@@ -115,13 +115,10 @@ class Lister {
       if (each.bytes() == 0 && !each.path.ends_with('/') && !each.is_archived &&
           md5_of_etag(each.state.etag) != Checksum())
         doubtful.emplace_back(&each)->state.bytes = 1;
-    std::atomic<std::size_t> next = 0;
-    on_threads(kObjectStoreConnections, doubtful.size(), [&] {
-      for (std::size_t i = next++; i < doubtful.size(); i = next++) {
-        const auto read = get(get_first_byte, bucket_.request(url_.key + doubtful[i]->path));
-        if (read) doubtful[i]->state.bytes = read->answer.file_bytes.value_or(1);
-        if (!read && read.error().cause != Cause::kNotFound) next = doubtful.size();
-      }
+    for_each_index(kObjectStoreConnections, doubtful.size(), [&](std::size_t i) {
+      const auto read = get(get_first_byte, bucket_.request(url_.key + doubtful[i]->path));
+      if (read) doubtful[i]->state.bytes = read->answer.file_bytes.value_or(1);
+      return read || read.error().cause == Cause::kNotFound;
     });
   }
 

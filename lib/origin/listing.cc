@@ -92,22 +92,17 @@ std::set<std::string> Listing::stale_paths() const {
 Status check_object_access(Client& client, const Listing& listing,
                            const std::vector<std::size_t>& objects, unsigned connections,
                            const ListOptions& options) {
-  const std::size_t count = objects.size();
-  std::atomic<std::size_t> next = 0;
   std::mutex mutex;
   Status outcome;
-  const auto check = [&] {
-    for (std::size_t i = next++; i < count; i = next++) {
-      const Object& object = listing.objects[objects[i]];
-      const Status allowed = check_one_object(client, listing, object, options);
-      if (allowed) continue;
-      const Error why = listing.on_failed(object, allowed.error());
-      if (why.cause != Cause::kSourceChanged) next = count;
-      const std::lock_guard lock(mutex);
-      if (outcome || outcome.error().cause == Cause::kSourceChanged) outcome = why;
-    }
-  };
-  on_threads(connections, count, check);
+  for_each_index(connections, objects.size(), [&](std::size_t i) {
+    const Object& object = listing.objects[objects[i]];
+    const Status allowed = check_one_object(client, listing, object, options);
+    if (allowed) return true;
+    const Error why = listing.on_failed(object, allowed.error());
+    const std::lock_guard lock(mutex);
+    if (outcome || outcome.error().cause == Cause::kSourceChanged) outcome = why;
+    return why.cause == Cause::kSourceChanged;
+  });
   return outcome;
 }
 
