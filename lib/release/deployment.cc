@@ -460,9 +460,7 @@ void Deployment::set_pinned(const ContentId& id, bool pinned, const engine::OnCh
 
 void Deployment::list(const std::function<void(const std::vector<engine::ListedContent>&)>& done) {
   if (!backend_.agent) return done({});
-  remote().list([done](const auto& contents) {
-    done(contents ? *contents : std::vector<engine::ListedContent>());
-  });
+  remote().list([done](auto contents) { done(std::move(contents).value_or({})); });
 }
 
 }  // namespace p2p::release

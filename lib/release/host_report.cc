@@ -27,9 +27,7 @@ constexpr std::array kReportFlags = {&HostReport::is_canary,   &HostReport::is_s
                                      &HostReport::was_healthy, &HostReport::has_just_joined};
 
 Digest signed_text(ByteView text) {
-  Hasher hasher = Hasher::derive("p2p 1 host report");
-  hasher.update(text);
-  return hasher.finish();
+  return Hasher::derive("p2p 1 host report").update(text).finish();
 }
 
 // Versions before 0.3 know only whether the canary stage has passed, and name it by the tag.

@@ -22,10 +22,6 @@ constexpr std::size_t kMaxMergedRecords = 64;
 // on.
 constexpr std::uint64_t kMaxPlausibleRelease = std::uint64_t{1} << 31;
 
-Error nothing_published(const std::string& name) {
-  return usage_error(Cause::kNotFound, "nothing has been published as " + name + " yet");
-}
-
 Error not_listed(const std::string& name, std::uint64_t number) {
   return usage_error(Cause::kNotFound, "release ", number, " of ", name,
                      " was not found; `p2p releases` lists the available releases");
@@ -239,7 +235,8 @@ Status Publication::prepare(const OwnersPoll& poll) {
                           " had the same content, and has failed or was rolled back"));
     return {};
   }
-  if (newest == nullptr) return nothing_published(config_.name);
+  if (newest == nullptr)
+    return usage_error(Cause::kNotFound, "nothing has been published as ", config_.name, " yet");
   if (change_.kind == Kind::kPromote) return prepare_promotion(list);
   if (change_.kind == Kind::kConfirm) release = *newest;
   return {};

@@ -65,8 +65,7 @@ Result<Value> of_hex(const std::filesystem::path& path, Fields& fields, const st
 Result<Secret> secret_of(const std::filesystem::path& path, Fields& fields,
                          const std::string& name) {
   const auto value = Secret::parse(fields[name]);
-  if (!value) return damaged(path, name);
-  return value;
+  return value ? value : damaged(path, name);
 }
 
 // Serials are timestamps, so the root file needs no counter.

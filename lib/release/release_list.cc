@@ -5,6 +5,7 @@
 
 #include "base/fields.h"
 #include "base/random.h"
+#include "base/transformed.h"
 #include "crypto/digest.h"
 
 namespace p2p {
@@ -12,10 +13,9 @@ namespace {
 
 // From 0 to 999, independent for each content.
 std::uint16_t bucket_of(const SignerId& host, const ContentId& content) {
-  Hasher hasher = Hasher::derive("p2p 1 first step");
-  hasher.update(host.view());
-  hasher.update(content.view());
-  return static_cast<std::uint16_t>(get_u64(hasher.finish().bytes.data()) % 1000);
+  const Digest hash =
+      Hasher::derive("p2p 1 first step").update(host.view()).update(content.view()).finish();
+  return static_cast<std::uint16_t>(get_u64(hash.bytes.data()) % 1000);
 }
 
 std::size_t share_of(std::size_t hosts, std::uint16_t permille) {
@@ -25,9 +25,8 @@ std::size_t share_of(std::size_t hosts, std::uint16_t permille) {
 // The lowest `permille` at which the draw by buckets selects the requested share.
 std::uint16_t fitted_permille(const std::vector<HostReport>& hosts, const ContentId& content,
                               std::uint16_t permille) {
-  std::vector<std::uint16_t> buckets;
-  buckets.reserve(hosts.size());
-  for (const HostReport& host : hosts) buckets.push_back(bucket_of(host.host.key, content));
+  auto buckets =
+      transformed(hosts, [&](const auto& one) { return bucket_of(one.host.key, content); });
   std::ranges::sort(buckets);
   return buckets[share_of(hosts.size(), permille) - 1] + 1;
 }

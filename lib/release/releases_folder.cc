@@ -78,7 +78,7 @@ Status check_no_mount(const fs::path& entry) {
 
 Digest record_key(const ContentId& id) { return Digest{id.bytes}; }
 
-void write_record(const std::filesystem::path& file, ByteView bytes) {
+void write_record(const fs::path& file, ByteView bytes) {
   Status saved = make_folder(file.parent_path(), 0700);
   if (saved) saved = write_private_file(file, std::string(text_of(bytes)), Replace::kYes);
   if (!saved) net::log_warn(saved.error().message);
@@ -104,7 +104,7 @@ struct ReleaseChunks {
   Bitfield readable;   // an archive may have modes, such as 0000, that only root can read
 };
 
-Result<ReleaseChunks> release_chunks(const Manifest& manifest, const std::filesystem::path& root,
+Result<ReleaseChunks> release_chunks(const Manifest& manifest, const fs::path& root,
                                      const std::vector<FileStamp>& installed) {
   const Bitfield all(manifest.layout().chunk_count(), true);
   ReleaseChunks chunks{all, all};
@@ -119,7 +119,7 @@ Result<ReleaseChunks> release_chunks(const Manifest& manifest, const std::filesy
       for (auto chunk = start / manifest.chunk_bytes; chunk * manifest.chunk_bytes < end; ++chunk)
         set.reset(static_cast<ChunkIndex>(chunk));
     };
-    const std::filesystem::path path = entry.path.empty() ? root : root / entry.path;
+    const fs::path path = entry.path.empty() ? root : root / entry.path;
     struct stat now {};
     if (lstat(path.c_str(), &now) != 0)
       return corrupt_error(system_error("find", path, errno).message);
@@ -300,9 +300,8 @@ bool has_changed_files(const ReleasesFolder& folder, const ContentId& id) {
   return !now || *now != *installed;
 }
 
-Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder& folder,
-                                                           const ContentId& id) {
-  std::optional<std::filesystem::path> rewritten;
+Result<std::optional<fs::path>> check_release(const ReleasesFolder& folder, const ContentId& id) {
+  std::optional<fs::path> rewritten;
   const auto encoded = saved_manifest(folder, id);
   if (!encoded && encoded.error().cause == Cause::kOutOfResources) return encoded.error();
   // Several users may deploy to one folder, and only one of them can read its records.

@@ -171,8 +171,8 @@ void HostRollout::follow_orders() {
 }
 
 void HostRollout::set_target(const std::optional<Release>& chosen) {
-  std::vector<ContentId> contents;
   if (chosen) {
+    std::vector<ContentId> contents;
     if (const Release* good = orders_.releases().last_good(chosen->content))
       contents.push_back(good->content);
     if (const Release* fallback = orders_.releases().fallback())
