@@ -185,9 +185,7 @@ Credentials Bucket::last_used() const {
 
 Status Bucket::authorize(Request& request, const std::stop_token& stop) {
   Credentials credentials;
-  if (caller_.credentials) {
-    P2P_ASSIGN(credentials, caller_.credentials->get(stop));
-  }
+  if (caller_.credentials) P2P_SET(credentials, caller_.credentials->get(stop));
   {
     const std::lock_guard lock(mutex_);
     if (expired_ && expired_->first == credentials) return expired_->second;

@@ -74,9 +74,8 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
   P2P_ASSIGN(NameState state, read(FleetView::Scope::kSample));
   if (state.record && state.record->releases.newest() != nullptr &&
       state.record->releases.newest()->canary &&
-      state.fleet.outcome(*state.record->releases.newest()).stage < kFleetStage) {
-    P2P_ASSIGN(state, query());
-  }
+      state.fleet.outcome(*state.record->releases.newest()).stage < kFleetStage)
+    P2P_SET(state, query());
   const Release* const newest = state.releases.newest();
   if (newest == nullptr)
     return usage_error(Cause::kNotFound, "nothing has been published as " + link_.name + " yet");

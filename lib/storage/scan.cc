@@ -160,9 +160,7 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
       layout, *files, unknown, options.job,
       [&](ChunkIndex chunk, const Digest& digest) { manifest->chunk_hashes[chunk] = digest; }));
   auto stamps_after = stamps;
-  if (unknown.count() > 0) {
-    P2P_ASSIGN(stamps_after, files->take_stamps());
-  }
+  if (unknown.count() > 0) P2P_SET(stamps_after, files->take_stamps());
   P2P_TRY(compare_stamps(*manifest, stamps, stamps_after, *files));
   if (manifest->archive && unknown.count() > 0) {
     P2P_ASSIGN(const Walked again, walk_as_archive(paths, options));

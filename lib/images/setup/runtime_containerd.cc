@@ -448,11 +448,10 @@ Result<std::vector<fs::path>> enable_hosts(RuntimeFiles& files, const Config& co
   const fs::path root = config.default_root();
   std::vector<fs::path> roots = {root};
   P2P_ASSIGN(std::string obstacle, restriction_of_docker(files, root, setup));
-  if (obstacle.empty()) {
-    P2P_ASSIGN(obstacle, dormant_tls_exception(files, root, setup));
-  } else {
+  if (obstacle.empty())
+    P2P_SET(obstacle, dormant_tls_exception(files, root, setup));
+  else
     roots.emplace_back(kDockerHostsRoot);
-  }
   if (is_disabled(config)) return roots;
   if (!obstacle.empty()) {
     note_unset_path(notes, config, obstacle);

@@ -360,11 +360,10 @@ Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup
   const bool has_hub = std::ranges::count(setup.registries, kHub) > 0;
   const fs::path hub_folder = hosts_folder_of(files, {kDockerHostsRoot}, kHub);
   P2P_ASSIGN(const std::string restriction, restriction_in(files, hub_folder, kHub, setup));
-  if (has_hub ? !restriction.empty() : setup.prunes) {
+  if (has_hub ? !restriction.empty() : setup.prunes)
     P2P_TRY(take_out_of_config(files, setup, notes));
-  } else if (has_hub) {
+  else if (has_hub)
     P2P_TRY(add_to_config(files, setup, notes));
-  }
   // From version 29 on. The mirror of docker.io is in daemon.json, which counts where it has no
   // folder here.
   MirrorSetup by_hosts = setup;

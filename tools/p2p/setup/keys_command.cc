@@ -43,9 +43,7 @@ Result<int> list_keys(const KeysOptions& options) {
 Result<Secret> key_to_add(const std::string& argument) {
   if (argument.empty()) return Secret::random();
   std::string text = argument;
-  if (argument == "-") {
-    P2P_ASSIGN(text, read_stdin_line(kMaxKeyFileBytes));
-  }
+  if (argument == "-") P2P_SET(text, read_stdin_line(kMaxKeyFileBytes));
   P2P_ASSIGN(const std::optional<Secret> key, parse_key_line(text, 1));
   if (!key) return usage_error("no key on stdin");
   return *key;
