@@ -33,8 +33,7 @@ void RequestLedger::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   const double expected = speeds_.expected_seconds(neighbour);
   partial_.before_request(neighbour, chunk, now);
   if (chunk == kAnyChunk) tell_held(neighbour, now);
-  Ask ask;
-  ask.chunk = chunk;
+  Ask ask{.chunk = chunk};
   if (chunk != kAnyChunk) ask.bytes = partial_.length_from(neighbour, chunk);
   ask.asked_at = now;
   ask.queue = static_cast<float>(neighbour.asks.size() + neighbour.load + 1);

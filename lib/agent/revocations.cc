@@ -77,9 +77,7 @@ void Revocations::follow(const Secret& key, unsigned number) {
   Followed& added = followed_.emplace_back(Followed{key, number, {key, number}});
   added.list.add(saved_[added.list.swarm()], engine::wall_clock_seconds());
   const auto announce_at = [&](const std::vector<HostPort>& owners, std::size_t spread) {
-    tracker::AnnouncerConfig config;
-    config.swarm = added.list.swarm();
-    config.spread = spread;
+    tracker::AnnouncerConfig config{.swarm = added.list.swarm(), .spread = spread};
     added.clients.emplace_back(
         engine_.loop(), node.owner_connections(), node::rank_trackers(config.swarm, owners, key),
         config, Random(random_seed()), [](const std::vector<tracker::PeerRecord>&) {});
@@ -98,8 +96,7 @@ void Revocations::follow(const Secret& key, unsigned number) {
     const Endpoint& local = node.transport().local();
     const HostPort self{local.address.is_any() ? "127.0.0.1" : local.address.to_string(),
                         local.port};
-    tracker::AnnouncerConfig config;
-    config.swarm = added.list.swarm();
+    tracker::AnnouncerConfig config{.swarm = added.list.swarm()};
     added.own = std::make_unique<node::AnnounceClient>(
         engine_.loop(), node.owner_connections(), std::vector<node::OwnerAddress>{{self, key}},
         config, Random(random_seed()), [](const std::vector<tracker::PeerRecord>&) {});

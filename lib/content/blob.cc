@@ -37,8 +37,7 @@ Manifest blob_manifest(std::uint64_t bytes, const std::string& name) {
   Manifest manifest;
   manifest.name = name;
   manifest.chunk_bytes = blob_chunk_bytes(bytes);
-  Entry file;
-  file.size_bytes = bytes;
+  Entry file{.size_bytes = bytes};
   manifest.entries.push_back(std::move(file));
   manifest.chunk_hashes.resize(Layout{bytes, manifest.chunk_bytes}.chunk_count());
   return manifest;

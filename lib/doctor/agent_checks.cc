@@ -138,9 +138,7 @@ std::vector<ContentId> contents_of(const LocalEngine& engine, const DoctorReques
 
 Result<NetworkSetup> setup_of(const LocalEngine& engine, const DoctorRequest& request) {
   const engine::NetworkConfig& config = engine.network().config();
-  NetworkSetup setup;
-  setup.keys = config.cluster_keys;
-  setup.trackers = config.trackers;
+  NetworkSetup setup{.keys = config.cluster_keys, .trackers = config.trackers};
   P2P_ASSIGN(const auto more_trackers, parse_addresses(request.trackers));
   add_addresses(setup.trackers, more_trackers);
   if (config.gossip) {

@@ -262,9 +262,7 @@ Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Key
   handlers.on_problem = [&](const std::string& who, peer::Problem kind, ChunkIndex chunk) {
     if (kind != peer::Problem::kStuck) problem = node::problem_text(who, kind, chunk);
   };
-  node::SessionConfig config;
-  config.content = link.content;
-  config.psk = link.secret ? *link.secret : keys[0];
+  node::SessionConfig config{.content = link.content, .psk = link.secret ? *link.secret : keys[0]};
   config.swarm = swarm_id_of(link.content, config.psk);
   config.schedule.max_window_bytes = 1;  // one chunk at a time
   net::TransportConfig transport = node::transport_config({});
@@ -305,11 +303,10 @@ Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Key
 }  // namespace
 
 Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& setup) {
-  NetworkFacts facts;
-  facts.key = key_state_of(setup);
-  facts.is_agent = setup.is_agent;
-  facts.has_just_started = setup.has_just_started;
-  facts.listen = setup.listen;
+  NetworkFacts facts{.key = key_state_of(setup),
+                     .is_agent = setup.is_agent,
+                     .has_just_started = setup.has_just_started,
+                     .listen = setup.listen};
   P2P_ASSIGN(const auto members, probe_members(loop, setup, facts));
 
   Prober prober(loop, setup);
@@ -337,8 +334,7 @@ Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& s
 Result<SwarmFacts> probe_swarm(net::SteppedLoop& loop, const NetworkSetup& setup, Link link,
                                bool is_blob, OwnCopy own) {
   if (agent::is_grant(link, setup.keys)) link.secret.reset();
-  SwarmFacts facts;
-  facts.is_complete = own == OwnCopy::kComplete;
+  SwarmFacts facts{.is_complete = own == OwnCopy::kComplete};
   facts.is_like_grant =
       link.secret && link.trackers.empty() && link.seeders.empty() && link.members.empty();
   facts.key = key_state_of(setup);

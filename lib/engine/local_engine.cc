@@ -303,8 +303,7 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
 // A second consumer, without a handle, does the work.
 Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& consumer) {
   Request request = consumer->request;
-  EntryRecord record;
-  record.detached_parts = transfer.entry().record.detached_parts;
+  EntryRecord record{.detached_parts = transfer.entry().record.detached_parts};
   std::erase(record.detached_parts, request.part);
   record.detached_parts.push_back(request.part);
   if (encode_record(record).size() > kMaxDetachedPatternBytes) {

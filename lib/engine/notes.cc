@@ -34,9 +34,7 @@ void Notes::offer(const ContentId& id, Bytes note, const ContentId& content) {
   end_question(id);
   if (!free_space()) return;
   Network& network = context_.network;
-  EntryRecord record;
-  record.content = id;
-  record.psk = network.public_psk();
+  EntryRecord record{.content = id, .psk = network.public_psk()};
   record.kind = StoredBlob{};
   node::HostedSwarm& swarm = node::host_offer(network.node(), network.session_config(record));
   const auto manifest = std::make_shared<const Manifest>(blob_manifest(0));

@@ -47,9 +47,7 @@ std::optional<std::string> access_note(const SeedRequest& request, bool was_open
 
 EntryRecord record_for(const SeedRequest& request, const Manifest& manifest,
                        const CacheEntry& before, bool keeps_secret, const Network& network) {
-  EntryRecord record;
-  record.content = before.record.content;
-  record.state = EntryRecord::State::kComplete;
+  EntryRecord record{.content = before.record.content, .state = EntryRecord::State::kComplete};
   Link link = request.link.value_or(Link());
   if (!link.secret && network.config().cluster_keys.empty()) link.secret = Secret::random();
   record.psk = before.record.psk;

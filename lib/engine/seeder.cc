@@ -85,8 +85,7 @@ Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options)
 Status copy_into(const Catalog& catalog, EntryRecord record,
                  const std::shared_ptr<const Manifest>& manifest,
                  const std::vector<FileSource>& sources, const std::stop_token& stop) {
-  StoreOptions options;
-  options.overwrite = true;
+  StoreOptions options{.overwrite = true};
   options.resume_job.stop = stop;
   options.salvage = record.source();
   options.salvage_dereferences = record.tree().dereference;
@@ -172,11 +171,10 @@ void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& eve
       context_.loop, request.paths.front(), net::Loop::Job::kLong,
       [request, events, earlier, catalog = context_.cache ? context_.cache->catalog() : nullptr,
        on_suspects = context_.on_suspects, stop = context_.stop.get_token()]() -> Result<Scanned> {
-        ScanOptions options;
-        options.chunk_bytes = request.chunk_bytes;
-        options.name = request.name;
-        options.tree = request.tree;
-        options.on_refused = events.on_refused;
+        ScanOptions options{.chunk_bytes = request.chunk_bytes,
+                            .name = request.name,
+                            .tree = request.tree,
+                            .on_refused = events.on_refused};
         if (request.link) options.expected = request.link->content;
         options.job.stop = stop;
         options.job.progress = [&, next = Time()](std::uint64_t hashed,

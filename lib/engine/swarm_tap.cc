@@ -135,9 +135,7 @@ SwarmTap::SwarmTap(Context& context, ObjectTable table, std::string topic,
                                              std::bind_front(&Window::take, window_))),
       timer_(context.loop, [this] { tick(); }) {
   Network& network = context.network;
-  EntryRecord record;
-  record.content = table_.content();
-  record.psk = network.public_psk();
+  EntryRecord record{.content = table_.content(), .psk = network.public_psk()};
   record.kind = StoredBlob{table_.digest, table_.kind, std::nullopt, table_.edition};
   node::SessionConfig config = network.session_config(record);
   config.keeps_chunks = false;

@@ -190,8 +190,7 @@ class UrlResolver::Resolution {
                                         source_.caller ? *source_.caller : origin::Caller());
   }
   bool can_find_peers() const {
-    EntryRecord wanted;
-    wanted.trackers = request_.trackers;
+    EntryRecord wanted{.trackers = request_.trackers};
     return context_.network.can_find_peers(wanted);
   }
   origin::ListOptions waiting_options() const {

@@ -35,8 +35,7 @@ SharedText without_xet(SharedText json) {
 RepositoryInfo parse_repository_info(std::string_view json) {
   const std::lock_guard lock(parsing_hub_json);
   const nlohmann::json parsed = parse_untrusted_json(json);
-  RepositoryInfo info;
-  info.commit = json_text(parsed, "sha");
+  RepositoryInfo info{.commit = json_text(parsed, "sha")};
   if (parsed.contains("private") && parsed.contains("gated"))
     info.is_open = parsed["private"] == false && parsed["gated"] == false;
   return info;

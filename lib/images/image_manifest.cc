@@ -133,8 +133,7 @@ Result<ImageManifest> parse_image_manifest(std::string_view text) {
   if (is_nested_too_deeply(text)) return malformed("it is nested too deeply");
   const json whole = parse_untrusted_json(text);
   if (!whole.is_object()) return malformed("it is not a JSON object");
-  ImageManifest manifest;
-  manifest.media_type = json_text(whole, "mediaType");
+  ImageManifest manifest{.media_type = json_text(whole, "mediaType")};
   if (!manifest.media_type.empty() && !is_media_type(manifest.media_type))
     return malformed("its media type is invalid");
   std::vector<const json*> items;

@@ -217,13 +217,12 @@ Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blo
       {client, waiting, counter, forwarder,
        std::make_shared<BlobSender>(waiting, forwarder, counter), config.serves_remembered_tags},
       config));
-  http::HttpLimits limits;
-  limits.queues_connections = true;
-  limits.header_bytes = kMaxMirrorHeaderBytes;
-  limits.target_bytes = kMaxMirrorTargetBytes;
-  limits.stall_time = kMirrorStallTime;
-  limits.body_bytes = kMaxMirrorBodyBytes;
-  limits.host_names = std::move(config.host_names);
+  http::HttpLimits limits{.queues_connections = true,
+                          .body_bytes = kMaxMirrorBodyBytes,
+                          .target_bytes = kMaxMirrorTargetBytes,
+                          .header_bytes = kMaxMirrorHeaderBytes,
+                          .stall_time = kMirrorStallTime,
+                          .host_names = std::move(config.host_names)};
   P2P_ASSIGN(made->server_,
              http::HttpServer::start(
                  loop, config.listen,

@@ -77,11 +77,10 @@ GossipService::GossipService(net::Loop& loop, GossipConfig config, const PeerId&
 Result<Endpoint> GossipService::start(std::uint16_t service_port) {
   P2P_TRY(socket_.bind(config_.listen));
   const Endpoint local = socket_.local();
-  gossip::MembershipConfig config;
-  config.id = self_;
-  config.epoch = config_.epoch;
-  config.service_port = service_port;
-  config.observer = config_.observer;
+  gossip::MembershipConfig config{.id = self_,
+                                  .epoch = config_.epoch,
+                                  .service_port = service_port,
+                                  .observer = config_.observer};
   // Of several addresses of this host others may see another one.
   config.endpoint_is_guess = !config_.advertised && local.address.is_any();
   config.endpoint = config_.advertised.value_or(local);

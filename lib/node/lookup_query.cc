@@ -119,8 +119,7 @@ Result<LookupResult> look_up_under(const std::optional<Secret>& cluster_key, net
                                    const QueryConfig& config, const Link& link,
                                    const std::vector<HostPort>& host_trackers) {
   P2P_ASSIGN(const Secret psk, peer_secret(link, cluster_key));
-  LookupResult result;
-  result.swarm = swarm_id_of(link.content, psk);
+  LookupResult result{.swarm = swarm_id_of(link.content, psk)};
   PeerLookup lookup(loop, config, result.swarm, cluster_key.value_or(open_tracker_key()));
   if (!config.join.empty() || !config.known.empty()) {
     if (const Status asked = lookup.ask_members(result.warnings); !asked) {

@@ -72,9 +72,7 @@ void NameHandover::hand_over(const SwarmId& id, Name& name) {
   if (name.client) name.client->set_owners(waiting);
   if (waiting.empty()) name.client.reset();
   if (waiting.empty() || name.client) return;
-  tracker::AnnouncerConfig config;
-  config.swarm = id;
-  config.spread = 0;
+  tracker::AnnouncerConfig config{.swarm = id, .spread = 0};
   name.client =
       std::make_unique<AnnounceClient>(loop_, connections_, waiting, config, Random(random_seed()),
                                        [](const std::vector<tracker::PeerRecord>&) {});

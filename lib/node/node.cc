@@ -337,11 +337,10 @@ void Node::close_silent() {
 }
 
 net::TransportConfig transport_config(const PeerConfig& config) {
-  net::TransportConfig transport;
-  transport.keys = config.identity;
-  transport.lanes = config.lanes;
-  transport.limits = config.limits;
-  transport.timeouts = config.timeouts;
+  net::TransportConfig transport{.keys = config.identity,
+                                 .lanes = config.lanes,
+                                 .timeouts = config.timeouts,
+                                 .limits = config.limits};
   if (!config.gossip) return transport;
   transport.accepted_psks = config.gossip->keys.secrets();
   transport.max_connections = kMaxMemberConnections;

@@ -56,12 +56,7 @@ bool OwnerConnections::may_name(const IpAddress& owner, const IpAddress& peer) {
   return !peer.is_loopback() && (!peer.is_link_local() || owner.is_link_local());
 }
 
-net::TransportConfig short_messages() {
-  net::TransportConfig config;
-  config.lanes = 0;
-  config.short_messages = true;
-  return config;
-}
+net::TransportConfig short_messages() { return {.lanes = 0, .short_messages = true}; }
 
 OwnerConnections::OwnerConnections(net::Loop& loop, net::Transport& transport, Random random,
                                    std::size_t max_connections)

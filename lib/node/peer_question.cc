@@ -10,13 +10,12 @@ PeerQuestion::PeerQuestion(Node& node, const QuestionConfig& config,
       swarm_(config.swarm),
       done_(std::move(done)),
       timer_(node.loop(), [this] { end(std::nullopt); }) {
-  SessionConfig session;
-  session.content = config.content;
-  session.swarm = config.swarm;
-  session.psk = config.psk;
-  session.listen_port = node.transport().local().port;
-  session.may_read_origin = false;
-  session.interim_note = config.own_note;
+  SessionConfig session{.content = config.content,
+                        .swarm = config.swarm,
+                        .psk = config.psk,
+                        .listen_port = node.transport().local().port,
+                        .may_read_origin = false,
+                        .interim_note = config.own_note};
   SessionHandlers handlers;
   handlers.on_manifest = [this](Bytes encoded) { end(std::move(encoded)); };
   handlers.on_source_failed = [](const Error&) {};

@@ -204,8 +204,7 @@ std::string UrlParts::authority() const {
 }
 
 std::optional<UrlParts> split_url(std::string_view url) {
-  UrlParts parts;
-  parts.scheme = scheme_name(url);
+  UrlParts parts{.scheme = scheme_name(url)};
   if (parts.scheme != "http" && parts.scheme != "https") return std::nullopt;
   url = url.substr(0, url.find('#')).substr(parts.scheme.size() + 3);
   const std::string authority = take_front(url, url.find_first_of("/?"));

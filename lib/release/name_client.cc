@@ -53,9 +53,7 @@ Secret NameClient::psk() const { return keys_.empty() ? open_tracker_key() : key
 
 node::AnnounceClient& NameClient::announce_at(const std::vector<HostPort>& owners,
                                               std::size_t spread) {
-  tracker::AnnouncerConfig config;
-  config.swarm = swarm_;
-  config.spread = spread;
+  tracker::AnnouncerConfig config{.swarm = swarm_, .spread = spread};
   node::AnnounceClient& client =
       clients_.emplace_back(loop_, connections_, node::rank_trackers(swarm_, owners, psk()), config,
                             Random(random_seed()), [](const std::vector<tracker::PeerRecord>&) {});

@@ -14,9 +14,8 @@ Result<Subject> subject_of(const SubjectOptions& options) {
   if (origin::is_url(options.subject) && !is_listed_url(options.subject))
     return malformed_error(
         "not a p2p link: a file at a URL has no manifest; `p2p fetch --sha256` checks it");
-  engine::Request request;
-  request.demand = engine::Demand::kManifest;
-  request.timeout = from_seconds(options.timeout_seconds);
+  engine::Request request{.demand = engine::Demand::kManifest,
+                          .timeout = from_seconds(options.timeout_seconds)};
   P2P_ASSIGN(Job job,
              plan_job({options.subject}, std::move(request), options, AgentUse::kIfCompatible));
   if (is_listed_url(options.subject)) return Subject{{}, std::move(job)};

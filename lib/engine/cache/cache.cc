@@ -232,9 +232,7 @@ void Cache::evict_chunks(EntryEditor& edit, const Bitfield& chunks,
                     path = data_of(entry.record), chunks, bytes, removals = removals_,
                     wait = std::move(wait_until_closed)] {
     wait();
-    StoreOptions options;
-    options.checks_space = false;
-    options.keeps_links = true;
+    StoreOptions options{.checks_space = false, .keeps_links = true};
     const auto store = Store::open(manifest, id, path, options);
     const Status evicted = store ? (*store)->evict(chunks) : store.error();
     if (!evicted) net::log_warn("cannot evict chunks: " + evicted.error().message);

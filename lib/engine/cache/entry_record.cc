@@ -131,9 +131,7 @@ Result<EntryRecord> decode_record(std::string_view text, const ContentId& conten
 }
 
 EntryRecord salvage_record(std::string_view text, const ContentId& content) {
-  EntryRecord record;
-  record.content = content;
-  record.state = EntryRecord::State::kPartial;
+  EntryRecord record{.content = content, .state = EntryRecord::State::kPartial};
   record.pins[kOperator];  // unless it says otherwise: nothing is removed for a record's damage
   const nlohmann::json json = nlohmann::json::accept(text) ? parse_exact(text) : nullptr;
   if (!json.is_object()) return record;

@@ -265,9 +265,8 @@ RetentionLimits Evictor::retention() const {
 }
 
 SpaceNeed Evictor::need_for(const CacheEntry& entry, std::uint64_t bytes) const {
-  SpaceNeed need;
-  need.bytes = bytes + (entry.has_damaged ? entry.record.stored_bytes() : 0);
-  need.missing_bytes = minus(bytes, entry.partial_bytes);
+  SpaceNeed need{.bytes = bytes + (entry.has_damaged ? entry.record.stored_bytes() : 0),
+                 .missing_bytes = minus(bytes, entry.partial_bytes)};
   ++(entry.record.is_blob() ? need.blobs : need.contents);
   need.free_bytes = free_bytes();
   return need;

@@ -31,12 +31,11 @@ PeerSearch PeerSearch::of(const node::HostedSwarm& swarm, const EntryRecord& rec
   const node::SwarmSession& session = swarm.session();
   std::vector<HostPort> trackers = network.config().trackers;
   trackers.insert(trackers.end(), record.trackers.begin(), record.trackers.end());
-  PeerSearch found;
-  found.trackers = trackers.size();
-  found.peers = session.neighbours();
-  found.have_all_failed = true;
-  found.has_met_peer = session.ever_joined();
-  found.has_link_secret = record.has_link_secret;
+  PeerSearch found{.trackers = trackers.size(),
+                   .peers = session.neighbours(),
+                   .have_all_failed = true,
+                   .has_met_peer = session.ever_joined(),
+                   .has_link_secret = record.has_link_secret};
   std::set<HostPort> seen;  // a seeder is asked for other peers too
   std::set<std::string> failures;
   for (const node::AnnounceClient& announcer : swarm.announcers()) {

@@ -65,8 +65,7 @@ std::optional<TomlSection> header_of(std::string_view line) {
   if (!words.starts_with('[')) return std::nullopt;
   const toml::parse_result read = toml::parse(std::string(words));
   if (!read) return std::nullopt;
-  TomlSection section;
-  section.is_list = words.starts_with("[[");
+  TomlSection section{.is_list = words.starts_with("[[")};
   for (const toml::table* table = &read.table(); table && !table->empty();) {
     const auto only = table->begin();
     section.path.emplace_back(only->first.str());

@@ -111,12 +111,11 @@ void HostedSwarm::update_seeders(Listing& listing) {
 
 AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<OwnerAddress>& ranked,
                                         std::size_t spread) {
-  tracker::AnnouncerConfig config;
-  config.swarm = session_.id_under(listing.psk);
-  config.spread = spread;
-  config.listen_port = listen_port_;
-  config.zone = zone_;
-  config.advertised = advertised_;
+  tracker::AnnouncerConfig config{.swarm = session_.id_under(listing.psk),
+                                  .spread = spread,
+                                  .listen_port = listen_port_,
+                                  .zone = zone_,
+                                  .advertised = advertised_};
   AnnounceClient& added = announcers_.emplace_back(
       loop_, owners_, ranked, std::move(config),
       random_.fork("announcer " + std::to_string(announcers_.size())),
@@ -214,14 +213,12 @@ tracker::Report SwarmReport::make(const Bitfield& have, std::uint64_t total_byte
     down_rate_ = up_rate_ = 0;
   }
   if (!fresh || now - at_ >= tracker::kMinReportGap) at_ = now, received_ = received, sent_ = sent;
-  tracker::Report report;
-  report.bytes = std::min(total_bytes, tracker::kMaxReportedBytes);
-  report.chunks = have.size();
-  report.have_chunks = have.count();
-  report.down_rate = down_rate_;
-  report.up_rate = up_rate_;
-  report.columns = columns_of(have);
-  return report;
+  return {.bytes = std::min(total_bytes, tracker::kMaxReportedBytes),
+          .chunks = have.size(),
+          .have_chunks = have.count(),
+          .down_rate = down_rate_,
+          .up_rate = up_rate_,
+          .columns = columns_of(have)};
 }
 
 }  // namespace p2p::node

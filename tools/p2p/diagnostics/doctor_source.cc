@@ -56,9 +56,8 @@ Finding source_failure(const char* check, const std::string& subject, const Erro
 
 // Empty if peers share the blob.
 std::string why_alone(const DoctorContext& context, const engine::BlobSource& blob) {
-  engine::NetworkConfig network;
-  network.cluster_keys = context.network.keys;
-  network.trusts_peers = context.options.trusts_peers;
+  engine::NetworkConfig network{.cluster_keys = context.network.keys,
+                                .trusts_peers = context.options.trusts_peers};
   if (context.agent) {
     network.trusts_peers = context.agent->status().has_setting("trust-peers");
     // The rule asks only whether there is a key, and the agent's own stays with it.

@@ -156,8 +156,7 @@ Result<std::string> read_file(const std::string& path, const std::string& named_
 }
 
 Result<std::optional<ConfigFile>> read_config(const Words& typed_paths) {
-  ConfigFile file;
-  file.named_by = "--config";
+  ConfigFile file{.named_by = "--config"};
   if (!typed_paths.empty()) {
     file.path = typed_paths.back();
   } else {

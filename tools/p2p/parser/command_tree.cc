@@ -53,12 +53,11 @@ Parameter describe_option(const std::string& command, const FlagSpec& flag) {
 
 Command describe_command(const CommandSpec& app, std::vector<std::string> words) {
   words.push_back(app.name);
-  Command command;
-  command.words = words;
-  command.help = app.help;
-  command.footer = app.footer_text;
-  command.group_title = app.group_title;
-  command.is_runnable = app.on_chosen != nullptr;
+  Command command{.words = words,
+                  .help = app.help,
+                  .footer = app.footer_text,
+                  .group_title = app.group_title,
+                  .is_runnable = app.on_chosen != nullptr};
   for (const FlagSpec& flag : app.flags)
     (flag.is_positional() ? command.arguments : command.flags)
         .push_back(describe_option(app.name, flag));

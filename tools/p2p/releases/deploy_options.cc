@@ -59,11 +59,8 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
 }  // namespace
 
 release::DeployOptions InstallOptions::for_deployment() const {
-  release::DeployOptions options;
-  options.keep = keep;
-  options.command = then;
-  options.timeout = from_seconds(timeout_seconds);
-  options.copy = copy;
+  release::DeployOptions options{
+      .keep = keep, .command = then, .timeout = from_seconds(timeout_seconds), .copy = copy};
   if (same_owner) options.restore = Restore::kAll;
   options.part = part;
   options.older.assign(older.begin(), older.end());

@@ -265,9 +265,7 @@ Result<int> publish(const PublishOptions& given) {
   P2P_TRY(check(options));
   if (!options.seed.paths.empty()) P2P_TRY(prepare_seed(options.seed));
   using enum ListChange::Kind;
-  PublishPlan plan;
-  plan.wait = options.wait;
-  plan.started = net::Loop::now();
+  PublishPlan plan{.wait = options.wait, .started = net::Loop::now()};
   plan.change.kind = options.rollback  ? kRollBack
                      : options.promote ? kPromote
                      : options.confirm ? kConfirm

@@ -21,8 +21,7 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
     P2P_ASSIGN(engine, make_engine(loop, options, agent, {}));
   } else {
     P2P_ASSIGN(folder, TemporaryFolder::make("replicate"));
-    engine::EngineConfig config;
-    config.cache = folder->path() / "store";
+    engine::EngineConfig config{.cache = folder->path() / "store"};
     P2P_ASSIGN(auto started, start_local_engine(loop, options, {}, std::move(config)));
     local = started.get();
     engine = std::move(started);

@@ -92,9 +92,7 @@ Result<nlohmann::json> replicate_url(const ReplicateOptions& options, replica::R
     P2P_TRY(check_can_replicate(options, agent));
     return run_order(order, options, agent);
   }
-  engine::Request wanted;
-  wanted.part = options.part;
-  wanted.is_replica = true;
+  engine::Request wanted{.part = options.part, .is_replica = true};
   P2P_ASSIGN(const Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
   P2P_TRY(check_can_replicate(options, job.agent));
   return replicate_origin(options, job.agent, std::move(order), options.limit, on_event,

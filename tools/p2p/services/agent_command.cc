@@ -62,9 +62,9 @@ struct AgentDaemonOptions : NetworkOptions {
 };
 
 Result<engine::CacheLimits> policy_of(const AgentDaemonOptions& options) {
-  engine::CacheLimits policy;
-  policy.max_idle_seconds = static_cast<std::int64_t>(options.max_idle_seconds);
-  policy.scrub_seconds = static_cast<std::int64_t>(options.scrub_seconds);
+  engine::CacheLimits policy{
+      .max_idle_seconds = static_cast<std::int64_t>(options.max_idle_seconds),
+      .scrub_seconds = static_cast<std::int64_t>(options.scrub_seconds)};
   P2P_ASSIGN(policy.min_free, engine::DiskReserve::parse(options.min_free));
   policy.min_free.is_default = origin_of("--min-free").empty();
   if (options.max_size.empty()) return policy;
@@ -232,8 +232,7 @@ class AgentDaemon {
 
 Status AgentDaemon::start() {
   P2P_ASSIGN(const HttpAddresses where, parse_http_addresses(options_.http, options_.metrics));
-  engine::EngineConfig config;
-  config.is_daemon = true;
+  engine::EngineConfig config{.is_daemon = true};
   P2P_ASSIGN(store_, store_of(options_, store_claim_));
   config.cache = store_;
   P2P_ASSIGN(config.limits, policy_of(options_));

@@ -330,8 +330,7 @@ Result<engine::Request> fetch_request(const FetchOptions& options) {
                        " fetches only into the agent's store, and cannot write -o ", options.output,
                        "; omit -o, and later run `p2p fetch LINK -o ", options.output,
                        "` to copy it from the store");
-  engine::Request request;
-  request.reads = options.output == "-";
+  engine::Request request{.reads = options.output == "-"};
   if (request.reads && options.json)
     return usage_error("--json and -o - would both write to stdout");
   P2P_TRY(check_write_options(options, !stays_in_store && !request.reads));

@@ -163,10 +163,10 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
 }
 
 Result<int> mount_link(const MountCommandOptions& options) {
-  engine::Request request;
-  request.part = options.part;
-  request.demand = options.on_demand ? engine::Demand::kOnRead : engine::Demand::kBackground;
-  request.reads = true;
+  engine::Request request{
+      .part = options.part,
+      .demand = options.on_demand ? engine::Demand::kOnRead : engine::Demand::kBackground,
+      .reads = true};
   request.older = engine::older_at({options.older.begin(), options.older.end()});
   request.timeout = from_seconds(options.timeout_seconds);
   P2P_ASSIGN(Job job,
@@ -177,8 +177,7 @@ Result<int> mount_link(const MountCommandOptions& options) {
     job.is_blob = url->sha256 || origin::scheme_of(url->url) != origin::Scheme::kBucket;
   if (job.is_blob) job.request.demand = engine::Demand::kNow;
 
-  mount::MountOptions how;
-  how.allow_others = options.allow_others;
+  mount::MountOptions how{.allow_others = options.allow_others};
   if (options.same_owner) how.restore = Restore::kAll;
   P2P_TRY(mount::TreeMount::check_host(how));
   bool was_stale = false;

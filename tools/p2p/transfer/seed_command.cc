@@ -72,8 +72,7 @@ Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
   if (options.paths.size() > 1)
     return usage_error("these paths do not match the link; give the one file or folder that does");
   P2P_ASSIGN(const FoundManifest found, fetch_manifest({{link}}, options));
-  Scan source;
-  source.manifest = found.manifest;
+  Scan source{.manifest = found.manifest};
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
   P2P_ASSIGN(source.files, open_checked_source(source.manifest, options.paths.front(), how.job,

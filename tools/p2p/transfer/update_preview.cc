@@ -109,8 +109,7 @@ Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& o
   const std::filesystem::path path = intended_place(target.output, *manifest);
   P2P_TRY(check_unambiguous(target.output, *manifest, target.placement));
   warn_of_new_subfolder(target, *manifest);
-  StoreOptions how;
-  how.placement = target.placement;
+  StoreOptions how{.placement = target.placement};
   how.placement.max_deletes = UINT64_MAX;
   if (!job.request.is_content_selected()) how.part = job.request.part;
   P2P_ASSIGN(const std::shared_ptr<UpdatePlan> plan, UpdatePlan::make(manifest, path, how));
