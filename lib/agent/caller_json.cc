@@ -36,10 +36,7 @@ void RelayedCredentials::set(origin::Credentials credentials) {
 
 CredentialRelay::CredentialRelay(net::Loop& loop, std::shared_ptr<origin::CredentialSource> source,
                                  OnChange on_change)
-    : loop_(loop),
-      source_(std::move(source)),
-      on_change_(std::move(on_change)),
-      timer_(loop, [this] { poll(); }) {
+    : loop_(loop), source_(std::move(source)), on_change_(std::move(on_change)) {
   poll();
 }
 

@@ -72,7 +72,7 @@ class CredentialRelay {
   const std::shared_ptr<origin::CredentialSource> source_;
   const OnChange on_change_;
   std::optional<origin::Credentials> last_, rejected_;
-  net::Timer timer_;
+  net::Timer timer_{loop_, [this] { poll(); }};
   std::stop_source stop_;
   net::Lifetime jobs_;
 };

@@ -101,8 +101,7 @@ StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent,
     : loop_(loop),
       agent_(agent),
       private_registries_(std::move(private_registries)),
-      file_(loop, agent.store_folder() / "names", kMaxNamesBytes),
-      timer_(loop, [this] { end_questions(); }) {
+      file_(loop, agent.store_folder() / "names", kMaxNamesBytes) {
   file_.load(std::bind_front(&StoreBlobs::restore, this), [this] { save(); });
 }
 

@@ -71,7 +71,7 @@ class StoreBlobs : public Blobs {
   std::map<std::string, Name> names_;
   Recent<std::string, Heard> heard_{engine::kMaxNotes};
   std::map<std::string, Question> questions_;
-  net::Timer timer_;
+  net::Timer timer_{loop_, [this] { end_questions(); }};
   net::Lifetime lifetime_;
 };
 

@@ -10,12 +10,7 @@ namespace p2p::node {
 
 NameHandover::NameHandover(net::Loop& loop, const tracker::NameTable& table, GossipService& gossip,
                            OwnerConnections& connections, const net::ClusterKeys& keys)
-    : loop_(loop),
-      table_(table),
-      gossip_(gossip),
-      connections_(connections),
-      keys_(keys),
-      timer_(loop, [this] { run_round(); }) {}
+    : loop_(loop), table_(table), gossip_(gossip), connections_(connections), keys_(keys) {}
 
 // The connection may stay open for other swarms, and the owner would go on counting a follower.
 NameHandover::Name::~Name() {

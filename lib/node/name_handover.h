@@ -55,7 +55,7 @@ class NameHandover {
   std::map<SwarmId, Name> names_;
   SwarmId cursor_ = {};  // the next round starts after this name
   bool is_scheduled_ = false;
-  net::Timer timer_;
+  net::Timer timer_{loop_, [this] { run_round(); }};
 };
 
 }  // namespace p2p::node

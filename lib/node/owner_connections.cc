@@ -60,11 +60,7 @@ net::TransportConfig short_messages() { return {.lanes = 0, .short_messages = tr
 
 OwnerConnections::OwnerConnections(net::Loop& loop, net::Transport& transport, Random random,
                                    std::size_t max_connections)
-    : loop_(loop),
-      transport_(transport),
-      random_(random),
-      max_connections_(max_connections),
-      timer_(loop, [this] { dial_due(); }) {}
+    : loop_(loop), transport_(transport), random_(random), max_connections_(max_connections) {}
 
 // ---- places ----
 

@@ -169,7 +169,7 @@ class OwnerConnections {
   std::map<PlaceId, Place> places_;
   std::map<net::ConnectionId, OwnerId> by_connection_;
   std::uint64_t next_id_ = 1;
-  net::Timer timer_;
+  net::Timer timer_{loop_, [this] { dial_due(); }};
   net::Lifetime lifetime_;
 };
 

@@ -120,8 +120,7 @@ class Proxy : public NameSession {
       : loop_(loop),
         agent_(std::move(agent)),
         request_(std::move(request)),
-        events_(std::move(events)),
-        reconnect_timer_(loop, [this] { connect(); }) {
+        events_(std::move(events)) {
     connect();
   }
 
@@ -198,7 +197,7 @@ class Proxy : public NameSession {
   json report_, poll_;  // to send again after a reconnect
   OwnerStatus status_{"the agent is not responding"};
   std::unique_ptr<agent::Connection> connection_;
-  net::Timer reconnect_timer_;
+  net::Timer reconnect_timer_{loop_, [this] { connect(); }};
 };
 
 Result<SignedRecord> decode_record(ByteView encoded, const NameLink& link) {

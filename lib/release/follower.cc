@@ -149,8 +149,6 @@ Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config
                        rollout_.on_timeout(net::Loop::now());
                        drain();
                      }),
-      health_timer_(loop, [this] { check_health(); }),
-      staleness_timer_(loop, [this] { check_staleness(); }),
       seeder_(std::in_place, loop, thread_, folder_.releases, config_.backend, folder_.link) {
   SessionRequest request{.link = folder_.link, .follows = true, .trackers = config_.trackers};
   if (newest_) request.known = newest_->record;

@@ -92,7 +92,9 @@ class Follower {
   HostRollout rollout_;
   net::ServiceHealth lookup_health_;
   net::ServiceTable tracker_health_{"tracker"};
-  net::Timer rollout_timer_, health_timer_, staleness_timer_;
+  net::Timer rollout_timer_;
+  net::Timer health_timer_{loop_, [this] { check_health(); }};
+  net::Timer staleness_timer_{loop_, [this] { check_staleness(); }};
   std::optional<ReleaseSeeder> seeder_;  // until stop()
   std::optional<Deployment> deployment_;
   std::optional<ShellCommand> check_;

@@ -39,9 +39,7 @@ NameClient::NameClient(net::Loop& loop, Keyring keys, SessionRequest request, Se
       swarm_(request_.link.key().swarm()),
       transport_(loop, node::short_messages(),
                  [this](const net::Event& event) { on_event(event); }),
-      connections_(loop, transport_, Random(random_seed()), kMaxConnections),
-      discovery_timer_(loop, [this] { discover_owners(); }),
-      poll_timer_(loop, [this] { continue_poll(); }) {
+      connections_(loop, transport_, Random(random_seed()), kMaxConnections) {
   transport_.set_cluster_keys(keys_.secrets());
   const std::vector<HostPort>& of_link = request_.link.trackers;
   for (const auto& trackers : {of_link, node::new_trackers(of_link, request_.trackers)})

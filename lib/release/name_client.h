@@ -84,7 +84,8 @@ class NameClient : public NameSession {
   bool is_discovering_ = false;
   std::size_t members_ = 0;
   Time table_grew_at_, first_pinged_at_ = kNever;
-  net::Timer discovery_timer_, poll_timer_;
+  net::Timer discovery_timer_{loop_, [this] { discover_owners(); }};
+  net::Timer poll_timer_{loop_, [this] { continue_poll(); }};
 };
 
 }  // namespace p2p::release

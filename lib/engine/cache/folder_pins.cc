@@ -40,10 +40,7 @@ std::optional<std::filesystem::path> pinned_release(const std::string& owner,
 }
 
 FolderPins::FolderPins(net::Loop& loop, Contents& contents, Unpin unpin)
-    : loop_(loop),
-      contents_(contents),
-      unpin_(std::move(unpin)),
-      wait_timer_(loop, [this] { end_waits(); }) {}
+    : loop_(loop), contents_(contents), unpin_(std::move(unpin)) {}
 
 void FolderPins::check(std::function<void()> done) {
   for (const auto& [id, transfer] : contents_.all())

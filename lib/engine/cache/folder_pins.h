@@ -46,7 +46,7 @@ class FolderPins {
   const Unpin unpin_;
   std::set<std::pair<ContentId, std::string>> running_;
   std::vector<std::function<void()>> waiting_;
-  net::Timer wait_timer_;
+  net::Timer wait_timer_{loop_, [this] { end_waits(); }};
   net::Lifetime lifetime_;
 };
 
