@@ -75,8 +75,6 @@ std::vector<std::shared_ptr<Consumer>> Consumers::all(const Filter& filter) cons
   return found;
 }
 
-bool Consumers::any(const Filter& filter) const { return !all(filter).empty(); }
-
 void Consumers::fail(const Error& why, const Filter& filter) {
   for (const auto& consumer : all(filter)) consumer->fail(consumer->pending_failure.value_or(why));
 }

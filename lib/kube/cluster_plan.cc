@@ -106,8 +106,6 @@ json label_changes(const std::vector<ModelVolume>& models, const Node& node, con
 
 }  // namespace
 
-std::string ClaimPlace::volume_path() const { return "/api/v1/persistentvolumes/" + volume_name(); }
-
 std::string ClaimPlace::claim_path() const {
   return absl::StrCat("/api/v1/namespaces/", space, "/persistentvolumeclaims/", model.name);
 }

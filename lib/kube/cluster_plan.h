@@ -43,7 +43,7 @@ struct ClaimPlace {
   std::string space;
 
   std::string volume_name() const { return "p2p-model-" + model.name + "." + space; }
-  std::string volume_path() const;
+  std::string volume_path() const { return "/api/v1/persistentvolumes/" + volume_name(); }
   std::string claim_path() const;
   // The chart's ClusterRole for this claim. It owns the claim and its volume, so that Kubernetes
   // deletes them when the values no longer have them, whichever tool applies the chart.

@@ -54,8 +54,6 @@ FleetView::Scope StageWatch::scope(bool runs_it) const {
   return is_open() && (is_judge || (has_failed_ && !runs_it)) ? kSample : kStatus;
 }
 
-Duration StageWatch::own_share(Duration of) const { return of / 65536 * (rank_ >> 16); }
-
 Duration StageWatch::interval(Time now) const {
   Duration usual = release_.canary ? canary_poll_interval(*release_.canary) : kMaxCanaryPoll;
   if (has_failed_ && release_.canary)

@@ -61,7 +61,7 @@ class StageWatch {
   void judge(const ReleaseList& list, const OwnersPoll& poll, const HostReport& own, Time now);
   FleetView::Absent absent(const OwnersPoll& poll, Time now) const;
   Duration interval(Time now) const;
-  Duration own_share(Duration of) const;
+  Duration own_share(Duration of) const { return of / 65536 * (rank_ >> 16); }
   bool is_open() const;
 
   std::uint32_t rank_;

@@ -28,8 +28,6 @@ void SwitchGate::enter(std::uint32_t limit, Time now) {
   move_to(limit == 0 ? State::kClaiming : State::kWaiting, now);
 }
 
-void SwitchGate::leave() { move_to(State::kIdle, kNever); }
-
 void SwitchGate::move_to(State state, Time poll_at) {
   serial_ += std::exchange(state_, state) != state;
   poll_at_ = state == State::kOpen ? kNever : poll_at;

@@ -183,8 +183,6 @@ void HolderService::await_handover(Time began, const std::function<void()>& done
   done();
 }
 
-void HolderService::wake() { links_ ? links_->wake() : drain_timer_.arm(net::Loop::now()); }
-
 void HolderService::drain() {
   while (!is_stopped_) {
     const std::optional<HolderAction> action = holder_.poll_action();

@@ -59,7 +59,7 @@ class HolderService {
   void start_copy(const StartCopy& start);
   void on_outcome(const Request& request, const Status& outcome);
   void save();
-  void wake();
+  void wake() { links_ ? links_->wake() : drain_timer_.arm(net::Loop::now()); }
   void tick();
   void report_health();
   void release_unknown(Time now);

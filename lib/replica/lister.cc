@@ -13,8 +13,6 @@ constexpr Duration kSettleTime = std::chrono::seconds(4);
 
 }  // namespace
 
-void Lister::on_connected(SessionId id, Time) { sessions_[id]; }
-
 void Lister::on_closed(SessionId id, Time now) {
   sessions_.erase(id);
   decide(now);

@@ -30,7 +30,7 @@ class Lister : public Client {
   explicit Lister(Query query = {Query::Kind::kPage}, Duration linger = {})
       : query_(std::move(query)), linger_(linger) {}
 
-  void on_connected(SessionId session, Time now) override;
+  void on_connected(SessionId id, Time) override { sessions_[id]; }
   void on_message(SessionId session, const Message& message, Time now) override;
   void on_closed(SessionId session, Time now) override;
   std::optional<Message> poll(SessionId session) override;

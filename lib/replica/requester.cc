@@ -69,8 +69,6 @@ Requester::Requester(Change change, Time now)
 
 void Requester::on_connected(SessionId id, Time) { sessions_[id].owes_submit = has_submitted(); }
 
-void Requester::on_closed(SessionId id, Time) { sessions_.erase(id); }
-
 std::optional<Message> Requester::poll(SessionId id) {
   Session& session = sessions_.at(id);
   if (outcome_) return std::nullopt;

@@ -54,7 +54,7 @@ class Requester : public Client {
 
   void on_connected(SessionId session, Time now) override;
   void on_message(SessionId session, const Message& message, Time now) override;
-  void on_closed(SessionId session, Time now) override;
+  void on_closed(SessionId id, Time) override { sessions_.erase(id); }
   std::optional<Message> poll(SessionId session) override;
   Time next_timeout() const override;
   void on_timeout(Time now) override;

@@ -57,10 +57,6 @@ void Cache::write(const net::SavedState& file, std::string bytes, OnDone done) {
   change([job = file.writer(std::move(bytes))](const Catalog&) { return job(); }, std::move(done));
 }
 
-std::filesystem::path Cache::data_of(const EntryRecord& record) const {
-  return catalog_->data_of(record);
-}
-
 // Pending changes come first: an entry that was just removed may still be on the disk.
 void Cache::look(const EntryRecord& record, std::function<void(Found)> done) {
   const auto is_new = std::make_shared<bool>(record.in_store());

@@ -116,7 +116,9 @@ class Cache : public Storage {
   // Waits for pending changes.
   ~Cache() override;
 
-  std::filesystem::path data_of(const EntryRecord& record) const override;
+  std::filesystem::path data_of(const EntryRecord& record) const override {
+    return catalog_->data_of(record);
+  }
   void look(const EntryRecord& record, std::function<void(Found)> done) override;
   OpenStore opener(const CacheEntry& entry, Resume resume) const override;
   void seal(const CacheEntry& entry, std::optional<std::vector<FileStamp>> as_checked,

@@ -41,8 +41,6 @@ FlagSpec* FlagSpec::time(Validator to_seconds) {
   return transform(std::move(to_seconds))->type_name("TIME");
 }
 
-bool FlagSpec::is_positional() const { return !name.starts_with('-'); }
-
 bool FlagSpec::is_builtin() const {
   return std::holds_alternative<Help>(target) || std::holds_alternative<Version>(target);
 }
@@ -83,8 +81,6 @@ CommandSpec* CommandSpec::add_subcommand(std::string_view command_name,
   return &command;
 }
 
-void CommandSpec::start_command_group(std::string_view title) { next_group_title = title; }
-
 FlagSpec* CommandSpec::add(std::string_view names, FlagSpec::Target target,
                            std::string_view description) {
   FlagSpec& flag = flags.emplace_back();
@@ -101,10 +97,6 @@ FlagSpec* CommandSpec::add(std::string_view names, FlagSpec::Target target,
   flag.help = description;
   return &flag;
 }
-
-void CommandSpec::footer(std::string_view text) { footer_text = text; }
-
-void CommandSpec::callback(std::function<void()> function) { on_chosen = std::move(function); }
 
 CommandSpec* CommandSpec::hidden() {
   is_hidden = true;

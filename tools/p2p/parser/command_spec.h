@@ -83,7 +83,7 @@ struct FlagSpec {
   // For a positional list.
   FlagSpec* at_most_one() { return set(is_single, true); }
 
-  bool is_positional() const;
+  bool is_positional() const { return !name.starts_with('-'); }
   bool is_builtin() const;  // --help or --version
   bool is_integer() const;
   bool takes_value() const;
@@ -122,7 +122,7 @@ struct CommandSpec {
   CommandSpec* add_subcommand(std::string_view command_name, std::string_view description);
 
   // Subcommands that are added afterwards are listed under this title.
-  void start_command_group(std::string_view title);
+  void start_command_group(std::string_view title) { next_group_title = title; }
 
   // `names` is written as in --help: "--pin", "-o,--output FILE" with its type_name(), or "LINK"
   // for a positional argument. A flag whose target is a list may be repeated, and takes one word
@@ -139,10 +139,10 @@ struct CommandSpec {
   }
 
   // Also the default of subcommands that are added afterwards.
-  void footer(std::string_view text);
+  void footer(std::string_view text) { footer_text = text; }
   // Called after a successful parse, for the innermost command only. A command without a callback
   // requires a subcommand.
-  void callback(std::function<void()> function);
+  void callback(std::function<void()> function) { on_chosen = std::move(function); }
   // Leaves the command out of --help, manual pages and completions.
   CommandSpec* hidden();
 
