@@ -1,7 +1,6 @@
 #include "origin/bucket.h"
 
 #include <algorithm>
-#include <atomic>
 #include <set>
 
 #include "absl/strings/ascii.h"

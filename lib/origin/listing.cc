@@ -1,7 +1,6 @@
 #include "origin/listing.h"
 
 #include <algorithm>
-#include <atomic>
 #include <system_error>
 
 #include "absl/strings/ascii.h"

@@ -9,7 +9,6 @@
 #include "crypto/digest.h"
 #include "crypto/sealed_text.h"
 #include "release/earlier_versions.h"
-#include "tracker/messages.h"
 
 namespace p2p {
 namespace {

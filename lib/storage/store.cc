@@ -27,7 +27,6 @@
 #include "storage/holes.h"
 #include "storage/journal.h"
 #include "storage/partial_folder.h"
-#include "storage/place.h"
 #include "storage/seed_state.h"
 #include "storage/shared_files.h"
 #include "storage/store_impl.h"

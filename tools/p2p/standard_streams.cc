@@ -8,7 +8,6 @@
 #include <cstdio>
 #include <cstring>
 
-#include "absl/strings/str_cat.h"
 #include "base/redact.h"
 #include "net/log.h"
 #include "net/terminal_text.h"

@@ -21,7 +21,6 @@
 #include "storage/seed_state.h"
 #include "storage/url_copy.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/grant_port.h"
 #include "tools/p2p/json_output.h"

@@ -2,7 +2,6 @@
 #include "tools/p2p/transfer/seed_command.h"
 
 #include <algorithm>
-#include <memory>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -29,14 +28,12 @@
 #include "tools/p2p/host_setup.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
-#include "tools/p2p/network_options.h"
 #include "tools/p2p/operator_keys.h"
 #include "tools/p2p/parser/variables.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/piped_file.h"
-#include "tools/p2p/transfer/seed_progress.h"
 
 namespace p2p::cli {
 namespace {
