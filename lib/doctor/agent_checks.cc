@@ -153,22 +153,16 @@ Result<NetworkSetup> setup_of(const LocalEngine& engine, const DoctorRequest& re
 }
 
 Finding judge_grant(const std::string& port, const Status& accepted) {
+  const FindingMaker finding{"source"};
   if (!accepted)
-    return {
-        "source",
-        Level::kProblem,
-        "grant_refused",
-        "",
-        accepted.error().message,
-        accepted.error().code == ErrorCode::kRefused ? "replace the grant" : "repair that list"};
+    return finding(
+        Level::kProblem, "grant_refused", accepted.error().message,
+        accepted.error().code == ErrorCode::kRefused ? "replace the grant" : "repair that list");
   if (port.empty())
-    return {"source",
-            Level::kProblem,
-            "no_grant_port",
-            "",
-            "the grant is valid, but this agent accepts no grants",
-            "start the agent with --grants ADDR:PORT"};
-  return {"source", Level::kOk, "", "", "the grant is valid, and the agent accepts it at " + port};
+    return finding(Level::kProblem, "no_grant_port",
+                   "the grant is valid, but this agent accepts no grants",
+                   "start the agent with --grants ADDR:PORT");
+  return finding(Level::kOk, "", "the grant is valid, and the agent accepts it at " + port);
 }
 
 Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& info,

@@ -182,10 +182,8 @@ Result<std::vector<HostPort>> probe_members(net::SteppedLoop& loop, const Networ
   node::MemberList list;
   if (!config.join.empty()) {
     auto found = node::list_members(loop, config, {});
-    if (found)
-      list = *std::move(found);
-    else if (found.error().code == ErrorCode::kInterrupted)
-      return found.error();
+    if (!found && found.error().code == ErrorCode::kInterrupted) return found.error();
+    if (found) list = *std::move(found);
   }
   const auto own = Endpoint::parse(setup.own_member ? setup.own_member->to_string() : "");
   const auto is_own = [&](const Endpoint& endpoint) {

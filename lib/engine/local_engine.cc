@@ -482,8 +482,7 @@ void LocalEngine::set_pinned(const std::string& content, const PinChange& change
 
 void LocalEngine::remove(const std::string& content, OnChanged done) {
   // A URL may name several versions, and a refused command must remove none of them.
-  const auto ids = find_all(content);
-  for (const ContentId& id : ids ? *ids : std::vector<ContentId>())
+  for (const ContentId& id : find_all(content).value_or({}))
     if (const Status allowed = check_removable(id); !allowed)
       return refuse([done](const Status& why) { done(why.error()); }, allowed.error());
   change_all(content, std::move(done),
@@ -541,9 +540,8 @@ std::shared_ptr<void> LocalEngine::keep(const ContentId& id, const std::string& 
 }
 
 std::vector<std::string> LocalEngine::owners(const ContentId& id) const {
-  std::vector<std::string> all = contents_->entry(id) != nullptr
-                                     ? owners_of(contents_->entry(id)->record)
-                                     : std::vector<std::string>();
+  std::vector<std::string> all;
+  if (const CacheEntry* const entry = contents_->entry(id)) all = owners_of(entry->record);
   std::set<std::string> replicas;
   for (auto [each, end] = context_->replicas.equal_range(id); each != end; ++each)
     replicas.insert("replica for " + each->second);

@@ -75,35 +75,35 @@ void warn_of_unmatched_patterns(const Manifest& manifest, const Request& request
 }
 
 Status check_request(const Request& request, bool is_blob) {
-  const auto refuse = [](const char* why) { return usage_error(why); };
   P2P_TRY(check_patterns(request.part));
   if (request.older && request.detach)
-    return refuse(
+    return usage_error(
         "--from cannot be used with --detach: the older version is read by this command, which "
         "exits at once with --detach");
   if (request.older && request.demand == Demand::kOnRead)
-    return refuse(
+    return usage_error(
         "--from cannot be used with --on-demand: --from copies all shared data first, and "
         "--on-demand stores only what is read");
   const auto* const url = std::get_if<UrlSource>(&request.source);
   if (!is_blob && url == nullptr) return {};
   if (!request.part.empty() && url == nullptr)
-    return refuse("--only and --except need the URL that this content was fetched from");
+    return usage_error("--only and --except need the URL that this content was fetched from");
   if (!request.part.empty() && origin::scheme_of(url->url) == origin::Scheme::kWeb)
-    return refuse("--only and --except select files in a folder, but this URL is a single file");
+    return usage_error(
+        "--only and --except select files in a folder, but this URL is a single file");
   if (request.older)
-    return refuse(
+    return usage_error(
         "--from needs a link: the chunk hashes of a file at a URL are not known in advance, so no "
         "older data can be matched");
   if (request.detach && url == nullptr)
-    return refuse("--detach needs a link, or the URL that this content was fetched from");
+    return usage_error("--detach needs a link, or the URL that this content was fetched from");
   if (request.detach && has_credentials(*url))
-    return refuse(
+    return usage_error(
         "--detach cannot be used with credentials, headers or a query, since the agent would have "
         "to store them to resume after a restart; pass --no-sign-request for a public URL, or use "
         "--store-only");
   if (request.demand == Demand::kOnRead)
-    return refuse("--on-demand needs a link: a file at a URL can be verified only as a whole");
+    return usage_error("--on-demand needs a link: a file at a URL can be verified only as a whole");
   return {};
 }
 

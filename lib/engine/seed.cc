@@ -89,9 +89,8 @@ class LocalEngine::LocalSeed : public SeedHandle {
     if (why.code != ErrorCode::kCorrupt || !request_.link || request_.link_manifest ||
         request_.paths.size() > 1)
       return report(why);
-    Request lookup{*request_.link};
-    lookup.demand = Demand::kManifest;
-    lookup.timeout = kLinkManifestTimeout;
+    Request lookup{
+        .source = *request_.link, .demand = Demand::kManifest, .timeout = kLinkManifestTimeout};
     Events events;
     events.on_failed = [this, why](const Error&) { report(why); };
     events.on_open = [this] {

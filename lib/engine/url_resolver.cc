@@ -190,8 +190,7 @@ class UrlResolver::Resolution {
                                         source_.caller ? *source_.caller : origin::Caller());
   }
   bool can_find_peers() const {
-    EntryRecord wanted{.trackers = request_.trackers};
-    return context_.network.can_find_peers(wanted);
+    return context_.network.can_find_peers({.trackers = request_.trackers});
   }
   origin::ListOptions waiting_options() const {
     constexpr Duration kForEver = std::chrono::hours(24 * 365);
@@ -207,15 +206,15 @@ class UrlResolver::Resolution {
   void recall() {
     run(
         [client = context_.origins, source = source_, part = request_.part,
-         entries = PublicEntries(*context_.cache,
-                                 resolver_.contents_)]() -> Result<std::optional<UrlListing>> {
+         entries =
+             PublicEntries(*context_.cache, resolver_.contents_)]() -> std::optional<UrlListing> {
           auto found = list_url(*client, source, part,
                                 {.stored_tree = std::bind_front(&PublicEntries::tree, &entries)});
-          if (!found || !entries.have_files(found->listing)) return std::optional<UrlListing>();
-          return std::optional(*std::move(found));
+          if (!found || !entries.have_files(found->listing)) return std::nullopt;
+          return *std::move(found);
         },
-        [this](Result<std::optional<UrlListing>> found) {
-          if (found) recalled_ = *std::move(found);
+        [this](std::optional<UrlListing> found) {
+          recalled_ = std::move(found);
           list(!recalled_);
         });
   }
@@ -329,8 +328,7 @@ class UrlResolver::Resolution {
         context_.evictor != nullptr ? context_.evictor->limits().max_bytes : 0;
     run(
         [client = context_.origins, listing = listing_, folder, limit, spooled = spooled_,
-         name = display_name(source_.url), stop = stop_.get_token(),
-         wait = throttle()]() -> Result<bool> {
+         name = display_name(source_.url), stop = stop_.get_token(), wait = throttle()] {
           const auto on_received = [&](std::size_t bytes) -> Status {
             const std::uint64_t total = *spooled += bytes;
             if (!has_spool_space(folder, total - bytes, total, limit))
@@ -339,10 +337,9 @@ class UrlResolver::Resolution {
                                      "it has at least ", format_bytes(total));
             return wait(bytes);
           };
-          P2P_TRY(origin::spool_file(*client, *listing, folder, on_received, stop));
-          return true;
+          return origin::spool_file(*client, *listing, folder, on_received, stop);
         },
-        [this](const Result<bool>& spooled) { spooled ? make_blob() : end(spooled.error()); });
+        [this](const Status& spooled) { spooled ? make_blob() : end(spooled.error()); });
   }
 
   void make_blob() {

@@ -53,8 +53,6 @@ class Containerd : public Role {
   }
 
  private:
-  static Error problem(std::string text) { return io_error(std::move(text)); }
-
   Result<nlohmann::json> run_setup(std::vector<std::string> words) const {
     words.insert(words.begin(), {"images", "setup"});
     words.insert(words.end(), flags_.begin(), flags_.end());
@@ -63,13 +61,13 @@ class Containerd : public Role {
 
   Status set_up() {
     if (restart_.is_rolled_back())
-      return problem(
+      return io_error(
           "containerd did not start with the new config.toml, which was rolled back; see "
           "journalctl -u containerd on the node");
     if (!may_exist(settings_.root + settings_.expected))
-      return problem(absl::StrCat(
+      return io_error(
           "the node has no ", settings_.expected,
-          "; set containerd.distribution, containerd.configFile or containerd.hostsDir"));
+          "; set containerd.distribution, containerd.configFile or containerd.hostsDir");
     P2P_ASSIGN(const nlohmann::json result, run_setup({"--prune", "--best-effort"}));
     for (const nlohmann::json& change : field_at(result, "changes"))
       net::log_info(text_at(change, "action") + " " + text_at(change, "path"));
@@ -80,7 +78,7 @@ class Containerd : public Role {
         restart();
         return set_up();
       case RestartPlan::Step::kAskOperator:
-        return problem(
+        return io_error(
             "containerd has to read its new config.toml; run systemctl restart containerd on the "
             "node");
       case RestartPlan::Step::kNone:
@@ -96,7 +94,7 @@ class Containerd : public Role {
         else if (warned_.insert(text).second)
           net::log_warn(text);
       }
-    return reasons.empty() ? Status() : problem(reasons);
+    return reasons.empty() ? Status() : io_error(reasons);
   }
 
   void restart() {
@@ -111,12 +109,12 @@ class Containerd : public Role {
 
   Status check_agent() const {
     const auto agent = agent::Client::at(settings_.socket);
-    if (!agent) return problem("the agent of this node does not respond; see its pod");
+    if (!agent) return io_error("the agent of this node does not respond; see its pod");
     if (!may_exist(settings_.started))
       P2P_TRY(write_file_atomically(settings_.started, "", {.sync = false}));
     for (const agent::ServiceRow& service : agent->status().services)
       if (service.kind == "tracker" && service.state == "up") return {};
-    return problem(
+    return io_error(
         "the agent of this node reaches no tracker, so it shares nothing; run p2p status in its "
         "pod");
   }

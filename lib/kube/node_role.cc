@@ -82,10 +82,7 @@ Status steer_drain(const NodeSettings& settings, const agent::Client& agent, boo
 // The agent starts even if the node cannot be read.
 class Prepare : public Role {
  public:
-  explicit Prepare(const RoleContext& context)
-      : settings_(context.settings),
-        stop_(context.stop),
-        deadline_(net::Loop::now() + kFirstZoneTimeout) {}
+  explicit Prepare(const RoleContext& context) : settings_(context.settings), stop_(context.stop) {}
 
   Pass reconcile(Time now) override {
     Pass pass{.pause = kNodeInterval, .is_last = true};
@@ -114,7 +111,7 @@ class Prepare : public Role {
 
   const NodeSettings settings_;
   const std::stop_token stop_;
-  const Time deadline_;
+  const Time deadline_ = net::Loop::now() + kFirstZoneTimeout;
 };
 
 class PreStop : public Role {

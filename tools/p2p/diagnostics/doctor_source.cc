@@ -102,9 +102,8 @@ Status resolve_url(const DoctorContext& context, const SourceOptions& options,
              origin::caller_for(options.text, {options.headers, options.is_anonymous}));
   const engine::UrlSource source{origin::without_sas(options.text), parse_sha256(options.sha256),
                                  std::make_shared<const origin::Caller>(std::move(caller))};
-  origin::ClientOptions timeouts;
-  timeouts.connect_time = timeouts.stall_time = context.network.timeout;
-  origin::Client client(timeouts);
+  const Duration timeout = context.network.timeout;
+  origin::Client client({.connect_time = timeout, .stall_time = timeout});
   Result<engine::UrlListing> response = engine::list_url(client, source, {}, {});
   const std::string url = origin::shown_url(source.url);
   check_route(context, server_of(options.text, *source.caller),

@@ -19,9 +19,7 @@ Result<Link> link_of_query(const QueryOptions& options, bool is_lookup,
   P2P_ASSIGN(const NameLink name, read_name_link(text));
   if (is_lookup)
     return resolve_name(name, 0, options, agent, from_seconds(options.timeout_seconds));
-  Link link;
-  link.members = name.members;
-  return link;
+  return Link{.members = name.members};
 }
 
 Result<agent::QueryResult> query_directly(const QueryOptions& options,
