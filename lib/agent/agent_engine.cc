@@ -66,10 +66,9 @@ bool knows_trees(const Client& client) { return client.knows("fetch", "chunks");
 Status check_version(const Client& client, const engine::Request& request) {
   FetchRequest fetch = request_for(client, request);
   if (fetch.only_copy && !client.knows(TargetRequest::kOp))
-    return usage_error(
-        Cause::kUnsupported,
-        "the agent on this host runs an older version of p2p that does not support --copy "
-        "none; restart it with this version");
+    return usage_error(Cause::kUnsupported,
+                       "the agent on this host runs an older version of p2p that does not support "
+                       "--copy none; restart it with this version");
   fetch.options.trackers.clear();
   fetch.options.present.clear();     // only a hint
   fetch.options.local_copy.reset();  // it serves from its store instead

@@ -59,10 +59,9 @@ Error agent_gone() {
 }
 
 Error agent_hangs() {
-  return unreachable_error(
-      Cause::kTimeout,
-      "the agent is not responding; check whether it is suspended or its disk hangs, or pass "
-      "--no-agent");
+  return unreachable_error(Cause::kTimeout,
+                           "the agent is not responding; check whether it is suspended or its disk "
+                           "hangs, or pass --no-agent");
 }
 
 Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
@@ -154,10 +153,9 @@ Result<Client> Client::at_grant_port(const HostPort& where, const Link& grant, D
     if (client && client->knows("encrypt"))
       client->grant_ = grant;
     else if (client && !id_of_grant(*grant.secret).is_shared())
-      return usage_error(
-          Cause::kUnsupported,
-          "the agent runs an older version of p2p, which does not support grants made "
-          "with --for; upgrade it");
+      return usage_error(Cause::kUnsupported,
+                         "the agent runs an older version of p2p, which does not support grants "
+                         "made with --for; upgrade it");
     if (client || client.error().code != ErrorCode::kUnreachable || net::Loop::now() >= deadline)
       return client;
     if (is_first) net::log_warn("waiting for the agent: " + client.error().message);

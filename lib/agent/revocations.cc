@@ -169,8 +169,7 @@ Status Revocations::check_stored() const {
   if (file_ && !file_->readable())
     return unreachable_error(
         file_->problem().cause,
-        "the agent refuses grants while it cannot read its list of revoked grants; see "
-        "its log");
+        "the agent refuses grants while it cannot read its list of revoked grants; see its log");
   if (is_incomplete_)
     return unreachable_error(
         "the agent refuses grants until its corrupt list of revoked grants is restored; "
@@ -259,11 +258,10 @@ bool Revocations::advance_revocation(Pending& pending) {
   if (!is_shared && net::Loop::now() < pending.deadline) return false;
   Status outcome;
   if (!is_shared)
-    outcome =
-        file_ ? unreachable_error(Cause::kTimeout,
-                                  "the grant is revoked on this host, but no tracker or member has "
-                                  "confirmed that; the agent keeps trying")
-              : owners_error().prefixed("the grant is not revoked: ");
+    outcome = file_ ? unreachable_error(Cause::kTimeout,
+                                        "the grant is revoked on this host, but no tracker or "
+                                        "member has confirmed that; the agent keeps trying")
+                    : owners_error().prefixed("the grant is not revoked: ");
   save([outcome, done = pending.done](const Status& saved) {
     done(saved ? outcome : saved.error().prefixed("the agent cannot save the revocation: "));
   });

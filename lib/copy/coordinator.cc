@@ -103,9 +103,8 @@ void Coordinator::on_ready(std::size_t number, Time now, bool is_earlier) {
       };
       if (!std::ranges::all_of(plan_.seeds.front().tree.excludes, is_plain))
         return on_closed(
-            number,
-            {ErrorCode::kIo, text + "may delete what these excludes protect in rsync; upgrade it",
-             Cause::kUnsupported});
+            number, io_error(Cause::kUnsupported,
+                             text + "may delete what these excludes protect in rsync; upgrade it"));
     }
     handlers_.warn(
         plan_.names[number] + ": " + text +

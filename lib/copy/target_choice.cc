@@ -98,8 +98,7 @@ Result<std::string> check_closing(const FetchJob& job, const fs::path& place, bo
   const std::string text = absl::StrFormat("%s to other users, since %s has the mode %o",
                                            place.string(), job.source.name, job.source.mode);
   if (!is_under_sudo && (found.st_mode & S_ISVTX) == 0) return "closing " + text;
-  return usage_error("this would close " + text +
-                     "; nothing was changed. Run chmod on one of them");
+  return usage_error("this would close ", text, "; nothing was changed. Run chmod on one of them");
 }
 
 }  // namespace

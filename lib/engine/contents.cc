@@ -188,8 +188,7 @@ bool Contents::take_over_files(EntryEditor& edit, const Request& request) {
 void Contents::remove(ContentId id, OnDone done) {
   Transfer& transfer = *transfers_.at(id);
   const CacheEntry entry = transfer.entry();
-  transfer.consumers().fail(
-      {ErrorCode::kInterrupted, "the content was removed from the agent's store"});
+  transfer.consumers().fail(interrupted_error("the content was removed from the agent's store"));
   transfers_.erase(id);
   context_.counters.removed += !entry.record.is_seeded() && !entry.record.is_transient;
   if (context_.cache) return context_.cache->remove(entry, std::move(done));

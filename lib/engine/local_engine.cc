@@ -503,10 +503,9 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
   if (!transfer) return refuse(std::move(done), transfer.error());
   if (const CacheEntry& entry = (*transfer)->entry();
       change.pinned && entry.record.target() != nullptr)
-    return refuse(
-        std::move(done),
-        {ErrorCode::kUsage, entry.title() + " was fetched with --copy none, so the store has no "
-                                            "copy to pin; fetch it with --store-only --pin"});
+    return refuse(std::move(done), usage_error(entry.title(),
+                                               " was fetched with --copy none, so the store has no "
+                                               "copy to pin; fetch it with --store-only --pin"));
   const std::string owner = change.owner.empty() ? kOperator : change.owner;
   EntryEditor& edit = (*transfer)->edit();
   std::size_t bytes = owner.size();
@@ -514,8 +513,7 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
     bytes += other == owner ? 0 : other.size();
   if (change.pinned && bytes > kMaxPinBytes)
     return refuse(std::move(done),
-                  {ErrorCode::kLimit, absl::StrCat("the owners' names of one content exceed ",
-                                                   kMaxPinBytes, " bytes")});
+                  limit_error("the owners' names of one content exceed ", kMaxPinBytes, " bytes"));
   Pins before;
   before.insert(edit.unpin(owner));
   if (owner != kOperator || !change.pinned) before.insert(edit.unpin(kLegacyOwner));
@@ -576,12 +574,11 @@ Status LocalEngine::check_removable(const ContentId& id) const {
            (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
   };
   if (report_of(*context_, *transfer).is_replica)
-    return usage_error(
-        Cause::kInUse, "this host keeps ", transfer->entry().title(),
-        " as a replica (owners: ", absl::StrJoin(owners(id), "; "),
-        "). To move it to another host, lower --replica-space or run `p2p drain`. To "
-        "delete it on all hosts, find its request in `p2p replicas`, and withdraw it "
-        "with `p2p replicate ID --copies 0 --purge`");
+    return usage_error(Cause::kInUse, "this host keeps ", transfer->entry().title(),
+                       " as a replica (owners: ", absl::StrJoin(owners(id), "; "),
+                       "). To move it to another host, lower --replica-space or run `p2p drain`. "
+                       "To delete it on all hosts, find its request in `p2p replicas`, and "
+                       "withdraw it with `p2p replicate ID --copies 0 --purge`");
   if (!transfer->consumers().any(uses_data)) return {};
   return usage_error(Cause::kInUse, transfer->entry().record.name +
                                         " is in use by a read, a copy, a mount or a follower; "

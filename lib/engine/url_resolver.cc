@@ -593,8 +593,7 @@ UrlResolver::~UrlResolver() = default;
 void UrlResolver::resolve(const std::shared_ptr<Consumer>& consumer, std::function<void()> done) {
   if (pending_.size() == kMaxPendingUrls)
     return consumer->fail(
-        {ErrorCode::kLimit,
-         absl::StrCat(kMaxPendingUrls, " URL lookups are already pending; try again later")});
+        limit_error(kMaxPendingUrls, " URL lookups are already pending; try again later"));
   pending_.emplace_back(*this, consumer, std::move(done)).start();
 }
 

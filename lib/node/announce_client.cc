@@ -257,10 +257,9 @@ void AnnounceClient::drain() {
       if (on_word_) on_word_(state.address.where, heard->word);
     } else if (auto* found = std::get_if<tracker::FoundPeers>(&*action)) {
       for (const tracker::PeerRecord& peer : found->peers)
-        net::log_debug("announce to " + owners_.at(found->owner).address.where.to_string() +
-                       " returned " + peer.endpoint.to_string() +
-                       (peer.far ? ", in another zone" : "") +
-                       (peer.local ? ", behind the same NAT" : ""));
+        net::log_debug("announce to ", owners_.at(found->owner).address.where.to_string(),
+                       " returned ", peer.endpoint.to_string(), peer.far ? ", in another zone" : "",
+                       peer.local ? ", behind the same NAT" : "");
       on_found_(found->peers);
     }
   }

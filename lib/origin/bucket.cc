@@ -198,9 +198,8 @@ Result<bool> Bucket::on_rejected(const Request& sent, const Answer& answer, std:
   if (const auto repeats = adapt(sent, answer, body)) return *repeats;
   const int status = answer.status;
   if (status == 412)
-    return corrupt_error(
-        Cause::kSourceChanged,
-        url_.text_for(sent.key) + " changed while it was read. Fetch or mount it again");
+    return corrupt_error(Cause::kSourceChanged, url_.text_for(sent.key),
+                         " changed while it was read. Fetch or mount it again");
   if (status != 400 && status != 401 && status != 403 && status != 404 && status != 409)
     return false;
   const Credentials used = last_used();

@@ -604,13 +604,11 @@ Error Client::Exchange::error_of(CURLcode code) const {
       return io_error(Cause::kProxy, detail);
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_ISSUER_ERROR:
-      return refused_error(
-          Cause::kCertificate,
-          "certificate verification failed (" + detail +
-              (says("has expired") || says("not yet valid")
-                   ? "); renew the server's certificate, or check this host's clock"
-                   : "); install the package ca-certificates, or set SSL_CERT_FILE to the "
-                     "issuer's certificate (for S3, also AWS_CA_BUNDLE)"));
+      return refused_error(Cause::kCertificate, "certificate verification failed (", detail,
+                           says("has expired") || says("not yet valid")
+                               ? "); renew the server's certificate, or check this host's clock"
+                               : "); install the package ca-certificates, or set SSL_CERT_FILE to "
+                                 "the issuer's certificate (for S3, also AWS_CA_BUNDLE)");
     case CURLE_SSL_CACERT_BADFILE:
       if (session_->certificates)
         return usage_error(Cause::kCertificate,

@@ -222,10 +222,9 @@ Result<std::string> normalize_endpoint(std::string_view url, const std::string& 
   auto parts = split_url(url);
   if (!parts || !parts->login.empty() || !parts->query.empty() ||
       !std::ranges::all_of(parts->path, absl::ascii_isgraph))
-    return usage_error(
-        setting +
-        " must have the form https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH], "
-        "without a login or a query");
+    return usage_error(setting,
+                       " must have the form https://HOST[:PORT][/PATH] or "
+                       "http://HOST[:PORT][/PATH], without a login or a query");
   while (parts->path.ends_with('/')) parts->path.pop_back();
   return absl::StrCat(parts->scheme, "://", parts->authority(), parts->path);
 }

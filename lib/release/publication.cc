@@ -189,10 +189,9 @@ Status Publication::prepare(const OwnersPoll& poll) {
   if (has_plan && !poll.status &&
       (release.max_unavailable > 0 || change_.unavailable_permille > 0 ||
        !change_.wave_permilles.empty()))
-    return refused_error(
-        Cause::kUnsupported,
-        "--max-unavailable and several canary stages need p2p 0.3.0 on the trackers or "
-        "members, and on the agents; upgrade them first");
+    return refused_error(Cause::kUnsupported,
+                         "--max-unavailable and several canary stages need p2p 0.3.0 on the "
+                         "trackers or members, and on the agents; upgrade them first");
   if (has_plan) set_limit();
   if (has_plan && !poll.is_complete && release.hosts == 0 && !change_.starts_over &&
       std::chrono::milliseconds(top_.confirmed_ms - unix_ms()) > kReconnectTime)

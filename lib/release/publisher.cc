@@ -144,8 +144,7 @@ Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
       return unreachable_error(
           Cause::kNotFound,
           "nothing was published: no tracker, member or running host has the history of ", name,
-          ", and this machine's copy may be stale. Wait for a host to return, run `p2p "
-          "publish ",
+          ", and this machine's copy may be stale. Wait for a host to return, run `p2p publish ",
           name, " --confirm` on the machine that published last, or publish with --start-over");
   }
   publisher.record_ = own;

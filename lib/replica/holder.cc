@@ -296,9 +296,8 @@ void Holder::hold(Slot& slot, Time now) {
   if (footprint_.has_space_for(*slot.request, hello_.space))
     return set_state(slot, CopyState::kFetching);
   fail(slot,
-       {ErrorCode::kLimit, is_draining_
-                               ? "it is draining"
-                               : "its replica space of " + format_bytes(space_) + " is full"},
+       limit_error(is_draining_ ? "it is draining"
+                                : "its replica space of " + format_bytes(space_) + " is full"),
        now);
 }
 

@@ -43,11 +43,10 @@ class ListSession : public agent::Session {
     const Listing& listing = *lister_.outcome();
     for (const auto& [session, response] : lister_.responses())
       if (response.overview.is_refused)
-        return tell_(
-            refused_error(Cause::kPermissionDenied,
-                          "retiring a host needs an operator's key, and a clock within 10 minutes "
-                          "of the tracker's; run this where `p2p init` was run, or pass "
-                          "--operator-key FILE"));
+        return tell_(refused_error(
+            Cause::kPermissionDenied,
+            "retiring a host needs an operator's key, and a clock within 10 minutes of the "
+            "tracker's; run this where `p2p init` was run, or pass --operator-key FILE"));
     for (std::size_t sent = 0; next_row_ < listing.rows.size() + listing.hosts.size();
          ++next_row_, ++sent) {
       if (sent >= kLocationsAtOnce) return timer_.arm(net::Loop::now() + kListingPause);

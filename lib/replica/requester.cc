@@ -257,10 +257,9 @@ Status Requester::check_rights(const Request& request) const {
   if (role_ == Role::kUnrestricted || role_ == Role::kOperator) return {};
   const auto refuse = [](const std::string& what) {
     return refused_error(
-        Cause::kPermissionDenied,
-        what +
-            " needs the key of one of the cluster's `operators`; pass it as --operator-key FILE, "
-            "or run this as the user of `p2p init` on the host that has it");
+        Cause::kPermissionDenied, what,
+        " needs the key of one of the cluster's `operators`; pass it as --operator-key FILE, or "
+        "run this as the user of `p2p init` on the host that has it");
   };
   if (change_.request.purges) return refuse("a purge");
   const bool is_own =

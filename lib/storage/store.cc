@@ -45,9 +45,8 @@ Error appeared(const fs::path& target) {
 }
 
 Error unlocked(const fs::path& target) {
-  return exists_error(
-      Cause::kInUse,
-      target.string() + " is being fetched by another process, and its file system has no locks");
+  return exists_error(Cause::kInUse, target.string(),
+                      " is being fetched by another process, and its file system has no locks");
 }
 
 // Only from Linux 5.8 on does syncfs() say that something could not be written (syncfs(2)).
@@ -572,10 +571,9 @@ Status Store::Impl::open_update() {
   const fs::path real = fs::canonical(target, ignored);
   if (const auto release = id_of_hex<ContentId>(real.filename().string());
       release && release != content && real.parent_path().filename() == "releases")
-    return exists_error(
-        target.string() +
-        " is a release of another content, managed by `p2p deploy` or `p2p follow`; "
-        "use those to install the new version");
+    return exists_error(target.string(),
+                        " is a release of another content, managed by `p2p deploy` or `p2p "
+                        "follow`; use those to install the new version");
   P2P_ASSIGN(update, UpdatePlan::make(manifest, target, options));
   if (!update->root()) return appeared(target);
   present_files = update->take_files();

@@ -60,11 +60,9 @@ Status probe_replacement(const std::filesystem::path& target) {
   rmdir(inner.c_str());
   rmdir(probe.c_str());
   if (!is_fixed) return {};
-  return exists_error(
-      Cause::kUnsupported,
-      target.string() +
-          " cannot be replaced, since it is part of the container's image (overlayfs); "
-          "pass --update --delete instead of --overwrite");
+  return exists_error(Cause::kUnsupported, target.string(),
+                      " cannot be replaced, since it is part of the container's image (overlayfs); "
+                      "pass --update --delete instead of --overwrite");
 }
 
 }  // namespace p2p

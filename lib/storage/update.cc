@@ -131,8 +131,7 @@ Error changed_during_update(const std::filesystem::path& path) {
 
 Error created_during_fetch(const std::filesystem::path& path) {
   return exists_error(
-      path.string() +
-      " was created during the fetch; move it away, and run the same command again");
+      path.string(), " was created during the fetch; move it away, and run the same command again");
 }
 
 std::vector<bool> entries_to_stage(const UpdatePlan& plan) {

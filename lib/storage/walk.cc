@@ -254,10 +254,9 @@ class Walk {
   Status add_folder(int parent, const std::string& name, const std::string& path,
                     const struct stat& status, const fs::path& shown) {
     if (options_.tree.dereference && std::ranges::count(ancestors_, id_of(status)) > 0)
-      return refuse(
-          {ErrorCode::kIo, absl::StrCat("cannot seed ", shown.string(),
-                                        ": a symlink loop leads back to a parent folder")},
-          path);
+      return refuse(io_error("cannot seed ", shown.string(),
+                             ": a symlink loop leads back to a parent folder"),
+                    path);
     const Fd folder = open_in(parent, name, O_DIRECTORY);
     if (!folder) {
       const int why = errno;

@@ -21,10 +21,9 @@ Status check_granted_flags(const SourceOptions& source, const engine::Request& r
       return usage_error(Cause::kUnsupported, flag,
                          " needs the agent's own socket, not its grant port");
   if (origin::is_url(source.text))
-    return usage_error(
-        Cause::kUnsupported,
-        "the agent's grant port takes no URLs; seed the files, and pass the link that "
-        "`p2p grant` prints");
+    return usage_error(Cause::kUnsupported,
+                       "the agent's grant port takes no URLs; seed the files, and pass the link "
+                       "that `p2p grant` prints");
   for (const char* flag :
        {"--tracker", "--cluster-key", "--listen", "--gossip", "--join", "--zone", "--up-limit",
         "--down-limit", "--peer-up-limit", "--peer-down-limit", "--copy", "--release", "--sha256"})

@@ -379,16 +379,14 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
         "no space in the store for ", what, format_bytes(fixed), " of the ", format_bytes(allowed),
         " limit is pinned or in use (including replicas)",
         shared > 0 ? ", besides the " + format_bytes(shared) + " that it shares" : "",
-        ". Unpin or remove "
-        "contents, or raise the agent's --max-size");
+        ". Unpin or remove contents, or raise the agent's --max-size");
   const std::string free = format_bytes(free_bytes().value_or(0));
   if (reclaim_)
     return disk_full_error("no space on the cache's disk for ", what, free,
                            " is free. Free some space, pass another --cache, or use --on-demand");
-  return disk_full_error(
-      "no space on the store's disk for ", what, free,
-      " is free, and evicting all unused contents would not be enough. Free some "
-      "space, or unpin or remove contents");
+  return disk_full_error("no space on the store's disk for ", what, free,
+                         " is free, and evicting all unused contents would not be enough. Free "
+                         "some space, or unpin or remove contents");
 }
 
 Status Evictor::admit(bool is_blob) {

@@ -78,8 +78,7 @@ void Scrubber::on_scrubbed(const ContentId& id, const Status& outcome) {
       transfer != nullptr && !transfer->entry().record.is_seeded()) {
     transfer->edit().mark_verified(*context_.store_time());
     if (!outcome) {
-      net::log_warn("scrubbing " + transfer->entry().title() +
-                    " failed: " + outcome.error().message);
+      net::log_warn("scrubbing ", transfer->entry().title(), " failed: ", outcome.error().message);
       transfer->verify();
     }
   }

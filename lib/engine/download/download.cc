@@ -363,8 +363,7 @@ void Download::update() {
   const bool is_running = disk_.state() != DiskState::kClosed;
   // Cancelling a fetch stops its download, also for the HTTP clients that read along.
   if (has_unfinished_ && is_running && !consumers_.any(std::not_fn(&Consumer::is_guest)))
-    consumers_.fail(
-        {ErrorCode::kUnreachable, "the fetch of this content ended before it was complete"});
+    consumers_.fail(unreachable_error("the fetch of this content ended before it was complete"));
   if (!consumers_.any()) {
     if (is_running) cancel(interrupted_error("cancelled: no request needs it any more"));
     return;
@@ -609,9 +608,8 @@ void Download::finish() {
     // The repair of a URL without a digest may bring another file than its readers have seen.
     if (entry_.proofs && entry_.proofs->digests() != blob_->proofs()->digests())
       consumers_.fail(
-          {ErrorCode::kCorrupt,
-           "the stored copy was corrupt, and the file has since changed on the server; run the "
-           "command again"},
+          corrupt_error("the stored copy was corrupt, and the file has since changed on the "
+                        "server; run the command again"),
           [](const Consumer& each) { return each.reader() && each.reader()->was_checked(); });
     if (const std::string warning = blob_->warning(); !warning.empty())
       for (const auto& consumer : consumers_.all())

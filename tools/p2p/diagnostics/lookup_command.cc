@@ -37,11 +37,10 @@ Result<int> lookup(const QueryOptions& options) {
   return query(options, request, [&](const agent::QueryResult& result) -> Result<int> {
     if (!options.json) print_owners_and_peers(result);
     if (result.responded) return kOk;
-    return unreachable_error(result.rows.empty()
-                                 ? "no member of the cluster accepts announces; start "
-                                   "`p2p node` or an agent with --gossip"
-                                 : "no tracker, member or seeder responded to the "
-                                   "lookup; its output has the reason for each");
+    return unreachable_error(result.rows.empty() ? "no member of the cluster accepts announces; "
+                                                   "start `p2p node` or an agent with --gossip"
+                                                 : "no tracker, member or seeder responded to the "
+                                                   "lookup; its output has the reason for each");
   });
 }
 

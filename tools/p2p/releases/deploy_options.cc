@@ -23,10 +23,9 @@ bool is_agent_unit_enabled() {
 
 Result<release::Backend> try_backend(const InstallOptions& options) {
   if (!options.agent.never && !agent_listens(options.agent) && is_agent_unit_enabled())
-    return unreachable_error(
-        Cause::kNoAgent,
-        "p2p-agent is enabled but not responding; see `systemctl status p2p-agent`, or "
-        "pass --no-agent");
+    return unreachable_error(Cause::kNoAgent,
+                             "p2p-agent is enabled but not responding; see `systemctl status "
+                             "p2p-agent`, or pass --no-agent");
   release::Backend backend;
   P2P_ASSIGN(backend.agent, choose_agent(options, AgentUse::kIfRunning, LimitScope::kRequest));
   engine::Request request;

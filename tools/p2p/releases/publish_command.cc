@@ -52,9 +52,8 @@ Status check(const PublishOptions& options) {
       !options.seed.paths.empty() + options.rollback + options.confirm + options.promote;
   if (ways != 1)
     return usage_error(
-        "give exactly one of PATH, --rollback [N] (to release N, or the last good one), "
-        "--promote [N] (past "
-        "the canary stage) and --confirm (to sign the current release again)");
+        "give exactly one of PATH, --rollback [N] (to release N, or the last good one), --promote "
+        "[N] (past the canary stage) and --confirm (to sign the current release again)");
   if (options.start_over && options.seed.paths.empty())
     return usage_error("--start-over needs the PATH of the first release of the new history");
   if (options.seed.paths.empty()) {

@@ -32,8 +32,7 @@ Status plan_stages(const std::string& text, ListChange& change) {
     const bool is_first = &stage == &stages.front();
     if (stage.find_first_not_of("0123456789.,") == std::string::npos)
       return usage_error(
-          "--canary takes a percentage like 30%, several like 5%,25%, or a zone, not '" + text +
-          "'");
+          "--canary takes a percentage like 30%, several like 5%,25%, or a zone, not '", text, "'");
     if (is_first && !stage.ends_with('%')) {
       P2P_ASSIGN(first.zone, parse_zone(stage));
       continue;

@@ -86,9 +86,8 @@ Result<int> list_replicas(const ReplicasOptions& options) {
     const std::string text = link ? link->content.hex() : options.content;
     std::erase_if(requests, [&](const ListedRequest& row) { return !is_request_for(row, text); });
     if (requests.empty())
-      return usage_error(
-          Cause::kNotFound,
-          "no replicas of '" + text + "' were requested; `p2p replicas` lists all requests");
+      return usage_error(Cause::kNotFound, "no replicas of '", text,
+                         "' were requested; `p2p replicas` lists all requests");
   }
   std::ranges::stable_sort(requests, {}, &ListedRequest::name);
   if (options.json)

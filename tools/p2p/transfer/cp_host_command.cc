@@ -126,10 +126,9 @@ class CopyHost {
       for (const engine::ContentReport& source : engine_->report())
         if (source.problem_kind == engine::Problem::Kind::kDamaged ||
             source.problem_kind == engine::Problem::Kind::kChanged)
-          return fail(
-              {ErrorCode::kCorrupt,
-               source.record.source() + " changed while it was copied; run the command again",
-               Cause::kSourceChanged});
+          return fail(corrupt_error(
+              Cause::kSourceChanged,
+              source.record.source() + " changed while it was copied; run the command again"));
     report_timer_.arm(now + kHostReportInterval);
   }
 

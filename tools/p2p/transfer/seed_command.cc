@@ -159,12 +159,11 @@ class SeedRun {
     if (!callee_.agent || seeded_.error().code != ErrorCode::kIo ||
         !walk_paths(request.paths, walk))
       return seeded_.error();
-    return io_error(seeded_.error().cause, "this user can read ",
-                    absl::StrJoin(options_.paths, ", "),
-                    ", but the agent cannot seed it. Give the agent's user read access, "
-                    "or pass --no-agent with the cluster's --tracker and --cluster-key. "
-                    "The agent's error: ",
-                    seeded_.error().message);
+    return io_error(
+        seeded_.error().cause, "this user can read ", absl::StrJoin(options_.paths, ", "),
+        ", but the agent cannot seed it. Give the agent's user read access, or pass --no-agent "
+        "with the cluster's --tracker and --cluster-key. The agent's error: ",
+        seeded_.error().message);
   }
 
   // Prints the link. Returns when the seeding has ended, or the agent or replicas have taken over.
@@ -178,11 +177,10 @@ class SeedRun {
     if (stays_) return serve();
     const std::string paths = absl::StrJoin(options_.paths, ", ");
     if (!options_.on_link)
-      net::log_info(seeded_->in_store
-                        ? "the agent has " + paths +
-                              " in its store already, and seeds it from there; it is pinned until "
-                              "`p2p unpin` or `p2p rm`"
-                        : "the agent seeds " + paths + " in place, until `p2p rm`");
+      net::log_info(seeded_->in_store ? "the agent has " + paths +
+                                            " in its store already, and seeds it from there; it is "
+                                            "pinned until `p2p unpin` or `p2p rm`"
+                                      : "the agent seeds " + paths + " in place, until `p2p rm`");
     return kOk;
   }
 
