@@ -130,8 +130,6 @@ class Containerd : public Role {
 
 }  // namespace
 
-std::unique_ptr<Role> containerd_role(const RoleContext& context) {
-  return std::make_unique<Containerd>(context);
-}
+const MakeRole containerd_role = make_role<Containerd>;
 
 }  // namespace p2p::kube

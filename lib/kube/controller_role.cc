@@ -194,12 +194,7 @@ class Uninstall : public Controller {
 
 }  // namespace
 
-std::unique_ptr<Role> controller_role(const RoleContext& context) {
-  return std::make_unique<Controller>(context);
-}
-
-std::unique_ptr<Role> uninstall_role(const RoleContext& context) {
-  return std::make_unique<Uninstall>(context);
-}
+const MakeRole controller_role = make_role<Controller>;
+const MakeRole uninstall_role = make_role<Uninstall>;
 
 }  // namespace p2p::kube

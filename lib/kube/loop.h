@@ -54,21 +54,25 @@ struct RoleContext {
 };
 
 using MakeRole = std::unique_ptr<Role> (*)(const RoleContext&);
+template <typename Kind>
+std::unique_ptr<Role> make_role(const RoleContext& context) {
+  return std::make_unique<Kind>(context);
+}
 
 // The cluster's one controller: claims, labels and taints.
-std::unique_ptr<Role> controller_role(const RoleContext& context);
+extern const MakeRole controller_role;
 // After an uninstall: removes the labels, and waits until the nodes are restored.
-std::unique_ptr<Role> uninstall_role(const RoleContext& context);
+extern const MakeRole uninstall_role;
 // Before an agent starts: its zone and its CA certificates.
-std::unique_ptr<Role> prepare_role(const RoleContext& context);
+extern const MakeRole prepare_role;
 // Beside each agent: its zone, its drain, and the versions of models that are no longer used.
-std::unique_ptr<Role> node_role(const RoleContext& context);
+extern const MakeRole node_role;
 // The agent's preStop hook: waits for the drain of a node that is leaving.
-std::unique_ptr<Role> pre_stop_role(const RoleContext& context);
+extern const MakeRole pre_stop_role;
 // Keeps containerd configured for the mirror. Stopping it undoes nothing.
-std::unique_ptr<Role> containerd_role(const RoleContext& context);
+extern const MakeRole containerd_role;
 // Keeps one model on this node.
-std::unique_ptr<Role> model_role(const RoleContext& context);
+extern const MakeRole model_role;
 
 // Runs until the role's last pass, SIGTERM or SIGINT. If the settings have a "report", that file
 // holds "ok" or the problems. Call it before any thread is started.

@@ -185,8 +185,6 @@ class Model : public Role {
 
 }  // namespace
 
-std::unique_ptr<Role> model_role(const RoleContext& context) {
-  return std::make_unique<Model>(context);
-}
+const MakeRole model_role = make_role<Model>;
 
 }  // namespace p2p::kube

@@ -222,16 +222,8 @@ class NodeLoop : public Role {
 
 }  // namespace
 
-std::unique_ptr<Role> prepare_role(const RoleContext& context) {
-  return std::make_unique<Prepare>(context);
-}
-
-std::unique_ptr<Role> node_role(const RoleContext& context) {
-  return std::make_unique<NodeLoop>(context);
-}
-
-std::unique_ptr<Role> pre_stop_role(const RoleContext& context) {
-  return std::make_unique<PreStop>(context);
-}
+const MakeRole prepare_role = make_role<Prepare>;
+const MakeRole node_role = make_role<NodeLoop>;
+const MakeRole pre_stop_role = make_role<PreStop>;
 
 }  // namespace p2p::kube
