@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_join.h"
 #include "engine/cache/cache.h"
+#include "engine/network.h"
 #include "gossip/ownership.h"
 #include "net/log.h"
 #include "node/link_owners.h"

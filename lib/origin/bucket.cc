@@ -8,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "origin/document.h"
+#include "origin/headers.h"
 #include "origin/object_checksums.h"
 #include "origin/retry.h"
 #include "os/on_threads.h"
