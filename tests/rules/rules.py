@@ -77,7 +77,7 @@ SOURCE_SUFFIXES = {".h", ".cc"}
 AT_ROOT = CORES | {"crypto", "tools", "tests"}
 
 # The product's lines: C++ without tests and labs. A commit that raises this says why in its message.
-LINE_BUDGET = 136000
+LINE_BUDGET = 135000
 NOT_PRODUCT = ("tests/", "tools/lab/")
 
 TOUR = "docs/tour.md"
