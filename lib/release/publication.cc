@@ -375,13 +375,14 @@ void Publication::draw_canaries() {
     if (fleet_.is_live(host, now_) ||
         (host.report.last_canary != 0 && fleet_.is_expected_back(host, now_)))
       live.push_back(host.report);
-  // A host that fails on a good release would fail any stage.
+  // A host that fails on a good release would fail any stage. If most do, it is an outage.
   const auto is_sick = [&](const HostReport& host) {
     return is_stable_ && previous == list.last_good() && failed_.empty() &&
            is_about(host, *previous) && host.state == FollowerState::kFailed;
   };
   CanaryStage& stage = *change_.release.canary;
-  if (stage.zone.empty() && !std::ranges::all_of(live, is_sick)) std::erase_if(live, is_sick);
+  if (stage.zone.empty() && !is_most(std::ranges::count_if(live, is_sick), live.size()))
+    std::erase_if(live, is_sick);
   stage.draw(
       live, change_.release.content,
       previous && previous->canary ? previous->canary->listed : std::vector<std::uint32_t>());

@@ -141,6 +141,8 @@ class Broken(Doctor):
         report = self.doctor()
         self.assert_alarms(report, "problem config invalid")
         self.assertIn("line 4", report.text)
+        config.write_text(good + 'max-size = "1GiB"\nreplica-space = "2GiB"\n')
+        self.assert_alarms(self.doctor(), "problem config invalid")
         config.write_text(good)
         self.host.agent.stop()
         self.assert_alarms(self.doctor("--config", config), "problem agent not_running", "problem key unusable")

@@ -106,6 +106,24 @@ TEST_CASE("a lost history that turns up during a publish comes before its releas
   CHECK(write->releases.newest()->content == content(200));
 }
 
+TEST_CASE("canaries are drawn from all hosts if most are failing") {
+  ListChange change = publishing(200);
+  change.release.canary = CanaryStage{100, "", kBakeSeconds};
+  change.wave_permilles = {500};
+  Job job(change);
+  const ReleaseList list = list_of("p");
+  job.core.on_record({0, 7}, list);
+  const std::uint32_t failing = GENERATE(1, 5);
+  for (std::uint32_t number = 1; number <= 6; ++number) {
+    HostReport host = report_on(*list.newest(), number, FollowerState::kCurrent);
+    if (number <= failing) host.state = FollowerState::kFailed;
+    job.core.on_report(host, {}, tracker::Lease());
+  }
+  const CanaryStage plan = *job.next_write()->releases.newest()->canary;
+  CHECK(plan.hosts == (failing == 1 ? 5 : 6));
+  CHECK(plan.stages() == 2);
+}
+
 TEST_CASE("record numbers keep rising with time after a wrong clock has put them ahead") {
   constexpr std::uint64_t kAhead = kUnixMs / 1000 + 1'000'000;
   ReleaseList list = list_of("p");
