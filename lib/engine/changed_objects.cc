@@ -235,11 +235,11 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
     P2P_TRY(outcome);
   }
   // A server that finds none of its objects says nothing about any of them.
-  std::size_t probes = 0;
-  for (auto each = all.begin(); !missing && each != all.end() && probes < kMaxProbes; ++each)
-    if (const origin::Object* const other = each->second.now;
-        other != nullptr && other->bytes() > 0)
-      if (++probes, spool.find(*other)) missing = {};
+  std::vector<const origin::Object*> others;
+  for (const auto& [path, one] : all)
+    if (one.now != nullptr && one.now->bytes() > 0) others.push_back(one.now);
+  for (std::size_t i = 0; !missing && i < others.size(); i += 1 + others.size() / kMaxProbes)
+    if (spool.find(*others[i])) missing = {};
   P2P_TRY(missing);
   for (const auto& [path, one] : all)
     if (listing.checksums && one.now != nullptr && !one.has_changed())

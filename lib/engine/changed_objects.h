@@ -31,6 +31,7 @@ struct Attempts {
   ObjectPlaces spooled = {};
   std::vector<std::string> missing = {};  // see ObjectList
   std::vector<Digest> allowed = {};       // the sorted keys of objects that the caller may read
+  std::set<std::string> damaged = {};     // objects whose files in the target fail their checksums
   unsigned count = 0;
 };
 

@@ -61,7 +61,7 @@ struct Comparison {
   Bitfield held;           // the objects that the target has
   bool is_cached = false;  // the cache has all of those too, or `held_files` has the others
   std::shared_ptr<const FileSource> held_files = nullptr;
-  std::vector<std::string> damaged = {};
+  std::vector<ChunkIndex> damaged = {};
 };
 
 // Those of `which` that no source has.
@@ -374,6 +374,15 @@ class UrlResolver::Resolution {
     return resolver_.contents_.get(blob_id(blob.digest, blob.kind()));
   }
 
+  // No file matches an empty id, so the update replaces it.
+  FileIds without_damaged(const BlobSource& blob) const {
+    if (attempts_->damaged.empty()) return blob.ids;
+    const auto ids = std::make_shared<std::vector<FileId>>(*blob.ids);
+    for (std::size_t i = 0; i < ids->size(); ++i)
+      if (attempts_->damaged.contains(blob.listing->objects[i].path)) (*ids)[i] = {};
+    return ids;
+  }
+
   void compare(const BlobSource& blob) {
     activity_ = "comparing the target with ";
     EntryRecord wanted{.kind = StoredBlob{.kind = blob.kind(), .is_public = !blob.is_closed}};
@@ -387,7 +396,7 @@ class UrlResolver::Resolution {
     run(
         [compare = request_.compare,
          objects =
-             ObjectList{manifest_of(blob), blob.ids, unmatched_,
+             ObjectList{manifest_of(blob), without_damaged(blob), unmatched_,
                         source_.retry_key != 0 ? attempts_->missing : std::vector<std::string>()},
          output = serves_target ? request_.only_copy_at : "", client = context_.origins,
          listing = request_.is_trusted ? blob.listing : nullptr, sources,
@@ -396,30 +405,27 @@ class UrlResolver::Resolution {
           P2P_ASSIGN(const Bitfield held, compare(objects, options.stop));
           const Bitfield missing = missing_in(sources, objects.ids, held);
           if (missing.none() || !output.is_absolute()) return Comparison{held, missing.none()};
-          ObjectList stated = objects;
           if (listing)
-            stated.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options);
+            objects.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options);
           const auto target = intended_place(output, *objects.manifest);
           std::vector<ChunkIndex> damaged;
-          const auto files = source_of_target(target, stated, missing, options.stop, damaged);
-          Comparison found{held, files != nullptr, files};
-          if (damaged.empty()) return found;
-          // No file matches an empty id, so the update replaces these.
-          const auto ids = std::make_shared<std::vector<FileId>>(*objects.ids);
-          for (const ChunkIndex i : damaged) {
-            (*ids)[i] = {};
-            found.damaged.push_back(target / objects.manifest->entries[i].path);
-            if (struct stat status{}; lstat(found.damaged.back().c_str(), &status) == 0)
+          const auto files = source_of_target(target, objects, missing, options.stop, damaged);
+          for (const ChunkIndex i : damaged)
+            if (struct stat status{};
+                lstat((target / objects.manifest->entries[i].path).c_str(), &status) == 0)
               report({stamp_of(status)});
-          }
-          objects.ids = ids;
-          P2P_ASSIGN(found.held, compare(objects, options.stop));
-          return found;
+          return Comparison{held, files != nullptr, files, damaged};
         },
         [this, blob, find_sources, count = sources.size()](Result<Comparison> found) {
           if (!found) return end(found.error());
-          for (const std::string& path : found->damaged)
-            consumer_->warn(path + " fails its checksum; fetching it again");
+          for (const ChunkIndex i : found->damaged) {
+            attempts_->damaged.insert(blob.listing->objects[i].path);
+            consumer_->warn("the copy of " + blob.listing->objects[i].path + " fails its checksum");
+          }
+          // The command compares once in each attempt.
+          if (!found->damaged.empty())
+            return end(corrupt_error(Cause::kSourceChanged,
+                                     "the target has damaged files; update again to repair them"));
           // The command may have had entries evicted for its target.
           found->is_cached &= found->held.none() || find_sources().size() >= count;
           on_compared(blob, *found);

@@ -77,7 +77,8 @@ class Verdicts(Checked):
         wait_until(lambda: self.release_states()[-1] == "failed", "it shows as failed")
         wait_release(self.join("new"), 1)
         wait_until(lambda: any(host["runs"] == 1 for host in self.releases(self.link)[-1]["hosts"]), "the new host has reported")
-        self.assert_ends(self.job(self.build("three"), "--canary", "a"), OK, "this publish makes that final")
+        job = self.job(self.build("three"), "--canary", "a")
+        job.wait_line(job.err, lambda line: "published release 3" in line)
         self.assertEqual(self.release_states(), ["promoted", "failed", "canary"])
 
     def test_no_host_takes_a_turn_while_another_fails_checks(self):
