@@ -96,6 +96,9 @@ void Consumer::warn(const std::string& text) {
 void Consumer::complete(const std::filesystem::path& path) {
   if (state_ != State::kWaiting) return;
   state_ = State::kComplete;
+  // These keep the spool open, and the consumer of an only copy lasts as long as that is served.
+  on_source_changed = nullptr;
+  if (auto* const blob = std::get_if<BlobSource>(&request.source)) blob->spooled = nullptr;
   if (manifest_ && progress_.name.empty()) {  // nothing was downloaded
     const Layout layout = manifest_->layout();
     progress_.name = manifest_->name;

@@ -6,6 +6,7 @@ import random
 import re
 import shlex
 import signal
+import subprocess
 import threading
 import time
 import unittest
@@ -462,6 +463,12 @@ class Damage(Live):
         self.drop("d/4.bin")
         self.s3.respond = respond
         self.sync(host, "--update", "--delete")
+
+    def test_the_spool_is_closed_after_a_sync(self):
+        self.before_first_read("d/2.json", lambda: self.put("d/2.json", b"changed"))
+        self.sync(host := self.host(agent=True), "--update", "--copy", "none")
+        files = f"/proc/{host.agent.process.pid}/fd"
+        wait_until(lambda: ".p2p-spool" not in subprocess.getoutput(f"ls -l {files}"), "the agent has closed it")
 
     def test_many_objects_that_are_not_found_take_few_listings(self):
         for number in range(20):
