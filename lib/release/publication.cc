@@ -243,14 +243,17 @@ Status Publication::prepare(const OwnersPoll& poll) {
 
 void Publication::set_limit() {
   Release& release = change_.release;
-  std::size_t older = 0;
+  std::uint32_t older = 0, known = 0;
   for (const auto& [id, host] : fleet_.hosts()) {
+    known += !host.report.has_stopped && !host.report.is_newcomer;
     if (!fleet_.is_live(host, now_)) continue;
     ++release.hosts;
     older += host.report.version < FollowerVersion::k0_3;
   }
   if (change_.unavailable_permille > 0)
     release.max_unavailable = std::max(release.hosts * change_.unavailable_permille / 1000, 1u);
+  // Owners forget a silent majority when they restart, and --wait must not.
+  if (release.hosts > 0 && known > 2 * release.hosts) release.hosts = known;
   if (older > 0 && (release.max_unavailable > 0 || !change_.wave_permilles.empty()))
     notify(
         absl::StrCat("followers before p2p 0.3.0 ignore --max-unavailable, and join no canary "

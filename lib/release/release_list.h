@@ -139,7 +139,7 @@ struct Release {
   bool has_copies = false;  // a publisher has requested replicas of the content
   // A publisher before version 0.3 resets the following fields.
   std::uint32_t promotions = 0;       // by an operator; each overrides the failures before it
-  std::uint32_t hosts = 0;            // that were alive when it was published
+  std::uint32_t hosts = 0;            // alive when it was published; all if most were silent
   std::uint32_t max_unavailable = 0;  // 0: no limit
   std::uint64_t restores = 0;         // the release that a rollback has published again
   // Most hosts did not run it, or had not been healthy on it, at a later order. So it is no

@@ -184,10 +184,13 @@ std::string RolloutObserver::missing_hosts(const RolloutProgress& progress, cons
   std::size_t unknown = 0;
   std::uint64_t ran = 0;
   for (const Release& one : releases_.releases) {
-    if (&one != releases_.newest() && poll.longest_uptime &&
+    const bool counts =
+        &one != releases_.newest() ||
+        (one.promotions == 0 && one.hosts > std::max(fleet_.hosts().size() * 2, known + unknown));
+    if (counts && poll.longest_uptime &&
         *poll.longest_uptime < std::chrono::seconds(unix_time - 1 - one.time)) {
       unknown = std::max<std::size_t>(one.hosts, known) - known;
-      ran = one.number;
+      ran = &one != releases_.newest() ? one.number : previous->number;
     }
     if (one.promotions > 0 && one.number > ran) unknown = 0;
   }

@@ -124,6 +124,21 @@ TEST_CASE("canaries are drawn from all hosts if most are failing") {
   CHECK(plan.stages() == 2);
 }
 
+TEST_CASE("a wait halts for a silent majority that restarted owners have forgotten") {
+  Job job(publishing(200));
+  const ReleaseList before = list_of("p");
+  job.core.on_record({0, 7}, before);
+  for (std::uint32_t number = 1; number <= 3; ++number)
+    job.core.on_report(report_on(*before.newest(), number, FollowerState::kCurrent), {},
+                       tracker::Lease{0, number == 1});
+  const ReleaseList list = job.next_write()->releases;
+  RolloutObserver observer(list, *list.newest(), {});
+  const RolloutProgress progress =
+      poll(observer, {report_on(*list.newest(), 1, FollowerState::kCurrent)}, {}, {},
+           kUnixMs / 1000 + 7200);
+  CHECK_THAT(progress.halted, Catch::Contains("2 hosts that these trackers have not heard of"));
+}
+
 TEST_CASE("record numbers keep rising with time after a wrong clock has put them ahead") {
   constexpr std::uint64_t kAhead = kUnixMs / 1000 + 1'000'000;
   ReleaseList list = list_of("p");
