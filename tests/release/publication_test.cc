@@ -32,7 +32,8 @@ struct Job {
         if (auto* write = std::get_if<WriteRecord>(&*action)) return *write;
         if (auto* end = std::get_if<PublicationEnd>(&*action)) result = end->result;
         if (std::holds_alternative<PollOwners>(*action))
-          core.on_poll_end({reaches_all, uptime ? std::optional(*uptime + (now - Time())) : uptime},
+          core.on_poll_end({reaches_all, uptime ? std::optional(*uptime + (now - Time())) : uptime,
+                            tracker::RolloutStatus()},
                            now);
       }
       if (!result) core.on_timeout(now = core.next_timeout());
