@@ -122,8 +122,10 @@ void HostRollout::reconsider() {
   HostMemory& memory = orders_.memory();
   orders_.apply(watch_->outcome());
   const Release& newest = *orders_.newest();
-  // No report can clear a release that has been replaced, or marked as failed.
-  if (suspected_at_ != kNever && (!is_target(newest) || newest.state == ReleaseState::kFailed))
+  // No report can clear a release that has been replaced, or marked as failed. A newcomer gives no
+  // evidence, so it need not repeat the comparison of other hosts.
+  if (suspected_at_ != kNever && (!is_target(newest) || newest.state == ReleaseState::kFailed ||
+                                  (memory.is_newcomer && watch_->has_failed())))
     reject();
   const Release* const good = orders_.releases().last_good();
   if (!orders_.is_forked() && (memory.canary_number > newest.number ||
@@ -408,7 +410,8 @@ void HostRollout::suspect() {
     memory.turn_attempt = turn_id(*target_);
   }
   suspected_at_ = now_;
-  if (failed_checks_ <= kFailedChecks) watch_->poll_soon(now_);
+  if (failed_checks_ <= kFailedChecks || (target_->max_unavailable > 0 && memory.age == 0))
+    watch_->poll_soon(now_);
 }
 
 void HostRollout::compare_with_control_group() {
