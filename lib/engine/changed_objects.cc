@@ -198,6 +198,7 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   std::erase_if(all, [](const auto& each) { return each.first.ends_with('/'); });
 
   attempts.missing.clear();
+  attempts.is_incomplete = false;
   ObjectSpool spool(client, listing, options);
   std::mutex mutex;
   Status outcome, missing;
@@ -218,9 +219,10 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
       attempts.spooled[one.now->path] = *place;
     } else if (place.error().cause == Cause::kNotFound && listing.is_folder && may_drop(one)) {
       missing = place.error();
-      // An object that has not failed before this listing has simply been deleted since.
-      one.is_missing = attempts.failures.contains(one.now->path) || !one.differs_from(one.first);
-      if (one.is_missing) attempts.missing.push_back(local_path(one.now->path));
+      one.is_missing = true;
+      attempts.is_incomplete |=
+          attempts.failures.contains(one.now->path) || !one.differs_from(one.first);
+      attempts.missing.push_back(local_path(one.now->path));
       std::exchange(one.now, nullptr)->state.bytes.reset();
     } else if (options.stop.stop_requested() || place.error().code == ErrorCode::kUnreachable) {
       outcome = place.error();

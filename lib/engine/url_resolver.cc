@@ -397,7 +397,8 @@ class UrlResolver::Resolution {
         [compare = request_.compare,
          objects =
              ObjectList{manifest_of(blob), without_damaged(blob), unmatched_,
-                        source_.retry_key != 0 ? attempts_->missing : std::vector<std::string>()},
+                        source_.retry_key != 0 ? attempts_->missing : std::vector<std::string>(),
+                        source_.retry_key != 0 && attempts_->is_incomplete},
          output = serves_target ? request_.only_copy_at : "", client = context_.origins,
          listing = request_.is_trusted ? blob.listing : nullptr, sources,
          report = context_.on_suspects,
@@ -466,6 +467,13 @@ class UrlResolver::Resolution {
         });
   }
 
+  // On a tight disk, an update deletes before it downloads.
+  bool may_delete_first(const BlobSource& blob) const {
+    if (!request_.target || !request_.target->placement.deletes) return false;
+    const auto disk = disk_space_at(spool_folder(context_, request_));
+    return !disk || disk->free_bytes / 2 < blob.bytes;
+  }
+
   void check_access(BlobSource blob, const Bitfield& held) {
     attempts_->held = held;
     const bool is_from_origin = (blob.is_alone || !can_find_peers()) && stored(blob) == nullptr;
@@ -479,7 +487,8 @@ class UrlResolver::Resolution {
         objects.push_back(i);
     // The download itself checks each object then. An agent may go on with the credentials of a
     // later caller, and the first of many missing objects would end each attempt.
-    if (is_from_origin && !context_.is_daemon && !objects.empty() && attempts_->missing.empty())
+    if (is_from_origin && !context_.is_daemon && !objects.empty() && attempts_->missing.empty() &&
+        !may_delete_first(blob))
       std::erase_if(objects, [&, first = objects.front()](std::size_t i) {
         return !blob.listing->objects[i].is_archived && !(request_.compare && i == first);
       });

@@ -343,6 +343,8 @@ class Damage(Live):
         self.assertNotIn("cannot verify", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
         stated["ETag"] = etag_of(b"made up")[:-1] + '-2"'
+        if agent:
+            self.assert_refused(host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "twice alike"))
         self.assertIn("two downloads agree", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
 
@@ -451,7 +453,7 @@ class Damage(Live):
         self.assertIn("d/5.json", self.files)
 
     @cases(ALONE, AGENT)
-    def test_short_lived_objects_do_not_stop_deletions(self, agent, _):
+    def test_nothing_is_deleted_while_short_lived_objects_escape_the_sync(self, agent, _):
         def respond(request):
             if "list-type" in request.query and "continuation-token" not in request.query:
                 self.put(f"tmp-{self.listings}", b"soon renamed")
@@ -462,6 +464,9 @@ class Damage(Live):
         self.sync(host := self.host(agent))
         self.drop("d/4.bin")
         self.s3.respond = respond
+        self.assertIn("deletes nothing", host.run("fetch", PREFIX, "-o", host.got, "--update", "--delete").error_text())
+        self.assertTrue((host.got / "d/4.bin").exists())
+        self.s3.respond = self.respond
         self.sync(host, "--update", "--delete")
 
     def test_the_spool_is_closed_after_a_sync(self):

@@ -65,6 +65,7 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   config.ids = ids_of(source);
   config.claimed = folder;
   config.refused = refused_;
+  config.is_cached = context.cache != nullptr;
   config.borrows = borrows_;
   if (source.spooled) config.places = *source.spooled;
   for (const std::string& path : reread_) config.places.erase(path);

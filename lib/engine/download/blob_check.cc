@@ -147,8 +147,9 @@ class BlobCheck::Run {
       position -= object.bytes();
       return;
     }
-    if (found != stated.value && expected_.may_be_random &&
-        config_->listing->checksums->is_repeated(object, found))
+    const bool is_repeated = found != stated.value && expected_.may_be_random &&
+                             config_->listing->checksums->is_repeated(object, found);
+    if (is_repeated && !config_->is_cached)
       expected_.obstacle = "two downloads agree with each other, but not with its ETag";
     if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
     ++object_;
@@ -156,6 +157,10 @@ class BlobCheck::Run {
     if (expected_.obstacle != nullptr) {
       if ((!hasher_ || found != stated.value) && unverified++ == 0)
         first_unverified = absl::StrCat(name, ": ", expected_.obstacle);
+    } else if (is_repeated && outcome) {
+      outcome = corrupt_error(Cause::kUnsupported, name,
+                              " does not match its ETag, twice alike. If the server makes up "
+                              "ETags, use TLS or --no-agent");
     } else if (found != stated.value && outcome) {
       outcome = corrupt_error(
           name, " has a checksum mismatch: its ", stated.name(), " is ",

@@ -37,6 +37,7 @@ class BlobCheck {
     std::shared_ptr<origin::Client> client;  // asks S3 for checksums; may be null
     // Its files were checked when they were first stored. May be null.
     std::shared_ptr<const SharedFiles> shared;
+    bool is_cached = false;  // later commands get the result without its warning
   };
 
   BlobCheck(net::Loop& loop, Config config);

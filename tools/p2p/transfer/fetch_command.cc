@@ -216,11 +216,11 @@ class FetchRun {
     is_complete_ = true;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
-    if (options_.needs_all_objects && !missing.empty())
+    if (!missing.empty() && options_.needs_missing && options_.needs_missing(copy->objects()))
       return end(corrupt_error(missing.front(),
                                " is listed, but not found; try again, or pass --except for it"));
     // A waiting fetch would not learn of objects that were left out.
-    if (turn_ != nullptr && missing.empty()) turn_->hand_over(done.path);
+    if (turn_ != nullptr && !(copy && copy->objects().is_incomplete)) turn_->hand_over(done.path);
     if (omits_result_) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});

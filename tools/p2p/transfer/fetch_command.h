@@ -1,6 +1,7 @@
 // The body of `p2p fetch`, for commands that do more with the copy.
 #pragma once
 
+#include "content/object_list.h"
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {
@@ -25,7 +26,8 @@ struct FetchOptions : NetworkOptions, WriteOptions {
   // These need the agent.
   bool store_only = false, detach = false, pin = false;
   CopyMode copy = CopyMode::kAuto;
-  bool needs_all_objects = false;  // fail if one is listed, but not found
+  // For cp: whether the fetch must fail, if objects were not found.
+  std::function<bool(const ObjectList&)> needs_missing = nullptr;
   std::function<void(const Manifest&)> on_open = nullptr;
 };
 
