@@ -9,6 +9,7 @@
 #include "absl/strings/str_format.h"
 #include "copy/rsync_patterns.h"
 #include "os/private_file.h"
+#include "os/state_file.h"
 #include "storage/folders.h"
 #include "storage/partial_folder.h"
 #include "storage/place.h"
@@ -73,7 +74,10 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
                        " seems to be ", copy.string(), "; nothing was changed. ", advice);
   };
   if (job.is_copy_itself) {
-    if ((job.overwrite || job.placement.deletes) && at_inner > 2 * at_path)
+    // All files of the source may have new names, as checkpoints do.
+    const bool has_only_namesake = at_path == 0 && job.source.nested.empty() &&
+                                   !job.source.sample.empty() && fs::is_directory(inner, ignored);
+    if ((job.overwrite || job.placement.deletes) && (at_inner > 2 * at_path || has_only_namesake))
       return refuse(path, inner, "Omit -T, or run the command once without deleting");
     return std::string();
   }
@@ -81,6 +85,9 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
     return refuse(inner, path, "Pass -T for that, or else omit the source's final slash");
   const bool has_same_name = typed_name(path) == job.source.name ||
                              fs::canonical(path, ignored).filename() == job.source.name;
+  if (has_same_name && job.has_slash && !may_exist(inner) && fs::is_directory(path, ignored) &&
+      !fs::is_empty(path, ignored) && job.placement.updates)
+    return refuse(inner, path, "Pass -T for that, or else omit the source's final slash");
   if (at_path == 0 || (!has_same_name && !job.has_slash)) return std::string();
   if (at_path > at_inner && (has_same_name || 2 * at_path >= std::ssize(job.source.sample)))
     return refuse(inner, path, "Pass -T, with the path that is to be the copy");

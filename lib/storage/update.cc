@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -65,7 +66,8 @@ class Mover {
     if (struct stat model = plan_.found(entry);
         restores_ && plan_.placement().restore != Restore::kAll &&
         plan_.first_name(entry) == entry &&
-        (S_ISREG(model.st_mode) || (fstat(folder, &model) == 0 && (model.st_mode & S_ISGID) != 0)))
+        (S_ISREG(model.st_mode) ? !opens_to_group(entry, folder)
+                                : (fstat(folder, &model) == 0 && (model.st_mode & S_ISGID) != 0)))
       std::ignore = fchownat(source, name_part(from).c_str(), static_cast<uid_t>(-1), model.st_gid,
                              AT_SYMLINK_NOFOLLOW);
     if (is_folder) unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
@@ -77,6 +79,15 @@ class Mover {
   }
 
  private:
+  // Whether the replaced file's group would gain access. With an ACL, its group bits are the mask.
+  bool opens_to_group(std::size_t index, int folder) const {
+    const Opened old = try_open_beneath(folder, name_part(plan_.path_of(index)), O_RDONLY, 0);
+    const bool may_have_acl =
+        !old.fd || fgetxattr(old.fd.get(), "system.posix_acl_access", nullptr, 0) >= 0;
+    const std::uint32_t mode = plan_.manifest().archive->entries[index].mode;
+    return (mode & ~(mode << 3) & ~(may_have_acl ? 0 : plan_.found(index).st_mode) & S_IRGRP) != 0;
+  }
+
   Status set_permissions(std::size_t index, int folder, const Opened& file) {
     const Entry& entry = plan_.manifest().entries[index];
     const std::string& path = plan_.path_of(index);

@@ -195,7 +195,20 @@ class Habits(Copies):
         self.said("-rpa", "model", "a:srv/")
         self.assertIn("Pass -T", self.said("model/", "a:srv/model/", "--update", code=USAGE))
         self.assertIn("Omit -T", self.said("model", "a:srv", "-T", "--update", "--delete", code=USAGE))
+        self.random_file("next/model/new-name", 10)
+        self.assertIn("Pass -T", self.said("next/model/", "a:srv/model/", "--update", code=USAGE))
+        self.assertIn("Omit -T", self.said("next/model", "a:srv", "-T", "--update", "--delete", code=USAGE))
+        self.assertIn("only ~/ is expanded", self.said("model", "a:$HOME/srv", code=USAGE))
         self.assert_same(self.source, self.hosts / "a/srv/model")
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_the_group_of_a_replaced_file_gains_no_access(self):
+        self.cp("model", "a:")
+        os.chown(copy := self.hosts / "a/model/weights", -1, 3000)
+        copy.chmod(0o600)
+        self.random_file("model/weights", 10).chmod(0o640)
+        self.cp("model", "a:", "--update")
+        self.assertEqual(copy.stat().st_gid, os.getegid())
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
     def test_a_replaced_file_keeps_its_group_and_is_opened_only_with_a_warning(self):

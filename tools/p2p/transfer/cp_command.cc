@@ -99,7 +99,7 @@ Status check_remote_path(const std::string& path) {
     if (const auto next = copy::split_remote_path(path.substr(comma + 1));
         next && (next->path.starts_with('/') || path.starts_with(next->path + ",")))
       return usage_error("all hosts go before one path, as in a,b:" + next->path);
-  if (!path.starts_with('~') || path == "~" || path.starts_with("~/")) return {};
+  if (path.find_first_of("~$") != 0 || path == "~" || path.starts_with("~/")) return {};
   return usage_error("'" + path + "': only ~/ is expanded; write the whole path");
 }
 
