@@ -46,23 +46,27 @@ bool has_md5_etags(const origin::Listing& listing, const UpdatePlan& plan) {
 
 FileIds with_stated_checksums(origin::Client& client, const origin::Listing& listing,
                               std::vector<FileId> ids, const Bitfield& which,
-                              const origin::ListOptions& options) {
-  std::atomic<ChunkIndex> next = listing.checksums ? 0 : which.size();
-  on_threads(origin::kObjectStoreConnections, which.count(), [&] {
-    for (ChunkIndex i = next++; i < which.size(); i = next++) {
-      const origin::Object& object = listing.objects[i];
-      if (!which.test(i) || object.has_digest() || object.md5 != Checksum()) continue;
-      const auto stated =
-          listing.checksums->find(client, listing.request_for(object), object, options);
-      if (stated && stated->checksum != Checksum())
-        ids[i].checksum = stated->checksum;
-      else if (stated && stated->obstacle == nullptr && ids[i].checksum.parts == 0)
-        ids[i].checksum = stated->unproven;  // none for an encrypted object
-      if (ids[i].checksum == Checksum() ||
-          (!stated && stated.error().cause != Cause::kSourceChanged))
-        next = which.size();
-    }
-  });
+                              const origin::ListOptions& options, bool& are_certain) {
+  std::atomic<bool> has_guess = false;
+  for_each_index(
+      origin::kObjectStoreConnections, listing.checksums ? which.size() : 0, [&](std::size_t i) {
+        const origin::Object& object = listing.objects[i];
+        if (!which.test(static_cast<ChunkIndex>(i)) || object.has_digest() ||
+            object.md5 != Checksum())
+          return true;
+        const auto stated =
+            listing.checksums->find(client, listing.request_for(object), object, options);
+        if (stated && stated->checksum != Checksum()) {
+          ids[i].checksum = stated->checksum;
+        } else if (ids[i].checksum.parts == 0) {
+          if (stated && stated->obstacle == nullptr)
+            ids[i].checksum = stated->unproven;  // none if it is encrypted
+          has_guess = true;
+        }
+        return ids[i].checksum != Checksum() &&
+               (stated || stated.error().cause == Cause::kSourceChanged);
+      });
+  are_certain = !has_guess;
   return std::make_shared<const std::vector<FileId>>(std::move(ids));
 }
 

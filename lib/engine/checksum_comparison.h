@@ -14,9 +14,9 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
 
 // Gives these ids the checksums that the store states, CRCs included. Those cannot identify a file,
 // but show that a file which is known to be that object is not damaged. It ends at an object that
-// has no checksum at all. Blocks.
+// has no checksum at all. `are_certain`: none is an ETag that only looks like an MD5. Blocks.
 FileIds with_stated_checksums(origin::Client& client, const origin::Listing& listing,
                               std::vector<FileId> ids, const Bitfield& which,
-                              const origin::ListOptions& options);
+                              const origin::ListOptions& options, bool& are_certain);
 
 }  // namespace p2p::engine

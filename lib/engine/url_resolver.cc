@@ -163,8 +163,12 @@ class UrlResolver::Resolution {
   void start() {
     consumer_->on_close = [this] { stop_.request_stop(); };
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
-    if (auto earlier = source_.is_retry ? resolver_.outdated_.extract(key_) : Earlier())
-      *attempts_ = std::move(earlier.mapped());
+    if (auto earlier = source_.is_retry ? resolver_.outdated_.extract(key_) : Earlier()) {
+      *attempts_ = earlier.mapped();
+      // A command repeats its request if the store lacks space, which must not reset the counts.
+      earlier.mapped().spooled.clear();
+      if (source_.retry_key != 0) resolver_.outdated_.insert(std::move(earlier));
+    }
     // Only the server can say that a file is public. Until it has, credentials must not fill a
     // public entry.
     const bool is_public = has_digest_on_web() && !has_credentials();
@@ -283,6 +287,11 @@ class UrlResolver::Resolution {
         },
         [this](const Result<std::string>& warning) {
           if (!warning) return end(warning.error());
+          // A stored version may replace a replica or a model, and does not say what it lacks.
+          if (attempts_->is_incomplete && !request_.compare)
+            return end(
+                corrupt_error(attempts_->missing.front(),
+                              " is listed, but not found; try again, or pass --except for it"));
           if (!warning->empty()) consumer_->warn(*warning);
           make_blob();
         });
@@ -406,11 +415,14 @@ class UrlResolver::Resolution {
           P2P_ASSIGN(const Bitfield held, compare(objects, options.stop));
           const Bitfield missing = missing_in(sources, objects.ids, held);
           if (missing.none() || !output.is_absolute()) return Comparison{held, missing.none()};
+          bool are_certain = false;
           if (listing)
-            objects.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options);
+            objects.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options,
+                                                are_certain);
           const auto target = intended_place(output, *objects.manifest);
           std::vector<ChunkIndex> damaged;
-          const auto files = source_of_target(target, objects, missing, options.stop, damaged);
+          const auto files =
+              source_of_target(target, objects, missing, are_certain, options.stop, damaged);
           for (const ChunkIndex i : damaged)
             if (struct stat status{};
                 lstat((target / objects.manifest->entries[i].path).c_str(), &status) == 0)

@@ -351,7 +351,7 @@ std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std:
 
 std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
                                                    const ObjectList& objects, const Bitfield& which,
-                                                   const std::stop_token& stop,
+                                                   bool are_certain, const std::stop_token& stop,
                                                    std::vector<ChunkIndex>& damaged) {
   const auto manifest = std::make_shared<Manifest>(*objects.manifest);
   const auto index = std::make_shared<FileIndex>();
@@ -374,7 +374,9 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   auto files = FileSet::open(manifest, target, FileSet::Mode::kRead);
   // The smallest file tells whether the ETags are hashes at all.
   const auto smallest = std::ranges::min_element(entries, {}, &Entry::size_bytes) - entries.begin();
-  if (!files || !matches(**files, static_cast<std::size_t>(smallest)) ||
+  if (!files ||
+      (!(are_certain && checksums[smallest].parts == 0) &&
+       !matches(**files, static_cast<std::size_t>(smallest))) ||
       !hash_readable_chunks(layout, **files, Bitfield(layout.chunk_count(), true), {.stop = stop},
                             [&](ChunkIndex i, const Digest& hash) { hashes[i] = hash; }))
     return nullptr;
@@ -391,9 +393,9 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
        ++i, object = which.next_set(object + 1)) {
     if ((*index)[i].key != Digest()) continue;
     // The sizes of an upload's parts are guessed, so its mismatch proves nothing.
-    if (checksums[i].parts > 0) return nullptr;
-    damaged.push_back(object);
+    if (checksums[i].parts == 0) damaged.push_back(object);
   }
+  if (std::ranges::count(*index, Digest(), &IndexedFile::key) > 0) return nullptr;
   return std::make_shared<FileSource>(FileSource{target, manifest, index, true, true});
 }
 

@@ -58,11 +58,11 @@ struct SharingJob {
 std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop);
 
 // Hashes these files of a URL's target, so that share_files() finds them. Null unless each matches
-// the checksum of its id, of whatever kind, or is `damaged`: it differs, though the smallest file
-// matches. The result lacks those. Blocks.
+// the checksum of its id, of whatever kind. `damaged` gets those that differ, though the checksums
+// `are_certain`, or the smallest file matches. Blocks.
 std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
                                                    const ObjectList& objects, const Bitfield& which,
-                                                   const std::stop_token& stop,
+                                                   bool are_certain, const std::stop_token& stop,
                                                    std::vector<ChunkIndex>& damaged);
 
 class PartialFolder;

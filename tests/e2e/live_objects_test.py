@@ -345,7 +345,7 @@ class Damage(Live):
         stated["ETag"] = etag_of(b"made up")[:-1] + '-2"'
         if agent:
             self.assert_refused(host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "twice alike"))
-        self.assertIn("two downloads agree", host.run(*fetch).error_text())
+        self.assertIn("two downloads agree", host.run(*fetch, "--no-agent").error_text())
         self.assert_has(host.got, self.files)
 
     def test_a_single_object_is_read_again(self):
@@ -375,9 +375,10 @@ class Damage(Live):
     def test_an_object_that_is_listed_but_not_found_has_vanished(self, agent, flags):
         host, gone = self.host(agent), ("README.md", "d/2.json")
         self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(gone) else self.respond(request)
-        fetch = host.run("fetch", PREFIX, "--json", *(flags or ("-o", host.got)))
-        if not flags:
-            self.assertCountEqual(fetch.json_lines()[-1]["not_found"], gone)
+        if flags:  # a stored version would not say what it lacks
+            return self.assert_refused(host.start("fetch", PREFIX, *flags), (CORRUPT, "is listed, but not found"))
+        fetch = host.run("fetch", PREFIX, "--json", "-o", host.got)
+        self.assertCountEqual(fetch.json_lines()[-1]["not_found"], gone)
         self.assertIn("README.md (listed, but not found), d/2.json (listed, but not found)", fetch.error_text())
         self.files = {name: data for name, data in self.files.items() if name not in gone}
         self.sync(host)

@@ -244,7 +244,8 @@ class Confirmed(Sources):
         self.start_cluster(key=True)
         self.hide_md5s(has_crcs)
         self.sync(host := self.host(agent=True), *self.UPDATE)
-        corrupt(self, host.got / "d/3.bin")
+        for name in {"d/3.bin", min(sorted(self.files), key=lambda each: len(self.files[each]) or MIB)}:
+            corrupt(self, host.got / name)
         wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
         said = host.run("fetch", PREFIX, "-o", host.got, *self.UPDATE).error_text()
         self.assertEqual(PREFIX in host.listed(), has_crcs)
@@ -366,6 +367,15 @@ class Turns(Sources):
 
 
 class SmallDisks(Sources):
+    def test_a_sync_beside_a_producer_ends_although_it_skips_the_store(self):
+        host = self.host_on_disk(7 * MIB)
+        self.put("large", os.urandom(2 * MIB))
+        self.sync(host)
+        self.put("large", os.urandom(2 * MIB))
+        self.on_read["large"] = lambda _: self.put("large", os.urandom(2 * MIB))
+        host.start_agent().start("fetch", PREFIX, "-o", host.got, "--update").wait()
+        self.assertLess(self.listings, 15)
+
     @cases((URL,), (LINK,))
     def test_an_update_through_an_agent_needs_its_space_only_once(self, kind):
         host = self.host_on_disk(7 * MIB)
