@@ -1,11 +1,9 @@
 #include "agent/default_store.h"
 
-#include <sys/vfs.h>
-
-#include <algorithm>
 #include <thread>
 
 #include "net/log.h"
+#include "os/disk_space.h"
 #include "os/host_name.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -16,13 +14,6 @@ namespace {
 
 // An agent that has just taken the lock gets this long to write its host's name.
 constexpr std::chrono::seconds kClaimTime{1};
-
-bool is_on_network(const std::filesystem::path& folder) {
-  // NFS, CephFS, Lustre, GPFS and BeeGFS.
-  constexpr std::array kTypes = {0x6969, 0xc36400, 0xbd00bd0, 0x47504653, 0x19830326};
-  struct statfs status {};
-  return statfs(folder.c_str(), &status) == 0 && std::ranges::count(kTypes, status.f_type) > 0;
-}
 
 }  // namespace
 

@@ -47,9 +47,10 @@ struct Seeding {
   std::vector<std::string> nested = {};
   unsigned mode = 0777;
   std::string address = {};  // on the network on which the user has named its host, if known
+  std::string disk = {};     // disk_id()
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
-    P2P_KEYS(kOptional, sample, nested, mode, address);
+    P2P_KEYS(kOptional, sample, nested, mode, address, disk);
   }
 };
 

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "copy/rsync_patterns.h"
+#include "os/disk_space.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "storage/folders.h"
@@ -29,8 +30,11 @@ fs::path with_own_name(fs::path path, std::error_code& failure) {
   return path.filename() == "." || path.filename() == ".." ? fs::canonical(path, failure) : path;
 }
 
+// A folder may be mounted at several paths.
 bool is_within(const fs::path& inner, const fs::path& outer) {
-  return std::mismatch(outer.begin(), outer.end(), inner.begin(), inner.end()).first == outer.end();
+  std::error_code ignored;
+  return fs::equivalent(inner, outer, ignored) ||
+         (inner.has_relative_path() && is_within(inner.parent_path(), outer));
 }
 
 bool is_on_this_disk(const std::string& path, std::uint64_t inode) {
@@ -51,7 +55,9 @@ Status check_overlap(const FetchJob& job, const fs::path& place, const std::stri
   for (const auto& [path, inode] : job.namesakes)
     if (is_on_this_disk(path, inode) && is_within(path, target))
       return refuse(" contains another source, which this would change; name another path");
-  if (!is_on_this_disk(job.source.path, job.source.inode) || target == job.source.path) return {};
+  if (!is_on_this_disk(job.source.path, job.source.inode) ||
+      fs::equivalent(target, job.source.path, ignored))
+    return {};
   if (is_within(target, job.source.path)) return refuse(" is inside the source; name another path");
   if (deletes && is_within(job.source.path, target))
     return refuse(" contains the source, which this would delete; name another path");
@@ -171,6 +177,15 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home)
   // Any user who can write to PATH could direct an update at any other folder.
   choice.replaces_link = fs::is_symlink(found);
   choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
+  choice.is_source = !choice.is_symlink && is_on_this_disk(place, job.source.inode) &&
+                     fs::equivalent(place, job.source.path, ignored) &&
+                     disk_id(place) == job.source.disk &&
+                     (job.source.is_folder || !choice.replaces_link);
+  if (choice.is_source) {
+    choice.only_compares = placement.updates = true;
+    placement.deletes = false;
+    return choice;
+  }
   if (!fs::exists(found) || (placement.updates && !choice.is_symlink)) return choice;
   const Fd folder = fs::is_directory(found) ? open_folder(place) : Fd();
   choice.only_compares = !folder || !check_empty(folder, update_partial(), place);
@@ -221,6 +236,8 @@ bool has_wrong_modes(const UpdatePlan& plan) {
 
 Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
   const std::string place = plan.target();
+  if (choice.is_source)
+    return corrupt_error(place, " is the source itself, and has changed during the copy");
   if (const auto lock = lock_file(plan.target() / update_partial() / "lock");
       !lock && lock.error().code == ErrorCode::kExists)
     return exists_error(Cause::kInUse, place + " is being written by another process");

@@ -17,6 +17,7 @@ struct TargetChoice {
   bool is_symlink = false;
   std::string warning = {};
   bool replaces_link = false;  // if it is overwritten; also with -T
+  bool is_source = false;      // it may have changed since the scan, so it is never written
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without

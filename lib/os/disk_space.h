@@ -17,4 +17,9 @@ struct DiskSpace {
 // Nothing if the path is missing, or its file system reports no size.
 std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path);
 
+bool is_on_network(const std::filesystem::path& folder);
+// Tells the local file systems of all running machines apart, also those of clones. All network
+// file systems have the same id.
+std::string disk_id(const std::filesystem::path& path);
+
 }  // namespace p2p

@@ -123,6 +123,12 @@ class Targets(Copies):
         (log.parent / "sub/token").chmod(0o644)
         self.assertIn("other modes", self.cp("current", "a:.", code=EXISTS)["a"]["message"])
 
+    def test_a_target_that_is_the_source_itself_is_never_written(self):
+        self.random_file("hosts/a/login", 0).write_text(f"sleep 1; echo more >>{self.source}/log")
+        for number, flags in enumerate((["--update", "--delete"], ["--update"], ["--overwrite"])):
+            self.assertIn(self.start("cp", self.source, f"a:{self.folder}", "--rsh", self.rsh, *flags).wait(), (OK, CORRUPT))
+            self.assertEqual((self.source / "log").read_text(), "more\n" * (number + 1))
+
     def test_no_flag_deletes_the_source_the_home_or_excluded_files(self):
         inner = self.random_file("model/staging/model/w", 10).parent
         for flags in (["--overwrite"], ["--update", "--delete"]):

@@ -23,6 +23,7 @@
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "node/node.h"
+#include "os/disk_space.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/cp_target.h"
@@ -214,13 +215,14 @@ class CopyHost {
     const std::string real = std::filesystem::canonical(path, ignored);
     struct stat source {};
     stat(real.c_str(), &source);
-    events.on_seeded = [this, manifest, real, source](const Result<engine::Seeded>& seeded) {
+    events.on_seeded = [this, manifest, real, source,
+                        disk = disk_id(real)](const Result<engine::Seeded>& seeded) {
       if (!seeded) return fail(seeded.error());
       const auto named = address_of_login(options_.connection);
       send(copy::Seeding{seeded->link, manifest->name, manifest->root == Manifest::Root::kFolder,
                          manifest->layout().total_bytes, real, source.st_ino,
                          copy::sample_of(*manifest), copy::nested_sample_of(*manifest),
-                         source.st_mode & 07777, named ? named->to_string() : ""});
+                         source.st_mode & 07777, named ? named->to_string() : "", disk});
       seed_jobs_.pop_front();
       if (!seed_jobs_.empty()) this->scan(seed_jobs_.front());
     };

@@ -55,7 +55,7 @@ void CopyTarget::compare(const copy::TargetChoice& choice) {
   const auto difference = std::make_shared<std::optional<Error>>();
   net::run_job(
       loop_, *choice.target.output, net::Loop::Job::kLong,
-      [=, overwrites = job_.overwrite,
+      [=, overwrites = job_.overwrite && !choice.is_source,
        job = Job{request_for(choice.target)}]() -> Result<std::shared_ptr<UpdatePlan>> {
         P2P_ASSIGN(auto plan, plan_update(job, {}, may_download));
         UpdateCounts counts = plan->counts();
@@ -73,7 +73,7 @@ void CopyTarget::compare(const copy::TargetChoice& choice) {
 // Without a plan, `difference` says why there is none.
 void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
                              const std::optional<Error>& difference) {
-  if (difference && (!job_.overwrite || difference->code != ErrorCode::kExists))
+  if (difference && (!job_.overwrite || choice.is_source || difference->code != ErrorCode::kExists))
     return on_failed(*difference);
   if (plan == nullptr) return open(copy::overwriting(choice, nullptr));
   if (!difference && choice.only_compares)
