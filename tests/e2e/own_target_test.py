@@ -225,7 +225,7 @@ class Confirmed(Sources):
         if changes:
             self.change_readme()
         self.sync(host, *self.UPDATE)
-        self.assertLess(self.s3.sent, 2 * OBJECT if changes else CHUNK)
+        self.assertLess(self.s3.sent, CHUNK // 4)
         self.assertEqual(stored_bytes(host), 0)
         self.assert_serves(PREFIX)
 

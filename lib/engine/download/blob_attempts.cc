@@ -12,9 +12,10 @@
 namespace p2p::engine {
 namespace {
 
-// A blob that moves from a target into the store is read from there.
-ObjectPlaces places_at_former_target(const CacheEntry& entry, const origin::Listing& listing) {
-  const auto open = [manifest = entry.manifest, path = entry.former_target] {
+// The files of `manifest` are objects of the listing, in its order.
+ObjectPlaces places_at_target(const std::shared_ptr<const Manifest>& manifest,
+                              const std::filesystem::path& path, const origin::Listing& listing) {
+  const auto open = [manifest, path] {
     auto opened = FileSet::open(manifest, path, FileSet::Mode::kRead);
     if (opened) (*opened)->expect_anything();  // so each chunk is verified
     return opened;
@@ -23,14 +24,16 @@ ObjectPlaces places_at_former_target(const CacheEntry& entry, const origin::List
       std::async(std::launch::deferred, open));
   const auto source = std::make_shared<ObjectSource>(
       ObjectSource::Kind::kStore,
-      [files, layout = entry.manifest->layout()](std::uint64_t offset, MutableBytes out,
-                                                 const std::stop_token&) -> Status {
+      [files, layout = manifest->layout()](std::uint64_t offset, MutableBytes out,
+                                           const std::stop_token&) -> Status {
         return files->get() ? read_run(layout, **files->get(), offset, out) : Error{};
       });
   ObjectPlaces places;
   std::uint64_t end = 0;
-  for (const origin::Object& object : listing.objects)
-    places[object.path] = {source, std::exchange(end, end + object.bytes())};
+  const bool has_all = manifest->entries.size() == listing.objects.size();
+  for (auto file = manifest->entries.begin(); const origin::Object& object : listing.objects)
+    if (has_all || (file != manifest->entries.end() && file->path == local_path(object.path)))
+      places[object.path] = {source, std::exchange(end, end + file++->size_bytes)};
   return places;
 }
 
@@ -69,8 +72,11 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   config.borrows = borrows_;
   if (source.spooled) config.places = *source.spooled;
   for (const std::string& path : reread_) config.places.erase(path);
+  // A blob that moves from a target into the store is read from there.
   if (borrows_ && !entry.former_target.empty() && entry.manifest)
-    config.places.merge(places_at_former_target(entry, *config.listing));
+    config.places.merge(places_at_target(entry.manifest, entry.former_target, *config.listing));
+  if (const auto& held = source.held_files; borrows_ && held)
+    config.places.merge(places_at_target(held->manifest, held->data, *config.listing));
   config.resumes = source.resumes;
   config.awaits_check = source.awaits_check;
   if (!source.origin.url.empty()) {
