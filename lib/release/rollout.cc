@@ -421,7 +421,9 @@ void HostRollout::compare_with_control_group() {
   if (is_in_outage_ && failed_at != kNever) failed_at -= kHostSilence;
   const ControlGroup group = watch_->fleet().control_group(
       orders_.releases(), now_, failed_at != kNever ? std::optional(failed_at) : std::nullopt);
-  if (failed_at != kNever && group.is_healthy()) return reject();
+  // One sick host beside a healthy one is no outage.
+  const bool is_tie = group.healthy == 1 && group.unhealthy == 1 && group.undecided == 0;
+  if (failed_at != kNever && (group.is_healthy() || is_tie)) return reject();
   if (group.is_unhealthy()) {
     is_in_outage_ |= std::exchange(suspected_at_, kNever) != kNever;
     // Only another run of its command can end the halt.
@@ -488,7 +490,10 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
       !is_judged ||
       (gate_.limit() > 0 ? fleet.tally(orders_.releases(), now).may_go_on(true)
                          : !is_started_ || fleet.may_skip_queue(sent_.report, *target_, now));
-  gate_.on_poll_end(poll, may_go_on, now);
+  // Polls can overlap, and one without reports must not end a hold.
+  if (scope == poll_scope() || is_judged || gate_.state() != SwitchGate::State::kWaiting ||
+      !gate_.is_next())
+    gate_.on_poll_end(poll, may_go_on, now);
   reconsider();
 }
 

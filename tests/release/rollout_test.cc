@@ -502,6 +502,8 @@ TEST_CASE("hosts that are down try a limited release one at a time, until it is 
   CHECK(host.take(list) == 3);
   host.core.on_staged(host.now);
   host.wait(20s);
+  host.core.on_reports_end({}, host.now);  // of a poll that a later one has replaced
+  host.installs();
   CHECK_FALSE(host.has_switched);
   host.hear(report_on(*list.newest(), 1, FollowerState::kCurrent));
   CHECK(host.has_switched);
@@ -518,4 +520,16 @@ TEST_CASE("a new host keeps away from a hotfix on which no host has recovered") 
   CHECK(host.wait(0s) == 1);
   host.sample = {report_on(*list.newest(), 1, FollowerState::kCurrent)};
   CHECK(host.wait(kMaxCanaryPoll) == 2);
+}
+
+TEST_CASE("one sick host beside a healthy one does not keep a canary from rolling back") {
+  const ReleaseList list = list_of("pc");
+  Host canary("canary", content(1), {}, true);
+  canary.sample = {report_on(*list.newest(), 1, FollowerState::kWaiting),
+                   report_on(*list.newest(), 2, FollowerState::kWaiting)};
+  canary.sample->front().is_failing = true;
+  canary.take(list);
+  canary.check_result = Failure{"its check failed"};
+  canary.finish();
+  CHECK(canary.wait(30s) == 1);
 }
