@@ -333,7 +333,7 @@ bool FleetView::may_skip_queue(const HostReport& own, const Release& release, Ti
   for (const auto& [id, host] : hosts_) {
     const HostReport& report = host.report;
     const HostStanding its = standing(host, release, now);
-    if (its == HostStanding::kHealthy) return true;
+    if (its == HostStanding::kHealthy && !report.is_unsteady()) return true;
     const bool is_down =
         report.runs == release.number ||
         (its == HostStanding::kPending &&
@@ -376,8 +376,9 @@ ReleaseList FleetView::assess(ReleaseList list, Time now, std::int64_t unix_time
   const StageTally hosts = tally(list, now);
   if (hosts.has_failed) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
   // A fetch must not take it for good, also if the hosts have fallen back.
-  if ((hosts.is_in_doubt || hosts.is_halted || hosts.hosts == 0) && hosts.running == 0 &&
-      hosts.stage == kFleetStage && list.fallback() != nullptr)
+  if ((hosts.is_in_doubt || hosts.is_halted || hosts.hosts == 0) &&
+      hosts.ailing.size() >= hosts.switched && hosts.stage == kFleetStage &&
+      list.fallback() != nullptr)
     list.releases.back().is_unproven |= is_established(list, *list.newest(), now) == false;
   return list;
 }

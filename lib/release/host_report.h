@@ -103,7 +103,9 @@ struct HostReport {
   std::string output = {};       // kFailed: the end of the command's or check's output
 
   bool is_legacy() const { return version == FollowerVersion::k0_1; }
-  bool is_unsteady() const { return was_healthy && checked_ms == kCheckFails; }
+  bool is_unsteady() const {
+    return (was_healthy || state == State::kCurrent) && checked_ms == kCheckFails;
+  }
 
   // The key in `host` is taken from `key`. Texts over their limits are truncated.
   Bytes seal(const Signer& key, const Secret& name_secret) const;

@@ -346,7 +346,7 @@ void HostRollout::become_healthy() {
   if (!healthy_from_)
     healthy_from_ = now_ - std::exchange(config_.legacy_uptime, {}).value_or(Duration());
   healthy_until_ = now_;
-  memory.age = std::max(memory.age, 1u);
+  if (checks_to_pass_ == 0) memory.age = std::max(memory.age, 1u);
   // A failure without health before it said nothing about the release, so the host tries again.
   if (memory.is_newcomer) memory.rejected.clear();
   is_broken_ = is_in_outage_ = memory.is_newcomer = false;

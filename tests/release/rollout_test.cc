@@ -533,3 +533,20 @@ TEST_CASE("one sick host beside a healthy one does not keep a canary from rollin
   canary.finish();
   CHECK(canary.wait(30s) == 1);
 }
+
+TEST_CASE("a release whose checks only ever flap has never been healthy") {
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  const ReleaseList list = list_of("pp");
+  host.take(list);
+  host.check_result = Failure{"its check failed"};
+  host.finish();
+  for (int flap = 0; flap < 20; ++flap) {
+    host.fail_one_check();
+    host.wait(3s);
+  }
+  CHECK(host.sent.report.is_unsteady());
+  FleetView fleet;
+  fleet.add(host.sent.report, host.now);
+  CHECK(fleet.assess(list, host.now, 0).last_good()->number == 1);
+}
