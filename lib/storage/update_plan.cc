@@ -100,16 +100,13 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   P2P_TRY(plan->look_at_folders());
   if (options.placement.deletes && content.root == Manifest::Root::kFolder && plan->root_)
     P2P_SET(plan->surplus_, plan->search_surplus());
-  const std::size_t deleted =
-      options.placement.url_copy ? options.placement.url_copy->deleted() : 0;
-  if (const auto& all = plan->surplus_.all;
-      !all.empty() && deleted + all.size() > options.placement.max_deletes)
-    return limit_error(
-        "the update would delete ", deleted + all.size(), " of the files and folders in ",
-        target.string(), ", such as ", all.front(), ", but --max-delete is ",
-        options.placement.max_deletes, "; ",
-        deleted == 0 ? "nothing was changed" : absl::StrCat(deleted, " are gone already"),
-        ". --dry-run lists them");
+  const std::uint64_t limit = options.placement.max_deletes;
+  const std::size_t gone = copy != nullptr && limit != UINT64_MAX ? copy->deleted() : 0;
+  if (const auto& all = plan->surplus_.all; !all.empty() && gone + all.size() > limit)
+    return limit_error("the update would delete ", gone + all.size(),
+                       " of the files and folders in ", target.string(), ", such as ", all.front(),
+                       ", but --max-delete is ", limit, gone == 0 ? "; nothing was changed" : "",
+                       ". --dry-run lists them");
   P2P_TRY(plan->check_obstacles());
   P2P_TRY(plan->hash_files(options.resume_job));
   plan->mark_missing_chunks();

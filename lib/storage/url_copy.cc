@@ -82,16 +82,12 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         Surplus existing,
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
-  } else if (deletable_) {
-    deleted_ = std::ranges::count_if(
-        *deletable_, [&](const std::string& path) { return !may_exist(target_ / path); });
   }
   // An object that was not found may have replaced others, as in a compaction.
-  if (deletable_ && !objects.missing.empty())
-    for (const std::string& path : std::exchange(*deletable_, {}))
-      if (!may_exist(target_ / path))  // an earlier attempt may have needed its space
-        return corrupt_error(objects.missing.front() + " is listed, but not found, and " + path +
-                             " is deleted already");
+  if (deletable_ && !objects.missing.empty()) {
+    if (deleted() > 0) return corrupt_error(objects.missing.front(), " is listed, but not found");
+    deletable_->clear();
+  }
   for (const std::string& path : objects.missing)
     if (struct stat status{}; lstat((target_ / path).c_str(), &status) != 0 && errno == ENOTDIR)
       return corrupt_error(path + " is listed, but not found, and its folder would replace a file");
@@ -134,6 +130,11 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   for (ChunkIndex i = 0; i < held.size(); ++i)
     if (found_[i].size_bytes > 0) held.set(i);
   return held;
+}
+
+std::size_t UrlCopy::deleted() const {
+  const auto is_gone = [&](const std::string& path) { return !may_exist(target_ / path); };
+  return deletable_ ? std::ranges::count_if(*deletable_, is_gone) : 0;
 }
 
 Status UrlCopy::check_not_overtaken(bool overwrites) const {

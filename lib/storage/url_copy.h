@@ -36,8 +36,8 @@ class UrlCopy {
   // With --delete: the paths that were there at the first compare(), sorted. Through an agent, the
   // update is planned only after the download, and must not delete what has appeared since.
   const std::optional<std::vector<std::string>>& deletable() const { return deletable_; }
-  // How many of them are gone, since an earlier attempt has needed their space.
-  std::size_t deleted() const { return deleted_; }
+  // How many of them are gone, as when an attempt has needed their space. Blocks.
+  std::size_t deleted() const;
   // kExists if another fetch has put another version there since compare(), as it
   // may while this process is suspended.
   Status check_not_overtaken(bool overwrites) const;
@@ -65,7 +65,6 @@ class UrlCopy {
   ObjectList objects_;
   std::filesystem::path target_;
   std::optional<std::vector<std::string>> deletable_;
-  std::size_t deleted_ = 0;
   Suspects suspects_;                // those that were known before the comparison
   IndexedFile mark_;                 // of the last fetch before compare()
   std::vector<std::uint64_t> seen_;  // the indexed stamps of the files at compare(), sorted

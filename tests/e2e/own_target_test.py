@@ -367,6 +367,20 @@ class Turns(Sources):
 
 
 class SmallDisks(Sources):
+    @cases((True,), (False,))
+    def test_an_update_that_needs_the_space_asks_first_and_reports_its_deletions(self, is_found):
+        self.put("large", os.urandom(4 * MIB))
+        self.sync(host := self.host_on_disk(7 * MIB))
+        self.drop("large")
+        self.put("a-first")
+        self.put("next", os.urandom(4 * MIB))
+        self.damage("next", 999)
+        self.s3.respond = lambda request: self.respond(request) if is_found or not request.decoded.endswith("next") else request.reply(404)
+        fetch = host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete")
+        fetch.wait()
+        self.assertIn("are deleted already" if is_found else "deletes nothing", fetch.error_text())
+        self.assertEqual((host.got / "large").exists(), not is_found)
+
     def test_a_sync_beside_a_producer_ends_although_it_skips_the_store(self):
         host = self.host_on_disk(7 * MIB)
         self.put("large", os.urandom(2 * MIB))

@@ -403,6 +403,9 @@ Result<int> fetch(const FetchOptions& options) {
     const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
     fetching.reset();  // its loop would take the signals during a pause
     if (fetched) return kOk;
+    const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
+    if (const std::size_t gone = copy ? copy->deleted() : 0; gone > 0)
+      net::log_warn(gone, " of the files and folders that the source lacks are deleted already");
     if (names_grant_port(options.agent) && !request.reads && !was_interrupted)
       P2P_TRY(await_agent_restart(job, options.agent, fetched.error()));
     else if (is_final || was_interrupted)
