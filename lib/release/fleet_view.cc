@@ -325,9 +325,7 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
 bool FleetView::may_skip_queue(const HostReport& own, const Release& release, Time now) const {
   if (release.max_unavailable == 0 || release.canary || own.runs == 0) return true;
   const auto position = [&](const HostReport& host) {
-    const bool has_tried =
-        is_about(host, release) && (host.runs == host.number || host.has_rejected);
-    return std::tuple(host.is_newcomer, !has_tried, host.host.hash());
+    return std::tuple(host.is_newcomer, host.runs != release.number, host.host.hash());
   };
   std::size_t ahead = 0;
   for (const auto& [id, host] : hosts_) {
@@ -335,8 +333,8 @@ bool FleetView::may_skip_queue(const HostReport& own, const Release& release, Ti
     const HostStanding its = standing(host, release, now);
     if (its == HostStanding::kHealthy && !report.is_unsteady()) return true;
     const bool is_down =
-        report.runs == release.number ||
-        (its == HostStanding::kPending &&
+        (report.runs == release.number && !report.was_healthy) ||
+        (its == HostStanding::kPending && report.runs == own.runs &&
          (report.is_failing || report.is_starting || report.state == FollowerState::kFailed));
     ahead += is_down && is_live(host, now) && !report.is_forked && position(report) < position(own);
   }

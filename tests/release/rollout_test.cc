@@ -550,3 +550,20 @@ TEST_CASE("a release whose checks only ever flap has never been healthy") {
   fleet.add(host.sent.report, host.now);
   CHECK(fleet.assess(list, host.now, 0).last_good()->number == 1);
 }
+
+TEST_CASE("a canary that has broken all hosts gets a limited rollback or fix first") {
+  ReleaseList list = list_of("pfp");
+  list.releases.back().max_unavailable = 1;
+  const Release& next = *list.newest();
+  const bool is_rollback = GENERATE(false, true);
+  FleetView fleet;
+  for (std::uint32_t number = 2; number < 20; ++number) {
+    HostReport other =
+        report_on(next, number, is_rollback ? FollowerState::kFailed : FollowerState::kWaiting);
+    other.runs = is_rollback ? 3 : 1;
+    other.was_healthy = is_rollback;
+    other.is_failing = !is_rollback;
+    fleet.add(other, {});
+  }
+  CHECK(fleet.may_skip_queue(report_on(next, 1, FollowerState::kWaiting), next, {}));
+}
