@@ -345,7 +345,7 @@ class Damage(Live):
         stated["ETag"] = etag_of(b"made up")[:-1] + '-2"'
         if agent:
             self.assert_refused(host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "twice alike"))
-        self.assertIn("two downloads agree", host.run(*fetch, "--no-agent").error_text())
+        self.assertIn("two downloads agree", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
 
     def test_a_single_object_is_read_again(self):
