@@ -177,9 +177,11 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home)
   // Any user who can write to PATH could direct an update at any other folder.
   choice.replaces_link = fs::is_symlink(found);
   choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
+  // Clones have the same inode at the same path, but each on a local disk of its own.
+  const bool is_shared = is_on_network(place) || job.source.disk == "network";
   choice.is_source = !choice.is_symlink && is_on_this_disk(place, job.source.inode) &&
-                     fs::equivalent(place, job.source.path, ignored) &&
-                     disk_id(place) == job.source.disk &&
+                     (is_shared ? fs::equivalent(place, job.source.path, ignored)
+                                : disk_id(place) == job.source.disk) &&
                      (job.source.is_folder || !choice.replaces_link);
   if (choice.is_source) {
     choice.only_compares = placement.updates = true;

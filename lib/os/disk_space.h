@@ -19,7 +19,7 @@ std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path);
 
 bool is_on_network(const std::filesystem::path& folder);
 // Tells the local file systems of all running machines apart, also those of clones. All network
-// file systems have the same id.
+// file systems have the id "network".
 std::string disk_id(const std::filesystem::path& path);
 
 }  // namespace p2p
