@@ -498,12 +498,12 @@ class UrlResolver::Resolution {
           !std::ranges::binary_search(attempts_->allowed, (*blob.ids)[i].key))
         objects.push_back(i);
     // The download itself checks each object then. An agent may go on with the credentials of a
-    // later caller, and the first of many missing objects would end each attempt.
-    if (is_from_origin && !context_.is_daemon && !objects.empty() && attempts_->missing.empty() &&
-        !may_delete_first(blob))
-      std::erase_if(objects, [&, first = objects.front()](std::size_t i) {
-        return !blob.listing->objects[i].is_archived && !(request_.compare && i == first);
-      });
+    // later caller. Only the first attempt probes one, or vanishing objects would end each at once.
+    if (is_from_origin && !context_.is_daemon && !objects.empty() && !may_delete_first(blob))
+      std::erase_if(
+          objects, [&, first = attempts_->count == 0 ? objects.front() : SIZE_MAX](std::size_t i) {
+            return !blob.listing->objects[i].is_archived && !(request_.compare && i == first);
+          });
     if (objects.empty() || request_.demand == Demand::kManifest) return end(blob);
     activity_ = "checking access to the objects of ";
     run(

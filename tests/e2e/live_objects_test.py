@@ -476,6 +476,18 @@ class Damage(Live):
         files = f"/proc/{host.agent.process.pid}/fd"
         wait_until(lambda: ".p2p-spool" not in subprocess.getoutput(f"ls -l {files}"), "the agent has closed it")
 
+    def test_a_fetch_ends_while_objects_expire_in_key_order(self):
+        def respond(request):
+            self.respond(request)
+            if "list-type" in request.query and "continuation-token" not in request.query:
+                self.drop(min(self.files))
+
+        for number in range(30):
+            self.put(f"A{number:02}", b"expires")
+        self.s3.respond, host = respond, self.host()
+        host.run("fetch", PREFIX, "-o", host.got)
+        self.assertLess(self.listings, 15)
+
     def test_many_objects_that_are_not_found_take_few_listings(self):
         for number in range(20):
             self.put(f"A{number}.gone", b"x")
