@@ -54,8 +54,8 @@ void track_objects(Request& request) {
         net::log_warn(warning);
     if (placement.deletes && !objects.missing.empty())
       net::log_warn(
-          "--delete deletes nothing this time, since an object was not found; run it again, or "
-          "pass --except for that object");
+          "--delete deletes nothing while an object is not found, since it may have replaced "
+          "others");
     return placement.url_copy->compare(objects, stop);
   };
 }

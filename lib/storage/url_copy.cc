@@ -83,11 +83,8 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
-  // An object that was not found may have replaced others, as in a compaction.
-  if (deletable_ && !objects.missing.empty()) {
-    if (deleted() > 0) return corrupt_error(objects.missing.front(), " is listed, but not found");
-    deletable_->clear();
-  }
+  if (!objects.missing.empty() && deleted() > 0)
+    return corrupt_error(objects.missing.front(), " is listed, but not found");
   for (const std::string& path : objects.missing)
     if (struct stat status{}; lstat((target_ / path).c_str(), &status) != 0 && errno == ENOTDIR)
       return corrupt_error(path + " is listed, but not found, and its folder would replace a file");
