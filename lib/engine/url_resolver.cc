@@ -499,7 +499,8 @@ class UrlResolver::Resolution {
         objects.push_back(i);
     // The download itself checks each object then. An agent may go on with the credentials of a
     // later caller. Only the first attempt probes one, or vanishing objects would end each at once.
-    if (is_from_origin && !context_.is_daemon && !objects.empty() && !may_delete_first(blob))
+    if (is_from_origin && !context_.is_daemon && !objects.empty() && attempts_->missing.empty() &&
+        !may_delete_first(blob))
       std::erase_if(
           objects, [&, first = attempts_->count == 0 ? objects.front() : SIZE_MAX](std::size_t i) {
             return !blob.listing->objects[i].is_archived && !(request_.compare && i == first);

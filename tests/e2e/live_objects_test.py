@@ -478,13 +478,14 @@ class Damage(Live):
 
     def test_a_fetch_ends_while_objects_expire_in_key_order(self):
         def respond(request):
-            self.respond(request)
-            if "list-type" in request.query and "continuation-token" not in request.query:
-                self.drop(min(self.files))
+            with turn:
+                self.respond(request)
+                if "list-type" in request.query and "continuation-token" not in request.query:
+                    self.drop(min(self.files))
 
         for number in range(30):
             self.put(f"A{number:02}", b"expires")
-        self.s3.respond, host = respond, self.host()
+        self.s3.respond, host, turn = respond, self.host(), threading.Lock()
         host.run("fetch", PREFIX, "-o", host.got)
         self.assertLess(self.listings, 15)
 
