@@ -7,6 +7,8 @@
 #include "agent/fetch_service.h"
 #include "agent/store_service.h"
 #include "base/hex_id.h"
+#include "engine/cache/catalog.h"
+#include "engine/cache/retention.h"
 #include "net/log.h"
 #include "os/private_file.h"
 #include "os/remove_tree.h"
