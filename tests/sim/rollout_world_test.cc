@@ -59,10 +59,11 @@ TEST_CASE("rare rollout histories keep the invariants") {
        {130976, 351280,                         // a slow host replaces one that has stopped
         93452, 140220, 517252, 752896, 973984,  // a host restarts healthy with an old turn
         477670,                                 // no host can give evidence
-        857138,           // the control group has flaky checks while a command backs off
-        891218,           // slow hosts fall back
-        9128,             // a host is ordered on before its fallback has started
-        665988, 691476})  // a newcomer restarts in its turn
+        857138,                 // the control group has flaky checks while a command backs off
+        891218,                 // slow hosts fall back
+        9128,                   // a host is ordered on before its fallback has started
+        68258, 633166, 716596,  // one passed check after a failed one is not health
+        665988, 691476})        // a newcomer restarts in its turn
     CHECK_NOTHROW(check_script(draw_script(seed), scripts));
 }
 

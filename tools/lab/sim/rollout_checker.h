@@ -42,6 +42,8 @@ struct HostFacts {
   Time healthy_since = kNever, failed_since = kNever;
   HostMemory memory = {};
   bool is_forked = false, is_broken = false;  // `is_broken`: every release fails on it
+  bool was_healthy =
+      false;  // its last three checks on `current`, or all if fewer, have once passed
 
   bool is_up() const { return down_since == kNever; }
 };

@@ -223,7 +223,8 @@ class ScriptRun {
   void await_most_hosts() {
     const auto is_behind = [&](const HostFacts& host) {
       return !shut_down_.contains(host.id.machine - 1) && !host.is_broken &&
-             (host.current != history_.back().content || host.healthy_since > fleet_->now() - 1s);
+             (host.current != history_.back().content || !host.was_healthy ||
+              host.healthy_since > fleet_->now() - 1s);
     };
     const auto is_in_canary_stage = [&] {
       const ReleaseList list = fleet_->history();

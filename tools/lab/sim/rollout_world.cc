@@ -137,7 +137,7 @@ class RolloutWorld final : public ScriptedFleet {
     bool passes_next_check = false, fails_next_command = false;
     bool has_passed_check = false;   // on its current release
     bool has_left_fallback = false;  // by its last switch
-    int flaps = 0;
+    int flaps = 0, checks_to_pass = 0;
   };
   struct Command {
     std::size_t client = 0;
@@ -794,7 +794,8 @@ void RolloutWorld::switch_to(std::size_t number, const Release& release) {
   facts.kept.push_back(release.content);
   const Release* const fallback = host.record->list.fallback();
   host.has_left_fallback = fallback != nullptr && facts.current == fallback->content;
-  host.has_passed_check = false;
+  host.has_passed_check = facts.was_healthy = false;
+  host.checks_to_pass = 0;
   facts.current = release.content;
   facts.ever_run.insert(release.content);
   host.is_command_pending = true;
@@ -814,6 +815,9 @@ void RolloutWorld::check(std::size_t number) {
     if (fails) end_health(number);
     if (!fails) facts_[number].healthy_since = std::min(facts_[number].healthy_since, now_);
     hosts_[number].has_passed_check |= !fails;
+    int& checks_to_pass = hosts_[number].checks_to_pass;
+    checks_to_pass = fails ? kFailedChecks : std::max(checks_to_pass - 1, 0);
+    facts_[number].was_healthy |= checks_to_pass == 0;
     set_health(number, !fails);
     hosts_[number].core->on_checked(fails ? std::optional(Failure{"unwell"}) : std::nullopt, now_);
     drain(number);
@@ -866,8 +870,8 @@ void RolloutWorld::note_ambiguity(std::size_t number) {
   std::size_t up = 0, proven = 0;
   for (std::size_t host = 0; host < facts_.size(); ++host) {
     up += facts_[host].is_up();
-    proven += facts_[host].is_up() && hosts_[host].has_passed_check &&
-              facts_[host].current == newest.content;
+    proven +=
+        facts_[host].is_up() && facts_[host].was_healthy && facts_[host].current == newest.content;
   }
   // Hosts that failed on the fallback before the order blame no release, good or bad.
   const bool was_down = std::max(dependency_outage_since_, own.started) < ordered - 16s &&
