@@ -202,7 +202,7 @@ bool FleetView::has_switched(const Host& host, HostStanding standing,
     return false;
   return is_about(report, release) && knows_attempt(report, release) &&
          report.runs == report.number && !report.is_newcomer && !report.has_stopped &&
-         standing != HostStanding::kFailed;
+         !report.is_exempt && standing != HostStanding::kFailed;
 }
 
 StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) const {
@@ -264,8 +264,10 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
     if (known.stage == kFleetStage)
       tally.probation_left = probation_left(std::move(ages[ages[0].empty()]));
     tally.has_passed = tally.probation_left == Duration::zero() && tally.waiting == 0;
-    tally.is_in_doubt = known.stage == kFleetStage && tally.running == 0 && release.restores == 0 &&
-                        is_most(still_failing, live);
+    tally.is_in_doubt =
+        known.stage == kFleetStage && tally.running == 0 &&
+        (list.fallback() == nullptr || list.fallback()->content != release.content) &&
+        is_most(still_failing, live);
   }
   if (tally.probation_left != Duration::zero())
     tally.ailing.insert(tally.ailing.end(), dead.begin(), dead.end());
@@ -374,8 +376,7 @@ ReleaseList FleetView::assess(ReleaseList list, Time now, std::int64_t unix_time
   const StageTally hosts = tally(list, now);
   if (hosts.has_failed) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
   // A fetch must not take it for good, also if the hosts have fallen back.
-  if ((hosts.is_in_doubt || hosts.is_halted || hosts.hosts == 0) &&
-      hosts.ailing.size() >= hosts.switched && hosts.stage == kFleetStage &&
+  if ((hosts.is_in_doubt || hosts.is_halted || hosts.hosts == 0) && hosts.is_healthy_nowhere() &&
       list.fallback() != nullptr)
     list.releases.back().is_unproven |= is_established(list, *list.newest(), now) == false;
   return list;

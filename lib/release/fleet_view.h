@@ -98,6 +98,7 @@ struct StageTally {
   bool may_go_on(bool is_turn = false) const {
     return !is_over_a_tenth(ailing.size() + (is_turn ? 0 : evidence), switched);
   }
+  bool is_healthy_nowhere() const { return stage == kFleetStage && ailing.size() >= switched; }
   std::string text() const;       // a summary of a canary stage
   std::string halt_text() const;  // the cause and the hosts; empty unless it is halted
 };

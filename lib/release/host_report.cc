@@ -19,11 +19,11 @@ constexpr std::size_t kMaxTextBytes =
     tracker::kMaxFollowerReportBytes - kSealBytes - Signature::kSize;
 
 // From the lowest bit of `flags` on.
-constexpr std::array kReportFlags = {&HostReport::is_canary,   &HostReport::is_starting,
-                                     &HostReport::has_stopped, &HostReport::has_rejected,
-                                     &HostReport::is_newcomer, &HostReport::is_forked,
-                                     &HostReport::is_failing,  &HostReport::is_unconfirmed,
-                                     &HostReport::was_healthy, &HostReport::has_just_joined};
+constexpr std::array kReportFlags = {
+    &HostReport::is_canary,       &HostReport::is_starting,    &HostReport::has_stopped,
+    &HostReport::has_rejected,    &HostReport::is_newcomer,    &HostReport::is_forked,
+    &HostReport::is_failing,      &HostReport::is_unconfirmed, &HostReport::was_healthy,
+    &HostReport::has_just_joined, &HostReport::is_exempt};
 
 Digest signed_text(ByteView text) {
   return Hasher::derive("p2p 1 host report").update(text).finish();

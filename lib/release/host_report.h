@@ -100,6 +100,7 @@ struct HostReport {
   bool has_just_joined = false;  // it has run no earlier release
   bool is_forked = false;        // the name's history lacks its release
   bool is_failing = false;       // on the earlier release that it runs
+  bool is_exempt = false;        // it did not have to switch, or has been flaky since before it did
   std::string output = {};       // kFailed: the end of the command's or check's output
 
   bool is_legacy() const { return version == FollowerVersion::k0_1; }

@@ -312,6 +312,10 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
           config_.name,
           ", which has failed; roll back to another one, or pass --promote to try it again");
     if (is_repeated_) {
+      if (newest->max_unavailable != change_.release.max_unavailable && newest->max_unavailable > 0)
+        notify(absl::StrCat("release ", newest->number,
+                            " keeps its limit; to change that, pass --promote ", newest->number,
+                            " with --max-unavailable"));
       change_.release = *newest;
       return {};
     }
@@ -381,7 +385,8 @@ void Publication::draw_canaries() {
   // A host that fails on a good release would fail any stage. If most do, it is an outage.
   const auto is_sick = [&](const HostReport& host) {
     return is_stable_ && previous == list.last_good() && failed_.empty() &&
-           is_about(host, *previous) && host.state == FollowerState::kFailed;
+           is_about(host, *previous) &&
+           (host.state == FollowerState::kFailed || host.is_unsteady());
   };
   CanaryStage& stage = *change_.release.canary;
   if (stage.zone.empty() && !is_most(std::ranges::count_if(live, is_sick), live.size()))
@@ -447,11 +452,11 @@ void Publication::append(ReleaseList& list, Release release) const {
   const Release* const established = established_ ? list.find_same(*established_) : nullptr;
   const Release* const fallback = list.fallback();
   // Hosts go on with an unfinished rollback.
-  const bool has_fallback =
+  const bool may_be_unproven =
       fallback != nullptr && !(fallback->is_good() && fallback->number == list.newest()->restores);
   for (Release& one : list.releases) {
     one.has_passed_probation |= fleet_.outcome(one).stage == kRolloutComplete;
-    if (&one == list.newest() && has_fallback)
+    if (&one == list.newest() && may_be_unproven)
       one.is_unproven = base_.find_same(one) != nullptr ? !is_stable_ : one.hosts > 0;
     else if (established != nullptr && established->state == ReleaseState::kPromoted &&
              &one >= established)

@@ -201,12 +201,13 @@ void HostRollout::install() {
   gate_.leave();
   prefetch_at_ = now_;
   if (!target_) return actions_.push_back(CancelInstall{});
-  const HostMemory& memory = orders_.memory();
+  HostMemory& memory = orders_.memory();
   const bool is_installed = memory.installed && memory.installed->content == target_->content;
   if (is_installed && orders_.current() == target_->content) orders_.on_switch(*target_);
+  if (has_stayed()) memory.turn = TurnState::kNone;
   if (is_installed && !memory.is_newcomer && memory.turn == TurnState::kSwitching &&
       is_target(*orders_.newest()))
-    orders_.memory().turn_attempt = turn_id(*target_);
+    memory.turn_attempt = turn_id(*target_);
   save_memory();
   actions_.push_back(InstallRelease{*target_, is_installed ? memory.previous : memory.installed});
 }
@@ -257,6 +258,8 @@ void HostRollout::pass_gate() {
   gate_.leave();
   phase_ = Phase::kStarting;
   switched_at_ = now_;
+  inherited_checks_ =
+      is_flapping_ && !is_broken_ && runs(orders_.releases().fallback()) ? kFailedChecks : 0;
   is_started_ = is_broken_ = false;
   checks_to_pass_ = 0;
   healthy_from_.reset();
@@ -322,7 +325,10 @@ void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
   check_at_ = now + *config_.check_interval;
   const bool is_of_target = target_ && runs(&*target_) && phase_ != Phase::kFetching;
   failed_checks_ = failure ? failed_checks_ + 1 : 0;
+  is_flapping_ |= failure && checks_to_pass_ > 0;
   checks_to_pass_ = failure ? kFailedChecks : std::max(checks_to_pass_ - 1, 0);
+  if (inherited_checks_ > 0) inherited_checks_ = failure ? kFailedChecks : inherited_checks_ - 1;
+  is_flapping_ &= checks_to_pass_ + inherited_checks_ > 0;
   if (failure) {
     is_broken_ |= failed_checks_ >= kFailedChecks;
     // Among many canaries, some would otherwise always be beginning again.
@@ -380,9 +386,17 @@ void HostRollout::fail(const Failure& failure, std::optional<Duration> retry) {
   if (failed_commands_ != 1) suspect();
 }
 
+// The newest release has the bytes of its fallback, as a rollback does, and this host ran them
+// before that order. A canary is on trial all the same.
+bool HostRollout::has_stayed() const {
+  return runs(orders_.newest()) && !orders_.newest()->canary &&
+         runs(orders_.releases().fallback()) && orders_.memory().age > 0 &&
+         orders_.memory().turn_attempt != turn_id(*orders_.newest());
+}
+
 // A failure on the fallback, or after the probation, says nothing about the release.
 bool HostRollout::is_on_trial() const {
-  return is_target(*orders_.newest()) ? watch_->outcome().stage != kRolloutComplete
+  return is_target(*orders_.newest()) ? watch_->outcome().stage != kRolloutComplete && !has_stayed()
                                       : !runs(orders_.releases().fallback());
 }
 
@@ -529,6 +543,7 @@ HostReport HostRollout::own_report() const {
                    (!is_running_it && phase_ == Phase::kStarting && is_down &&
                     now_ > switched_at_ + kHostSilence);
   own.age = memory.age;
+  own.is_exempt = has_stayed() || (inherited_checks_ > 0 && !is_broken_);
   own.was_healthy = runs(newest) && memory.age > 0;
   own.has_just_joined = !orders_.current() ||
                         (!memory.previous && runs(newest) && !runs(orders_.releases().fallback()));
@@ -597,7 +612,7 @@ SendReport HostRollout::describe() const {
   shown.is_forked = own.is_forked;
   if (own.state == FollowerState::kFailed || own.is_forked)
     shown.why = own.why.substr(0, tracker::kMaxShownWhyBytes);
-  else if (own.is_failing)
+  else if (own.is_failing || (is_flapping_ && checks_to_pass_ > 0))
     shown.why = absl::StrCat("it is not healthy on release ", own.runs);
   return action;
 }
@@ -617,8 +632,8 @@ void HostRollout::report(bool has_stopped) {
   const auto essence = [](const SendReport& of) {
     const HostReport& one = of.report;
     return std::tuple(one.state, one.runs, one.is_starting, one.is_canary, one.is_newcomer,
-                      one.is_failing, one.has_rejected, one.checked_ms == HostReport::kCheckFails,
-                      of.mark, of.shown.has_failed);
+                      one.is_failing, one.has_rejected, one.is_exempt,
+                      one.checked_ms == HostReport::kCheckFails, of.mark, of.shown.has_failed);
   };
   const bool has_new_reason =
       own.state != FollowerState::kCurrent && !own.is_starting && own.why != sent_.report.why;

@@ -159,6 +159,7 @@ class HostRollout {
   void run_check();
   void become_healthy();
   void fail(const Failure& failure, std::optional<Duration> retry);
+  bool has_stayed() const;
   bool is_on_trial() const;
   bool may_be_past_probation() const;
   bool has_control_group() const;
@@ -206,6 +207,8 @@ class HostRollout {
   Time healthy_until_{};
   int failed_checks_ = 0, failed_commands_ = 0;  // in a row
   int checks_to_pass_ = 0;                       // until the last kFailedChecks have passed
+  int inherited_checks_ = 0;  // the same, if they have not since before the switch
+  bool is_flapping_ = false;  // another check has failed before they had
 
   Backoff retry_{kFirstReleaseRetry, kLastReleaseRetry}, prefetch_retry_ = retry_;
 

@@ -236,8 +236,8 @@ void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& t
   // Troubled hosts may yet succeed, or give evidence.
   if (is_done && (has_failed || (progress.troubled == 0 && fails_on_many && !is_outage))) {
     progress.outcome = Outcome::kFailed;
-  } else if (is_done && progress.current > 0 && missing.empty() && !fails_on_many &&
-             tally.may_go_on()) {
+  } else if (is_done && progress.current > 0 && missing.empty() && tally.may_go_on() &&
+             !is_over_a_tenth(hosts - added - progress.current, hosts - added)) {
     progress.outcome = Outcome::kRolledOut;
   } else {
     progress.halted = missing.empty() ? tally.halt_text() : missing;

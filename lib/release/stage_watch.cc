@@ -106,8 +106,7 @@ void StageWatch::judge(const ReleaseList& list, const OwnersPoll& poll, const Ho
   outcome_ = fleet_.outcome(release_);
   // A new host needs no turn, so it would pass the hosts that a halt holds back.
   has_failed_ = tally.has_failed || tally.is_in_doubt ||
-                (own.runs == 0 && !plan && list.fallback() != nullptr && tally.is_halted &&
-                 tally.ailing.size() >= tally.switched);
+                (own.runs == 0 && list.fallback() && tally.is_halted && tally.is_healthy_nowhere());
   text_ = plan ? tally.text() : has_failed_ ? "the newest release fails on other hosts" : "";
 
   lacking_since_ = tally.lacks_canaries && !has_failed_ ? std::min(lacking_since_, now) : kNever;

@@ -567,3 +567,54 @@ TEST_CASE("a canary that has broken all hosts gets a limited rollback or fix fir
   }
   CHECK(fleet.may_skip_queue(report_on(next, 1, FollowerState::kWaiting), next, {}));
 }
+
+TEST_CASE("a host that never left the target of a limited rollback does not hold it up") {
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  host.check_result = Failure{"its check failed"};
+  host.wait(GENERATE(0s, 30s));
+  ReleaseList list = list_of("pfp");
+  list.releases.back().content = content(1);
+  list.releases.back().restores = list.releases.back().max_unavailable = 1;
+  host.take(list);
+  host.finish();
+  host.wait(GENERATE(3s, 30s));
+  CHECK(host.sent.mark.turn.state == tracker::Turn::State::kNone);
+
+  const Time now = host.now + GENERATE(0s, 60s);  // it may also die
+  FleetView fleet;
+  fleet.add(host.sent.report, host.now);
+  fleet.add(report_on(*list.newest(), 1, FollowerState::kWaiting), now);
+  CHECK_FALSE(fleet.tally(list, now).has_failed);
+  CHECK(fleet.tally(list, now).may_go_on(true));
+}
+
+TEST_CASE("a flapping host shows at the tracker, and blocks turns unless it flapped before") {
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  const auto flap = [&] {
+    for (int round = 0; round < 6; ++round) {
+      host.fail_one_check();
+      host.wait(6s);
+    }
+  };
+  const ReleaseList list = list_of("pp");
+  const auto may_go_on = [&] {
+    FleetView fleet;
+    fleet.add(host.sent.report, host.now);
+    return fleet.tally(list, host.now).may_go_on(true);
+  };
+  flap();
+  CHECK(host.sent.shown.why == "it is not healthy on release 1");
+  host.take(list);
+  host.core.on_staged(host.now);
+  host.wait(0s);
+  REQUIRE(host.has_switched);
+  host.finish();
+  flap();
+  CHECK(may_go_on());
+  host.wait(9s);
+  CHECK(host.sent.shown.why.empty());
+  flap();
+  CHECK_FALSE(may_go_on());
+}

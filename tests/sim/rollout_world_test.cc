@@ -38,6 +38,7 @@ TEST_CASE("rare rollout histories keep the invariants") {
                                    162447,   // a dead host halts the last turn
                                    178621,   // a failed rollback's bytes are published again
                                    733835,   // canaries run the bytes of an unproven release
+                                   313191,   // canaries fail on bytes that they ran before
                                    215467})  // a rollback to an unproven release fails
     CHECK_NOTHROW(run_rollout_history(seed, counts));
   ScriptCounts scripts;
