@@ -159,8 +159,9 @@ void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) const {
       ++progress.current;
     else
       progress.pending.push_back(report);
-    progress.troubled += standing == kTroubled || (standing == kFailed && will_retry(report) &&
-                                                   now - host.state_since < kHostSilence);
+    progress.troubled +=
+        standing == kTroubled || (standing == kFailed && (will_retry(report) || report.is_exempt) &&
+                                  now - host.state_since < kHostSilence);
   }
 }
 
