@@ -198,7 +198,6 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   std::erase_if(all, [](const auto& each) { return each.first.ends_with('/'); });
 
   attempts.missing.clear();
-  attempts.is_incomplete = false;
   ObjectSpool spool(client, listing, options);
   std::mutex mutex;
   Status outcome, missing;
@@ -220,8 +219,6 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
     } else if (place.error().cause == Cause::kNotFound && listing.is_folder && may_drop(one)) {
       missing = place.error();
       one.is_missing = true;
-      attempts.is_incomplete |=
-          attempts.failures.contains(one.now->path) || !one.differs_from(one.first);
       attempts.missing.push_back(local_path(one.now->path));
       std::exchange(one.now, nullptr)->state.bytes.reset();
     } else if (options.stop.stop_requested() || place.error().code == ErrorCode::kUnreachable) {

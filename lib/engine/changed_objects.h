@@ -30,7 +30,6 @@ struct Attempts {
   std::map<std::string, unsigned> failures = {};  // by object
   ObjectPlaces spooled = {};
   std::vector<std::string> missing = {};  // see ObjectList
-  bool is_incomplete = false;             // see ObjectList
   std::vector<Digest> allowed = {};       // the sorted keys of objects that the caller may read
   std::set<std::string> damaged = {};     // objects whose files in the target fail their checksums
   unsigned count = 0;

@@ -52,11 +52,12 @@ void track_objects(Request& request) {
     if (!placement.deletes)
       for (const std::string& warning : UnmatchedPatterns({{}, objects.unmatched}).warnings(name))
         net::log_warn(warning);
-    if (placement.deletes && !objects.missing.empty())
+    auto held = placement.url_copy->compare(objects, stop);
+    if (held && placement.deletes && !objects.missing.empty())
       net::log_warn(
           "--delete deletes nothing while an object is not found, since it may have replaced "
           "others");
-    return placement.url_copy->compare(objects, stop);
+    return held;
   };
 }
 

@@ -24,6 +24,7 @@
 #include "origin/web.h"
 #include "os/disk_space.h"
 #include "os/temp_folder.h"
+#include "storage/url_copy.h"
 
 namespace p2p::engine {
 namespace {
@@ -287,11 +288,9 @@ class UrlResolver::Resolution {
         },
         [this](const Result<std::string>& warning) {
           if (!warning) return end(warning.error());
-          // A stored version may replace a replica or a model, and does not say what it lacks.
-          if (attempts_->is_incomplete && !request_.compare)
-            return end(
-                corrupt_error(attempts_->missing.front(),
-                              " is listed, but not found; try again, or pass --except for it"));
+          if (!request_.compare)
+            if (const Status whole = UrlCopy::check_missing(attempts_->missing, nullptr); !whole)
+              return end(whole.error());
           if (!warning->empty()) consumer_->warn(*warning);
           make_blob();
         });
@@ -406,8 +405,7 @@ class UrlResolver::Resolution {
         [compare = request_.compare,
          objects =
              ObjectList{manifest_of(blob), without_damaged(blob), unmatched_,
-                        source_.retry_key != 0 ? attempts_->missing : std::vector<std::string>(),
-                        source_.retry_key != 0 && attempts_->is_incomplete},
+                        source_.retry_key != 0 ? attempts_->missing : std::vector<std::string>()},
          output = serves_target ? request_.only_copy_at : "", client = context_.origins,
          listing = request_.is_trusted ? blob.listing : nullptr, sources,
          report = context_.on_suspects,

@@ -60,6 +60,26 @@ std::size_t UrlCopy::number_of(const Entry& entry) const {
   return static_cast<std::size_t>(found - all.begin());
 }
 
+bool UrlCopy::overwrites_files() const {
+  std::error_code ignored;
+  return !placement_.updates && may_exist(target_) && !is_empty(target_, ignored);
+}
+
+Status UrlCopy::check_missing(const std::vector<std::string>& missing, const UrlCopy* copy) {
+  if (missing.empty()) return {};
+  constexpr char kNotFound[] = " is listed, but not found";
+  // A stored version may replace a replica or a model, and does not say what it lacks.
+  if (copy == nullptr || copy->needs_all_ || copy->deleted() > 0)
+    return corrupt_error(missing.front(), kNotFound, "; try again once all objects can be read");
+  if (copy->overwrites_files())
+    return corrupt_error(missing.front(), kNotFound,
+                         ", and --overwrite could delete its only copy; --update keeps it");
+  for (const std::string& path : missing)
+    if (struct stat found{}; lstat((copy->target_ / path).c_str(), &found) != 0 && errno == ENOTDIR)
+      return corrupt_error(path, kNotFound, ", and its folder would replace a file");
+  return {};
+}
+
 Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_token& stop) {
   objects_ = objects;
   const std::vector<Entry>& entries = objects.manifest->entries;
@@ -71,23 +91,14 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   suspects_ = load_user_suspects();
   FileIndex index = load_index();
   mark_ = mark_of(index);
-  if (std::error_code ignored; !placement_.updates && !objects.missing.empty() &&
-                               may_exist(target_) && !is_empty(target_, ignored))
-    return corrupt_error(objects.missing.front() +
-                         " is listed, but not found, and --overwrite could delete "
-                         "its only copy; --update --delete keeps it");
-  if (!placement_.updates) return held;
   if (placement_.deletes && !deletable_ && objects.manifest->root == Manifest::Root::kFolder) {
     P2P_ASSIGN(
         Surplus existing,
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
-  if (!objects.missing.empty() && deleted() > 0)
-    return corrupt_error(objects.missing.front(), " is listed, but not found");
-  for (const std::string& path : objects.missing)
-    if (struct stat status{}; lstat((target_ / path).c_str(), &status) != 0 && errno == ENOTDIR)
-      return corrupt_error(path + " is listed, but not found, and its folder would replace a file");
+  P2P_TRY(check_missing(objects.missing, this));
+  if (!placement_.updates) return held;
   earlier_ = std::move(index);
   std::erase(earlier_, mark_);
   if (placement_.rehashes || !root) earlier_.clear();

@@ -30,6 +30,12 @@ class UrlCopy {
   // Returns the entries that the target has already. An empty file never counts. Blocks.
   Result<Bitfield> compare(const ObjectList& objects, const std::stop_token& stop);
 
+  // Decides whether a fetch may succeed without the objects that are listed but were not found.
+  // `copy` is null if it has no target. Blocks.
+  static Status check_missing(const std::vector<std::string>& missing, const UrlCopy* copy);
+  // For a target that is passed on as the whole source. Before compare().
+  void require_all() { needs_all_ = true; }
+
   const PartPatterns& patterns() const { return patterns_; }
   // Its manifest is null before compare().
   const ObjectList& objects() const { return objects_; }
@@ -52,6 +58,7 @@ class UrlCopy {
                 const std::vector<FileStamp>& now) const;
 
  private:
+  bool overwrites_files() const;
   std::filesystem::path root_path() const;
   std::uint64_t indexed_stamp(const FileStamp& stamp) const;
   FileIndex load_index() const;
@@ -62,6 +69,7 @@ class UrlCopy {
   const Placement placement_;
   const PartPatterns patterns_;
   const bool doubts_old_index_;
+  bool needs_all_ = false;
   ObjectList objects_;
   std::filesystem::path target_;
   std::optional<std::vector<std::string>> deletable_;

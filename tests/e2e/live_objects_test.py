@@ -420,7 +420,7 @@ class Damage(Live):
         self.drop("d/2.json")
         self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith("compacted") else self.respond(request)
         command = ("fetch", PREFIX, "-o", host.got, *flags)
-        self.assertIn("deletes nothing", host.run(*command, "--update", "--delete").error_text())
+        self.assertRegex(host.run(*command, "--update", "--delete").error_text(), "(?s)deletes nothing.*is unchanged, and incomplete")
         self.assert_refused(host.start(*command, "--overwrite"), (CORRUPT, "d/compacted is listed"))
         for name in ("d/2.json/compacted", "d/2.json/other"):
             self.put(name, b"a part")
@@ -467,6 +467,9 @@ class Damage(Live):
         self.s3.respond = respond
         self.assertIn("deletes nothing", host.run("fetch", PREFIX, "-o", host.got, "--update", "--delete").error_text())
         self.assertTrue((host.got / "d/4.bin").exists())
+        if agent:
+            self.assert_refused(stored := host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "is listed, but not found"))
+            self.assertNotIn("--except", stored.error_text())
         self.s3.respond = self.respond
         self.sync(host, "--update", "--delete")
 

@@ -220,7 +220,7 @@ class FetchRun {
       return end(corrupt_error(missing.front(),
                                " is listed, but not found; try again, or pass --except for it"));
     // A waiting fetch would not learn of objects that were left out.
-    if (turn_ != nullptr && !(copy && copy->objects().is_incomplete)) turn_->hand_over(done.path);
+    if (turn_ != nullptr && missing.empty()) turn_->hand_over(done.path);
     if (omits_result_) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
@@ -236,7 +236,8 @@ class FetchRun {
       if (job_.agent && job_.is_blob && !options_.source.sha256.empty() && done.bytes_total > 0 &&
           done.bytes_fetched + done.bytes_origin == 0)
         tell("found the file in the agent's store by its checksum; the URL was not downloaded");
-      tell(job_.agent && job_.agent->is_remote() ? granted_text(done) : done_text(done));
+      tell(job_.agent && job_.agent->is_remote() ? granted_text(done)
+                                                 : done_text(done, missing.empty()));
       if (done.sha256 && options_.source.sha256.empty())
         tell(absl::StrCat("SHA-256 of the download: ", done.sha256->hex(),
                           " (pass it as --sha256 to verify future downloads)"));
@@ -394,6 +395,7 @@ Result<int> fetch(const FetchOptions& options) {
   }
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
   track_objects(job.request);
+  const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
   if (options.dry_run) {
     P2P_TRY(preview_update(std::move(job), options, options.json));
     return kOk;
@@ -404,7 +406,6 @@ Result<int> fetch(const FetchOptions& options) {
     const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
     fetching.reset();  // its loop would take the signals during a pause
     if (fetched) return kOk;
-    const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
     if (const std::size_t gone = copy ? copy->deleted() : 0; gone > 0)
       net::log_warn(gone, " of the files and folders that the source lacks are deleted already");
     if (names_grant_port(options.agent) && !request.reads && !was_interrupted)
