@@ -503,7 +503,9 @@ class Damage(Live):
     def test_cp_copies_nothing_if_an_object_is_not_found(self):
         self.env["TMPDIR"] = str(self.folder)
         self.on_read["d/2.json"] = lambda request: bool((request.reply(404),))
-        self.assert_refused(self.host().start("cp", PREFIX, "a:copy", "--rsh", "false", "--update", "--delete"), (CORRUPT, "d/2.json is listed"))
+        for flags in ((), ("--update", "--delete")):
+            self.assert_refused(cp := self.host().start("cp", PREFIX, "a:copy", "--rsh", "false", *flags), (CORRUPT, "d/2.json is listed"))
+            self.assertNotRegex(cp.error_text(), "--except|--delete")
 
     def test_a_waiting_fetch_adopts_no_copy_that_lacks_an_object(self):
         host, arrived, gate = self.host(), threading.Event(), threading.Event()

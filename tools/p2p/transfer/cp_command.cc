@@ -70,10 +70,8 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   fetching.same_owner = options.same_owner;
   fetching.timeout_seconds = options.timeout_seconds;
   fetching.linger_seconds = 0;
-  // The hosts would delete their copies of such objects, and a resumed stage keeps stale files.
-  fetching.needs_missing = [&, is_resumed = may_exist(folder / "data")](const ObjectList& objects) {
-    return objects.is_incomplete || is_resumed || options.overwrite || options.placement.deletes;
-  };
+  // The hosts would delete their copies of missing objects, and a resumed stage keeps stale files.
+  fetching.needs_all = true;
   // Only a closed link may need this host's agent, which has the cluster key.
   const auto link = parse_pasted_link(options.source.text);
   fetching.agent.never = true;

@@ -216,9 +216,6 @@ class FetchRun {
     is_complete_ = true;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
-    if (!missing.empty() && options_.needs_missing && options_.needs_missing(copy->objects()))
-      return end(corrupt_error(missing.front(),
-                               " is listed, but not found; try again, or pass --except for it"));
     // A waiting fetch would not learn of objects that were left out.
     if (turn_ != nullptr && missing.empty()) turn_->hand_over(done.path);
     if (omits_result_) return end({});
@@ -396,6 +393,7 @@ Result<int> fetch(const FetchOptions& options) {
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
   track_objects(job.request);
   const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
+  if (copy && options.needs_all) copy->require_all();
   if (options.dry_run) {
     P2P_TRY(preview_update(std::move(job), options, options.json));
     return kOk;

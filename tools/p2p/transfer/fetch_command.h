@@ -1,7 +1,6 @@
 // The body of `p2p fetch`, for commands that do more with the copy.
 #pragma once
 
-#include "content/object_list.h"
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {
@@ -26,8 +25,7 @@ struct FetchOptions : NetworkOptions, WriteOptions {
   // These need the agent.
   bool store_only = false, detach = false, pin = false;
   CopyMode copy = CopyMode::kAuto;
-  // For cp: whether the fetch must fail, if objects were not found.
-  std::function<bool(const ObjectList&)> needs_missing = nullptr;
+  bool needs_all = false;  // see UrlCopy::require_all()
   std::function<void(const Manifest&)> on_open = nullptr;
 };
 
