@@ -421,17 +421,20 @@ class UrlResolver::Resolution {
           std::vector<ChunkIndex> damaged;
           const auto files =
               source_of_target(target, objects, missing, are_certain, options.stop, damaged);
-          for (const ChunkIndex i : damaged)
-            if (struct stat status{};
-                lstat((target / objects.manifest->entries[i].path).c_str(), &status) == 0)
-              report({stamp_of(status)});
+          for (const ChunkIndex i : damaged) {
+            const std::string& path = objects.manifest->entries[i].path;
+            if (struct stat file{};
+                lstat((path.empty() ? target : target / path).c_str(), &file) == 0)
+              report({stamp_of(file)});
+          }
           return Comparison{held, files != nullptr, files, damaged};
         },
         [this, blob, find_sources, count = sources.size()](Result<Comparison> found) {
           if (!found) return end(found.error());
           for (const ChunkIndex i : found->damaged) {
-            attempts_->damaged.insert(blob.listing->objects[i].path);
-            consumer_->warn("the copy of " + blob.listing->objects[i].path + " fails its checksum");
+            const std::string& path = blob.listing->objects[i].path;
+            attempts_->damaged.insert(path);
+            consumer_->warn("the copy of " + blob.name + path + " fails its checksum");
           }
           // The command compares once in each attempt.
           if (!found->damaged.empty())

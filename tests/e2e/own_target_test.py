@@ -254,6 +254,18 @@ class Confirmed(Sources):
             self.assertIn("3.bin fails its checksum", said)
             self.assert_has(host.got, self.files)
 
+    def test_a_damaged_single_object_is_named_and_replaced(self):
+        self.start_cluster(key=True)
+        self.hide_md5s()
+        host = self.host(agent=True)
+        fetch = ("fetch", PREFIX + "d/3.bin", "-o", host.got, "--update", "--copy", "none")
+        host.run(*fetch)
+        corrupt(self, host.got)
+        wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
+        self.assertIn("d/3.bin fails its checksum", host.run(*fetch).error_text())
+        self.assertEqual(host.got.read_bytes(), self.files["d/3.bin"])
+        wait_until((host.store / "suspects").exists, "the suspect is recorded")
+
     def test_a_renamed_target_is_served_once_it_is_confirmed(self):
         self.start_cluster(key=True)
         self.sync(host := self.host(agent=True), *self.UPDATE)
