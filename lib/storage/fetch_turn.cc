@@ -76,7 +76,8 @@ std::int64_t FetchTurn::locked_by_other(const std::string& key) const {
 
 std::optional<FetchTurn::Placed> FetchTurn::listen() {
   const std::int64_t tag = locked_by_other(source_key_);
-  const Placed placed{tag, locked_by_other(selection_key_) == tag};
+  const Placed placed{tag, locked_by_other(lacks_key_) == tag,
+                      locked_by_other(selection_key_) == tag};
   lock(listener_key_, tag > 0 ? 0 : 1);
   return tag > 0 ? std::optional(placed) : std::nullopt;
 }
@@ -100,9 +101,10 @@ bool FetchTurn::try_take() {
   return true;
 }
 
-void FetchTurn::hand_over(const std::filesystem::path& placed) {
+void FetchTurn::hand_over(const std::filesystem::path& placed, bool lacks_objects) {
   const std::int64_t tag = inode_tag_of(placed);
-  // In this order, so that a listener who sees the second also sees the first.
+  // In this order, so that a listener who sees the last also sees the others.
+  if (lacks_objects) lock(lacks_key_, tag);
   lock(selection_key_, tag);
   lock(source_key_, tag);
   const auto deadline = std::chrono::steady_clock::now() + kTurnHandoverTimeout;

@@ -32,7 +32,7 @@ class FetchTurn {
   // The result of a holder with the same source and variant.
   struct Placed {
     std::int64_t inode_tag;
-    bool has_same_selection;
+    bool lacks_objects, has_same_selection;
 
     // False also if this user cannot read it.
     bool is_at(const std::filesystem::path& path) const;
@@ -48,8 +48,8 @@ class FetchTurn {
   // The turn lasts until hand_over(), release(), or the end of this. Two simultaneous callers may
   // both get false, so retry after a random pause. True on a file system without locks.
   bool try_take();
-  // Ends the turn once the listeners know that `placed` is complete. Blocks.
-  void hand_over(const std::filesystem::path& placed);
+  // Ends the turn once the listeners know that `placed` is finished. Blocks.
+  void hand_over(const std::filesystem::path& placed, bool lacks_objects);
   void release();
   // Skips the next heartbeat. Call it as long as no data arrives.
   void report_stall() { is_stalled_ = true; }
@@ -67,7 +67,8 @@ class FetchTurn {
   std::vector<std::pair<Fd, std::string>> folders_;  // with the place's name in each
   // The source's key, and the selection's, which is the only one of version 0.4.0.
   const std::vector<std::string> turn_keys_;
-  const std::string listener_key_, source_key_, selection_key_;
+  const std::string listener_key_, source_key_, selection_key_,
+      lacks_key_ = "lacks\n" + source_key_;
   std::int64_t heartbeat_ = 0;
   std::atomic<bool> is_stalled_ = false;
   std::jthread sender_;  // the holder's own thread may hash for minutes

@@ -507,8 +507,9 @@ class Damage(Live):
             self.assert_refused(cp := self.host().start("cp", PREFIX, "a:copy", "--rsh", "false", *flags), (CORRUPT, "d/2.json is listed"))
             self.assertNotRegex(cp.error_text(), "--except|--delete")
 
-    def test_a_waiting_fetch_adopts_no_copy_that_lacks_an_object(self):
-        host, arrived, gate = self.host(), threading.Event(), threading.Event()
+    @cases(ALONE, AGENT)
+    def test_a_waiting_fetch_names_the_object_that_the_writer_has_not_found(self, agent, _):
+        host, arrived, gate = self.host(agent), threading.Event(), threading.Event()
         self.addCleanup(gate.set)
         self.on_read["d/2.json"] = lambda request: bool((arrived.set(), gate.wait(), request.reply(404)))
         first = host.start("fetch", PREFIX, "-o", host.got)
@@ -517,7 +518,9 @@ class Damage(Live):
         second.wait_line(second.out, lambda line: "waiting for another process" in line)
         gate.set()
         self.assertEqual(first.wait(), OK)
-        self.assertNotEqual(second.wait(), OK)
+        self.assertEqual(second.wait(), OK, second.error_text())
+        self.assertEqual(second.json_lines()[-1]["not_found"], ["d/2.json"])
+        self.assertIn("d/2.json is listed", second.error_text())
 
     def test_all_objects_that_stay_wrong_are_named(self):
         for name in ("d/1.bin", "d/5.bin"):

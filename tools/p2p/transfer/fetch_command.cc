@@ -53,7 +53,7 @@ nlohmann::json to_json(const char* event, nlohmann::json json) {
 }
 
 void print_done(const engine::FetchProgress& done, const ContentId& content,
-                const std::vector<std::string>& missing = {}) {
+                const std::vector<std::string>& missing) {
   nlohmann::json json = to_json("done", done);
   if (!missing.empty()) json["not_found"] = missing;
   json["peers"] = done.peers_met;
@@ -216,8 +216,7 @@ class FetchRun {
     is_complete_ = true;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
-    // A waiting fetch would not learn of objects that were left out.
-    if (turn_ != nullptr && missing.empty()) turn_->hand_over(done.path);
+    if (turn_ != nullptr) turn_->hand_over(done.path, !missing.empty());
     if (omits_result_) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
@@ -314,8 +313,10 @@ Status adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& 
   done.bytes_verified = done.bytes_reused = done.bytes_total = manifest.layout().total_bytes;
   done.path = other.path;
   done.updated = UpdateCounts();
+  for (const std::string& path : other.missing)
+    net::log_warn(path, " is listed, but the other process has not found it");
   if (options.json)
-    print_done(done, other.found.content);
+    print_done(done, other.found.content, other.missing);
   else if (net::logs(net::LogLevel::kInfo))
     tell(other.path.string() + " was fetched by the other process");
   return {};
