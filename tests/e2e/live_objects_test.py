@@ -342,6 +342,10 @@ class Damage(Live):
         fetch = ("fetch", PREFIX, "-o", host.got, "--update", *flags)
         self.assertNotIn("cannot verify", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
+        (host.got / "d/2.json").unlink()
+        bodies += [bytes(len(data))] * 2
+        self.assertIn("two downloads agree", host.run("fetch", PREFIX, "-o", host.got, "--update", "--no-agent").error_text())
+        self.sync(host, "--update", *flags)
         stated["ETag"] = etag_of(b"made up")[:-1] + '-2"'
         if agent:
             self.assert_refused(host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "twice alike"))

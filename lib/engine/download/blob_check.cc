@@ -151,6 +151,7 @@ class BlobCheck::Run {
                              config_->listing->checksums->is_repeated(object, found);
     if (is_repeated && !config_->is_cached)
       expected_.obstacle = "two downloads agree with each other, but not with its ETag";
+    if (is_repeated && config_->copy) config_->copy->distrust(local_path(object.path));
     if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
     ++object_;
     const std::string name = object.path.empty() ? "the file" : object.path;
