@@ -477,6 +477,16 @@ class Damage(Live):
         self.s3.respond = self.respond
         self.sync(host, "--update", "--delete")
 
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_a_prefix_with_only_its_marker_empties_no_copy(self, agent, flags):
+        self.sync(host := self.host(agent), "--update", *flags)
+        self.s3.files.clear()
+        self.s3.files["data/"] = b""
+        for how in (("--update", "--delete"), ("--overwrite",)):
+            self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, *how, *flags), (USAGE, "no objects"))
+            host.run("fetch", PREFIX, "-o", host.folder / "empty", *how, *flags)
+        self.assert_has(host.got, self.files)
+
     def test_the_spool_is_closed_after_a_sync(self):
         self.before_first_read("d/2.json", lambda: self.put("d/2.json", b"changed"))
         self.sync(host := self.host(agent=True), "--update", "--copy", "none")
