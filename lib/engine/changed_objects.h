@@ -9,6 +9,7 @@
 
 #include "content/bitfield.h"
 #include "engine/download/object_sources.h"
+#include "engine/fetch_progress.h"
 #include "origin/listing.h"
 
 namespace p2p::engine {
@@ -33,6 +34,7 @@ struct Attempts {
   std::vector<Digest> allowed = {};       // the sorted keys of objects that the caller may read
   std::set<std::string> damaged = {};     // objects whose files in the target fail their checksums
   unsigned count = 0;
+  FetchProgress progress = {};
 };
 
 // Counts a failure with Cause::kSourceChanged. If it is final, this returns false and adds advice.

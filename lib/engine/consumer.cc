@@ -1,5 +1,6 @@
 #include "engine/consumer.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "net/log.h"
@@ -76,8 +77,18 @@ void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manife
   });
 }
 
+FetchProgress Consumer::with_earlier(FetchProgress now) const {
+  now.bytes_origin += earlier.bytes_origin;
+  now.bytes_fetched += earlier.bytes_fetched;
+  now.peers_met = std::max(now.peers_met, earlier.peers_met);
+  // This attempt has found the data of the earlier ones on the disk.
+  now.bytes_reused -=
+      std::min(earlier.bytes_origin + earlier.bytes_fetched, now.bytes_reused - now.bytes_older);
+  return now;
+}
+
 void Consumer::report(FetchProgress progress) {
-  progress_ = std::move(progress);
+  progress_ = with_earlier(std::move(progress));
   if (manifest_) progress_.name = manifest_->name;
   if (events_.on_progress)
     post([now = progress_](const Events& events) { events.on_progress(now); });

@@ -51,6 +51,7 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
             std::function<void()> on_need);
   void report(FetchProgress progress);
   void report(const FetchWait& wait);
+  FetchProgress with_earlier(FetchProgress now) const;
   void warn(const std::string& text);
   // `path` is empty unless one file or folder has the whole content.
   void complete(const std::filesystem::path& path);
@@ -58,6 +59,7 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
 
   Request request;
   ContentId content;
+  FetchProgress earlier;  // of the attempts that have failed
   // Set while it belongs to a transfer, or its URL is resolved.
   std::function<void()> on_close, on_interrupt;
   std::function<void(Error&)> on_source_changed;  // before such a failure, which it may reword

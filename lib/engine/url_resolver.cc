@@ -166,6 +166,7 @@ class UrlResolver::Resolution {
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
     if (auto earlier = source_.is_retry ? resolver_.outdated_.extract(key_) : Earlier()) {
       *attempts_ = earlier.mapped();
+      consumer_->earlier = attempts_->progress;
       // A command repeats its request if the store lacks space, which must not reset the counts.
       earlier.mapped().spooled.clear();
       if (source_.retry_key != 0) resolver_.outdated_.insert(std::move(earlier));
@@ -303,6 +304,7 @@ class UrlResolver::Resolution {
     consumer_->on_source_changed = resolver_.lifetime_.guard(
         [&resolver = resolver_, &consumer = *consumer_, key = key_, own = attempts_](Error& why) {
           if (!count_failure(*own, why)) return;
+          own->progress = consumer.earlier;
           // Without a retry key, another command may get this, and must read for itself.
           Attempts& next = resolver.outdated_[key] =
               key.second != 0 ? *own : Attempts{own->first, own->first, own->first,   {},

@@ -487,6 +487,14 @@ class Damage(Live):
             host.run("fetch", PREFIX, "-o", host.folder / "empty", *how, *flags)
         self.assert_has(host.got, self.files)
 
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_the_summary_counts_all_attempts(self, agent, flags):
+        self.before_first_read("d/2.json", lambda: self.put("d/2.json", b"changed"))
+        self.damage("d/5.bin")
+        done = self.sync(self.host(agent), "--update", *flags)
+        self.assertAlmostEqual(done["bytes_origin"], self.total() + GAP, delta=GAP)
+        self.assertEqual(done["bytes_reused"], 0)
+
     def test_the_spool_is_closed_after_a_sync(self):
         self.before_first_read("d/2.json", lambda: self.put("d/2.json", b"changed"))
         self.sync(host := self.host(agent=True), "--update", "--copy", "none")

@@ -636,6 +636,9 @@ void Download::end(const Status& status) {
       report_progress();
     } else {
       outcome.error = status.error();
+      if (blob_ && outcome.error.code == ErrorCode::kCorrupt)
+        for (const auto& consumer : consumers_.all())
+          consumer->earlier = consumer->with_earlier(progress());
       if (was_cancelled_) outcome.kind = has_unfinished_ ? Kind::kCancelled : Kind::kDismissed;
     }
     OnEnd{on_end_}(outcome);

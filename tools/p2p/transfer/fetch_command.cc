@@ -223,6 +223,7 @@ class FetchRun {
       return end({});
     }
     line_.wipe();
+    if (attempts_ > 1) done.elapsed = net::Loop::now() - job_.planned;
     if (job_.request.target) count_unchanged(job_.request.target->placement, done);
     if (options_.json) {
       print_done(done, handle_->content(), missing);
