@@ -383,10 +383,9 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   // The checksums must be those of the very bytes that were hashed.
   const VerifiedChunks verified(
       {layout, [&](ChunkIndex i) { return hashes[i]; }, *std::move(files)});
-  std::atomic<std::size_t> next = 0;
-  on_threads(0, entries.size(), [&] {
-    for (std::size_t i = next++; i < entries.size(); i = next++)
-      if (!matches(verified, i)) (*index)[i].key = {};
+  for_each_index(0, entries.size(), [&](std::size_t i) {
+    if (!matches(verified, i)) (*index)[i].key = {};
+    return true;
   });
   if (std::ranges::count(hashes, Digest()) > 0 || stop.stop_requested()) return nullptr;
   for (ChunkIndex i = 0, object = which.next_set(0); i < entries.size();
