@@ -92,6 +92,12 @@ class FileSharer {
     return hashes;
   }
 
+  // Call it last: a report has the source checked, which then sets all its files aside.
+  void report_suspects() const {
+    for (const Match& match : matches_)
+      if (match.is_corrupt && job_.on_suspects) job_.on_suspects({match.stamp});
+  }
+
  private:
   struct Candidate {
     const FileSource* source = nullptr;
@@ -104,7 +110,7 @@ class FileSharer {
   struct Match {
     Candidate from;
     FileStamp stamp;  // before it was read
-    std::atomic<bool> is_usable = false;
+    std::atomic<bool> is_usable = false, is_corrupt = false;
   };
   struct OpenSource {
     std::unique_ptr<FileSet> files;
@@ -202,8 +208,9 @@ class FileSharer {
     return true;
   }
 
-  bool read_verified(const Candidate& from, std::uint64_t offset, MutableBytes out,
+  bool read_verified(Match& match, std::uint64_t offset, MutableBytes out,
                      SourceChunk& last) const {
+    const Candidate& from = match.from;
     const OpenSource& source = opened_.at(from.source);
     const Manifest& manifest = *from.source->manifest;
     const Layout layout{source.starts.back(), manifest.chunk_bytes};
@@ -217,9 +224,7 @@ class FileSharer {
             manifest.chunk_hashes[chunk] != Digest() && source.files->read(chunk, 0, last.bytes);
         const bool is_intact = is_read && chunk_digest(last.bytes) == manifest.chunk_hashes[chunk];
         if (!is_intact) last.bytes.clear();
-        // The check of its entry then finds all that is corrupt there.
-        if (is_read && !is_intact && job_.on_suspects && !from.source->is_partial)
-          if (const Opened file = from.open(); file.fd) job_.on_suspects({stamp_of(file.status)});
+        if (is_read && !is_intact && !from.source->is_partial) match.is_corrupt = true;
       }
       if (last.bytes.empty()) return false;
       const ByteView rest = ByteView(last.bytes).subspan(offset % layout.chunk_bytes);
@@ -240,7 +245,7 @@ class FileSharer {
     for (std::size_t i = first; starts_[i] < to; ++i) {
       const std::uint64_t at = std::max(from, starts_[i]), end = std::min(to, starts_[i + 1]);
       Match& match = matches_[i];
-      if (at == end || (match.is_usable && read_verified(match.from, at - starts_[i],
+      if (at == end || (match.is_usable && read_verified(match, at - starts_[i],
                                                          bytes.subspan(at - from, end - at), last)))
         continue;
       is_complete = false;
@@ -344,7 +349,9 @@ std::shared_ptr<const ReusePlan> SharedFiles::plan(const Manifest& manifest,
 }
 
 std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop) {
-  auto shared = FileSharer(job, stop).run();
+  FileSharer sharer(job, stop);
+  auto shared = sharer.run();
+  sharer.report_suspects();
   if (!shared || std::ranges::none_of(shared->index, &IndexedFile::stamp)) return nullptr;
   return std::make_shared<const SharedFiles>(*std::move(shared));
 }

@@ -2,6 +2,9 @@
 
 #include <catch2/catch.hpp>
 
+#include "storage/shared_files.h"
+#include "tests/storage/disk_support.h"
+
 using namespace p2p;
 
 namespace {
@@ -50,6 +53,31 @@ TEST_CASE("a full list of suspects drops its oldest reports, but applies all") {
   CHECK(suspects.encode().size() <= kMaxSuspectsBytes);
   CHECK(Suspects::decode(suspects.encode()).has_value());
   CHECK_FALSE(Suspects::decode(added.encode()).has_value());
+}
+
+TEST_CASE("intact files are shared even if the report of a suspect removes their source at once") {
+  const test::TempFolder temp;
+  const std::filesystem::path old = temp / "old";
+  const auto ids = std::make_shared<std::vector<FileId>>();
+  const auto index = std::make_shared<FileIndex>();
+  for (const char* const name : {"a", "b", "c"}) {
+    test::write_file(old / name, test::random_text(kMinChunkBytes, ids->size()));
+    ids->push_back({FileId::key_of_version(name)});
+    index->push_back({.key = ids->back().key});
+  }
+  const test::Sample sample = test::sample_of(old);
+  REQUIRE(sample.count() == 3);
+  test::write_file(old / "b", std::string(kMinChunkBytes, 'x'));
+  SharingJob job{
+      sample.id, temp / "new", sample.manifest, ids, {{old, sample.manifest, index, true}}};
+  job.on_suspects = [&](const auto&) { std::filesystem::remove_all(old); };
+
+  const auto shared = share_files(job, {});
+  CHECK_FALSE(test::is_there(old));
+  REQUIRE(shared);
+  CHECK(shared->has_exactly(0));
+  CHECK_FALSE(shared->has_exactly(1));
+  CHECK(shared->has_exactly(2));
 }
 
 TEST_CASE("a damaged list of suspects is refused") {
