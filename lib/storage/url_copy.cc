@@ -97,9 +97,8 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
   // Only the prefix's own marker is left. A prefix without one is refused when it is listed.
-  if (entries.empty() && (overwrites_files() || (deletable_ && !deletable_->empty())))
-    return usage_error(Cause::kNotFound, "the source has no objects; not emptying ",
-                       target_.string());
+  if (entries.empty() && (needs_all_ || overwrites_files() || (deletable_ && !deletable_->empty())))
+    return usage_error(Cause::kNotFound, "there are no objects under the prefix");
   P2P_TRY(check_missing(objects.missing, this));
   if (!placement_.updates) return held;
   earlier_ = std::move(index);
