@@ -138,7 +138,7 @@ class Prefixes(Synced):
 
     def test_an_emptied_prefix_reports_its_deletions(self):
         self.sync(host := self.host())
-        self.files, self.s3.files = {}, {"data/": b""}
+        self.files, self.s3.files = {"_SUCCESS": b""}, {"data/": b"", "data/_SUCCESS": b""}
         self.assertEqual(self.sync(host)["updated"]["deleted"], 7)
 
     def test_inspect_and_verify(self):
