@@ -32,7 +32,6 @@ void object_list_fields(auto& fields, auto& manifest, auto& ids, auto& list) {
   if (fields.has_more(1, !list.missing.empty()))
     fields.list(list.missing, kMaxEntries, "missing",
                 [&](auto& path) { fields.bytes(path, SIZE_MAX, "path"); });
-  if (fields.has_more(1, list.is_incomplete)) fields.flag(list.is_incomplete, "incomplete");
 }
 
 }  // namespace

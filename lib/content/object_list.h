@@ -39,8 +39,6 @@ struct ObjectList {
   // Paths of objects that are listed but were not found. An update leaves their files alone.
   // Commands up to 0.4.0 refuse a list that has any.
   std::vector<std::string> missing = {};
-  // One of them was listed again afterwards. Otherwise they were just deleted since the listing.
-  bool is_incomplete = false;
 };
 
 inline constexpr std::size_t kMaxObjectListBytes = kMaxManifestBytes + 128 * kMaxEntries;
