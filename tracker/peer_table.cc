@@ -64,7 +64,8 @@ Status PeerTable::add(const SwarmId& swarm, const TableEntry& entry, const IpAdd
   tally(slot, true);
   sites_.set(slot, added.swarm, entry.site);
   index_.insert(slot);
-  expiries_.set(slot, entry.expires);
+  added.due = entry.expires;
+  expiries_.emplace(added.due, slot);
   return {};
 }
 
@@ -94,7 +95,7 @@ Status PeerTable::renew(Slot slot, const TableEntry& entry, const IpAddress& sou
   renewed.connection = entry.connection;
   renewed.expires = entry.expires;
   tally(slot, true);
-  if (entry.expires < expiries_.due(slot)) expiries_.set(slot, entry.expires);
+  if (entry.expires < renewed.due) schedule_expiry(slot);
   return {};
 }
 
@@ -102,7 +103,13 @@ void PeerTable::expire_by(const SwarmId& swarm, const PeerId& peer, Time time) {
   const Slot slot = find_slot(swarm, peer);
   if (slot == kNoSlot || at(slot).expires <= time) return;
   at(slot).expires = time;
-  if (time < expiries_.due(slot)) expiries_.set(slot, time);
+  if (time < at(slot).due) schedule_expiry(slot);
+}
+
+void PeerTable::schedule_expiry(Slot slot) {
+  Entry& entry = at(slot);
+  expiries_.erase({std::exchange(entry.due, entry.expires), slot});
+  expiries_.emplace(entry.due, slot);
 }
 
 void PeerTable::remove(const SwarmId& swarm, const PeerId& peer) {
@@ -192,11 +199,11 @@ std::vector<SwarmSummary> PeerTable::summaries(std::size_t& position, std::size_
 }
 
 void PeerTable::expire(Time now) {
-  for (std::size_t i = 0; i < kMaxExpiredPerCall && expiries_.earliest() <= now; ++i) {
+  for (std::size_t i = 0; i < kMaxExpiredPerCall && next_expiry() <= now; ++i) {
     if (expiries_.empty()) return;  // now is kNever
-    const Slot slot = expiries_.earliest_slot();
+    const Slot slot = expiries_.begin()->second;
     if (at(slot).expires > now)
-      expiries_.set(slot, at(slot).expires);
+      schedule_expiry(slot);
     else
       erase(slot);
   }
@@ -428,7 +435,7 @@ void PeerTable::erase(Slot slot) {
   if (!at(slot).seeds && at(slot).group % 2 == 1) ++swarms_[at(slot).swarm].left_finished;
   leave_group(slot);
   leave_zone(slot);
-  expiries_.erase(slot);
+  expiries_.erase({at(slot).due, slot});
   Entry& entry = at(slot);
   uncount_use(entry.source, &Use::entries);
   Swarm& swarm = swarms_[entry.swarm];

@@ -17,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/container/btree_set.h"
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/flat_hash_set.h"
 #include "base/backoff.h"
@@ -26,7 +27,6 @@
 #include "base/random.h"
 #include "base/result.h"
 #include "base/time.h"
-#include "tracker/expiry_heap.h"
 #include "tracker/messages.h"
 #include "tracker/site_index.h"
 
@@ -179,11 +179,11 @@ class PeerTable {
   // The earliest expiry (may be earlier than the true one: harmless), and the removal of those that
   // have expired: at most kMaxExpiredPerCall a call, so that the end of a million entries does not
   // hold up everyone else. While next_expiry() is not after `now`, more are left.
-  Time next_expiry() const { return expiries_.earliest(); }
+  Time next_expiry() const { return expiries_.empty() ? kNever : expiries_.begin()->first; }
   void expire(Time now);
 
  private:
-  using Slot = ExpiryHeap::Slot;
+  using Slot = std::uint32_t;
   static constexpr Slot kNoSlot = UINT32_MAX;
   static constexpr std::uint32_t kNoZone = UINT32_MAX;
   static constexpr std::uint32_t kNoGateway = UINT32_MAX;
@@ -209,6 +209,7 @@ class PeerTable {
     std::uint32_t gateway = kNoGateway;  // position in the swarm's list
     ConnectionId connection = 0;
     Time expires;
+    Time due;  // its key in expiries_
   };
   using Block = std::array<Entry, kSlotsPerBlock>;
   using Groups = std::array<std::vector<Slot>, kGroupCount>;
@@ -282,6 +283,7 @@ class PeerTable {
   TableEntry entry_at(Slot slot) const;
   void join_group(Slot slot, std::uint8_t group);
   void leave_group(Slot slot);
+  void schedule_expiry(Slot slot);
   void erase(Slot slot);
   // A member that a draw leaves out: its group, and its position there.
   struct Skip {
@@ -318,7 +320,7 @@ class PeerTable {
   SiteIndex sites_;
   std::size_t complete_ = 0;
   // Never later than an entry's true expiry: a renewal leaves it, and expire() corrects it.
-  ExpiryHeap expiries_;
+  absl::btree_set<std::pair<Time, Slot>> expiries_;
 };
 
 }  // namespace p2p::tracker

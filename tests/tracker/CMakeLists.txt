@@ -3,7 +3,6 @@ p2p_test(
   announce_rate_test.cc
   announcer_test.cc
   discovery_test.cc
-  expiry_heap_test.cc
   flood_test.cc
   message_codec_test.cc
   name_table_test.cc
