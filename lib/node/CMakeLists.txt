@@ -15,7 +15,6 @@ add_library(p2p_node STATIC
   owner_connections.cc
   owner_service.cc
   peer_question.cc
-  server/table_daemon.cc
   server/tracker_api.cc
   server/tracker_daemon.cc
   server/tracker_http.cc

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "base/check.h"
-
 namespace p2p::node {
 
 void set_address_limits(unsigned handshakes_per_second, net::TransportConfig& transport,
@@ -27,43 +25,22 @@ void set_address_limits(unsigned handshakes_per_second, net::TransportConfig& tr
   owner.announces.burst = std::max(owner.announces.burst * times, 1.0);
 }
 
-TrackerDaemon::TrackerDaemon(net::Loop& loop, TrackerDaemonConfig config)
-    : loop_(loop), config_(std::move(config)) {}
-
-Result<Endpoint> TrackerDaemon::start() {
+Result<std::unique_ptr<Node>> start_tracker(net::Loop& loop, const TrackerDaemonConfig& config) {
   net::TransportConfig transport = short_messages();
-  transport.accepted_psks = config_.cluster_keys.empty() ? std::vector{open_tracker_key()}
-                                                         : config_.cluster_keys.secrets();
+  transport.accepted_psks =
+      config.cluster_keys.empty() ? std::vector{open_tracker_key()} : config.cluster_keys.secrets();
   transport.max_connections = kMaxTrackerConnections;
   transport.limits_flag = "--handshakes-per-second";
-  transport.trades_invites = !config_.cluster_keys.empty();
+  transport.trades_invites = !config.cluster_keys.empty();
   tracker::OwnerConfig owner;
-  set_address_limits(config_.handshakes_per_second, transport, owner);
-  node_ = std::make_unique<Node>(loop_, std::move(transport));
-  P2P_TRY(node_->transport().listen(config_.listen));
-  owner.trust_advertised = !config_.cluster_keys.empty();
-  owner.share = config_.store.has_value();
-  owner.share_loopback = config_.store && config_.store->is_loopback();
-  node_->answer_announces(owner, config_.store);
-  if (config_.http) {
-    P2P_ASSIGN(http_, TrackerHttp::start(loop_, *node_, *config_.http));
-  }
-  return node_->transport().local();
+  set_address_limits(config.handshakes_per_second, transport, owner);
+  auto node = std::make_unique<Node>(loop, std::move(transport));
+  P2P_TRY(node->transport().listen(config.listen));
+  owner.trust_advertised = !config.cluster_keys.empty();
+  owner.share = config.store.has_value();
+  owner.share_loopback = config.store && config.store->is_loopback();
+  node->answer_announces(owner, config.store);
+  return node;
 }
-
-void TrackerDaemon::set_cluster_keys(const Keyring& keys) {
-  P2P_CHECK(keys.empty() == config_.cluster_keys.empty());
-  config_.cluster_keys = keys;
-  if (node_ && !keys.empty()) node_->set_cluster_keys(keys);
-}
-
-void TrackerDaemon::run() {
-  loop_.run();
-  http_.reset();
-  node_.reset();
-}
-
-// Its peers reconnect on their own; there is nothing to say to them.
-void TrackerDaemon::stop() { loop_.stop(); }
 
 }  // namespace p2p::node

@@ -1,4 +1,4 @@
-// TrackerDaemon: a tracker behind a listener. It holds who is in which swarm, in memory, and no
+// Starts a tracker behind a listener. It holds who is in which swarm, in memory, and no
 // content. Several may share what they know through a store.
 #pragma once
 
@@ -7,7 +7,6 @@
 
 #include "crypto/keyring.h"
 #include "node/node.h"
-#include "node/server/tracker_http.h"
 
 namespace p2p::node {
 
@@ -18,7 +17,6 @@ struct TrackerDaemonConfig {
   // Of one address other than loopback; its other limits are in proportion. 0: no limits but those
   // of one connection and of the whole tracker.
   unsigned handshakes_per_second = net::kHandshakesPerSecond;
-  std::optional<TrackerHttpConfig> http;
 };
 
 inline constexpr unsigned kMaxHandshakesPerSecond = 1'000'000;
@@ -28,25 +26,6 @@ inline constexpr unsigned kMaxHandshakesPerSecond = 1'000'000;
 void set_address_limits(unsigned handshakes_per_second, net::TransportConfig& transport,
                         tracker::OwnerConfig& owner);
 
-class TrackerDaemon {
- public:
-  TrackerDaemon(net::Loop& loop, TrackerDaemonConfig config);
-  // The endpoint it listens on.
-  Result<Endpoint> start();
-  // From now on holders of these may connect; others are cut off. A closed tracker stays
-  // closed and an open one open: neither ring is empty, or both.
-  void set_cluster_keys(const Keyring& keys);
-  // From start() until run() returns.
-  Node& node() { return *node_; }
-  // Runs the loop until stop().
-  void run();
-  void stop();
-
- private:
-  net::Loop& loop_;
-  TrackerDaemonConfig config_;
-  std::unique_ptr<Node> node_;
-  std::unique_ptr<TrackerHttp> http_;
-};
+Result<std::unique_ptr<Node>> start_tracker(net::Loop& loop, const TrackerDaemonConfig& config);
 
 }  // namespace p2p::node

@@ -28,31 +28,27 @@ std::string type_of(std::string_view file) {
 
 }  // namespace
 
-Result<std::unique_ptr<TrackerHttp>> TrackerHttp::start(net::Loop& loop, Node& node,
-                                                        TrackerHttpConfig config) {
-  std::unique_ptr<TrackerHttp> http(new TrackerHttp(node));
-  http->more_metrics_ = std::move(config.more_metrics);
+Status TrackerHttp::start(TrackerHttpConfig config) {
+  net::Loop& loop = node_.loop();
+  more_metrics_ = std::move(config.more_metrics);
   if (config.listen) {
-    http->api_.emplace(loop, node);
-    auto handler = std::bind_front(&TrackerHttp::answer, http.get());
-    P2P_ASSIGN(http->server_,
-               http::HttpServer::start(loop, *config.listen, handler, config.limits));
-    net::log_info("web page at http://", http->server_->local().to_string(),
-                  "/, metrics at /metrics");
+    api_.emplace(loop, node_);
+    auto handler = std::bind_front(&TrackerHttp::answer, this);
+    P2P_ASSIGN(server_, http::HttpServer::start(loop, *config.listen, handler, config.limits));
+    net::log_info("web page at http://", server_->local().to_string(), "/, metrics at /metrics");
   }
   if (config.metrics) {
-    auto handler = [raw = http.get()](const http::HttpRequest& request, http::HttpReply reply) {
-      if (!raw->answer_monitor(request, reply))
+    auto handler = [this](const http::HttpRequest& request, http::HttpReply reply) {
+      if (!answer_monitor(request, reply))
         reply.text(404, "not found; available paths: /metrics, /healthz, /readyz");
     };
     http::HttpLimits limits = config.limits;
     limits.connections = net::own_descriptor_plan().monitoring;
-    P2P_ASSIGN(
-        http->metrics_server_,
-        http::HttpServer::start(loop, *config.metrics, std::move(handler), std::move(limits)));
-    net::log_info("metrics at http://", http->metrics_server_->local().to_string(), "/metrics");
+    P2P_ASSIGN(metrics_server_, http::HttpServer::start(loop, *config.metrics, std::move(handler),
+                                                        std::move(limits)));
+    net::log_info("metrics at http://", metrics_server_->local().to_string(), "/metrics");
   }
-  return http;
+  return {};
 }
 
 bool TrackerHttp::answer_monitor(const http::HttpRequest& request, http::HttpReply& reply) const {

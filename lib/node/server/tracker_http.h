@@ -11,7 +11,6 @@
 
 namespace p2p::node {
 
-// At least one of the addresses is given.
 struct TrackerHttpConfig {
   std::optional<Endpoint> listen;
   std::optional<Endpoint> metrics;
@@ -22,12 +21,11 @@ struct TrackerHttpConfig {
 class TrackerHttp {
  public:
   // Of a node that answers announces, which must outlive it.
-  static Result<std::unique_ptr<TrackerHttp>> start(net::Loop& loop, Node& node,
-                                                    TrackerHttpConfig config);
+  explicit TrackerHttp(Node& node) : node_(node) {}
+  // Listens at those of the addresses that are given.
+  Status start(TrackerHttpConfig config);
 
  private:
-  explicit TrackerHttp(Node& node) : node_(node) {}
-
   void answer(const http::HttpRequest& request, http::HttpReply reply);
   // Answers what is asked at both addresses; false, and untouched, for all else.
   bool answer_monitor(const http::HttpRequest& request, http::HttpReply& reply) const;

@@ -4,7 +4,7 @@
 #include "base/exit_code.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
-#include "node/server/table_daemon.h"
+#include "node/node.h"
 #include "os/startup_pages.h"
 #include "os/state_folder.h"
 #include "replica/planner_service.h"
@@ -38,32 +38,43 @@ Result<int> run_node(const NodeOptions& options) {
   GossipOptions gossip = options.gossip;
   if (gossip.gossip.empty()) gossip.gossip = node::default_listen_endpoint().to_string();
   P2P_ASSIGN(auto membership, membership_of(gossip, {}, options.cluster_key, advertised));
-  node::TableDaemonConfig config;
-  config.gossip = std::move(membership.value().config);
-  config.identity = membership.value().identity;
-  config.listen = config.gossip.listen;
-  config.listen.port = 0;
-  if (!options.listen.empty()) {
-    P2P_ASSIGN(config.listen, parse_listen(options.listen));
-  }
-  const bool open = !config.gossip.is_closed;
+  const auto& [config, identity] = membership.value();
+  Endpoint listen{config.listen.address, 0};
+  if (!options.listen.empty()) P2P_SET(listen, parse_listen(options.listen));
+  const bool open = !config.is_closed;
   P2P_ASSIGN(const replica::Operators operators, operators_of(options.operators, !open));
-  const std::uint16_t port = config.gossip.listen.port;
-  node::TableDaemon daemon(loop, std::move(config));
-  keys.set_on_change([&](const Keyring& ring) { daemon.set_cluster_keys(ring); });
-  P2P_ASSIGN(const Endpoint local, daemon.start());
+  const std::uint16_t port = config.listen.port;
+
+  net::TransportConfig transport = node::short_messages();
+  transport.keys = identity;
+  transport.accepted_psks = config.keys.secrets();
+  transport.max_connections = node::kMaxTrackerConnections;
+  transport.connections_per_address = node::kMaxConnectionsOfAddress;
+  node::Node member(loop, std::move(transport));
+  P2P_TRY(member.transport().listen(listen));
+  member.answer_announces({.trust_advertised = !open});
+  P2P_TRY(member.join_cluster(config, member.transport().local().port));
+  keys.set_on_change([&](const Keyring& ring) { member.set_cluster_keys(ring); });
   if (const auto state = state_folder(); port != 0)
-    daemon.node().owner_service()->keep_state(
+    member.owner_service()->keep_state(
         state ? Result<std::filesystem::path>(*state / "members" / std::to_string(port)) : state);
   std::optional<replica::PlannerService> planner;
-  if (!open) planner.emplace(daemon.node(), operators);
-  loop.on_termination([&](int) { daemon.stop(); });
+  if (!open) planner.emplace(member, operators);
+
+  // The other members are told of the departure before the loop stops.
+  net::Timer exit_timer(loop, [&] { loop.stop(); });
+  loop.on_termination([&](int) {
+    member.stop();
+    exit_timer.arm(net::Loop::now() +
+                   (member.gossip()->left() ? Duration() : 2 * gossip::kLeaving));
+  });
+  const Endpoint local = member.gossip()->membership().self().endpoint;
   print_listening(local, options.json);
   net::log_info("gossip member listening on " + local.to_string() +
                 (open ? ", open to all" : ", cluster key required") + "; stop with Ctrl-C");
   net::Timer settled(loop, forget_startup_pages);
   settled.arm(net::Loop::now() + kSettled);
-  daemon.run();
+  loop.run();
   return kOk;
 }
 

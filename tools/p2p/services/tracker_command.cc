@@ -13,6 +13,7 @@
 #include "net/log.h"
 #include "node/server/redis/address.h"
 #include "node/server/tracker_daemon.h"
+#include "node/server/tracker_http.h"
 #include "os/key_file.h"
 #include "os/private_file.h"
 #include "os/service_notify.h"
@@ -59,15 +60,13 @@ Result<std::optional<redis::StoreAddress>> store_of(const TrackerOptions& option
   return std::optional(std::move(store));
 }
 
-Result<std::optional<node::TrackerHttpConfig>> http_of(const TrackerOptions& options) {
-  if (options.http.empty() && options.metrics.empty()) {
-    if (!options.http_hosts.empty()) return usage_error("--http-host: needs --http or --metrics");
-    return std::optional<node::TrackerHttpConfig>();
-  }
+Result<node::TrackerHttpConfig> http_of(const TrackerOptions& options) {
+  if (options.http.empty() && options.metrics.empty() && !options.http_hosts.empty())
+    return usage_error("--http-host: needs --http or --metrics");
   P2P_ASSIGN(const HttpAddresses where, parse_http_addresses(options.http, options.metrics));
   node::TrackerHttpConfig config{where.all, where.metrics, {}};
   config.limits.host_names = options.http_hosts;
-  return std::optional(std::move(config));
+  return config;
 }
 
 Result<std::filesystem::path> state_folder_of(const Endpoint& listen) {
@@ -81,24 +80,24 @@ Result<int> track(const TrackerOptions& options) {
   P2P_ASSIGN(config.listen, parse_listen(options.listen));
   P2P_ASSIGN(config.store, store_of(options));
   config.handshakes_per_second = options.handshakes_per_second;
-  P2P_ASSIGN(config.http, http_of(options));
+  P2P_ASSIGN(node::TrackerHttpConfig http_config, http_of(options));
   net::Loop loop;
   net::KeyFileWatch keys(loop, options.cluster_key);
   P2P_ASSIGN(config.cluster_keys, read_cluster_keys(options.cluster_key));
   const bool open = config.cluster_keys.empty();
   P2P_ASSIGN(const replica::Operators operators, operators_of(options.operators, !open));
-  if (config.http && !open)
-    config.http->more_metrics = [&](http::MetricsText& text) {
+  if (!open)
+    http_config.more_metrics = [&](http::MetricsText& text) {
       http::add_key_file_metric(text, keys.problem());
     };
-  node::TrackerDaemon daemon(loop, config);
-  keys.set_on_change([&](const Keyring& ring) { daemon.set_cluster_keys(ring); });
-  P2P_ASSIGN(const Endpoint local, daemon.start());
+  P2P_ASSIGN(const auto tracker, node::start_tracker(loop, config));
+  node::TrackerHttp http_service(*tracker);
+  P2P_TRY(http_service.start(std::move(http_config)));
+  keys.set_on_change([&](const Keyring& ring) { tracker->set_cluster_keys(ring); });
   // Nobody would find a tracker again at another random port.
-  if (config.listen.port != 0)
-    daemon.node().owner_service()->keep_state(state_folder_of(config.listen));
+  if (config.listen.port != 0) tracker->owner_service()->keep_state(state_folder_of(config.listen));
   std::optional<replica::PlannerService> planner;
-  if (!open) planner.emplace(daemon.node(), operators);
+  if (!open) planner.emplace(*tracker, operators);
   // Nothing else is changed without a restart; and it must not end the tracker.
   loop.on_signal(SIGHUP, [&](int) {
     notify_service(ServiceState::kReloading);
@@ -107,14 +106,15 @@ Result<int> track(const TrackerOptions& options) {
   });
   loop.on_termination([&](int) {
     notify_service(ServiceState::kStopping);
-    daemon.stop();
+    loop.stop();  // peers reconnect on their own
   });
+  const Endpoint local = tracker->transport().local();
   const Endpoint shown = node::reachable_endpoints(local).front();
   print_listening(shown, options.json);
   net::log_info("tracking on " + local.to_string() +
                 (open ? ", open to all" : ", cluster key required") + "; stop with Ctrl-C");
   notify_service(ServiceState::kReady);
-  daemon.run();
+  loop.run();
   return kOk;
 }
 
