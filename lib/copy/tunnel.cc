@@ -1,5 +1,7 @@
 #include "copy/tunnel.h"
 
+#include <sys/socket.h>
+
 #include <algorithm>
 #include <cerrno>
 
@@ -19,10 +21,13 @@ Result<Endpoint> Tunnel::listen() {
   if (acceptor_) return entrance_;
   net::TcpListener listener = net::listen_tcp(loopback(0));
   if (!listener.socket) return system_error("listen on", "127.0.0.1", errno);
-  acceptor_.emplace(loop_, std::move(listener.socket), [this](Fd socket) {
+  acceptor_ = net::watch_readable(loop_, std::move(listener.socket), [this](int listening) {
+    Fd socket(accept4(listening, nullptr, nullptr, SOCK_CLOEXEC));
+    if (!socket) return;
     send_({Frame::Type::kOpen, ++next_stream_});
     add(next_stream_, std::move(socket));
   });
+  P2P_CHECK(acceptor_);
   return entrance_ = listener.local;
 }
 

@@ -34,7 +34,7 @@ class Tunnel {
 
   net::Loop& loop_;
   const std::function<void(const Frame&)> send_;
-  std::optional<net::Acceptor> acceptor_;
+  std::shared_ptr<void> acceptor_;
   Endpoint entrance_;
   std::uint16_t port_ = 0;
   std::uint32_t next_stream_ = 0;

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "net/address.h"
-#include "os/rooted.h"
+#include "net/byte_stream.h"
 
 namespace p2p::net {
 namespace {
@@ -29,29 +29,14 @@ Fd open_netlink() {
 
 }  // namespace
 
-struct AddressWatch::State {
-  uv_poll_t poll;
-  Fd news;
-  AddressWatch* watch = nullptr;
-};
-
 AddressWatch::AddressWatch(Loop& loop, OnChange on_change)
     : on_change_(std::move(on_change)), known_(host_addresses()), timer_(loop, [this] { look(); }) {
-  auto opened = std::make_unique<State>(State{{}, open_netlink(), this});
-  if (!opened->news || uv_poll_init(loop.raw(), &opened->poll, opened->news.get()) != 0) return;
-  state_ = opened.release();
-  state_->poll.data = state_;
-  uv_poll_start(&state_->poll, UV_READABLE, [](uv_poll_t* handle, int, int) {
-    const State& state = *static_cast<State*>(handle->data);
+  watch_ = watch_readable(loop, open_netlink(), [this](int news) {
     // What it says does not matter: we look for ourselves.
     std::array<char, 8192> message;
-    while (recv(state.news.get(), message.data(), message.size(), 0) > 0) continue;
-    state.watch->timer_.arm(Loop::now() + kSettleTime);
+    while (recv(news, message.data(), message.size(), 0) > 0) continue;
+    timer_.arm(Loop::now() + kSettleTime);
   });
-}
-
-AddressWatch::~AddressWatch() {
-  if (state_) close_and_delete(state_->poll, state_);
 }
 
 void AddressWatch::look() {

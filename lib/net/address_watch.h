@@ -17,17 +17,14 @@ class AddressWatch {
   // one that was there is gone. Several changes within a moment give one call.
   using OnChange = std::function<void(const std::vector<IpAddress>& now, bool any_gone)>;
   AddressWatch(Loop& loop, OnChange on_change);
-  ~AddressWatch();
-  AddressWatch(const AddressWatch&) = delete;
 
  private:
-  struct State;
   void look();
 
   OnChange on_change_;
   std::vector<IpAddress> known_;
   Timer timer_;
-  State* state_ = nullptr;  // freed by its close callback; null where the kernel tells us nothing
+  std::shared_ptr<void> watch_;  // null where the kernel tells us nothing
 };
 
 }  // namespace p2p::net

@@ -1,9 +1,7 @@
 #include "net/byte_stream.h"
 
-#include <sys/socket.h>
 #include <uv.h>
 
-#include <memory>
 #include <utility>
 
 namespace p2p::net {
@@ -64,23 +62,20 @@ void ByteStream::write(std::string bytes, std::function<void()> on_written) {
   if (uv_write(&write->request, state_->stream(), &buffer, 1, on_done) != 0) delete write;
 }
 
-struct Acceptor::State {
-  Fd listener;
-  std::function<void(Fd)> on_accepted;
-  uv_poll_t poll{};
-};
-
-Acceptor::Acceptor(Loop& loop, Fd listener, std::function<void(Fd)> on_accepted)
-    : state_(new State{std::move(listener), std::move(on_accepted)}) {
-  P2P_CHECK(uv_poll_init(loop.raw(), &state_->poll, state_->listener.get()) == 0);
-  state_->poll.data = state_;
-  uv_poll_start(&state_->poll, UV_READABLE, [](uv_poll_t* poll, int, int) {
-    const auto& state = *static_cast<State*>(poll->data);
-    if (Fd socket{accept4(state.listener.get(), nullptr, nullptr, SOCK_CLOEXEC)})
-      state.on_accepted(std::move(socket));
+std::shared_ptr<void> watch_readable(Loop& loop, Fd fd, std::function<void(int)> on_readable) {
+  struct Watch {
+    Fd fd;
+    std::function<void(int)> on_readable;
+    uv_poll_t poll{};
+  };
+  auto watch = std::make_unique<Watch>(Watch{std::move(fd), std::move(on_readable)});
+  if (!watch->fd || uv_poll_init(loop.raw(), &watch->poll, watch->fd.get()) != 0) return nullptr;
+  watch->poll.data = watch.get();
+  uv_poll_start(&watch->poll, UV_READABLE, [](uv_poll_t* poll, int, int) {
+    const auto& ready = *static_cast<Watch*>(poll->data);
+    ready.on_readable(ready.fd.get());
   });
+  return {watch.release(), [](Watch* ended) { close_and_delete(ended->poll, ended); }};
 }
-
-Acceptor::~Acceptor() { close_and_delete(state_->poll, state_); }
 
 }  // namespace p2p::net

@@ -1,7 +1,8 @@
-// ByteStream and Acceptor: plain sockets and pipes on a loop, for protocols other than the peers'.
+// Plain sockets and pipes on a loop, for protocols other than the peers'.
 #pragma once
 
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -31,16 +32,8 @@ class ByteStream {
   State* state_;  // freed by its close callback
 };
 
-class Acceptor {
- public:
-  // `listener` must be non-blocking, as that of listen_tcp().
-  Acceptor(Loop& loop, Fd listener, std::function<void(Fd)> on_accepted);
-  Acceptor(const Acceptor&) = delete;
-  ~Acceptor();
-
- private:
-  struct State;
-  State* state_;  // freed by its close callback
-};
+// Calls the handler whenever the descriptor is readable, until the result is released. Null if the
+// descriptor is empty, or cannot be polled.
+std::shared_ptr<void> watch_readable(Loop& loop, Fd fd, std::function<void(int fd)> on_readable);
 
 }  // namespace p2p::net

@@ -3,17 +3,16 @@
 // one handle for each descriptor, so the sockets are watched by a nested epoll instance.
 #pragma once
 
-#include <uv.h>
-
 #include <cstdint>
 #include <functional>
+
+#include "net/loop.h"
 
 namespace p2p::net {
 
 class DrainWatch {
  public:
-  DrainWatch(uv_loop_t& loop, std::function<void(std::uint64_t id)> on_drained);
-  ~DrainWatch();
+  DrainWatch(Loop& loop, std::function<void(std::uint64_t id)> on_drained);
   DrainWatch(const DrainWatch&) = delete;
 
   // Calls the handler once, unless the socket is closed first. False if the system has no
@@ -21,13 +20,12 @@ class DrainWatch {
   bool watch(uv_tcp_t& socket, std::uint64_t id);
 
  private:
-  bool open();
   void dispatch();
 
-  uv_loop_t& loop_;
+  Loop& loop_;
   const std::function<void(std::uint64_t)> on_drained_;
-  int epoll_ = -1;             // opened on first use
-  uv_poll_t* poll_ = nullptr;  // freed by its close callback
+  int epoll_ = -1;              // opened on first use
+  std::shared_ptr<void> poll_;  // owns epoll_
 };
 
 }  // namespace p2p::net

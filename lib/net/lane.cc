@@ -24,7 +24,7 @@ Lane::Lane(LaneConfig config, EventQueue& events, Loop* shared)
   uv_loop_configure(loop_.raw(), UV_METRICS_IDLE_TIME);  // for ReceiverLoad
   sweep_timer_ = std::make_unique<Timer>(loop_, [this] { sweep(); });
   bandwidth_timer_ = std::make_unique<Timer>(loop_, [this] { wake_waiting(); });
-  drain_watch_ = std::make_unique<DrainWatch>(*loop_.raw(), [this](ConnectionId id) {
+  drain_watch_ = std::make_unique<DrainWatch>(loop_, [this](ConnectionId id) {
     if (const auto found = connections_.find(id); found != connections_.end())
       found->second->on_drained();
   });
