@@ -71,14 +71,6 @@ struct Pattern {
   Token messages[3][kMaxTokens + 1];  // each ends with kEnd
 };
 
-inline constexpr Pattern kNN = {"NN", 2, false, {{Token::kE}, {Token::kE, Token::kEe}}};
-inline constexpr Pattern kNNpsk0 = {
-    "NNpsk0", 2, true, {{Token::kPsk, Token::kE}, {Token::kE, Token::kEe}}};
-inline constexpr Pattern kXX = {
-    "XX",
-    3,
-    false,
-    {{Token::kE}, {Token::kE, Token::kEe, Token::kS, Token::kEs}, {Token::kS, Token::kSe}}};
 inline constexpr Pattern kXXpsk3 = {"XXpsk3",
                                     3,
                                     true,

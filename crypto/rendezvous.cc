@@ -3,14 +3,10 @@
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
-#include "crypto/digest.h"
+#include "crypto/derived_key.h"
 
 namespace p2p {
 namespace {
-
-Secret key_of(const SwarmId& swarm) {
-  return *Secret::from_bytes(Hasher::derive("p2p 1 owner").update(swarm.view()).finish().view());
-}
 
 struct Candidate {
   std::uint64_t score;
@@ -19,7 +15,7 @@ struct Candidate {
 
 }  // namespace
 
-Rendezvous::Rendezvous(const SwarmId& swarm) : key_(key_of(swarm)) {}
+Rendezvous::Rendezvous(const SwarmId& swarm) : key_(derive_key("p2p 1 owner", {swarm.view()})) {}
 
 std::uint64_t Rendezvous::score(ByteView name) const {
   return get_u64(Hasher::keyed(key_).update(name).finish().bytes.data());

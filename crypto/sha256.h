@@ -2,27 +2,23 @@
 // (crypto/digest.h).
 #pragma once
 
-#include <memory>
 #include <optional>
 #include <string_view>
 
 #include "base/bytes.h"
 #include "base/id.h"
+#include "crypto/checksum.h"
 
 namespace p2p {
 
 // Incremental. finish() is its last call.
 class Sha256Hasher {
  public:
-  Sha256Hasher();
-  void update(ByteView bytes);
-  Sha256 finish();
+  void update(ByteView bytes) { hasher_.update(bytes); }
+  Sha256 finish() { return *Sha256::from_bytes(bytes_of(hasher_.finish())); }
 
  private:
-  struct Free {
-    void operator()(void* context) const;
-  };
-  std::unique_ptr<void, Free> context_;
+  ChecksumHasher hasher_{Checksum::Kind::kSha256, 0};
 };
 
 Sha256 sha256_of(ByteView bytes);

@@ -15,17 +15,12 @@ std::optional<Signature> Signature::from_bytes(ByteView view) {
   return signature;
 }
 
-Signer Signer::random() {
-  Signer signer;
-  static_assert(crypto_sign_PUBLICKEYBYTES == SignerId::kSize &&
-                crypto_sign_SECRETKEYBYTES == sizeof(signer.key_) &&
-                crypto_sign_BYTES == Signature::kSize);
-  P2P_CHECK(crypto_sign_keypair(signer.id_.bytes.data(), signer.key_.data()) == 0);
-  return signer;
-}
+Signer Signer::random() { return from_seed(Secret::random()); }
 
 Signer Signer::from_seed(const Secret& seed) {
-  static_assert(crypto_sign_SEEDBYTES == Secret::kSize);
+  static_assert(
+      crypto_sign_SEEDBYTES == Secret::kSize && crypto_sign_PUBLICKEYBYTES == SignerId::kSize &&
+      crypto_sign_SECRETKEYBYTES == sizeof(key_) && crypto_sign_BYTES == Signature::kSize);
   Signer signer;
   P2P_CHECK(crypto_sign_seed_keypair(signer.id_.bytes.data(), signer.key_.data(),
                                      seed.view().data()) == 0);

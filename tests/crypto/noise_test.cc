@@ -16,8 +16,18 @@ using nlohmann::json;
 
 namespace {
 
-constexpr const noise::Pattern* kPatterns[] = {&noise::kNN, &noise::kNNpsk0, &noise::kXX,
-                                               &noise::kXXpsk3};
+using noise::Pattern;
+using noise::Token;
+
+constexpr Pattern kNN = {"NN", 2, false, {{Token::kE}, {Token::kE, Token::kEe}}};
+constexpr Pattern kNNpsk0 = {
+    "NNpsk0", 2, true, {{Token::kPsk, Token::kE}, {Token::kE, Token::kEe}}};
+constexpr Pattern kXX = {
+    "XX",
+    3,
+    false,
+    {{Token::kE}, {Token::kE, Token::kEe, Token::kS, Token::kEs}, {Token::kS, Token::kSe}}};
+constexpr const Pattern* kPatterns[] = {&kNN, &kNNpsk0, &kXX, &noise::kXXpsk3};
 
 std::string vectors_path() {
   const char* folder = std::getenv("P2P_VECTORS");
@@ -116,15 +126,15 @@ TEST_CASE("a Noise message of any length that is too short is an error") {
   Random random(kSeed);
   const KeyPair keys[] = {random_keys(random), random_keys(random), random_keys(random),
                           random_keys(random)};
-  noise::HandshakeState initiator(noise::kXX, true, {}, keys[0], keys[1]);
+  noise::HandshakeState initiator(kXX, true, {}, keys[0], keys[1]);
   Bytes first;
   REQUIRE(initiator.write_message({}, first).has_value());
-  noise::HandshakeState responder(noise::kXX, false, {}, keys[2], keys[3]);
+  noise::HandshakeState responder(kXX, false, {}, keys[2], keys[3]);
   REQUIRE(responder.read_message(first).has_value());
   Bytes second;
   REQUIRE(responder.write_message(bytes_of("payload"), second).has_value());
   for (std::size_t length = 0; length < second.size(); ++length) {
-    noise::HandshakeState again(noise::kXX, true, {}, keys[0], keys[1]);
+    noise::HandshakeState again(kXX, true, {}, keys[0], keys[1]);
     Bytes out;
     REQUIRE(again.write_message({}, out).has_value());
     CHECK(!again.read_message(ByteView(second).first(length)).has_value());
@@ -146,8 +156,7 @@ TEST_CASE("a public key of low order is refused") {
   Random random(kSeed);
   for (const char* point : points) {
     INFO(point);
-    noise::HandshakeState responder(noise::kXX, false, {}, random_keys(random),
-                                    random_keys(random));
+    noise::HandshakeState responder(kXX, false, {}, random_keys(random), random_keys(random));
     REQUIRE(responder.read_message(from_hex(point)).has_value());
     Bytes out;
     CHECK(!responder.write_message({}, out).has_value());
