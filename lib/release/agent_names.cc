@@ -8,7 +8,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
 #include "base/json.h"
-#include "net/disk_thread.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "net/saved_state.h"
 #include "release/name_client.h"
@@ -325,7 +325,6 @@ struct NameService::State {
         expiry_timer(loop, [this] { expire(); }) {
     file.load(std::bind_front(&State::restore_published, this), [this] { save_published(); });
   }
-  ~State() { writer.finish(std::chrono::steady_clock::now() + net::kDiskEndTime); }
 
   void expire() {
     relays.remove_if([](const Relay& relay) { return relay.expires_at() <= net::Loop::now(); });
@@ -351,11 +350,9 @@ struct NameService::State {
   void save_published() {
     std::string text;
     for (const Relay* relay : published) text += encode_request(relay->request()).dump() + "\n";
-    writer.post(
-        [write = file.writer(std::move(text))] {
-          if (const Status saved = write(); !saved) net::log_warn(saved.error().message);
-        },
-        [] {});
+    writer.post([write = file.writer(std::move(text))] {
+      if (const Status saved = write(); !saved) net::log_warn(saved.error().message);
+    });
   }
 
   // Skips damaged lines. Names that were published while the file was unreadable are newer.
@@ -380,7 +377,7 @@ struct NameService::State {
   std::list<Relay> relays;
   std::list<Relay*> published;  // oldest first
   net::Timer expiry_timer;
-  net::DiskThread writer;
+  net::JobThreads writer{loop, 1, net::kDiskEndTime};
 };
 
 class NameService::Session : public agent::Session {

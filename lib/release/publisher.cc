@@ -118,13 +118,6 @@ Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
   P2P_ASSIGN(OpenSession sessions, owners.sessions());
   Publisher publisher(std::move(key), owners.link(), std::move(sessions), owners.timeout());
   publisher.reconnect_time_ = reconnect_time;
-  const auto run = [&](const ListChange& step) -> Result<Published> {
-    std::optional<Result<Published>> ended;
-    const auto job = publisher.start(owners.loop().loop(), step,
-                                     [&](const Result<Published>& result) { ended = result; });
-    P2P_TRY(owners.loop().run_until(kNever, [&] { return ended.has_value(); }));
-    return *std::move(ended);
-  };
   const std::string& name = owners.link().name;
   std::optional<VerifiedRecord> own;
   if (records) {
@@ -135,7 +128,7 @@ Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
   publisher.has_own_record_ = own.has_value();
   // A session sends its record to the owners, so they are first read without this machine's.
   if (own && !change.starts_over) {
-    P2P_TRY(run({}));
+    P2P_TRY(publisher.run(owners.loop(), {}));
     if (!publisher.record_ && !change.depends_on_history())
       net::log_warn("no tracker, member or running host has the history of ", name,
                     "; continuing from this machine's copy. Hosts that return with a "
@@ -149,7 +142,7 @@ Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
   }
   publisher.record_ = own;
   change.is_dry_run = true;
-  P2P_ASSIGN(publisher.plan_, run(change));
+  P2P_ASSIGN(publisher.plan_, publisher.run(owners.loop(), change));
   if (const auto& found = publisher.record_;
       found && !change.starts_over &&
       found->record.appointment.serial < publisher.key_.appointment().serial &&
@@ -164,17 +157,17 @@ std::shared_ptr<void> Publisher::start(net::Loop& loop, ListChange change, OnDon
   return std::make_shared<Job>(*this, loop, std::move(change), std::move(on_done));
 }
 
+Result<Published> Publisher::run(net::SteppedLoop& loop, const ListChange& change) {
+  std::optional<Result<Published>> ended;
+  const auto job = start(loop.loop(), change, [&](const auto& result) { ended = result; });
+  P2P_TRY(loop.run_until(kNever, [&] { return ended.has_value(); }));
+  return *std::move(ended);
+}
+
 Result<Published> Publisher::dry_run(ListChange change) {
-  net::Loop loop;
-  Result<Published> ended = interrupted_error("interrupted");
+  net::SteppedLoop loop;
   change.is_dry_run = true;
-  const auto job = start(loop, std::move(change), [&](const Result<Published>& result) {
-    ended = result;
-    loop.stop();
-  });
-  loop.on_termination([&](int) { loop.stop(); });
-  loop.run();
-  return ended;
+  return run(loop, change);
 }
 
 }  // namespace p2p::release

@@ -44,6 +44,7 @@ class Publisher {
  private:
   class Job;
   Publisher(PublisherKey key, NameLink link, OpenSession sessions, Duration timeout);
+  Result<Published> run(net::SteppedLoop& loop, const ListChange& change);
 
   PublisherKey key_;
   NameLink link_;

@@ -8,14 +8,6 @@
 #include "os/private_file.h"
 
 namespace p2p::release {
-namespace {
-
-std::optional<Release> find_content(const ReleaseList& list, const ContentId& id) {
-  const Release* const found = list.find_content(id);
-  return found != nullptr ? std::optional(*found) : std::nullopt;
-}
-
-}  // namespace
 
 ReleaseSeeder::ReleaseSeeder(net::Loop& loop, net::JobThreads& thread, ReleasesFolder folder,
                              Backend backend, NameLink link)
@@ -49,18 +41,18 @@ void ReleaseSeeder::save_manifest(const engine::Handle& handle) {
 std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const VerifiedRecord& newest) {
   const std::filesystem::path file = folder_.records() / id.hex();
   const auto record = load_record(file, link_);
-  auto listed = find_content(newest.releases, id);
-  if (!record) {
-    net::log_warn(record.error().message);
-    return listed;
-  }
-  auto stored = record->verified ? find_content(record->verified->releases, id) : std::nullopt;
-  if (!listed || (stored && stored->secret == listed->secret)) return stored;
+  if (!record) net::log_warn(record.error().message);
+  const Release* const listed = newest.releases.find_content(id);
+  const Release* const stored =
+      record && record->verified ? record->verified->releases.find_content(id) : nullptr;
+  if (stored != nullptr && (listed == nullptr || stored->secret == listed->secret)) return *stored;
+  if (listed == nullptr) return std::nullopt;
+  if (!record) return *listed;
   thread_.post([file, listing = newest.record] {
     const Status made = make_folder(file.parent_path(), 0700);
     made ? save_record(file, listing) : net::log_warn(made.error().message);
   });
-  return listed;
+  return *listed;
 }
 
 void ReleaseSeeder::forget_removed() {

@@ -131,8 +131,6 @@ Result<std::string> read_link_text(const std::string& argument);
 bool names_link_file(const std::string& argument);
 // A file of one short line (a password), without the blanks around it.
 Result<std::string> read_short_file(const std::string& flag, const std::string& path);
-// The key that is in use, of the key file (os/key_file.h).
-Result<std::optional<Secret>> read_cluster_key(const std::string& path);
 
 // How to scan: progress on the line, and the chunk size of the flag where it is given.
 Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_size);

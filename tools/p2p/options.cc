@@ -19,7 +19,6 @@
 #include "net/log.h"
 #include "node/node.h"
 #include "origin/url.h"
-#include "os/key_file.h"
 #include "os/private_file.h"
 #include "release/name_link.h"
 #include "storage/scan.h"
@@ -228,11 +227,6 @@ Result<std::string> read_short_file(const std::string& flag, const std::string& 
   if (!plain)
     return Error{ErrorCode::kUsage, absl::StrCat(flag, ": ", path, ": ", plain.error().message)};
   return trimmed(*plain);
-}
-
-Result<std::optional<Secret>> read_cluster_key(const std::string& path) {
-  P2P_ASSIGN(const Keyring keys, read_cluster_keys(path));
-  return keys.empty() ? std::nullopt : std::optional(keys[0]);
 }
 
 Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_size) {

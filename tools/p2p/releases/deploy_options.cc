@@ -7,6 +7,7 @@
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "os/child_process.h"
+#include "os/key_file.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
 
@@ -36,10 +37,9 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
   }
   // Released versions ran a command with a rate limit in its own process, and so with its own key.
   if (backend.agent && !options.limits.given_flags().empty() && !demands_agent(options.agent))
-    if (const auto key = read_cluster_key(options.cluster_key);
-        key && *key &&
-        std::ranges::count(backend.agent->status().key_hints(), hint_text(key_hint_of(**key))) ==
-            0) {
+    if (const auto keys = read_cluster_keys(options.cluster_key);
+        keys && !keys->empty() &&
+        std::ranges::count(backend.agent->status().key_hints(), hint_text(keys->hint(0))) == 0) {
       net::log_info("running without the agent: it lacks this command's cluster key");
       backend.agent.reset();
     }

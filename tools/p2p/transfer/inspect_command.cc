@@ -17,6 +17,7 @@
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "origin/url.h"
+#include "os/key_file.h"
 #include "storage/differences.h"
 #include "storage/scan.h"
 #include "tools/p2p/commands.h"
@@ -182,7 +183,8 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
 
 // As trackers know it, which do not hear of the content itself.
 std::optional<SwarmId> swarm_of(const Link& link, const InspectOptions& options) {
-  const auto psk = peer_secret(link, read_cluster_key(options.cluster_key).value_or({}));
+  const Keyring keys = read_cluster_keys(options.cluster_key).value_or({});
+  const auto psk = peer_secret(link, keys.empty() ? std::nullopt : std::optional(keys[0]));
   return psk ? std::optional(swarm_id_of(link.content, *psk)) : std::nullopt;
 }
 
