@@ -116,7 +116,7 @@ void Announcer::on_message(OwnerNumber owner, const Message& message, Time now) 
   if (const auto* handout = std::get_if<Handout>(&message)) {
     if (handout->swarm == config_.swarm) on_handout(*link, *handout);
   } else if (const auto* refusal = std::get_if<Refusal>(&message)) {
-    if (refusal->swarm == config_.swarm) on_refusal(*link, *refusal);
+    if (refusal->swarm == config_.swarm) on_refusal(*link);
   } else if (const auto* watch = std::get_if<Watch>(&message)) {
     if (watch->swarm == config_.swarm) on_watch(*link, *watch);
   } else {
@@ -150,7 +150,7 @@ void Announcer::report(OwnerLink& link) {
   actions_.push_back(ReportTo{link.number});
 }
 
-void Announcer::on_refusal(OwnerLink& link, const Refusal& refusal) {
+void Announcer::on_refusal(OwnerLink& link) {
   // The next announce says `started` again. Until one is taken another owner is needed. A refusal
   // that follows another unasked changes nothing.
   if (link.accepted) link.hungry_wait.reset();
@@ -160,7 +160,6 @@ void Announcer::on_refusal(OwnerLink& link, const Refusal& refusal) {
   link.awaiting = false;
   link.accepted = false;
   link.failed = true;
-  last_refusal_ = refusal.text;
   settle();
 }
 

@@ -133,9 +133,6 @@ class Announcer {
   void on_timeout(Time now);
   std::optional<AnnouncerAction> poll_action();
 
-  // Text of the last refusal of an owner, for the person; empty when none.
-  const std::string& last_refusal() const { return last_refusal_; }
-
  private:
   // Idle: not tried, for there are enough that rank higher.
   enum class State { kIdle, kWaiting, kConnecting, kConnected };
@@ -167,7 +164,7 @@ class Announcer {
   void leave(OwnerLink& link);
   void announce(OwnerLink& link, Event event);
   void on_handout(OwnerLink& link, const Handout& handout);
-  void on_refusal(OwnerLink& link, const Refusal& refusal);
+  void on_refusal(OwnerLink& link);
   void give_up(OwnerLink& link, std::string reason);
   void fail(OwnerLink& link);
 
@@ -182,7 +179,6 @@ class Announcer {
   bool stopped_ = false;
   std::optional<Bytes> word_;
   std::optional<FollowerReport> report_;
-  std::string last_refusal_;
   std::deque<AnnouncerAction> actions_;
 };
 

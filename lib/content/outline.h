@@ -29,10 +29,6 @@ struct Outline {
   std::uint64_t end_of(std::size_t group) const { return starts[group] + groups[group].bytes; }
 };
 
-// Fills `out` from `offset` within the content on, which may lead over many chunks.
-Status read_run(const Layout& layout, const ChunkReader& reader, std::uint64_t offset,
-                MutableBytes out);
-
 // What cannot be read is an error, or is left out.
 enum class Unreadable { kFails, kPassedOver };
 

@@ -111,14 +111,13 @@ void AnnounceClient::on_message(tracker::OwnerNumber owner, const tracker::Messa
   if (on_news_) on_news_();
 }
 
-std::optional<bool> AnnounceClient::knows_nobody() const {
+bool AnnounceClient::knows_nobody() const {
   for (const tracker::OwnerNumber number : ranked_) {
     const OwnerState& owner = owners_.at(number);
     if (owner.announced) return !owner.named_peers;
-    if (!owner.failed) return std::nullopt;
+    if (!owner.failed) return false;
   }
-  if (ranked_.empty()) return true;
-  return std::nullopt;
+  return ranked_.empty();
 }
 
 void AnnounceClient::on_lost(tracker::OwnerNumber owner, const Error& why) {
@@ -161,10 +160,9 @@ void AnnounceClient::set_report(tracker::FollowerReport report) {
   drain();
 }
 
-void AnnounceClient::ask_reports(const std::optional<HostPort>& where, const PeerId& after,
-                                 bool only_first) {
+void AnnounceClient::ask_reports(const HostPort& where, const PeerId& after, bool only_first) {
   for (const auto& [number, owner] : owners_)
-    if (owner.keeps_names && (!where || owner.address.where == *where))
+    if (owner.keeps_names && owner.address.where == where)
       connections_.send(owner.place, tracker::ReportsRequest{swarm_, after, only_first});
 }
 

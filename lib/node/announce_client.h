@@ -43,9 +43,8 @@ class AnnounceClient {
 
   // Called after each answer of an owner, and when one is lost.
   void set_on_news(std::function<void()> on_news) { on_news_ = std::move(on_news); }
-  // The best owner that answers has never named a peer, or there is no owner. Nothing: none
-  // answers.
-  std::optional<bool> knows_nobody() const;
+  // The best owner that answers has never named a peer, or there is no owner.
+  bool knows_nobody() const;
 
   // Follows a name: see Announcer::set_word(). `on_word` hears what each owner answers: a later
   // word, an empty one where it has none, or nothing from an owner that keeps no names.
@@ -55,9 +54,8 @@ class AnnounceClient {
   }
 
   void set_report(tracker::FollowerReport report);
-  // Asks the owners that have answered by a word, or this one of them. `on_reports` hears each of
-  // their answers.
-  void ask_reports(const std::optional<HostPort>& owner, const PeerId& after, bool only_first);
+  // Asks the owner if it has answered by a word. `on_reports` hears its answer.
+  void ask_reports(const HostPort& owner, const PeerId& after, bool only_first);
   // See Announcer::on_owner_silent().
   void give_up(const HostPort& owner);
   void set_on_reports(std::function<void(const HostPort&, const tracker::Reports&)> on_reports) {

@@ -315,7 +315,6 @@ TEST_CASE("messages of another swarm are ignored") {
   f.announcer.on_message(0, Handout{swarm_id(2), 7s, {{endpoint("10.0.0.1:1"), true}}}, f.now);
   f.announcer.on_message(0, Refusal{swarm_id(2), "no"}, f.now);
   CHECK(drain(f.announcer).empty());
-  CHECK(f.announcer.last_refusal().empty());
   CHECK(f.tick() == kAnswerTimeout);
 }
 
@@ -332,13 +331,12 @@ TEST_CASE("an owner that sends what owners do not send is disconnected") {
   }
 }
 
-TEST_CASE("a refusal is kept for the person, and the owner is asked again soon, as started") {
+TEST_CASE("after a refusal the owner is asked again soon, as started") {
   Fixture f;
   f.announcer.set_wanted(5, f.now);
   f.connect();
   f.announces();
   f.announcer.on_message(0, Refusal{kSwarm, "the table is full"}, f.now);
-  CHECK(f.announcer.last_refusal() == "the table is full");
   CHECK(f.tick() <= kHungryInterval);
   const auto sent = f.announces();
   REQUIRE(sent.size() == 1);

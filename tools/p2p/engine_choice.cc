@@ -8,6 +8,7 @@
 #include "engine/network.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
+#include "node/observer.h"
 #include "origin/caller.h"
 #include "origin/url.h"
 #include "os/key_file.h"
@@ -168,9 +169,9 @@ Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
   engine::EngineConfig config;
   P2P_ASSIGN(config.network.cluster_keys, read_cluster_keys(options.cluster_key));
   P2P_ASSIGN(config.network.trackers, parse_trackers(options.trackers));
-  if (!members.empty() || !options.gossip.join.empty())
-    P2P_SET(config.network.gossip,
-            observer_of(options.gossip.join, members, config.network.cluster_keys));
+  P2P_ASSIGN(const auto join, parse_join(options.gossip.join, members));
+  if (!join.empty())
+    config.network.gossip = node::observer_config(config.network.cluster_keys, join, {});
   auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
   P2P_TRY(local->start());
   return local;

@@ -8,7 +8,6 @@
 #include "net/log.h"
 #include "node/member_state.h"
 #include "node/node.h"
-#include "node/observer.h"
 #include "os/key_file.h"
 
 namespace p2p::cli {
@@ -73,14 +72,6 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
     };
   }
   return std::optional(std::move(membership));
-}
-
-Result<node::GossipConfig> observer_of(const std::vector<std::string>& join,
-                                       const std::vector<HostPort>& of_link, const Keyring& keys) {
-  P2P_ASSIGN(std::vector<HostPort> members, parse_join(join, of_link));
-  if (members.empty())
-    return Error{ErrorCode::kUsage, "--join is required: the HOST:PORT of a cluster member"};
-  return node::observer_config(keys, std::move(members), {});
 }
 
 }  // namespace p2p::cli

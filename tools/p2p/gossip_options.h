@@ -35,9 +35,4 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
                                                 const std::string& cluster_key,
                                                 const std::optional<IpAddress>& advertised);
 
-// The same for who only looks on; an empty ring for an open cluster.
-// kUsage where nobody is named.
-Result<node::GossipConfig> observer_of(const std::vector<std::string>& join,
-                                       const std::vector<HostPort>& of_link, const Keyring& keys);
-
 }  // namespace p2p::cli

@@ -19,22 +19,15 @@ namespace {
 constexpr std::size_t kBufferBytes = 64 * 1024;
 
 // What was printed and not written yet, and what became of what was.
-struct Answer {
-  std::string unwritten;
-  int error_number = 0;
-};
-
-Answer& answer() {
-  static Answer instance;
-  return instance;
-}
+std::string unwritten_answer;
+int answer_errno = 0;
 
 void wait_for(int fd, short event) {
   pollfd waiting{fd, event, 0};
   poll(&waiting, 1, -1);
 }
 
-// 0, or an error number; EINTR after an interruption.
+// 0, or an error number.
 int try_write(std::string_view bytes) {
   while (!bytes.empty()) {
     const ssize_t count = ::write(STDOUT_FILENO, bytes.data(), bytes.size());
@@ -60,8 +53,8 @@ Error write_error(int error_number) {
 }
 
 void write_unwritten() {
-  if (answer().error_number == 0) answer().error_number = try_write(answer().unwritten);
-  answer().unwritten.clear();
+  if (answer_errno == 0) answer_errno = try_write(unwritten_answer);
+  unwritten_answer.clear();
 }
 
 }  // namespace
@@ -79,15 +72,15 @@ void tell(std::string_view line) {
 }
 
 void print(std::string_view text) {
-  answer().unwritten.append(net::terminal_text(text, net::Lines::kMany));
-  if (answer().unwritten.size() >= kBufferBytes) write_unwritten();
+  unwritten_answer.append(net::terminal_text(text, net::Lines::kMany));
+  if (unwritten_answer.size() >= kBufferBytes) write_unwritten();
 }
 
 Status flush_answer() {
   write_unwritten();
   // A library may print by itself.
-  if (std::fflush(stdout) != 0 && answer().error_number == 0) answer().error_number = errno;
-  const int failure = answer().error_number;
+  if (std::fflush(stdout) != 0 && answer_errno == 0) answer_errno = errno;
+  const int failure = answer_errno;
   if (failure == 0 || failure == EPIPE) return {};
   return write_error(failure);
 }
@@ -118,18 +111,10 @@ Result<bool> append_stdin_line(std::string& text, std::size_t max_bytes) {
     } else if (errno == EAGAIN) {
       wait_for(STDIN_FILENO, POLLIN);
     } else if (errno != EINTR) {
-      if (errno == EINTR) return interrupted_error("interrupted");
       return io_error("cannot read stdin: ",
                       errno == EBADF ? "it is closed" : std::strerror(errno));
     }
   }
-}
-
-Result<std::string> read_stdin_line(std::size_t max_bytes) {
-  std::string line;
-  P2P_TRY(append_stdin_line(line, max_bytes));
-  if (!line.empty() && line.back() == '\n') line.pop_back();
-  return line;
 }
 
 }  // namespace p2p::cli

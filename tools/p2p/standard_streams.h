@@ -41,8 +41,4 @@ Status write_to_stdout(std::string_view bytes);
 // nothing is left. kMalformed where `text` would have more than `max_bytes`.
 Result<bool> append_stdin_line(std::string& text, std::size_t max_bytes);
 
-// The first line of stdin, without its end; what follows is left for the next that reads there.
-// kMalformed where it has more than `max_bytes`. Nothing there is an empty line.
-Result<std::string> read_stdin_line(std::size_t max_bytes);
-
 }  // namespace p2p::cli

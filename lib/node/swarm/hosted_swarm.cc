@@ -174,7 +174,7 @@ void HostedSwarm::tell_own_table(OwnerService& table) {
 void HostedSwarm::tell_whether_alone() {
   if (!session_.is_blob()) return;
   for (const AnnounceClient& announcer : announcers_)
-    if (!announcer.knows_nobody().value_or(false)) return;
+    if (!announcer.knows_nobody()) return;
   session_.on_alone();
 }
 

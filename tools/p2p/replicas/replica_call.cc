@@ -30,7 +30,6 @@ std::string check_copies(std::string& text) {
   return "";
 }
 
-// Without a unit, somebody may mean days.
 std::string copies_text(const agent::RequestRow& row) {
   return absl::StrCat(row.name, ": ", row.complete, " of ", counted(row.wanted, "copy", "copies"));
 }
@@ -74,6 +73,7 @@ void log_withdrawal(const agent::ReplicateResult& result) {
 
 }  // namespace
 
+// Without a unit, somebody may mean days.
 std::string check_lifetime(std::string& text) {
   if (is_bare_number(text)) return absl::StrCat("needs a unit, like ", text, "d or ", text, "h");
   return seconds_from(1)(text);

@@ -42,8 +42,8 @@ Result<int> list_keys(const KeysOptions& options) {
 // From stdin it stays out of the process list.
 Result<Secret> key_to_add(const std::string& argument) {
   if (argument.empty()) return Secret::random();
-  std::string text = argument;
-  if (argument == "-") P2P_SET(text, read_stdin_line(kMaxKeyFileBytes));
+  std::string text = argument == "-" ? "" : argument;
+  if (argument == "-") P2P_TRY(append_stdin_line(text, kMaxKeyFileBytes));
   P2P_ASSIGN(const std::optional<Secret> key, parse_key_line(text, 1));
   if (!key) return usage_error("no key on stdin");
   return *key;
