@@ -14,8 +14,6 @@ constexpr std::size_t kSubjectAt = kVersionAt + 4;
 constexpr std::size_t kSubjectBytes = 32;
 constexpr std::size_t kBodyAt = kSubjectAt + kSubjectBytes;
 
-bool is_same(ByteView a, ByteView b) { return std::equal(a.begin(), a.end(), b.begin(), b.end()); }
-
 }  // namespace
 
 Error malformed_record(const RecordKind& kind, const std::string& problem) {
@@ -36,16 +34,16 @@ Bytes wrap_record(const RecordKind& kind, ByteView subject, ByteView body) {
 
 Result<ByteView> unwrap_record(const RecordKind& kind, ByteView subject, ByteView bytes) {
   if (bytes.size() < kBodyAt + Digest::kSize) return malformed_record(kind, "truncated");
-  if (!is_same(bytes.first(kind.magic.size()), kind.magic))
+  if (!std::ranges::equal(bytes.first(kind.magic.size()), kind.magic))
     return malformed_record(kind, "wrong magic number");
   const ByteView checked = bytes.first(bytes.size() - Digest::kSize);
-  if (!is_same(chunk_digest(checked).view(), bytes.last(Digest::kSize)))
+  if (!std::ranges::equal(chunk_digest(checked).view(), bytes.last(Digest::kSize)))
     return malformed_record(kind, "checksum mismatch");
   const std::uint32_t version = get_u32(checked.data() + kVersionAt);
   if (version != kind.version)
     return malformed_record(
         kind, absl::StrCat("unsupported version ", version, ", expected ", kind.version));
-  if (!is_same(checked.subspan(kSubjectAt, kSubjectBytes), subject))
+  if (!std::ranges::equal(checked.subspan(kSubjectAt, kSubjectBytes), subject))
     return malformed_record(kind, absl::StrCat("it belongs to ", kind.of_another));
   return checked.subspan(kBodyAt);
 }

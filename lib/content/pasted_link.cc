@@ -8,6 +8,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
+#include "absl/strings/str_replace.h"
 #include "base/plain_text.h"
 
 namespace p2p {
@@ -73,10 +74,7 @@ std::string without_soft_breaks(const std::string& text) {
       joined += text[at];
     }
   }
-  if (!any) return joined;
-  for (std::size_t at = 0; (at = joined.find("=3D", at)) != joined.npos; ++at)
-    joined.erase(at + 1, 2);
-  return joined;
+  return any ? absl::StrReplaceAll(joined, {{"=3D", "="}}) : joined;
 }
 
 Cleaned clean(std::string_view pasted) {

@@ -40,12 +40,13 @@ const char* reason_of(int status) {
 
 bool has_body(int status) { return status >= 200 && status != 204 && status != 304; }
 
-void append_owned(evbuffer* out, std::string text) {
-  auto* owned = new std::string(std::move(text));
-  evbuffer_add_reference(
-      out, owned->data(), owned->size(),
-      [](const void*, std::size_t, void* string) { delete static_cast<std::string*>(string); },
-      owned);
+// `owner` keeps the bytes until they are sent.
+void append_shared(evbuffer* out, ByteView bytes, std::shared_ptr<void> owner) {
+  auto* const held = new std::shared_ptr<void>(std::move(owner));
+  const auto release = [](const void*, std::size_t, void* sent) {
+    delete static_cast<std::shared_ptr<void>*>(sent);
+  };
+  if (evbuffer_add_reference(out, bytes.data(), bytes.size(), release, held) != 0) delete held;
 }
 
 Endpoint remote_of(evhttp_request* request) {
@@ -321,7 +322,8 @@ void HttpCore::send(std::uint64_t id, int status, const std::string& content_typ
     if (!exchange->head && !body.empty()) {
       unsent_ += exchange->unsent = body.size();
       buffer = evbuffer_new();
-      append_owned(buffer, std::move(body));
+      const auto text = std::make_shared<std::string>(std::move(body));
+      append_shared(buffer, bytes_of(*text), text);
     }
   }
   evhttp_send_reply(exchange->request, status, reason_of(status), buffer);
@@ -352,17 +354,6 @@ void HttpCore::stream(std::uint64_t id, int status, const HttpHeaders& headers,
 }
 
 // Reads the next block, while the one before it is sent.
-void HttpCore::append_block(evbuffer* out, Block block) {
-  const std::uint8_t* const bytes = block.buffer->payload();
-  const std::size_t size = block.bytes;
-  auto* owned = new net::BufferRef(std::move(block.buffer));
-  const int added = evbuffer_add_reference(
-      out, bytes, size,
-      [](const void*, std::size_t, void* buffer) { delete static_cast<net::BufferRef*>(buffer); },
-      owned);
-  if (added != 0) delete owned;
-}
-
 void HttpCore::pull(Exchange& exchange) {
   Stream& stream = *exchange.stream;
   if (stream.reading || stream.ended || stream.ready.bytes > 0) return;
@@ -439,7 +430,8 @@ void HttpCore::pump(Exchange& exchange) {
   }
   stream.sending = true;
   evbuffer* buffer = evbuffer_new();
-  append_block(buffer, std::exchange(stream.ready, {}));
+  const Block block = std::exchange(stream.ready, {});
+  append_shared(buffer, {block.buffer->payload(), block.bytes}, block.buffer);
   evhttp_send_reply_chunk_with_cb(
       exchange.request, buffer,
       [](evhttp_connection* taken, void* core) {

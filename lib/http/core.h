@@ -15,7 +15,6 @@
 #include "net/chunk_buffer.h"
 #include "net/disk_thread.h"
 
-struct evbuffer;
 struct evconnlistener;
 struct evhttp_request;
 
@@ -49,7 +48,6 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
     net::BufferRef buffer;
     std::size_t bytes = 0;
   };
-  static void append_block(evbuffer* out, Block block);
   struct Exchange;
 
   void run_posted();

@@ -11,7 +11,7 @@ ServiceHealth::ServiceHealth(std::string name, Log log)
 
 void ServiceHealth::on_success(Time now) {
   if (std::exchange(outage_logged_, false))
-    log(LogLevel::kInfo, name_ + " has recovered after " + format_duration(down_for(now)));
+    log_(LogLevel::kInfo, name_ + " has recovered after " + format_duration(down_for(now)));
   state_ = State::kUp;
   reason_.clear();
 }
@@ -24,9 +24,9 @@ void ServiceHealth::on_failure(std::string_view reason, Time now) {
   if (warned_at_ && now - *warned_at_ < (outage_logged_ ? kReminderInterval : kMinWarningGap))
     return;
   warned_at_ = now;
-  if (!std::exchange(outage_logged_, true)) return log(LogLevel::kWarn, warning());
-  log(LogLevel::kWarn,
-      name_ + " is still failing after " + format_duration(down_for(now)) + ": " + reason_);
+  if (!std::exchange(outage_logged_, true)) return log_(LogLevel::kWarn, warning());
+  log_(LogLevel::kWarn,
+       name_ + " is still failing after " + format_duration(down_for(now)) + ": " + reason_);
 }
 
 const char* ServiceHealth::state_name() const {
@@ -36,11 +36,6 @@ const char* ServiceHealth::state_name() const {
 
 std::string ServiceHealth::warning() const {
   return is_down() ? name_ + " is failing: " + reason_ : "";
-}
-
-void ServiceHealth::log(LogLevel level, const std::string& text) const {
-  if (log_) return log_(level, text);
-  level == LogLevel::kWarn ? log_warn(text) : log_info(text);
 }
 
 void ServiceTable::update(const ServiceChecks& checks, Time now) {

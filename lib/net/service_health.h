@@ -30,7 +30,7 @@ class ServiceHealth {
   static constexpr std::size_t kMaxReasonBytes = 1000;
 
   // `name` starts each message: "tracker a.example:7000". `log` replaces the process's log.
-  explicit ServiceHealth(std::string name, Log log = {});
+  explicit ServiceHealth(std::string name, Log log = write_log);
 
   void on_success(Time now);
   // There is no timer: a reminder is logged by the first failure after it is due.
@@ -48,8 +48,6 @@ class ServiceHealth {
   std::uint64_t failures() const { return failures_; }  // never reset
 
  private:
-  void log(LogLevel level, const std::string& text) const;
-
   std::string name_;
   Log log_;
   State state_ = State::kUnknown;

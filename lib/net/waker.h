@@ -6,25 +6,25 @@
 
 #include <atomic>
 
+#include "os/rooted.h"
+
 namespace p2p::net {
 
 class Waker {
  public:
   Waker();
-  ~Waker();
-  Waker(const Waker&) = delete;
 
   // Makes fd() readable, unless the loop is awake or was woken already. Thread-safe.
   void wake();
 
   // For the loop's thread. After before_wait(), the loop must check for work once more.
-  int fd() const { return fd_; }
+  int fd() const { return fd_.get(); }
   void before_wait() { awake_ = false; }
   void after_wait() { awake_ = true; }
   void on_readable() const;
 
  private:
-  const int fd_;
+  const Fd fd_;
   std::atomic<bool> awake_ = false;
 };
 

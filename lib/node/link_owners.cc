@@ -3,6 +3,7 @@
 #include <set>
 #include <string>
 
+#include "base/transformed.h"
 #include "crypto/rendezvous.h"
 
 namespace p2p::node {
@@ -20,10 +21,8 @@ std::vector<HostPort> new_trackers(const std::vector<HostPort>& known,
 std::vector<OwnerAddress> rank_trackers(const SwarmId& swarm, const std::vector<HostPort>& trackers,
                                         const Secret& psk) {
   const std::vector<HostPort> each = new_trackers({}, trackers);
-  std::vector<std::string> names;
-  for (const HostPort& tracker : each) names.push_back(owner_name(tracker));
-  std::vector<ByteView> views;
-  for (const std::string& name : names) views.push_back(bytes_of(name));
+  const auto names = transformed(each, owner_name);
+  const auto views = transformed(names, [](const std::string& name) { return bytes_of(name); });
   std::vector<OwnerAddress> ranked;
   for (const std::size_t place : best_owners(swarm, views, views.size()))
     ranked.push_back({.where = each[place], .psk = psk, .is_tracker = true});
