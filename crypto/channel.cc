@@ -3,7 +3,6 @@
 #include <sodium.h>
 #include <sys/auxv.h>
 
-#include <array>
 #include <limits>
 #include <optional>
 #include <string>

@@ -60,11 +60,8 @@ void Advertiser::tell(Neighbour& neighbour, Time now) {
 
 void Advertiser::tell_wanted(Neighbour& neighbour, Time now) {
   if (!neighbour.abilities.has(Ability::kHeedsWanted)) return;
-  const Bitfield& left_out = state_.left_out;
-  Bitfield wanted(left_out.size());
-  for (ChunkIndex chunk = left_out.next_clear(0); chunk < left_out.size();
-       chunk = left_out.next_clear(chunk + 1))
-    wanted.set(chunk);
+  Bitfield wanted(state_.left_out.size(), true);
+  wanted -= state_.left_out;
   state_.send(neighbour, Wanted{std::move(wanted)}, now);
 }
 

@@ -59,8 +59,7 @@ std::optional<IpAddress> source_address(const Endpoint& target) {
   sockaddr_storage local{};
   socklen_t size = sizeof local;
   if (probe &&
-      connect(probe.get(), reinterpret_cast<const sockaddr*>(&remote),
-              remote.ss_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6)) == 0 &&
+      connect(probe.get(), reinterpret_cast<const sockaddr*>(&remote), sizeof remote) == 0 &&
       getsockname(probe.get(), reinterpret_cast<sockaddr*>(&local), &size) == 0)
     return endpoint_of(reinterpret_cast<const sockaddr*>(&local)).address;
   return std::nullopt;

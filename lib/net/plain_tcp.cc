@@ -34,10 +34,6 @@ Fd new_plain_socket(const sockaddr_storage& address, int flags) {
   return fd;
 }
 
-socklen_t sockaddr_bytes(const sockaddr_storage& address) {
-  return address.ss_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6);
-}
-
 Fd close_with_errno(Fd socket, int number) {
   socket = Fd();
   errno = number;
@@ -53,7 +49,7 @@ TcpListener listen_tcp(const Endpoint& where) {
   if (!fd) return {};
   set_int_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
   if (address.ss_family == AF_INET6) set_int_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
-  socklen_t length = sockaddr_bytes(address);
+  socklen_t length = sizeof address;
   if (bind(fd.get(), raw, length) != 0 || listen(fd.get(), kPlainTcpBacklog) != 0 ||
       getsockname(fd.get(), raw, &length) != 0)
     return {close_with_errno(std::move(fd), errno), {}};
@@ -65,7 +61,7 @@ Fd connect_tcp(const Endpoint& where, Duration timeout) {
   Fd fd = new_plain_socket(address, 0);
   if (!fd) return fd;
   set_timeout(fd, SO_SNDTIMEO, timeout);  // it also bounds connect()
-  if (connect(fd.get(), reinterpret_cast<const sockaddr*>(&address), sockaddr_bytes(address)) != 0)
+  if (connect(fd.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0)
     return close_with_errno(std::move(fd), errno == EINPROGRESS ? ETIMEDOUT : errno);
   set_timeout(fd, SO_SNDTIMEO, Duration::zero());
   return fd;

@@ -12,11 +12,10 @@ namespace p2p::net {
 
 bool is_udp_silent(const Endpoint& where) {
   const sockaddr_storage to = sockaddr_of(where);
-  const socklen_t size = to.ss_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6);
   const int file = socket(to.ss_family, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (file < 0) return true;
   int error = 0;
-  if (connect(file, reinterpret_cast<const sockaddr*>(&to), size) != 0 ||
+  if (connect(file, reinterpret_cast<const sockaddr*>(&to), sizeof to) != 0 ||
       send(file, "", 0, MSG_NOSIGNAL) != 0)
     error = errno;
   pollfd waiting{file, POLLIN, 0};

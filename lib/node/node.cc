@@ -87,7 +87,7 @@ Result<Endpoint> Node::join_cluster(GossipConfig config, std::uint16_t service_p
   handlers.on_change = [this] {
     net::log_debug("members of the cluster: " +
                    std::to_string(gossip_->membership().table().live()));
-    rank_members();
+    for (auto& [id, swarm] : swarms_) swarm.rank_members();
     if (handover_) handover_->on_cluster_changed();
   };
   if (service_port != 0 && !config.advertised && !transport_.local().address.is_any())
@@ -99,10 +99,6 @@ Result<Endpoint> Node::join_cluster(GossipConfig config, std::uint16_t service_p
                       transport_.cluster_keys());
   watch_addresses();
   return gossip_->start(service_port);
-}
-
-void Node::rank_members() {
-  for (auto& [id, swarm] : swarms_) swarm.rank_members();
 }
 
 void Node::watch_addresses() {

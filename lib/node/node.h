@@ -127,7 +127,6 @@ class Node {
   void close(net::ConnectionId id, OpenConnection& connection, const std::string& why);
   void on_closed(net::ConnectionId id, const Error& why);
   void close_silent();
-  void rank_members();
   void watch_addresses();
   void on_moved(const std::vector<IpAddress>& addresses, bool any_gone);
   void accept_psks();

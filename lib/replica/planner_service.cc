@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
-#include "absl/time/clock.h"
 #include "base/json.h"
 #include "http/metrics.h"
 #include "net/log.h"
+#include "node/member_state.h"
 #include "node/node.h"
 #include "replica/holder_file.h"
 #include "replica/ledger.h"
@@ -17,10 +17,7 @@ namespace {
 
 constexpr std::size_t kLabelIdDigits = 12;
 
-Clock clock_now() {
-  return {net::Loop::now(),
-          static_cast<std::uint64_t>(std::max<std::int64_t>(absl::ToUnixMillis(absl::Now()), 0))};
-}
+Clock clock_now() { return {net::Loop::now(), node::clock_ms()}; }
 
 Bytes key_hints_of(node::Node& node) {
   Bytes hints;

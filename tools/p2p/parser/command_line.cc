@@ -35,10 +35,7 @@ struct LastRead {
   std::map<std::string, std::string> places;  // of a flag's value that was not typed
 };
 
-LastRead& last_read() {
-  static LastRead instance;
-  return instance;
-}
+LastRead last_read;
 
 // ---- words ----
 
@@ -91,8 +88,8 @@ bool has_flag(const CommandSpec& app, const std::string& flag, bool with_value) 
 
 // An empty value is what a script or a template leaves of an unset variable.
 void warn_of_empty_switch(const std::string& name) {
-  last_read().origins.warnings.push_back(name +
-                                         " has an empty value and is ignored; write true or false");
+  last_read.origins.warnings.push_back(name +
+                                       " has an empty value and is ignored; write true or false");
 }
 
 // "--zone=" has an empty value; the parser would take the next word for it. It would also take
@@ -127,7 +124,7 @@ Words with_separate_numbers(const CommandSpec& app, const Words& words) {
                                return flag != nullptr && flag->takes_number;
                              });
     if (is_numbered && number == 1)
-      last_read().origins.warnings.push_back(
+      last_read.origins.warnings.push_back(
           absl::StrCat(word, " means true; for the number 1, write `", parts.first, " 1`"));
     if (is_numbered && number > 1)
       all.insert(all.end(), {parts.first, parts.second});
@@ -254,9 +251,9 @@ Result<Found> find_settings(const Chain& chosen, const ConfigFile& file) {
     if (!is_new && setting.goes_on && option->repeats())
       first.values.insert(first.values.end(), setting.values.begin(), setting.values.end());
     else if (!is_new)
-      last_read().origins.warnings.push_back(absl::StrCat(file.line(setting.line), ": ", name,
-                                                          " is already set in line ", first.line,
-                                                          ", so this line is ignored"));
+      last_read.origins.warnings.push_back(absl::StrCat(file.line(setting.line), ": ", name,
+                                                        " is already set in line ", first.line,
+                                                        ", so this line is ignored"));
   }
   return found;
 }
@@ -267,7 +264,7 @@ void warn_of_odd_lines(const ConfigFile& file) {
   if (lines.empty()) return;
   const bool more = lines.size() > kShown;
   if (more) lines.resize(kShown);
-  last_read().origins.warnings.push_back(
+  last_read.origins.warnings.push_back(
       absl::StrCat(file.path, ": line ", absl::StrJoin(lines, ", "), more ? " and others" : "",
                    lines.size() == 1 ? " is" : " are",
                    " not valid TOML, and read as in earlier versions; put text in quotes, start "
@@ -328,12 +325,12 @@ Result<Found> fill_from_file(Parser& parser, const ConfigFile& file, const Chain
       if (setting == found.end()) continue;
       const std::string where = file.line(setting->second.line);
       if (std::erase_if(unset, [&](const UnsetFlag& each) { return each.flag == &flag; }) == 0) {
-        last_read().origins.overruled.push_back(
+        last_read.origins.overruled.push_back(
             absl::StrCat(setting->second.path.back(), " in ", where));
         continue;
       }
       give(parser, flag, setting->second);
-      last_read().places[flag.name] = where;
+      last_read.places[flag.name] = where;
     }
   return found;
 }
@@ -355,8 +352,8 @@ bool inherit(Parser& parser, const CommandSpec& app, const std::optional<ConfigF
     } else {
       continue;
     }
-    last_read().places[flag.name] = place;
-    last_read().origins.inherited[flag.name] = command;
+    last_read.places[flag.name] = place;
+    last_read.origins.inherited[flag.name] = command;
     return true;
   }
   return false;
@@ -379,7 +376,7 @@ std::string given_value(const Parser& typed, const Parser& filled, const Chain& 
 void warn_of_unread_variable(const std::string& command, const FlagSpec& flag) {
   const std::string obvious = shared_name(flag.name);
   if (flag.old_name.empty() || variable(obvious).empty()) return;
-  last_read().origins.warnings.push_back(absl::StrCat(
+  last_read.origins.warnings.push_back(absl::StrCat(
       obvious, " is ignored; set ", own_name(command, obvious), " or pass ", flag.name));
 }
 
@@ -399,13 +396,12 @@ void fill_from_environment(Parser& parser, const std::vector<UnsetFlag>& unset,
               ? checks.unrelated_variable(command, flag->name, value->text, given)
               : "";
       if (!unrelated.empty()) {
-        last_read().origins.warnings.push_back(
-            absl::StrCat(value->name, " is ignored: ", unrelated));
+        last_read.origins.warnings.push_back(absl::StrCat(value->name, " is ignored: ", unrelated));
         continue;
       }
       parser.add_value(*flag, value->text);
-      last_read().places[flag->name] = value->name;
-      if (value->name == flag->variable) last_read().origins.host_wide.insert(flag->name);
+      last_read.places[flag->name] = value->name;
+      if (value->name == flag->variable) last_read.origins.host_wide.insert(flag->name);
     }
 }
 
@@ -456,7 +452,7 @@ void collect_warnings(const Chain& chosen, const GivenFlags& given, const FlagCh
     for (const FlagSpec& flag : command->flags) {
       if (flag.is_positional() || given(flag.name).empty()) continue;
       const std::string warning = checks.warning(chosen.back()->name, flag, given);
-      if (!warning.empty()) last_read().origins.warnings.push_back(with_origin(warning));
+      if (!warning.empty()) last_read.origins.warnings.push_back(with_origin(warning));
     }
 }
 
@@ -481,8 +477,8 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
     if (help) return short_help_text(chosen, help_columns());
   }
   auto config = read_config(typed.values(*app.find_flag("--config")));
-  last_read().origins.logs_json = absl::EqualsIgnoreCase(log_format_of(words, config), "json");
-  last_read().origins.prints_json =
+  last_read.origins.logs_json = absl::EqualsIgnoreCase(log_format_of(words, config), "json");
+  last_read.origins.prints_json =
       has_json_flag(typed, typed, chosen) || std::ranges::count(typed.unmatched(), "--json") > 0;
   if (lacks_value) return usage_error("'", words.back(), "' needs a value.");
   P2P_TRY(check_words(typed));
@@ -492,7 +488,7 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
   std::vector<UnsetFlag> unset = unset_flags(typed, chosen);
   Found found;
   if (file) {
-    last_read().origins.config_file = file->path;
+    last_read.origins.config_file = file->path;
     P2P_ASSIGN(found, fill_from_file(parser, *file, chosen, unset));
   }
   std::erase_if(unset,
@@ -501,14 +497,14 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
     return given_value(typed, parser, chosen, name);
   };
   fill_from_environment(parser, unset, given, checks);
-  last_read().origins.prints_json = has_json_flag(typed, parser, chosen);
+  last_read.origins.prints_json = has_json_flag(typed, parser, chosen);
   if (const Parser::Outcome second = parser.parse(); second.kind != Parser::Outcome::kParsed)
     return usage_error(with_origin(value_error(parser, chosen, second.text).message));
   P2P_TRY(settle_key(parser, *chosen.back()));
-  last_read().origins.command = chosen.back()->name;
+  last_read.origins.command = chosen.back()->name;
   for (const CommandSpec* command : chosen)
     for (const FlagSpec& flag : command->flags)
-      if (!typed.values(flag).empty()) last_read().typed.insert(flag.name);
+      if (!typed.values(flag).empty()) last_read.typed.insert(flag.name);
   collect_warnings(chosen, given, checks);
   chosen.back()->on_chosen();
   return std::string();
@@ -518,20 +514,20 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
 
 Result<std::string> read_command_line(const CommandSpec& app, Words words,
                                       const FlagChecks& checks) {
-  last_read() = LastRead();
-  last_read().origins.words = words;
+  last_read = LastRead();
+  last_read.origins.words = words;
   words = with_whole_links(
       with_help_flag(app, with_empty_values(app, with_separate_numbers(app, words))));
   for (const std::string& word : words) remember_secrets(word);
   return read(app, words, checks);
 }
 
-const Origins& origins() { return last_read().origins; }
+const Origins& origins() { return last_read.origins; }
 
 std::string origin_of(const std::string& flag) {
-  const auto place = last_read().places.find(flag);
-  if (place != last_read().places.end()) return place->second;
-  return last_read().typed.contains(flag) ? flag : "";
+  const auto place = last_read.places.find(flag);
+  if (place != last_read.places.end()) return place->second;
+  return last_read.typed.contains(flag) ? flag : "";
 }
 
 bool is_key_in_variable(const std::string& flag, const std::string& value) {
@@ -547,8 +543,8 @@ bool is_key_in_variable(const std::string& flag, const std::string& value) {
 std::string with_origin(const std::string& message) {
   const std::size_t colon = message.find(':');
   if (colon == message.npos) return message;
-  const auto place = last_read().places.find(message.substr(0, colon));
-  if (place == last_read().places.end()) return message;
+  const auto place = last_read.places.find(message.substr(0, colon));
+  if (place == last_read.places.end()) return message;
   const bool is_line = absl::StartsWith(place->second, "line ");
   const std::string name = message.substr(message.find_first_not_of('-'), colon);
   return absl::StrCat(place->second, is_line ? ", " + name.substr(0, name.find(':')) : "",

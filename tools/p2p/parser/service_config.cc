@@ -8,17 +8,14 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "base/json.h"
 
 namespace p2p::cli {
 namespace {
 
 // A JSON string is a TOML string too.
-std::string toml_string(const std::string& value) {
-  return nlohmann::json(value).dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
-}
-
 std::string list_line(const std::string& name, const ServiceConfig::Values& values) {
-  const auto add = [](std::string* out, const std::string& value) { *out += toml_string(value); };
+  const auto add = [](std::string* out, const std::string& value) { *out += json_line(value); };
   return absl::StrCat(name, " = [", absl::StrJoin(values, ", ", add), "]");
 }
 
@@ -49,7 +46,7 @@ std::string ServiceConfig::first(const std::string& name) const {
 
 Status ServiceConfig::set_default(const std::string& name, const std::string& value) {
   if (!get(name).empty()) return {};
-  return insert(name, name + " = " + toml_string(value), {value});
+  return insert(name, name + " = " + json_line(value), {value});
 }
 
 Status ServiceConfig::set_list(const std::string& name, const Values& values) {

@@ -5,6 +5,7 @@
 #include <map>
 #include <numeric>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -52,10 +53,6 @@ std::vector<std::string> flags_of(const Command& command) {
   return flags;
 }
 
-bool has(const std::vector<std::string>& all, const std::string& one) {
-  return std::find(all.begin(), all.end(), one) != all.end();
-}
-
 // Suggests p2p's word for one from another tool, or from another command.
 std::string suggest_synonym(const std::string& word, const std::vector<std::string>& known) {
   for (const auto& [typed, meant] : {std::pair("--exclude", "--except"),
@@ -68,7 +65,8 @@ std::string suggest_synonym(const std::string& word, const std::vector<std::stri
                                      {"--checksum", "--sha256"},
                                      {"-n", "--dry-run"},
                                      {"ls", "list"}})
-    if (word == typed && has(known, meant)) return absl::StrCat(" Did you mean '", meant, "'?");
+    if (word == typed && absl::c_linear_search(known, meant))
+      return absl::StrCat(" Did you mean '", meant, "'?");
   return "";
 }
 
@@ -76,7 +74,7 @@ Error unknown_flag(const Chain& chain, const std::string& word) {
   const std::string flag = word.substr(0, word.find('='));
   const Command program = describe(*chain.front()), command = describe(*chain.back());
   std::vector<std::string> known = flags_of(command);
-  if (has(known, flag))
+  if (absl::c_linear_search(known, flag))
     return usage_error("'", flag, "' is a flag of `", name_of(chain),
                        "`: put it after the command");
   for (const std::string& each : flags_of(program)) known.push_back(each);
@@ -86,14 +84,15 @@ Error unknown_flag(const Chain& chain, const std::string& word) {
                                         {"--profile", " Set AWS_PROFILE."},
                                         {"--region", " Set AWS_REGION."},
                                         {"--endpoint-url", " Set AWS_ENDPOINT_URL."}})
-    if (flag == foreign && has(known, "--header")) meant = advice;
-  if (flag == "--socket" && has(known, "--agent"))
+    if (flag == foreign && absl::c_linear_search(known, "--header")) meant = advice;
+  if (flag == "--socket" && absl::c_linear_search(known, "--agent"))
     return usage_error("Unknown flag '--socket' for `", name_of(chain),
                        "`. Give the path of the agent's socket with --agent.");
   std::string others = suggest_synonym(flag, known);
-  if (flag == "--only" && has(known, "--exclude")) others = " Use --exclude to leave files out.";
+  if (flag == "--only" && absl::c_linear_search(known, "--exclude"))
+    others = " Use --exclude to leave files out.";
   for (const Command* other : all_commands(program))
-    if (others.empty() && has(flags_of(*other), flag))
+    if (others.empty() && absl::c_linear_search(flags_of(*other), flag))
       others = absl::StrCat(" `", other->name(), "` has this flag.");
   return usage_error("Unknown flag ", shown(flag),
                      others.empty() && chain.size() == 1 ? "" : " for `" + name_of(chain) + "`",
@@ -140,7 +139,7 @@ std::string value_text(const FlagSpec& flag, const Words& values, const std::str
   if (const auto choices = choices_of(flag); !choices.empty()) {
     std::string wrong = value;
     for (const std::string& each : values)
-      if (!has(choices, each)) wrong = each;
+      if (!absl::c_linear_search(choices, each)) wrong = each;
     return absl::StrCat(shown(wrong), " is not valid. Use ", one_of(choices), ".");
   }
   if (!flag.takes_value()) return absl::StrCat(shown(value), " is neither true nor false.");

@@ -18,6 +18,7 @@
 #include "agent/store_service.h"
 #include "base/counted.h"
 #include "base/exit_code.h"
+#include "base/json.h"
 #include "base/units.h"
 #include "base/version.h"
 #include "doctor/agent_checks.h"
@@ -188,10 +189,7 @@ doctor::RestartSettings fixed_settings_of_file(const AgentDaemonOptions& options
     const std::string origin = origin_of("--" + name);
     if (origin.starts_with("--") || name == "store" || name == "socket" || name == "cluster-key")
       continue;
-    settings[name] =
-        origin.starts_with("line ")
-            ? setting.value().dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)
-            : "";
+    settings[name] = origin.starts_with("line ") ? json_line(setting.value()) : "";
   }
   return settings;
 }
