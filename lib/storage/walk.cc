@@ -159,6 +159,13 @@ bool leaves_content(const Entry& link) {
   return reached.is_absolute() || *reached.begin() == "..";
 }
 
+// As the files in /proc do. One that has only just grown has a size after the read.
+bool hides_size(const Fd& file) {
+  char byte = 0;
+  struct stat now {};
+  return pread(file.get(), &byte, 1, 0) > 0 && fstat(file.get(), &now) == 0 && now.st_size == 0;
+}
+
 Error special_file(const fs::path& path) {
   return io_error(path.string(),
                   " is a FIFO, socket or device: only files, folders and symlinks can be "
@@ -297,6 +304,9 @@ class Walk {
       // The effective user's rights, which are those that count when it is opened.
       return refuse(system_error("open", shown, EACCES), path);
     }
+    if (options_.refuses && status.st_size == 0 && hides_size(open_in(folder, name, O_NONBLOCK)))
+      return refuse(io_error(shown.string(), " has data but no size; save it with cat first"),
+                    path);
     note_lost_mode(path, status, shown);
     entries_.push_back({(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
                         path, static_cast<std::uint64_t>(status.st_size), ""});
