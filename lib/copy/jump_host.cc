@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "base/text.h"
 #include "os/child_process.h"
 #include "os/rooted.h"
@@ -59,7 +60,14 @@ Result<std::unique_ptr<JumpHost>> JumpHost::open(SshCommand& ssh,
                       chain = setting(settings, "proxyjump");
     if (chain.empty() && setting(settings, "proxycommand").empty()) continue;
     auto jump = std::make_unique<JumpHost>();
-    if (!chain.empty()) P2P_TRY(jump->prepare(ssh, chain));
+    // `ssh -G` does not expand the tokens of ProxyJump (ssh_config(5)).
+    const std::string expanded =
+        absl::StrReplaceAll(chain, {{"%%", "%"},
+                                    {"%h", setting(settings, "hostname")},
+                                    {"%n", host.substr(host.rfind('@') + 1)},
+                                    {"%p", setting(settings, "port")},
+                                    {"%r", setting(settings, "user")}});
+    if (!chain.empty()) P2P_TRY(jump->prepare(ssh, expanded));
     return jump;
   }
   return std::unique_ptr<JumpHost>();
@@ -71,7 +79,11 @@ Status JumpHost::prepare(SshCommand& ssh, const std::string& chain) {
   if (!ssh.config.empty()) arguments_ = {"-F", ssh.config};
   if (comma != std::string::npos)
     arguments_.insert(arguments_.end(), {"-J", chain.substr(0, comma)});
-  arguments_.push_back(last.starts_with("ssh://") ? last : "ssh://" + last);
+  // It is printed as [USER@]HOST[:PORT], with an address in brackets. An ssh:// URI allows less.
+  const std::size_t end = last.find_last_of(":]@"),
+                    colon = end != last.npos && last[end] == ':' ? end : last.npos;
+  if (colon != last.npos) arguments_.push_back("-p" + last.substr(colon + 1));
+  arguments_.push_back(absl::StrReplaceAll(last.substr(0, colon), {{"[", ""}, {"]", ""}}));
   if (run_ssh({"-Ocheck"})) return {};  // the user's own shared connection
 
   // TMPDIR may be too long for a socket, and ssh passes this path to a shell without quotes.
