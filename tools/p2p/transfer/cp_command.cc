@@ -161,6 +161,8 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
                       options.same_owner};
     if (has_several && name.empty())
       return usage_error("'" + path + "' has no name of its own, so it must be the only source");
+    if (name.empty() && !is_staged && !options.is_copy_itself)
+      net::log_warn("'", path, "' is copied as a folder with its name; pass -T for only its files");
     if (has_several)
       P2P_SET(job.tree.excludes, copy::patterns_within(tree.excludes, name, job.has_slash));
     // A shell's glob knows nothing of the excludes.
