@@ -61,8 +61,10 @@ void Coordinator::on_timeout(Time now) {
               timeout);
     else if (source_ && number > 0 && member.state == State::kReady && !member.is_done &&
              now - progressed_ > kStuckTimeouts * timeout)
-      give_up("its disk may hang, or another process is writing the target: no progress for ",
-              kStuckTimeouts * timeout);
+      give_up(
+          "its disk or network may hang, or another process is writing the target: no progress "
+          "for ",
+          kStuckTimeouts * timeout);
   }
   start_more(now);
 }
@@ -136,9 +138,9 @@ void Coordinator::on_frame(std::size_t number, Frame frame, Time now) {
   if (frame.type != Frame::Type::kMessage) return forward(number, std::move(frame));
   const auto handle = [&](const auto& message) { on_message(number, message, now); };
   const Status handled =
-      number == 0
-          ? dispatch<Seeding, Progress, Failed>(frame, handle)
-          : dispatch<Progress, Listening, Probed, PendingChange, Done, Failed>(frame, handle);
+      number == 0 ? dispatch<Seeding, Progress, Marker, Failed>(frame, handle)
+                  : dispatch<Progress, Listening, Probed, Marker, PendingChange, Done, Failed>(
+                        frame, handle);
   if (!handled) on_closed(number, handled.error());
 }
 
@@ -199,6 +201,11 @@ void Coordinator::on_message(std::size_t number, const Probed& probed, Time) {
 
 void Coordinator::on_message(std::size_t number, const PendingChange& change, Time) {
   handlers_.on_change(number, change);
+}
+
+void Coordinator::on_message(std::size_t number, const Marker& marker, Time) {
+  if (const std::size_t to = number == 0 ? marker.host : 0; to < members_.size())
+    send(to, frame_of(Marker{marker.id, marker.folder, number}));
 }
 
 void Coordinator::on_message(std::size_t number, const Done& done, Time now) {

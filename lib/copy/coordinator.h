@@ -95,6 +95,7 @@ class Coordinator {
   void on_message(std::size_t number, const Listening& listening, Time now);
   void on_message(std::size_t number, const Probed& probed, Time now);
   void on_message(std::size_t number, const PendingChange& change, Time now);
+  void on_message(std::size_t number, const Marker& marker, Time now);
   void on_message(std::size_t number, const Done& done, Time now);
   void on_message(std::size_t number, const Failed& failed, Time now);
 

@@ -4,8 +4,8 @@
 //   Failed host     gets a FetchJob for each; sends Progress, Listening, any Changes, and a Done
 //   for each, or Failed
 //
-// A host gets a Probe at any time after its job, and responds with Probed. Both kinds go on serving
-// until their stdin ends.
+// A host gets a Probe at any time after its job, and responds with Probed. It may send a Marker,
+// which the source sends back. Both kinds go on serving until their stdin ends.
 #pragma once
 
 #include <utility>
@@ -47,10 +47,12 @@ struct Seeding {
   std::vector<std::string> nested = {};
   unsigned mode = 0777;
   std::string address = {};  // on the network on which the user has named its host, if known
-  std::string disk = {};     // disk_id()
+  std::string disk = {};     // disk_id(); empty if the source knows no Marker
+  std::string backing = {};  // backing_path()
+  std::int64_t ctime_ns = 0;
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
-    P2P_KEYS(kOptional, sample, nested, mode, address, disk);
+    P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns);
   }
 };
 
@@ -107,6 +109,16 @@ struct Probed {
   static constexpr const char* kOp = "probed";
   bool is_reachable = false;
   friend void json_fields(auto& f, Probed& r) { P2P_KEYS(kRequired, is_reachable); }
+};
+
+// A host has put a marker into its target. The source looks for it in `folder` and above, and
+// responds with the folder that has it, or an empty one.
+struct Marker {
+  static constexpr const char* kOp = "marker";
+  std::uint64_t id = 0;
+  std::string folder;
+  std::size_t host = 0;  // set by the coordinator
+  friend void json_fields(auto& f, Marker& r) { P2P_KEYS(kRequired, id, folder, host); }
 };
 
 // A line of a dry run, or of FetchJob::lists.

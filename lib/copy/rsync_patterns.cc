@@ -143,6 +143,13 @@ Result<std::string> check_pattern_starts(const std::vector<std::string>& pattern
   return warning;
 }
 
+const Entry* first_match(const std::string& pattern, const Manifest& content) {
+  if (auto matcher = NamePatterns::parse({pattern}))
+    for (const Entry& each : content.entries)
+      if (matcher->match(each.path, each.kind == Entry::Kind::kEmptyFolder)) return &each;
+  return nullptr;
+}
+
 Result<std::string> check_rsync_readings(const std::vector<std::string>& patterns,
                                          const std::string& name, const Manifest& content) {
   std::string warning;
@@ -152,11 +159,8 @@ Result<std::string> check_rsync_readings(const std::vector<std::string>& pattern
   for (const std::string& pattern : patterns) {
     P2P_ASSIGN(const auto readings, readings_of(pattern, name));
     for (const std::string& reading : readings) {
-      P2P_ASSIGN(NamePatterns matcher, NamePatterns::parse({reading}));
-      const auto entry = std::ranges::find_if(content.entries, [&](const Entry& each) {
-        return matcher.match(each.path, each.kind == Entry::Kind::kEmptyFolder);
-      });
-      if (entry == content.entries.end() || reading == "*") continue;
+      const Entry* const entry = first_match(reading, content);
+      if (entry == nullptr || reading == "*") continue;
       const std::string text =
           absl::StrCat("--exclude '", pattern, "' does not exclude ", entry->path,
                        " as it would in rsync; for that, write '", reading, "'");

@@ -36,6 +36,8 @@ Result<std::string> check_pattern_starts(const std::vector<std::string>& pattern
                                          const std::vector<std::string>& sources,
                                          const std::string& destination);
 
+// Null if the pattern matches nothing, or is invalid.
+const Entry* first_match(const std::string& pattern, const Manifest& content);
 // Returns a warning if the content has a file that rsync would have excluded; kUsage if its pattern
 // can mean nothing else.
 Result<std::string> check_rsync_readings(const std::vector<std::string>& patterns,

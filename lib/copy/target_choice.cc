@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cstdlib>
 
 #include "absl/strings/str_cat.h"
@@ -30,37 +31,91 @@ fs::path with_own_name(fs::path path, std::error_code& failure) {
   return path.filename() == "." || path.filename() == ".." ? fs::canonical(path, failure) : path;
 }
 
-// A folder may be mounted at several paths.
+// Updates and scans skip such a name.
+std::string marker_name(std::uint64_t id) { return PartialFolder::name_for(absl::StrCat(id)); }
+
+// Sets the fields that say where a real path is.
+Seeding locate(const fs::path& path, Seeding at = {}) {
+  struct stat status {};
+  stat(path.c_str(), &status);
+  at.path = path;
+  at.inode = status.st_ino;
+  at.mode = status.st_mode & 07777;
+  at.ctime_ns = stamp_of(status).ctime_ns;
+  at.disk = disk_id(path);
+  at.backing = backing_path(path);
+  return at;
+}
+
+// Certain only if both are on local disks.
+bool may_be(const fs::path& path, std::uint64_t inode, const std::string& disk = "") {
+  struct stat status {};
+  return stat(path.c_str(), &status) == 0 && status.st_ino == inode &&
+         (disk.empty() || disk == kSharedDisk || disk_id(path) == kSharedDisk ||
+          disk_id(path) == disk);
+}
+
+// A folder may be mounted at several paths. Equal paths count even if they cannot be examined.
 bool is_within(const fs::path& inner, const fs::path& outer) {
   std::error_code ignored;
-  return fs::equivalent(inner, outer, ignored) ||
+  return inner == outer || fs::equivalent(inner, outer, ignored) ||
          (inner.has_relative_path() && is_within(inner.parent_path(), outer));
 }
 
-bool is_on_this_disk(const std::string& path, std::uint64_t inode) {
-  struct stat status {};
-  return stat(path.c_str(), &status) == 0 && status.st_ino == inode;
+// A mount hides the parents of its folder, but they lead to it by some end of its backing path.
+bool is_backed_by(const Seeding& inner, const fs::path& outer) {
+  std::error_code ignored;
+  for (std::size_t at = 0; (at = inner.backing.find('/', at) + 1) != 0;)
+    if (const fs::path path = outer / fs::path(inner.backing.substr(at)).relative_path();
+        may_be(path, inner.inode, inner.disk) && fs::canonical(path, ignored) == path)
+      return true;
+  return false;
 }
 
-Status check_overlap(const FetchJob& job, const fs::path& place, const std::string& login_home) {
-  std::error_code ignored;
-  const fs::path target = fs::weakly_canonical(fs::absolute(place, ignored), ignored);
+Status check_overlap(const FetchJob& job, const fs::path& place, const Seeding& target,
+                     const std::string& login_home, bool is_seen_above) {
+  std::error_code failure;
+  const Seeding& source = job.source;
   const auto refuse = [&](const char* why) { return usage_error(place.string() + why); };
-  const bool deletes = job.source.is_folder && (job.overwrite || job.placement.deletes);
-  if (target.empty()) return {};
-  for (const std::string& home : {login_home, own_home()})
-    if (const fs::path real = fs::canonical(home, ignored);
-        deletes && !real.empty() && is_within(real, target))
+  const auto holds = [&](const fs::path& path) {
+    const Seeding inner = locate(path);
+    return is_within(path, target.path) || is_backed_by(inner, target.path) ||
+           (may_be(target.path, inner.inode, inner.disk) && inner.ctime_ns == target.ctime_ns);
+  };
+  const bool deletes = source.is_folder && (job.overwrite || job.placement.deletes);
+  for (const fs::path home : {login_home, own_home()})
+    if (const fs::path real = fs::canonical(home, failure);
+        deletes && home.is_absolute() && holds(failure ? home : real))
       return refuse(" contains the home folder, which this would delete; name another path");
   for (const auto& [path, inode] : job.namesakes)
-    if (is_on_this_disk(path, inode) && is_within(path, target))
+    if (may_be(path, inode) && holds(path))
       return refuse(" contains another source, which this would change; name another path");
-  if (!is_on_this_disk(job.source.path, job.source.inode) ||
-      fs::equivalent(target, job.source.path, ignored))
-    return {};
-  if (is_within(target, job.source.path)) return refuse(" is inside the source; name another path");
-  if (deletes && is_within(job.source.path, target))
+  const bool is_beside = may_be(source.path, source.inode, source.disk) &&
+                         !fs::equivalent(target.path, source.path, failure);
+  fs::path existing = target.path;
+  while (existing.has_relative_path() && !may_exist(existing)) existing = existing.parent_path();
+  if (is_beside &&
+      (is_within(target.path, source.path) || is_backed_by(locate(existing), source.path)))
+    return refuse(" is inside the source; name another path");
+  if (deletes && (is_seen_above || is_backed_by(source, target.path) ||
+                  (is_beside && is_within(source.path, target.path))))
     return refuse(" contains the source, which this would delete; name another path");
+  return {};
+}
+
+// Patterns are relative to the source, so one that begins with its path would exclude nothing.
+Status check_not_absolute(const std::string& pattern, const fs::path& real,
+                          const Manifest& content) {
+  std::error_code ignored;
+  const std::string path = expand_home(pattern);
+  for (std::size_t at = 0; path.starts_with('/') && (at = path.find('/', at + 1)) != path.npos;) {
+    const std::string start = path.substr(0, at), rest = path.substr(at);
+    if (!fs::equivalent(start, real, ignored) || fs::exists(real.string() + start, ignored))
+      continue;
+    if (const Entry* const entry = first_match(rest, content))
+      return usage_error("the exclude '", pattern, "' does not exclude ", entry->path,
+                         ", because patterns are relative to the source; write '", rest, "'");
+  }
   return {};
 }
 
@@ -77,7 +132,7 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
   const auto at_path = count_at(path), at_inner = count_at(inner);
   const auto refuse = [&](const fs::path& written, const fs::path& copy, const char* advice) {
     return usage_error("this would write ", written.string(), ", but the copy of ", job.source.name,
-                       " seems to be ", copy.string(), "; nothing was changed. ", advice);
+                       " seems to be ", copy.string(), "; this host was not changed. ", advice);
   };
   if (job.is_copy_itself) {
     // All files of the source may have new names, as checkpoints do.
@@ -116,22 +171,46 @@ Result<std::string> check_closing(const FetchJob& job, const fs::path& place, bo
 
 }  // namespace
 
-std::vector<std::string> sample_of(const Manifest& content) {
-  std::vector<std::string> sample;
-  const std::size_t all = content.root == Manifest::Root::kFolder ? content.entries.size() : 0,
-                    count = std::min(all, kSampledPaths);
-  for (std::size_t i = 0; i < count; ++i) sample.push_back(content.entries[i * all / count].path);
-  return sample;
-}
-
-std::vector<std::string> nested_sample_of(const Manifest& content) {
-  std::vector<std::string> sample;
+Result<Seeding> describe_source(const SeedJob& job, const Manifest& content) {
+  P2P_ASSIGN(const fs::path real, real_path(expand_home(job.path)));
+  for (const std::string& each : job.tree.excludes)
+    P2P_TRY(check_not_absolute(each, real, content));
+  Seeding source{
+      {}, content.name, content.root == Manifest::Root::kFolder, content.layout().total_bytes};
+  const std::size_t all = source.is_folder ? content.entries.size() : 0;
+  for (std::size_t i = 0, count = std::min(all, kSampledPaths); i < count; ++i)
+    source.sample.push_back(content.entries[i * all / count].path);
   for (const Entry& entry : content.entries)
-    if (sample.size() < kSampledPaths && entry.path.starts_with(content.name + "/") &&
+    if (source.nested.size() < kSampledPaths && entry.path.starts_with(content.name + "/") &&
         !std::ranges::binary_search(content.entries, entry.path.substr(content.name.size() + 1), {},
                                     &Entry::path))
-      sample.push_back(entry.path);
-  return sample;
+      source.nested.push_back(entry.path);
+  return locate(real, std::move(source));
+}
+
+Status set_marker(const fs::path& folder, std::uint64_t id, bool is_present) {
+  const fs::path marker = folder / marker_name(id);
+  // Another host that shares the folder may be replacing it.
+  const auto unless_gone = [&](int why) {
+    return why == 0 || why == ENOENT ? Status() : system_error("write to", folder, why);
+  };
+  struct stat before {};
+  if (stat(folder.c_str(), &before) != 0) return unless_gone(errno);
+  const bool is_unlocked =
+      (before.st_mode & S_IWUSR) == 0 && chmod(folder.c_str(), before.st_mode | S_IWUSR) == 0;
+  const int why =
+      (is_present ? mkdir(marker.c_str(), 0700) : rmdir(marker.c_str())) == 0 ? 0 : errno;
+  if (is_unlocked) chmod(folder.c_str(), before.st_mode);
+  utimensat(AT_FDCWD, folder.c_str(), std::array{before.st_atim, before.st_mtim}.data(), 0);
+  return unless_gone(why);
+}
+
+Marker find_marker(Marker marker) {
+  fs::path at = marker.folder;
+  while (!at.empty() && !may_exist(at / marker_name(marker.id)))
+    at = at.has_relative_path() ? at.parent_path() : "";
+  marker.folder = at;
+  return marker;
 }
 
 std::string own_home() {
@@ -144,16 +223,27 @@ fs::path expand_home(const std::string& path, const std::string& home) {
   return path.empty() ? "." : path;
 }
 
-Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home) {
+Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
+                                   const std::string& seen_in) {
   std::error_code failure, ignored;
   const fs::path path = expand_home(job.path, home);
   const bool is_inside = !job.is_copy_itself && (job.source.is_folder || !path.has_filename() ||
                                                  fs::is_directory(path, ignored));
   const fs::path place = is_inside ? path / job.source.name : with_own_name(path, failure);
-  if (!failure) P2P_TRY(check_overlap(job, place, home));
+  // Under a folder that cannot be searched, a relative path still works.
+  const fs::path absolute = fs::absolute(place, ignored),
+                 real = fs::weakly_canonical(absolute, ignored);
+  const Seeding here = locate(real.empty() ? absolute : real);
+  const bool is_seen =
+      !seen_in.empty() &&
+      job.source.path == (job.source.is_folder ? fs::path(seen_in) : seen_in / place.filename());
+  if (!failure) P2P_TRY(check_overlap(job, place, here, home, !seen_in.empty() && !is_seen));
   P2P_ASSIGN(std::string warning, check_level(job, path));
   P2P_ASSIGN(const std::string closing, check_closing(job, place, home != own_home()));
   if (warning.empty() && (job.placement.updates || job.overwrite)) warning = closing;
+  if (warning.empty() && place.is_relative() && !job.host.empty() &&
+      !fs::equivalent(".", home, ignored))
+    warning = "writing " + here.path + ", since the shell does not start in the home folder";
   if (!failure && !job.dry_run && place.has_parent_path())
     fs::create_directories(place.parent_path(), failure);
   if (failure) return system_error("create", path, failure.value());
@@ -177,12 +267,19 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home)
   // Any user who can write to PATH could direct an update at any other folder.
   choice.replaces_link = fs::is_symlink(found);
   choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
-  // Clones have the same inode at the same path, but each on a local disk of its own.
-  const bool is_shared = is_on_network(place) || job.source.disk == "network";
-  choice.is_source = !choice.is_symlink && is_on_this_disk(place, job.source.inode) &&
-                     (is_shared ? fs::equivalent(place, job.source.path, ignored)
-                                : disk_id(place) == job.source.disk) &&
-                     (job.source.is_folder || !choice.replaces_link);
+  // Across network file systems, equal inode numbers prove little, and different ones nothing.
+  const bool is_shared = here.disk == kSharedDisk || job.source.disk == kSharedDisk;
+  const bool is_same =
+      here.inode == job.source.inode &&
+      (is_shared ? here.path == job.source.path && here.ctime_ns == job.source.ctime_ns
+                 : here.disk == job.source.disk);
+  const bool is_link = job.source.is_folder ? choice.is_symlink : choice.replaces_link;
+  choice.is_source = !is_link && (is_seen || is_same);
+  const bool may_lose_data =
+      (placement.updates || job.overwrite) && !is_link &&
+      (job.source.is_folder ? fs::is_directory(place, ignored) : fs::exists(found));
+  if (is_shared && may_lose_data && !job.source.disk.empty())
+    choice.to_mark = job.source.is_folder ? place : absolute.parent_path();
   if (choice.is_source) {
     choice.only_compares = placement.updates = true;
     placement.deletes = false;
@@ -198,16 +295,13 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home)
 
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
   engine::Target target = choice.target;
-  if (plan != nullptr && !choice.replaces_link)
-    for (std::size_t i = 0; i < plan->manifest().entries.size(); ++i)
-      if (S_ISREG(plan->found(i).st_mode) && (plan->found(i).st_gid != getegid() || plan->opens(i)))
-        return target;
+  if (plan != nullptr && !choice.replaces_link && plan->has_own_permissions()) return target;
   struct stat top {};
-  if (plan != nullptr && !choice.is_symlink && plan->manifest().archive &&
+  if (plan != nullptr && plan->manifest().archive &&
       plan->manifest().root == Manifest::Root::kFolder &&
       lstat(target.output->c_str(), &top) == 0 && S_ISDIR(top.st_mode) &&
       ((top.st_mode & 07777) != plan->manifest().archive->folders[0].mode ||
-       top.st_gid != getegid() || (top.st_mode & S_IWUSR) == 0))
+       (top.st_mode & S_IWUSR) == 0))
     return target;
   target.placement = {target.placement.restore, target.placement.allocates};
   target.placement.is_exact = target.overwrite = true;

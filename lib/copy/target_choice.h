@@ -18,20 +18,27 @@ struct TargetChoice {
   std::string warning = {};
   bool replaces_link = false;  // if it is overwritten; also with -T
   bool is_source = false;      // it may have changed since the scan, so it is never written
+  // If set, only a Marker in this folder can tell whether a write would reach the source.
+  std::filesystem::path to_mark = {};
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without
 // --update, an existing target is only compared. Creates missing parent folders. Refuses a target
 // within the source, one that is one level off, and to delete from a folder that has the source or
 // a home: this user's, or `home`, which is the login user's under sudo.
-Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home = own_home());
+// `seen_in` is the folder in which the source has seen this target's Marker.
+Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
+                                   const std::string& seen_in);
 
-// Up to 64 paths from all over the content, for Seeding.
-std::vector<std::string> sample_of(const Manifest& content);
-std::vector<std::string> nested_sample_of(const Manifest& content);
+// Creates or removes a marker, and keeps the folder's mode and modification time.
+Status set_marker(const std::filesystem::path& folder, std::uint64_t id, bool is_present);
+Marker find_marker(Marker marker);
+
+// Sets all but the link and the address. kUsage if an exclude names a file by its absolute path.
+Result<Seeding> describe_source(const SeedJob& job, const Manifest& content);
 
 // The target of --overwrite for a copy that differs. It is swapped as a whole, unless a file or
-// its top folder would lose its group or mode by that, or that is read-only and so cannot be moved.
+// its top folder would lose its permissions by that, or that is read-only and so cannot be moved.
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan);
 
 // Whether others can read something at the target that they cannot read in the archive, a

@@ -8,6 +8,10 @@
 #include <array>
 #include <fstream>
 
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_split.h"
+#include "os/mounts.h"
+
 namespace p2p {
 
 std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path) {
@@ -28,10 +32,28 @@ bool is_on_network(const std::filesystem::path& folder) {
 }
 
 std::string disk_id(const std::filesystem::path& path) {
-  if (is_on_network(path)) return "network";
+  // ext4, XFS, Btrfs, ZFS, tmpfs and overlayfs.
+  constexpr std::array<std::uint32_t, 6> kLocal = {0xef53,     0x58465342, 0x9123683e,
+                                                   0x2fc12fc1, 0x1021994,  0x794c7630};
+  struct statfs disk {};
+  struct stat status {};
   std::string boot;
-  std::getline(std::ifstream("/proc/sys/kernel/random/boot_id"), boot);
-  return boot + " " + std::to_string(disk_space_at(path).value_or(DiskSpace()).device);
+  if (!std::getline(std::ifstream("/proc/sys/kernel/random/boot_id"), boot) ||
+      statfs(path.c_str(), &disk) != 0 || stat(path.c_str(), &status) != 0 ||
+      std::ranges::count(kLocal, static_cast<std::uint32_t>(disk.f_type)) == 0)
+    return kSharedDisk;
+  return boot + " " + std::to_string(status.st_dev);
+}
+
+std::string backing_path(const std::filesystem::path& path) {
+  std::string mount = mount_of(path), backing = mount;
+  std::ifstream table("/proc/self/mountinfo");
+  // "ID PARENT DEVICE FOLDER POINT ... SOURCE OPTIONS" (proc(5)). A later mount hides an earlier.
+  for (std::string line, point; std::getline(table, line);)
+    if (const std::vector<std::string> fields = absl::StrSplit(line, ' ');
+        fields.size() > 4 && absl::CUnescape(fields[4], &point) && point == mount)
+      absl::CUnescape(fields[fields.size() - 2] + fields[3], &backing);
+  return path == mount ? backing : (backing / path.lexically_relative(mount)).string();
 }
 
 }  // namespace p2p

@@ -18,8 +18,11 @@ struct DiskSpace {
 std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path);
 
 bool is_on_network(const std::filesystem::path& folder);
-// Tells the local file systems of all running machines apart, also those of clones. All network
-// file systems have the id "network".
+// Tells the local file systems of all running machines apart, also those of clones. Any other
+// file system may show the files of another, and has the id kSharedDisk.
+inline constexpr const char* kSharedDisk = "shared";
 std::string disk_id(const std::filesystem::path& path);
+// A real path with its mount point replaced by the device or export, and the folder mounted there.
+std::string backing_path(const std::filesystem::path& path);
 
 }  // namespace p2p

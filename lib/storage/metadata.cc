@@ -100,8 +100,6 @@ Status write_xattrs(int fd, const Metadata& wanted, const Metadata& found, Resto
   return {};
 }
 
-constexpr const char* kAccessAcl = "system.posix_acl_access";
-
 }  // namespace
 
 Result<Metadata> read_metadata(int fd, const struct stat& status, const fs::path& shown) {
@@ -110,6 +108,18 @@ Result<Metadata> read_metadata(int fd, const struct stat& status, const fs::path
                     status.st_mtim.tv_sec};
   if (fd >= 0) P2P_SET(metadata.xattrs, read_xattrs(fd, shown));
   return metadata;
+}
+
+Result<std::string> read_acl(int folder, const std::string& name, const fs::path& shown) {
+  const fs::path path = shown.native().size() < PATH_MAX
+                            ? shown.string()
+                            : absl::StrCat("/proc/self/fd/", folder, "/", name);
+  ssize_t size = lgetxattr(path.c_str(), kAccessAcl, nullptr, 0);
+  std::string acl(size > 0 ? XATTR_SIZE_MAX : 0, '\0');
+  if (size > 0) size = lgetxattr(path.c_str(), kAccessAcl, acl.data(), acl.size());
+  if (size >= 0) return acl.substr(0, static_cast<std::size_t>(size));
+  if (errno == ENODATA || errno == ENOTSUP || errno == ENOENT) return std::string();
+  return system_error("read the ACL of", shown, errno);
 }
 
 std::string metadata_difference(const Metadata& archived, const Metadata& found, bool is_folder,
@@ -135,6 +145,7 @@ Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job, const
   if (metadata_difference(archived, found, is_folder, job.restore).empty()) return {};
   Metadata wanted = restorable(archived, is_folder, job.restore);
   if (job.keeps_access) wanted.mode |= S_IRWXU;
+  if (job.keeps_setgid && is_folder) wanted.mode |= found.mode & S_ISGID;
   const auto set_mode = [&](mode_t mode) -> Status {
     return fchmod(fd, mode) == 0 ? Status() : system_error("set the mode of", shown, errno);
   };

@@ -18,6 +18,11 @@ namespace p2p {
 Result<Metadata> read_metadata(int fd, const struct stat& status,
                                const std::filesystem::path& shown);
 
+inline constexpr const char* kAccessAcl = "system.posix_acl_access";
+// Empty if there is none. Needs no permission to read the file, and follows no final symlink.
+Result<std::string> read_acl(int folder, const std::string& name,
+                             const std::filesystem::path& shown);
+
 // Names what `found` has wrong, as "mode, time"; empty if nothing. Ignores what `restore` leaves
 // alone.
 std::string metadata_difference(const Metadata& archived, const Metadata& found, bool is_folder,
@@ -30,7 +35,8 @@ struct RestoreJob {
   Restore restore = Restore::kUnprivileged;
   bool keeps_access = false;
   bool lacks_xattrs = false;
-  bool lacks_modes = false;  // see finish_mode()
+  bool lacks_modes = false;   // see finish_mode()
+  bool keeps_setgid = false;  // of folders
 };
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,
                         const std::filesystem::path& shown);

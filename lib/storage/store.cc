@@ -789,6 +789,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
     return usage_error("'", target.string(), "' is not a valid file or folder name");
   if (!options.overwrite) P2P_TRY(PartRecord::check_readable(target));
   impl->restore_job.restore = options.placement.restore;
+  impl->restore_job.keeps_setgid = keeps_groups(options.placement);
   impl->resumed = impl->zeros = zero_chunks(*impl->manifest);
   impl->synced = Bitfield(impl->zeros.size());
   impl->checksums = std::vector<std::atomic<std::size_t>>(impl->zeros.size());

@@ -62,14 +62,8 @@ class Mover {
     if (!restores_ && plan_.manifest().entries[entry].is_file())
       P2P_TRY(
           set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
-    // Another group would change who may read it. A user outside that group cannot keep it.
-    if (struct stat model = plan_.found(entry);
-        restores_ && plan_.placement().restore != Restore::kAll &&
-        plan_.first_name(entry) == entry &&
-        (S_ISREG(model.st_mode) ? !opens_to_group(entry, folder)
-                                : (fstat(folder, &model) == 0 && (model.st_mode & S_ISGID) != 0)))
-      std::ignore = fchownat(source, name_part(from).c_str(), static_cast<uid_t>(-1), model.st_gid,
-                             AT_SYMLINK_NOFOLLOW);
+    if (restores_ && plan_.placement().restore != Restore::kAll && plan_.first_name(entry) == entry)
+      P2P_TRY(keep_group(entry, folder, source, name_part(from)));
     if (is_folder) unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
     const bool replaces = !plan_.placement().only_adds;
     const auto rename = replaces ? renameat : rename_without_replacing;
@@ -79,13 +73,28 @@ class Mover {
   }
 
  private:
-  // Whether the replaced file's group would gain access. With an ACL, its group bits are the mask.
-  bool opens_to_group(std::size_t index, int folder) const {
-    const Opened old = try_open_beneath(folder, name_part(plan_.path_of(index)), O_RDONLY, 0);
-    const bool may_have_acl =
-        !old.fd || fgetxattr(old.fd.get(), "system.posix_acl_access", nullptr, 0) >= 0;
-    const std::uint32_t mode = plan_.manifest().archive->entries[index].mode;
-    return (mode & ~(mode << 3) & ~(may_have_acl ? 0 : plan_.found(index).st_mode) & S_IRGRP) != 0;
+  // Another group, or a lost ACL, would change who may read the staged file `name` in `source`.
+  Status keep_group(std::size_t index, int folder, int source, const std::string& name) const {
+    struct stat old = plan_.found(index);
+    const bool replaces = S_ISREG(old.st_mode) && plan_.manifest().entries[index].is_file();
+    if (!replaces && (fstat(folder, &old) != 0 || (old.st_mode & S_ISGID) == 0)) return {};
+    const auto shown = plan_.shown_root() / plan_.path_of(index);
+    std::string acl;
+    if (replaces) P2P_SET(acl, read_acl(folder, shown.filename(), shown));
+    const mode_t mode = plan_.metadata_of(index).mode, had = acl.empty() ? old.st_mode : 0;
+    // A fetch restores the mode exactly, so it gives up a group that would gain access.
+    const bool is_exact = !keeps_groups(plan_.placement());
+    if (replaces && is_exact && (mode & ~(mode << 3) & ~had & S_IRGRP) != 0) return {};
+    // A user outside that group cannot keep it.
+    std::ignore = fchownat(source, name.c_str(), uid_t(-1), old.st_gid, AT_SYMLINK_NOFOLLOW);
+    if (is_exact || (acl.empty() && mode == plan_.manifest().archive->entries[index].mode))
+      return {};
+    const Opened file = try_open_beneath(source, name, O_RDONLY, 0);
+    if (!file.fd) return open_error(shown, file.error_number);
+    if ((!acl.empty() && fsetxattr(file.fd.get(), kAccessAcl, acl.data(), acl.size(), 0) != 0) ||
+        fchmod(file.fd.get(), file.status.st_mode & mode) != 0)
+      return system_error("keep the permissions of", shown, errno);
+    return {};
   }
 
   Status set_permissions(std::size_t index, int folder, const Opened& file) {
@@ -130,7 +139,7 @@ Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t
   if (stamp_of(file.status) != stamp_of(plan.found(index))) return changed_during_update(shown);
   job.keeps_access = false;
   if (archive && job.restore != Restore::kNothing)
-    return restore_metadata(file.fd.get(), archive->entries[index], job, shown);
+    return restore_metadata(file.fd.get(), plan.metadata_of(index), job, shown);
   return finish_mode(file, entry, job, shown);
 }
 

@@ -70,6 +70,15 @@ Metadata kept_top(Metadata archived, const Metadata& found, Restore restore) {
   return archived;
 }
 
+// The archive's group bits are meant for its group, or else for this user's. Any other group, and
+// an ACL, whose mask they are, keep at most what they had or what all users get.
+Metadata for_kept_group(Metadata archived, const struct stat& found, bool has_acl) {
+  const mode_t runs = S_ISREG(found.st_mode) && (found.st_mode & S_IRGRP) != 0 ? S_IXGRP : 0;
+  if (has_acl || (found.st_gid != archived.gid && found.st_gid != getegid()))
+    archived.mode &= ~mode_t{S_IRWXG} | found.st_mode | runs | archived.mode << 3;
+  return archived;
+}
+
 std::pair<dev_t, ino_t> inode_of(const struct stat& status) {
   return {status.st_dev, status.st_ino};
 }
@@ -136,6 +145,22 @@ Status UpdatePlan::review_surplus() {
   return check_obstacles();
 }
 
+Metadata UpdatePlan::metadata_of(std::size_t entry) const {
+  const Metadata& archived = manifest_->archive->entries[entry];
+  if (!keeps_groups(placement_) || !S_ISREG(found(entry).st_mode)) return archived;
+  return for_kept_group(archived, found(entry), entries_[entry].has_acl);
+}
+
+bool UpdatePlan::has_own_permissions() const {
+  for (std::size_t i = 0; i < entries_.size(); ++i)
+    if (S_ISREG(found(i).st_mode) &&
+        (found(i).st_gid != getegid() || entries_[i].has_acl || opens(i) ||
+         (!restores_ && (found(i).st_mode & (S_IROTH | S_IXUSR)) != S_IROTH)))
+      return true;
+  return has_own_folder_;
+}
+
+// Whether the archive's mode lets all users read a file that they could not read before.
 bool UpdatePlan::opens(std::size_t entry) const {
   return restores_ && !placement_.only_adds && part_.chosen[entry] &&
          S_ISREG(found(entry).st_mode) && manifest_->entries[entry].is_file() &&
@@ -143,9 +168,16 @@ bool UpdatePlan::opens(std::size_t entry) const {
 }
 
 std::vector<std::string> UpdatePlan::notes() const {
-  std::vector<std::string> all = surplus_.notes, opened;
-  for (std::size_t i = 0; i < entries_.size(); ++i)
+  std::vector<std::string> all = surplus_.notes, opened, withheld = withheld_, disabled;
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
     if (opens(i)) opened.push_back(shown_root_ / path_of(i));
+    if (!keeps_groups(placement_) || !part_.chosen[i] || !S_ISREG(found(i).st_mode)) continue;
+    if (restores_ && metadata_of(i).mode != manifest_->archive->entries[i].mode)
+      withheld.push_back(shown_root_ / path_of(i));
+    if (!restores_ && manifest_->entries[i].kind == Entry::Kind::kFile &&
+        (found(i).st_mode & S_IXUSR) != 0)
+      disabled.push_back(shown_root_ / path_of(i));
+  }
   // A folder's mode also protects the files that only the target has.
   for (const ContentFolder& folder : folders_)
     if (struct stat status{}; folder.metadata != nullptr && !folder.path.empty() &&
@@ -154,10 +186,15 @@ std::vector<std::string> UpdatePlan::notes() const {
                               S_ISDIR(status.st_mode) &&
                               (folder.metadata->mode & ~status.st_mode & S_IXOTH) != 0)
       opened.push_back(shown_root_ / folder.path);
-  if (!opened.empty())
-    all.push_back(absl::StrCat(
-        opened.front(), opened.size() > 1 ? absl::StrCat(" and ", opened.size() - 1, " more") : "",
-        " will be readable by all users, as in the source"));
+  const auto note = [&](const std::vector<std::string>& paths, const char* text) {
+    const std::string more =
+        paths.size() > 1 ? absl::StrCat(" and ", paths.size() - 1, " more") : "";
+    if (!paths.empty()) all.push_back(paths.front() + more + text);
+  };
+  note(opened, " will be readable by all users, as in the source");
+  note(withheld,
+       " will not get the source's group permissions, because of another group or an ACL");
+  note(disabled, " will no longer be executable, since the source is not");
   return all;
 }
 
@@ -225,6 +262,10 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
   if (folder < 0 || fstatat(folder, name.c_str(), &found.status, AT_SYMLINK_NOFOLLOW) != 0)
     return is_missing_or_other(errno) ? Status() : system_error("stat", shown_root_ / path, errno);
   found.change = Change::kReplace;
+  if (keeps_groups(placement_) && S_ISREG(found.status.st_mode)) {
+    P2P_ASSIGN(const std::string acl, read_acl(folder, name, shown_root_ / path));
+    found.has_acl = !acl.empty();
+  }
   if (entry.is_file() ? !has_size(found.status, entry) : !links_to(folder, name, entry.target))
     return {};
   if (restores_) {
@@ -235,8 +276,7 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
     if (opens && !file.fd) return {};
     P2P_ASSIGN(const Metadata metadata,
                read_metadata(file.fd.get(), found.status, opens ? fs::path(path) : fs::path()));
-    found.difference = metadata_difference(manifest_->archive->entries[index], metadata, false,
-                                           placement_.restore);
+    found.difference = metadata_difference(metadata_of(index), metadata, false, placement_.restore);
   } else if (entry.is_file() &&
              (entry.kind == Entry::Kind::kExecutable) != ((found.status.st_mode & S_IXUSR) != 0)) {
     found.difference = "mode";
@@ -264,11 +304,22 @@ Status UpdatePlan::look_at_folders() {
     }
     if (fd < 0 && folder.path == kLostAndFound) continue;
     if (fd < 0 || fstat(fd, &status) != 0) return system_error("stat", target_ / shown, errno);
+    has_own_folder_ |=
+        status.st_gid != getegid() || (!restores_ && (status.st_mode & S_IXOTH) == 0);
     if (placement_.only_adds) folders_.back().metadata = nullptr;
     if (folders_.back().metadata == nullptr || is_left_to_its_owner(folder.path, status)) continue;
     P2P_ASSIGN(const Metadata metadata, read_metadata(fd, status, target_ / shown));
-    if (folder.path.empty() && placement_.keeps_top)
-      folders_.back().metadata = &(top_ = kept_top(*folder.metadata, metadata, placement_.restore));
+    const bool has_acl = std::ranges::count(metadata.xattrs, kAccessAcl, &Xattr::name) > 0;
+    has_own_folder_ |= has_acl;
+    if (folder.path.empty() && placement_.keeps_top) {
+      folders_.back().metadata =
+          &kept_.emplace_back(kept_top(*folder.metadata, metadata, placement_.restore));
+    } else if (keeps_groups(placement_)) {
+      Metadata& kept = kept_.emplace_back(for_kept_group(*folder.metadata, status, has_acl));
+      if (kept.mode != folder.metadata->mode) withheld_.push_back(target_ / folder.path);
+      kept.mode |= status.st_mode & S_ISGID;
+      folders_.back().metadata = &kept;
+    }
     std::string difference =
         metadata_difference(*folders_.back().metadata, metadata, true, placement_.restore);
     if (!difference.empty())

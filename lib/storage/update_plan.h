@@ -6,6 +6,7 @@
 // until decide() has compared them with that chunk's bytes.
 #pragma once
 
+#include <deque>
 #include <filesystem>
 #include <memory>
 #include <string>
@@ -21,6 +22,11 @@
 namespace p2p {
 
 enum class Change : std::uint8_t { kNone, kUndecided, kAdd, kReplace, kMetadata, kDelete };
+
+// Whether existing files and folders keep their groups and ACLs, which then gain no access.
+inline bool keeps_groups(const Placement& placement) {
+  return placement.keeps_top && placement.restore == Restore::kUnprivileged;
+}
 
 class UpdatePlan {
  public:
@@ -75,8 +81,10 @@ class UpdatePlan {
   UpdateCounts counts() const;
   // Warnings for the user, to be shown before the download.
   std::vector<std::string> notes() const;
-  // Whether the archive's mode lets all users read a file that they could not read before.
-  bool opens(std::size_t entry) const;
+  // Whether a fresh copy would lose a group, an ACL or a private mode that the target has.
+  bool has_own_permissions() const;
+  // The archive's, without the access that a kept group or ACL must not gain.
+  Metadata metadata_of(std::size_t entry) const;
 
   const Placement& placement() const { return placement_; }
   const Manifest& manifest() const { return *manifest_; }
@@ -91,6 +99,7 @@ class UpdatePlan {
     struct stat status {};
     std::string difference;  // in its metadata
     Change change = Change::kNone;
+    bool has_acl = false;  // only set if groups are kept
   };
 
   UpdatePlan() = default;
@@ -101,6 +110,7 @@ class UpdatePlan {
   Status hash_files(const HashJob& job);
   void mark_missing_chunks();
   bool has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const;
+  bool opens(std::size_t entry) const;
   void settle_links();
   Result<Surplus> search_surplus() const;
   Status check_obstacles() const;
@@ -123,7 +133,9 @@ class UpdatePlan {
   std::vector<std::uint64_t> ends_;  // of each entry within the content
   std::vector<std::size_t> first_names_;
   std::vector<ContentFolder> folders_;
-  Metadata top_;  // see Placement::keeps_top
+  std::deque<Metadata> kept_;          // of folders; see Placement::keeps_top
+  std::vector<std::string> withheld_;  // folders whose group gets less than in the archive
+  bool has_own_folder_ = false;        // see has_own_permissions()
   std::vector<Line> folder_lines_;
   Surplus surplus_;
   std::size_t deleted_ = 0;

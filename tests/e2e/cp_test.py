@@ -13,6 +13,7 @@ import unittest
 from harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd, free_port
 from hosts import MIB, wait_until
 from json_test import documented, keys_in
+from random_tree import ACCESS_ACL, acl
 from released_test import NEW, OLD, Versions
 from wire import Origin
 
@@ -210,11 +211,63 @@ class Habits(Copies):
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
     def test_the_group_of_a_replaced_file_gains_no_access(self):
         self.cp("model", "a:")
-        os.chown(copy := self.hosts / "a/model/weights", -1, 3000)
-        copy.chmod(0o600)
-        self.random_file("model/weights", 10).chmod(0o640)
+        copies = self.hosts / "a/model/weights", self.hosts / "a/model/sub"
+        for copy, mode in zip(copies, (0o640, 0o750)):
+            os.chown(copy, -1, 3000)
+            copy.chmod(mode & 0o700)
+            (self.source / copy.name).chmod(mode)
+        for flag in ("--update", "--update", "--overwrite"):  # the first finds the same bytes
+            self.assertIn("will not get the source's group permissions", self.said("model", "a:", flag))
+            self.assertEqual([(each.stat().st_gid, each.stat().st_mode & 0o77) for each in copies], [(3000, 0)] * 2)
+            self.assertEqual(copies[0].read_bytes(), (self.source / "weights").read_bytes())
+            (self.source / "weights").write_text(flag + str(copies[0].stat().st_size))
+
+    def test_a_replaced_file_keeps_its_acl(self):
+        self.cp("model", "a:")
+        try:
+            os.setxattr(copy := self.hosts / "a/model/weights", ACCESS_ACL, acl(34, 6))
+        except OSError:
+            self.skipTest("there are no ACLs")
+        copy.chmod(0o640)
+        kept = os.getxattr(copy, ACCESS_ACL)
+        for size, flag in enumerate(("--update", "--overwrite")):
+            self.random_file("model/weights", size).chmod(0o660)
+            self.cp("model", "a:", flag)
+            self.assertEqual((os.getxattr(copy, ACCESS_ACL), copy.stat().st_size), (kept, size))
+        self.random_file("model/weights", 2).chmod(0o600)
         self.cp("model", "a:", "--update")
-        self.assertEqual(copy.stat().st_gid, os.getegid())
+        self.assertEqual(copy.stat().st_mode & 0o777, 0o600)
+
+    def test_folders_inherit_and_keep_the_setgid_bit(self):
+        (team := self.hosts / "a/team").mkdir(parents=True)
+        team.chmod(0o2770)
+        self.cp("model", "a:team")
+        self.random_file("model/sub/new/file", 10)
+        self.cp("model", "a:team", "--update")
+        self.assertEqual([each.stat().st_mode & 0o2000 for each in team.glob("**/")], [0o2000] * 4)
+        self.assertIn("up to date", self.said("model", "a:team", "--update"))
+
+    def test_a_url_opens_no_private_file(self):
+        origin = Origin(self.source / "weights")
+        self.addCleanup(origin.close)
+        (copy := self.random_file("hosts/a/tool", 10)).chmod(0o700)
+        self.assertIn("no longer be executable", self.said(origin.url, "a:tool", "--overwrite"))
+        self.assertEqual((copy.stat().st_mode & 0o777, copy.stat().st_size), (0o600, 3 * MIB))
+
+    def test_a_file_without_a_size_is_not_copied_empty(self):
+        self.assertIn("has data but no size", self.said("/proc/version", "a:", code=FAILED))
+
+    def test_an_absolute_exclude_lets_no_file_through(self):
+        (self.folder / "link").symlink_to("model")
+        for source, start in (("model", self.source), (f"b:{self.source}/", self.folder / "link")):
+            (self.folder / "list").write_text(f"{start}/sub/to*\n")
+            self.assertIn("write '/sub/to*'", self.said(source, "a:", "--exclude-from", "list", code=USAGE))
+        self.assertFalse((self.hosts / "a/model").exists())
+
+    def test_a_place_that_scp_would_not_choose_gets_a_warning(self):
+        self.assertIn("pass -T", self.said("model/.", "a:app"))
+        self.login("a", "cd tmp")
+        self.assertIn("a/tmp/model, since the shell", self.said("model", "a:"))
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
     def test_a_replaced_file_keeps_its_group_and_is_opened_only_with_a_warning(self):
@@ -307,6 +360,50 @@ class Habits(Copies):
 
     def test_failed_hosts_can_be_pasted(self):
         self.assertIn("3 of 4 hosts failed: 'dead[08-10]'", self.said("model", "dead[08-10],a:", code=UNREACHABLE))
+
+
+@unittest.skipIf(subprocess.run(["unshare", "-m", "true"], capture_output=True).returncode, "needs mount namespaces")
+class Mounts(Copies):
+    def mount(self, host, commands):
+        self.login(host, "ENTER='unshare -m sh enter'")
+        (self.hosts / host / "view").mkdir(exist_ok=True)
+        (self.hosts / host / "enter").write_text(f'set -e; {commands}; exec "$@"')
+
+    def test_a_marker_tells_the_source_from_a_copy_on_a_disk_without_an_id(self):
+        source = self.random_file("export/job/file", 10).parent
+        self.mount("a", f"mount --bind {source.parent} view; mount --bind /dev/null /proc/sys/kernel/random/boot_id")
+        # A write would replace the symlink.
+        (source / "link").symlink_to("file")
+        time = source.stat().st_mtime_ns
+        for size, flags in enumerate((["--update", "--delete"], ["--overwrite"])):
+            self.assertIn("source itself", self.cp(source, "a:view", "-L", *flags, code=CORRUPT)["a"]["message"])
+            self.assertEqual((sorted(os.listdir(source)), (source / "link").is_symlink(), source.stat().st_mtime_ns), (["file", "link"], True, time))
+            self.random_file("hosts/a/job/file", size)
+            self.cp(source, "a:", *flags)
+            self.assert_same(source, self.hosts / "a/job")
+        other = self.random_file("export/job/other", 5)
+        self.cp(source / "file", "a:view/job/other", "--update")
+        self.assert_same(source / "file", other)
+
+    def test_no_home_or_source_is_deleted_through_its_backing_parent(self):
+        thesis = self.random_file("disk/all homes/al/thesis", 10)
+        for host in "ab":
+            self.mount(host, f"mount --bind '{thesis.parents[1]}' view; HOME=$PWD/view/al")
+        for source, host, what in (("model", "a", "home"), ("b:view/al", "c", "source")):
+            result = self.cp(source, f"{host}:{self.folder}/disk", "-T", "--update", "--delete", code=USAGE)
+            self.assertIn(f"contains the {what}", result[host]["message"])
+        self.assertIn("inside the source", self.cp("disk", "a:view/new", code=USAGE)["a"]["message"])
+        self.assertTrue(thesis.exists())
+
+    def test_a_home_that_cannot_be_examined_is_not_deleted(self):
+        (self.hosts / "a/homes").mkdir(parents=True)
+        self.mount("a", "ln -s al homes/al; HOME=$PWD/homes/al")
+        self.assertIn("contains the home", self.cp("model", "a:homes", "-T", "--overwrite", code=USAGE)["a"]["message"])
+
+    def test_the_roots_of_two_disks_are_two_folders(self):
+        for host in "ab":
+            self.mount(host, f"mount -t tmpfs none {self.source}; echo {host} >{self.source}/file")
+        self.assertEqual(self.cp(f"a:{self.source}", f"b:{self.source}/from-a")["b"]["bytes_fetched"], 2)
 
 
 class Sources(Copies):
@@ -440,7 +537,8 @@ class Ssh(Copies):
         super().setUp()
         ssh = self.folder / "bin/ssh"
         ssh.parent.mkdir()
-        ssh.write_text(f'#!/bin/sh\ncase $1 in -fN|-O*) exit 0; esac\n[ "$1" != -G ] || exec {shutil.which("ssh")} "$@"\n'
+        ssh.write_text(f'#!/bin/sh\ncase $1 in -fN|-O*) echo "$@" >>{self.folder}/jumps; exit 0; esac\n'
+                       f'[ "$1" != -G ] || exec {shutil.which("ssh")} "$@"\n'
                        f'echo "$@" >>{self.folder}/logins\nexec {self.rsh} a sh\n')
         ssh.chmod(0o755)
         self.env["PATH"] = f"{ssh.parent}:{self.env['PATH']}"
@@ -451,6 +549,12 @@ class Ssh(Copies):
         process = self.run_p2p("cp", "-i", "key", "-P2222", "-o", "Compression=yes", "-J", "me@gate:22", "-F", "config", "model", "a:")
         self.assertEqual(process.wait(), OK, process.error_text())
         self.assertRegex((self.folder / "logins").read_text(), "-oForwardAgent=no .*-i key -o Compression=yes -p 2222 -J me@gate:22 -F config a sh")
+
+    def test_a_jump_host_is_named_as_ssh_names_it(self):
+        for jump, words in (("%r@gate", "me@gate"), ("[::1]", "::1"), ("one,you@[::1]:23", "-J one -p23 you@::1"), ("ssh://gate:24", "-p24 gate")):
+            (self.folder / "config").write_text(f"User me\nProxyJump {jump}\n")
+            self.assertEqual(self.run_p2p("cp", "-F", "config", "key", "a:").wait(), OK)
+            self.assertEqual((self.folder / "jumps").read_text().splitlines()[-1], f"-Ocheck -F config {words}")
 
     def test_the_flags_of_rsync_are_refused(self):
         for flags in (["-ai", "key"], ["-avP", "22"], ["-i", "config"], ["-P", "model"], ["-o", "model"], ["-J", "model"], ["-F", "model"],

@@ -23,7 +23,6 @@
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "node/node.h"
-#include "os/disk_space.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/cp_target.h"
@@ -106,8 +105,9 @@ class CopyHost {
       if (!*frame) return;
       if ((*frame)->type > copy::Frame::Type::kPing) tunnel_.on_frame(**frame);
       if ((*frame)->type != copy::Frame::Type::kMessage) continue;
-      const Status handled = copy::dispatch<copy::SeedJob, copy::FetchJob, copy::Probe>(
-          **frame, [this](const auto& message) { start(message); });
+      const Status handled =
+          copy::dispatch<copy::SeedJob, copy::FetchJob, copy::Probe, copy::Marker>(
+              **frame, [this](const auto& message) { start(message); });
       if (!handled) fail(handled.error());
     }
   }
@@ -145,6 +145,14 @@ class CopyHost {
   }
 
   std::uint16_t port() const { return engine_->network().local().port; }
+
+  void start(const copy::Marker& marker) {
+    for (CopyTarget& target : targets_) target.on_marker(marker);
+    if (!seeds_.empty())
+      net::run_job(
+          loop_, marker.folder, net::Loop::Job::kShort, [=] { return copy::find_marker(marker); },
+          std::bind_front(&CopyHost::send, this));
+  }
 
   // ---- the source ----
 
@@ -211,18 +219,13 @@ class CopyHost {
     request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, secret_};
     request.scan = std::make_shared<Scan>(std::move(scan));
     engine::SeedEvents events{.on_warning = net::log_warn<std::string>};
-    std::error_code ignored;
-    const std::string real = std::filesystem::canonical(path, ignored);
-    struct stat source {};
-    stat(real.c_str(), &source);
-    events.on_seeded = [this, manifest, real, source,
-                        disk = disk_id(real)](const Result<engine::Seeded>& seeded) {
+    P2P_ASSIGN(copy::Seeding source, copy::describe_source(job, *manifest));
+    if (const auto named = address_of_login(options_.connection))
+      source.address = named->to_string();
+    events.on_seeded = [this, source](const Result<engine::Seeded>& seeded) mutable {
       if (!seeded) return fail(seeded.error());
-      const auto named = address_of_login(options_.connection);
-      send(copy::Seeding{seeded->link, manifest->name, manifest->root == Manifest::Root::kFolder,
-                         manifest->layout().total_bytes, real, source.st_ino,
-                         copy::sample_of(*manifest), copy::nested_sample_of(*manifest),
-                         source.st_mode & 07777, named ? named->to_string() : "", disk});
+      source.link = seeded->link;
+      send(source);
       seed_jobs_.pop_front();
       if (!seed_jobs_.empty()) this->scan(seed_jobs_.front());
     };
@@ -313,15 +316,14 @@ class CopyHost {
          fetch_jobs_.pop_front()) {
       ++at_work_;
       fetch_jobs_.front().source.link.seeders = job_.source.link.seeders;
-      targets_.emplace_back(
-          loop_, *engine_, std::move(fetch_jobs_.front()), options_.home,
-          CopyTarget::Handlers{[this](const copy::PendingChange& change) { send(change); },
-                               [this](std::uint64_t more, std::uint64_t total) {
-                                 bytes_ += more;
-                                 total_ = total;
-                               },
-                               std::bind_front(&CopyHost::on_target_end, this),
-                               std::bind_front(&CopyHost::use_tunnel, this)});
+      targets_.emplace_back(loop_, *engine_, std::move(fetch_jobs_.front()), options_.home,
+                            CopyTarget::Handlers{std::bind_front(&CopyHost::send, this),
+                                                 [this](std::uint64_t more, std::uint64_t total) {
+                                                   bytes_ += more;
+                                                   total_ = total;
+                                                 },
+                                                 std::bind_front(&CopyHost::on_target_end, this),
+                                                 std::bind_front(&CopyHost::use_tunnel, this)});
     }
   }
 

@@ -26,6 +26,7 @@ CopyTarget::CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob j
 
 bool CopyTarget::interrupt() {
   is_interrupted_ = true;
+  if (!marked_.empty()) (void)copy::set_marker(marked_, marker_id_, false);
   if (!handle_ || is_complete_) return false;
   handle_->interrupt();
   return true;
@@ -34,13 +35,16 @@ bool CopyTarget::interrupt() {
 void CopyTarget::attempt() {
   net::run_job(
       loop_, copy::expand_home(job_.path, home_), net::Loop::Job::kShort,
-      [job = job_, home = home_] { return copy::choose_target(job, home); },
+      [job = job_, home = home_, seen_in = seen_in_.value_or("")] {
+        return copy::choose_target(job, home, seen_in);
+      },
       [this](const Result<copy::TargetChoice>& choice) {
         if (is_interrupted_) return;
         if (!choice) return handlers_.on_end(choice.error());
         if (!choice->warning.empty()) net::log_warn(choice->warning);
-        job_.dry_run || job_.lists || choice->only_compares ? compare(*choice)
-                                                            : open(choice->target);
+        job_.dry_run || job_.lists || choice->only_compares
+            ? compare(*choice)
+            : open_unless_source(*choice, choice->target);
       });
 }
 
@@ -75,25 +79,51 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
                              const std::optional<Error>& difference) {
   if (difference && (!job_.overwrite || choice.is_source || difference->code != ErrorCode::kExists))
     return on_failed(*difference);
-  if (plan == nullptr) return open(copy::overwriting(choice, nullptr));
+  if (plan == nullptr) return open_unless_source(choice, copy::overwriting(choice, nullptr));
   if (!difference && choice.only_compares)
     return handlers_.on_end(copy::Done{plan->target(), 0, UpdateCounts()});
   const std::string prefix =
       job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
   if (job_.dry_run || job_.lists)
     for (const UpdatePlan::Line& line : plan->lines())
-      handlers_.on_change({word_for(line.change), prefix + line.path, line.detail});
+      handlers_.send(copy::PendingChange{word_for(line.change), prefix + line.path, line.detail});
   if (job_.dry_run) {
     for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
     return handlers_.on_end(copy::Done{plan->target(), 0, plan->counts()});
   }
-  if (!choice.only_compares) return open(choice.target);
+  if (!choice.only_compares) return open_unless_source(choice, choice.target);
   // Overwriting replaces a symlink itself, and otherwise also the files that were not compared.
   if (!choice.replaces_link) {
     planned_ = plan->counts();
     planned_->replaced += std::exchange(planned_->unverified, 0);
   }
-  open(copy::overwriting(choice, plan));
+  open_unless_source(choice, copy::overwriting(choice, plan));
+}
+
+void CopyTarget::open_unless_source(const copy::TargetChoice& choice,
+                                    const engine::Target& target) {
+  if (choice.to_mark.empty() || seen_in_) return open(target);
+  pending_ = target;
+  marked_ = choice.to_mark;
+  const std::filesystem::path source = job_.source.path;
+  net::run_job(loop_, marked_, net::Loop::Job::kShort,
+               std::bind_front(copy::set_marker, marked_, marker_id_, true),
+               [=, this](const Status& marked) {
+                 if (!marked) return on_failed(marked.error());
+                 handlers_.send(copy::Marker{
+                     marker_id_, job_.source.is_folder ? source : source.parent_path()});
+               });
+}
+
+void CopyTarget::on_marker(const copy::Marker& marker) {
+  if (marker.id != marker_id_) return;
+  seen_in_ = marker.folder;
+  net::run_job(loop_, marked_, net::Loop::Job::kShort,
+               std::bind_front(copy::set_marker, marked_, marker_id_, false),
+               [=, this](const Status&) {
+                 marked_.clear();
+                 if (!is_interrupted_) marker.folder.empty() ? open(pending_) : attempt();
+               });
 }
 
 void CopyTarget::open(const engine::Target& target) {

@@ -16,7 +16,7 @@ namespace p2p::cli {
 class CopyTarget {
  public:
   struct Handlers {
-    std::function<void(const copy::PendingChange&)> on_change;
+    std::function<void(const nlohmann::json&)> send;
     // The bytes that were verified since the last call, and the size.
     std::function<void(std::uint64_t, std::uint64_t)> on_progress;
     std::function<void(const Result<copy::Done>&)> on_end;  // once
@@ -28,6 +28,8 @@ class CopyTarget {
   CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob job, std::string home,
              Handlers handlers);
 
+  // The source's response to any target of this host.
+  void on_marker(const copy::Marker& marker);
   // Returns whether on_end will follow, once the verified bytes are recorded.
   bool interrupt();
   // For the source, or for another process that writes the target.
@@ -38,6 +40,7 @@ class CopyTarget {
   void compare(const copy::TargetChoice& choice);
   void on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
                    const std::optional<Error>& difference);
+  void open_unless_source(const copy::TargetChoice& choice, const engine::Target& target);
   void open(const engine::Target& target);
   void on_failed(const Error& why);
   engine::Request request_for(const engine::Target& target) const;
@@ -50,6 +53,10 @@ class CopyTarget {
   net::Timer retry_timer_{loop_, [this] { attempt(); }};
   std::unique_ptr<engine::Handle> handle_;
   std::optional<UpdateCounts> planned_;  // by the comparison before --overwrite
+  const std::uint64_t marker_id_ = random_seed();
+  std::filesystem::path marked_;
+  engine::Target pending_;  // until the source has looked for the marker
+  std::optional<std::string> seen_in_;
   std::uint64_t bytes_ = 0;
   bool is_complete_ = false, is_waiting_ = false, has_retried_ = false, is_interrupted_ = false;
 };
