@@ -155,9 +155,12 @@ void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& con
   std::vector<std::pair<std::uint32_t, std::uint32_t>> order;  // precedence and rank
   for (const HostReport& host : live) {
     const bool is_previous = std::ranges::count(previous, host.host.rank()) > 0;
+    const bool is_down = host.state == FollowerState::kFailed && host.runs == host.number;
     if (!host.is_legacy())
-      order.emplace_back(is_previous ? 0 : UINT32_MAX - 2 * host.last_canary - !host.is_newcomer,
-                         host.host.rank());
+      order.emplace_back(
+          is_previous ? 0
+                      : UINT32_MAX - 3 * host.last_canary - (host.is_newcomer ? 0 : 1 + is_down),
+          host.host.rank());
   }
   if (order.empty()) {
     if (!live.empty())

@@ -238,7 +238,7 @@ void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& t
   if (is_done && (has_failed || (progress.troubled == 0 && fails_on_many && !is_outage))) {
     progress.outcome = Outcome::kFailed;
   } else if (is_done && progress.current > 0 && missing.empty() && tally.may_go_on() &&
-             !is_over_a_tenth(hosts - added - progress.current, hosts - added)) {
+             !is_over_a_tenth(hosts - progress.current, hosts)) {
     progress.outcome = Outcome::kRolledOut;
   } else {
     progress.halted = missing.empty() ? tally.halt_text() : missing;

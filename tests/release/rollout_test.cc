@@ -618,3 +618,16 @@ TEST_CASE("a flapping host shows at the tracker, and blocks turns unless it flap
   flap();
   CHECK_FALSE(may_go_on());
 }
+
+TEST_CASE("a hotfix's canary is not the last healthy host") {
+  const ReleaseList list = list_of("pp");
+  const std::uint32_t healthy = GENERATE(range(0u, 4u));
+  std::vector<HostReport> live;
+  for (std::uint32_t host = 0; host < 4; ++host)
+    live.push_back(report_on(*list.newest(), host,
+                             host == healthy ? FollowerState::kCurrent : FollowerState::kFailed));
+  CanaryStage stage{250, ""};
+  stage.draw(live, content(3), {});
+  CHECK(stage.canaries == 1);
+  CHECK_FALSE(stage.includes(host_id(healthy), content(3), ""));
+}
