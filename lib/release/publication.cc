@@ -211,7 +211,8 @@ Status Publication::prepare(const OwnersPoll& poll) {
     release.time = unix_ms() / 1000;
     release.nonce = static_cast<std::uint32_t>(1 + random_.below(UINT32_MAX));
     if (change_.kind == Kind::kRollBack) return prepare_roll_back(list);
-    if (newest != nullptr && fleet_.tally(list, now_).has_failed) {
+    const StageTally tally = newest != nullptr ? fleet_.tally(list, now_) : StageTally();
+    if (tally.has_failed) {
       // A host that is healthy on another release shows that there is no outage.
       const bool is_compared = std::ranges::any_of(fleet_.hosts(), [&](const auto& one) {
         const HostReport& host = one.second.report;
@@ -228,10 +229,19 @@ Status Publication::prepare(const OwnersPoll& poll) {
                                   "it is at fault, roll back to the release before it by number"
                                 : "and this publish makes that final"));
     }
-    if (const Release* same = list.find_content(release.content);
-        same != nullptr && same->state == ReleaseState::kFailed && !change_.starts_over)
+    const Release* const same = change_.starts_over ? nullptr : list.find_content(release.content);
+    if (same != nullptr && same->state == ReleaseState::kFailed) {
       notify(absl::StrCat("release ", same->number, " of ", config_.name,
                           " had the same content, and has failed or was rolled back"));
+      // This undoes a failed rollback, so no host may fall back to that again.
+      if (!failed_.empty() && newest->restores != 0 && same != newest &&
+          same->number > newest->restores)
+        release.restores = same->number;
+    } else if (same == newest && tally.probation_left && !tally.has_failed && list.fallback()) {
+      notify(absl::StrCat("release ", same->number,
+                          " has the same content and becomes the fallback, so hosts no longer "
+                          "leave that content by themselves"));
+    }
     return {};
   }
   if (newest == nullptr)
@@ -298,6 +308,12 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   const Release* good = change_.target == 0 ? list.last_good() : list.find(change_.target);
   if (change_.target == 0 && good != nullptr && good == newest)
     good = list.last_good(newest->content);
+  if (change_.target == 0 && good != nullptr && good->number == newest->restores &&
+      fleet_.tally(list, now_).has_failed)
+    return exists_error(
+        "the rollback to release ", good->number,
+        " has failed. To undo it, publish the later files again; to retry it, pass --rollback ",
+        good->number);
   if (change_.target != 0 && newest != nullptr) {
     const bool has_failed = fleet_.tally(list, now_).has_failed;
     const bool is_there =

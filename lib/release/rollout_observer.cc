@@ -220,7 +220,9 @@ void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& t
   };
   const std::size_t added = std::min<std::size_t>(
       std::ranges::count_if(progress.failed, may_be_booting),
-      release_.hosts > 0 && seen > release_.hosts ? seen - release_.hosts : 0);
+      release_.hosts > 0 && seen > release_.hosts && tally.stage != kRolloutComplete
+          ? seen - release_.hosts
+          : 0);
   const bool fails_on_many = is_over_a_tenth(failed - added, hosts - added);
   progress.text = has_failed && failed == 0 ? "it has failed on hosts that are gone"
                   : hosts == 0              ? "no host follows the name yet"

@@ -361,3 +361,28 @@ TEST_CASE("a wait goes on for a live follower of 0.2.0 that cannot see the waves
     REQUIRE(progress.outcome == RolloutProgress::Outcome::kRunning);
   }
 }
+
+TEST_CASE("a wait gives added hosts that fail the probation to recover") {
+  ReleaseList list = list_of("pp");
+  list.releases.back().hosts = 1;
+  RolloutObserver observer(list, *list.newest(), {});
+  HostReport old = report_on(*list.newest(), 1, FollowerState::kCurrent),
+             added = report_on(*list.newest(), 2, FollowerState::kFailed);
+  added.is_newcomer = added.has_just_joined = true;
+  CHECK(poll(observer, {old, added}, {}).outcome == RolloutProgress::Outcome::kRunning);
+  old.outcome.stage = kRolloutComplete;
+  const RolloutProgress progress = poll(observer, {old, added}, Time() + 1s);
+  CHECK(progress.outcome == RolloutProgress::Outcome::kFailed);
+  CHECK_FALSE(progress.unsigned_event);
+}
+
+TEST_CASE("a failed rollback is neither repeated by accident nor fallen back to once undone") {
+  ReleaseList list = list_of("pff");
+  list.releases.back().content = content(1);
+  list.releases.back().restores = 1;
+  Job again({ListChange::Kind::kRollBack}), undo(publishing(2));
+  for (Job* job : {&again, &undo}) job->core.on_record({0, 7}, list);
+  REQUIRE_FALSE(again.next_write());
+  CHECK(again.result->error().code == ErrorCode::kExists);
+  CHECK(undo.next_write().value().releases.newest()->restores == 2);
+}

@@ -191,3 +191,24 @@ def degrade_first_canary(world):
             marks.unlink()
         check(not has_passed, ORDERS, "a stage passes while the first canary fails checks")
         service.await_build(build)
+
+
+@step(0.2)
+def roll_back_beside_flaky_host(world):
+    service = tested_service(world)
+    stable, number = ship_stable(service)
+    with expecting(service, stable, number) as allowed:
+        build = service.publish("first", "held")
+        check(build, LIVENESS, "a release cannot be published to a healthy fleet", service.seeders[-1])
+        allowed.add(build)
+        check(eventually(lambda: service.read_log() or build in service.orders.running.values()), LIVENESS, "no host starts a release")
+        marks = next(service.marks / each.host.name for each in service.followers.values() if service.orders.running[each.host.name] == stable)
+        marks.touch()
+        try:
+            check(eventually(lambda: marks.stat().st_size >= FAILED_CHECKS), LIVENESS, "a follower has stopped checking")
+            service.orders.give(stable)
+            job = service.machine("first").run("publish", "service", "--rollback", number, "--max-unavailable", 1, "--key", service.key, *service.flags)
+            check(job.code == OK, LIVENESS, "a rollback fails although its release has a source", job)
+            service.await_build(stable)
+        finally:
+            marks.unlink()
