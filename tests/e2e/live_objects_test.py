@@ -352,6 +352,16 @@ class Damage(Live):
         self.assertIn("two downloads agree", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
 
+    @cases(ALONE, AGENT)
+    def test_verify_checks_the_download_that_it_compares_with(self, agent, flags):
+        self.sync(host := self.host(agent), "--no-agent")
+        data = self.files["d/2.json"]
+        (host.got / "d/2.json").write_bytes(bytes([data[0] ^ 1]) + data[1:])
+        self.damage("d/2.json")
+        verify = host.start("verify", PREFIX, host.got, "--json")
+        self.assertEqual(verify.wait(), CORRUPT)
+        self.assertEqual(verify.json_lines()[-1]["differences"], ["different: d/2.json"])
+
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
         host = self.host()

@@ -196,7 +196,8 @@ Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
 }
 
 Status run_request(net::Loop& loop, engine::Engine& engine, engine::Request request,
-                   const std::function<void(engine::Handle&, const EndRequest&)>& on_open) {
+                   const std::function<void(engine::Handle&, const EndRequest&)>& on_open,
+                   bool awaits_check) {
   std::unique_ptr<engine::Handle> handle;
   Status outcome;
   const EndRequest end = [&](const Status& how) {
@@ -205,8 +206,10 @@ Status run_request(net::Loop& loop, engine::Engine& engine, engine::Request requ
     handle.reset();
     engine.stop({}, [&] { loop.stop(); });
   };
-  handle = engine.open(std::move(request),
-                       {.on_open = [&] { on_open(*handle, end); }, .on_failed = end});
+  engine::Events events{.on_open = [&] { on_open(*handle, end); }, .on_failed = end};
+  if (awaits_check)
+    events.on_complete = [use = std::exchange(events.on_open, [] {})](const auto&) { use(); };
+  handle = engine.open(std::move(request), std::move(events));
   on_interrupt(loop, [&] { end(interrupted_error("interrupted")); });
   loop.run();
   return outcome;

@@ -55,9 +55,11 @@ struct FoundManifest {
 Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options);
 
 // Opens a request, and runs the loop until it fails or `on_open` calls `end`. Stops the engine.
+// With `awaits_check`, `on_open` runs only once the content is complete and verified.
 using EndRequest = std::function<void(const Status&)>;
 Status run_request(net::Loop& loop, engine::Engine& engine, engine::Request request,
-                   const std::function<void(engine::Handle&, const EndRequest& end)>& on_open);
+                   const std::function<void(engine::Handle&, const EndRequest& end)>& on_open,
+                   bool awaits_check = false);
 
 // Calls `handler` at the first SIGINT or SIGTERM. The second ends the process at once, whatever
 // hangs: the stores are sound after any death.

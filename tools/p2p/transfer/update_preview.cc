@@ -43,13 +43,14 @@ Status decide_by_reading(const std::shared_ptr<UpdatePlan>& plan, Job job,
     job.request.demand = engine::Demand::kOnRead;
   net::Loop loop;
   P2P_ASSIGN(const auto engine, make_engine(loop, options, job.agent, job.members()));
-  return run_request(loop, *engine, job.request, [&](auto& handle, const EndRequest& end) {
+  const auto decide = [&](auto& handle, const EndRequest& end) {
     if (handle.manifest()->entries != plan->manifest().entries)
       return end(corrupt_error("the source has changed; run the command again"));
     const FetchedChunks chunks(handle.bytes(), plan->manifest().layout());
     net::run_job(
         loop, ".", net::Loop::Job::kLong, [plan, chunks] { return plan->decide(chunks); }, end);
-  });
+  };
+  return run_request(loop, *engine, job.request, decide, job.is_blob);
 }
 
 Result<std::shared_ptr<const Manifest>> manifest_for_preview(const Job& job,
