@@ -463,7 +463,11 @@ Status Store::Impl::finish_entries(const std::vector<bool>& staged, const Bitfie
 
 // Completes each file that an update replaces with the chunks that its old version has.
 Status Store::Impl::stage_update(const Store& store) {
-  P2P_TRY(update->decide(store));
+  // An agent downloads the parts of a kept file that it has found damaged.
+  Bitfield written(zeros.size());
+  for (ChunkIndex i = 0; options.placement.url_copy && i < checksums.size(); ++i)
+    if (checksums[i] != 0) written.set(i);
+  P2P_TRY(update->decide(store, written));
   std::vector<bool> staged = entries_to_stage(*update);
   for (std::size_t i = 0; restores() && i < staged.size(); ++i)
     if (update->first_name(i) != i) staged[i] = false;  // it becomes a hard link

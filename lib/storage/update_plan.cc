@@ -421,29 +421,35 @@ bool UpdatePlan::has_bytes(std::size_t entry, std::uint64_t offset, ByteView byt
          std::equal(there.begin(), there.end(), bytes.begin());
 }
 
-Status UpdatePlan::decide(const ChunkReader& content) {
-  const Bitfield chunks = undecided_chunks();
+Status UpdatePlan::decide(const ChunkReader& content, const Bitfield& at_hand) {
+  Bitfield chunks = undecided_chunks();
+  if (!at_hand.none()) chunks |= at_hand;
   if (chunks.none()) return {};
   Bytes chunk;
-  Status read;
+  Status read, kept;
   std::vector<FileStamp> suspects;
   for (ChunkIndex i = chunks.next_set(0); read && i < chunks.size(); i = chunks.next_set(i + 1)) {
     chunk.clear();
     for_files_in(
         i, [&](std::size_t entry, std::uint64_t offset, std::uint64_t at, std::uint64_t bytes) {
-          if (entries_[entry].change != Change::kUndecided) return;
+          const bool is_kept =
+              entries_[entry].change == Change::kNone && !at_hand.none() && at_hand.test(i);
+          if (entries_[entry].change != Change::kUndecided && !is_kept) return;
           if (chunk.empty()) {
             chunk.resize(layout_.length_of(i));
             read = content.read(i, 0, chunk);
           }
           if (!read || has_bytes(entry, offset, ByteView(chunk).subspan(at, bytes))) return;
           entries_[entry].change = Change::kReplace;
-          if (placement_.rehashes && !hashed_.test(i))
+          if (is_kept)
+            kept = corrupt_error((shown_root() / path_of(entry)).string(),
+                                 " is corrupt; run the same command again to repair it");
+          if (is_kept || (placement_.rehashes && !hashed_.test(i)))
             suspects.push_back(stamp_of(entries_[entry].status));
         });
   }
   report_suspects(suspects);
-  P2P_TRY(read);
+  P2P_TRY(read ? kept : read);
   for (Found& found : entries_)
     if (found.change == Change::kUndecided) found.change = Change::kNone;
   return end_decisions();

@@ -49,7 +49,9 @@ class UpdatePlan {
   // The chunks that decide() may read.
   Bitfield undecided_chunks() const;
   // `content` must have those chunks. Errors: of `content`; kExists as for make().
-  Status decide(const ChunkReader& content);
+  // Files that count as equal are also compared with the chunks of `at_hand`; kCorrupt if one
+  // differs.
+  Status decide(const ChunkReader& content, const Bitfield& at_hand = {});
   // In place of decide(): gives an undecided file the result of a comparison by other means.
   void decide_file(std::size_t entry, bool is_equal);
   // Ends those decisions. Other files stay kUndecided. Errors: kExists as for make().
