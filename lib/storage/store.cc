@@ -11,6 +11,7 @@
 #include <cstdio>
 #include <set>
 #include <string_view>
+#include <thread>
 #include <utility>
 
 #include "absl/hash/hash.h"
@@ -536,6 +537,12 @@ bool Store::Impl::has_outdated_part_record() const {
 
 Status Store::Impl::record_placed(const std::vector<FileStamp>& verified,
                                   const std::vector<FileStamp>& now) const {
+  // Where times are whole seconds, an edit right after the command would leave the stamp as it is.
+  constexpr std::int64_t kSecond = 1'000'000'000, kStep = kSecond + kSecond / 50;
+  if (const auto last = std::ranges::max_element(now, {}, &FileStamp::ctime_ns);
+      last != now.end() && last->ctime_ns % kSecond == 0)
+    std::this_thread::sleep_for(
+        std::chrono::nanoseconds(std::min(last->ctime_ns + kStep - file_clock_ns(), kStep)));
   if (const auto& copy = options.placement.url_copy) return copy->record(*manifest, verified, now);
   save_placed_hashes(target, *manifest, verified, now);
   return {};
