@@ -228,7 +228,7 @@ Status Remover::empty(Fd folder, unsigned depth, const fs::path& shown) {
       const std::string child = entry->d_name;
       if (child == "." || child == "..") continue;
       Status gone = remove(fd, child, depth + 1, shown);
-      removed = removed || gone;
+      removed |= gone && !child.starts_with(".fuse_hidden");  // libfuse only renames an open file
       if (!gone && first_failure) first_failure = std::move(gone);
     }
   }
