@@ -362,6 +362,16 @@ class Damage(Live):
         self.assertEqual(verify.wait(), CORRUPT)
         self.assertEqual(verify.json_lines()[-1]["differences"], ["different: d/2.json"])
 
+    def test_a_pause_that_the_server_asks_for_is_no_stall(self):
+        def throttle(request):
+            del self.on_read["d/2.json"]
+            request.reply(429, headers={"Retry-After": 7})
+            return True
+
+        self.on_read["d/2.json"] = throttle
+        self.host().run("fetch", PREFIX + "d/2.json", "-o", self.folder / "got", "--stall-timeout", 5)
+        self.assertEqual((self.on_read, (self.folder / "got").read_bytes()), ({}, self.files["d/2.json"]))
+
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
         host = self.host()
