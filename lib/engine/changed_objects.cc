@@ -31,6 +31,8 @@ bool is_version_of(const origin::Object& listed, const origin::Object& read,
   if (read.state.etag.empty() && !listed.state.etag.empty()) return false;
   if (read.state.etag != listed.state.etag && read.modified != 0 && read.modified < listed.modified)
     return false;
+  if (!answer.header("x-goog-generation").empty() || !answer.header("x-ms-blob-type").empty())
+    return true;
   return has_md5(read) || ((!has_md5(listed) || read.bytes() == 0) &&
                            !answer.header("content-type").starts_with("text/html"));
 }
