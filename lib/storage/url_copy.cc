@@ -96,8 +96,11 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
-  // Only the prefix's own marker is left. A prefix without one is refused when it is listed.
-  if (entries.empty() && (needs_all_ || overwrites_files() || (deletable_ && !deletable_->empty())))
+  // Only folder markers are left. A prefix without any is refused when it is listed.
+  const auto is_file = [&](const std::string& path) { return !open_folder(target_ / path); };
+  if (std::ranges::none_of(entries, &Entry::is_file) &&
+      (needs_all_ || overwrites_files() ||
+       (deletable_ && std::ranges::any_of(*deletable_, is_file))))
     return usage_error(Cause::kNotFound, "there are no objects under the prefix");
   P2P_TRY(check_missing(objects.missing, this));
   if (!placement_.updates) return held;

@@ -505,6 +505,8 @@ class Damage(Live):
         for how in (("--update", "--delete"), ("--overwrite",)):
             self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, *how, *flags), (USAGE, "no objects"))
             host.run("fetch", PREFIX, "-o", host.folder / "empty", *how, *flags)
+        self.s3.files["data/sub/"] = b""
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags), (USAGE, "no objects"))
         host.env["TMPDIR"] = str(self.folder)
         self.assert_refused(host.start("cp", PREFIX, "a:copy", "--rsh", "false", "--update", "--delete"), (USAGE, "no objects"))
         self.assert_has(host.got, self.files)
