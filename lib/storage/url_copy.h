@@ -54,6 +54,7 @@ class UrlCopy {
   // The entries of the fetched content that compare() did not find.
   Part missing_in(const Manifest& fetched) const;
 
+  const std::filesystem::path& target() const { return target_; }
   // Keeps this file out of the index, so that the next update does not rely on it. Thread-safe.
   void distrust(const std::string& path);
   // Saves the index. The stamps are those of save_placed_hashes(). kCorrupt if a file that

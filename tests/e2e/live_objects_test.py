@@ -342,6 +342,8 @@ class Damage(Live):
         fetch = ("fetch", PREFIX, "-o", host.got, "--update", *flags)
         self.assertNotIn("cannot verify", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
+        bodies += [bytes(len(data))] * 2
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--overwrite", "--no-agent"), (CORRUPT, "checksum mismatch"))
         (host.got / "d/2.json").unlink()
         bodies += [bytes(len(data))] * 2
         self.assertIn("two downloads agree", host.run("fetch", PREFIX, "-o", host.got, "--update", "--no-agent").error_text())

@@ -136,6 +136,18 @@ class BlobCheck::Run {
     return {};
   }
 
+  // If so, the server has not made up the ETag.
+  bool target_matches(const origin::Object& object) const {
+    if (!config_->copy) return false;
+    const auto& target = config_->copy->target();
+    const Opened file = try_open_following(
+        AT_FDCWD, object.path.empty() ? target : target / local_path(object.path));
+    std::vector<ChecksumHasher> hashers;
+    hashers.emplace_back(expected_.checksum.kind, object.bytes(), expected_.part_bytes);
+    return stamp_of(file.status).size_bytes == object.bytes() && hash_file(file, hashers, {}) &&
+           hashers[0].finish() == expected_.checksum.value;
+  }
+
   void finish_object() {
     const origin::Object& object = config_->listing->objects[object_];
     const Checksum& stated = expected_.checksum;
@@ -148,7 +160,8 @@ class BlobCheck::Run {
       return;
     }
     const bool is_repeated = found != stated.value && expected_.may_be_random &&
-                             config_->listing->checksums->is_repeated(object, found);
+                             config_->listing->checksums->is_repeated(object, found) &&
+                             !target_matches(object);
     if (is_repeated && !config_->is_cached)
       expected_.obstacle = "two downloads agree with each other, but not with its ETag";
     if (is_repeated && config_->copy) config_->copy->distrust(local_path(object.path));
