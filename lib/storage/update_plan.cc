@@ -445,7 +445,8 @@ Status UpdatePlan::decide(const ChunkReader& content, const Bitfield& at_hand) {
             kept = corrupt_error((shown_root() / path_of(entry)).string(),
                                  " is corrupt; run the same command again to repair it");
           if (is_kept || (placement_.rehashes && !hashed_.test(i)))
-            suspects.push_back(stamp_of(entries_[entry].status));
+            suspects.push_back(
+                stamp_of(try_open_beneath(root_.get(), path_of(entry), O_RDONLY, 0).status));
         });
   }
   report_suspects(suspects);

@@ -196,6 +196,17 @@ class Urls(Synced):
         self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
         self.sync(host, reads=OBJECT)
 
+    def test_an_update_reports_a_kept_file_that_the_agent_meets_corrupt(self):
+        host = start_agent(self.host())
+        self.sync(host, "--update", "--copy", "none")
+        corrupt(self, host.got / "d/3.bin")
+        self.put("a", b"moves all chunks")
+        update = host.start("fetch", PREFIX, "-o", host.got, "--update", "--copy", "none")
+        if update.wait() != 0:  # unless the scrubber has come first
+            self.assert_refused(update, (CORRUPT, "d/3.bin is corrupt"))
+            self.sync(host, "--update", "--copy", "none")
+        self.assert_has(host.got, self.files)
+
     def test_an_update_repairs_a_target_that_the_agent_has_found_corrupt(self):
         host = start_agent(self.host())
         self.sync(host, "--update", "--copy", "none")
