@@ -9,9 +9,8 @@
 #include "agent/read_channel.h"
 #include "agent/requests.h"
 #include "engine/network.h"
-#include "net/disk_thread.h"
 #include "net/encrypted_stream.h"
-#include "net/inbox.h"
+#include "net/jobs.h"
 #include "net/log.h"
 
 namespace p2p::agent {
@@ -54,20 +53,17 @@ class GrantHandshakes {
     }
     const auto socket = pending_.emplace_back(std::make_shared<const Fd>(std::move(accepted)));
     all_.push_back(socket);
-    const auto done = inbox_.sender<std::shared_ptr<Fd>>(
-        [this, socket, client = request.value("client", "")](const std::shared_ptr<Fd>& plain) {
-          pending_.remove(socket);
-          if (*plain) control_.adopt(std::move(*plain), client);
-        });
-    threads_.post(
-        [socket, psks, done] {
-          send_greeting(*socket, {});
-          auto session = net::shake_hands(*socket, Handshake::Role::kResponder, psks,
-                                          kGrantPortLimits.first_line_time);
-          done(std::make_shared<Fd>(session ? net::relay_encrypted(socket, *std::move(session))
-                                            : Fd()));
-        },
-        [] {});
+    const auto handshake = [socket, psks] {
+      send_greeting(*socket, {});
+      auto session = net::shake_hands(*socket, Handshake::Role::kResponder, psks,
+                                      kGrantPortLimits.first_line_time);
+      return session ? net::relay_encrypted(socket, *std::move(session)) : Fd();
+    };
+    const auto done = [this, socket, client = request.value("client", "")](Fd plain) {
+      pending_.remove(socket);
+      if (plain) control_.adopt(std::move(plain), client);
+    };
+    run_job(threads_, handshake, lifetime_.guard(done));
   }
 
  private:
@@ -75,8 +71,8 @@ class GrantHandshakes {
   Control& control_;
   std::list<std::shared_ptr<const Fd>> pending_;
   std::vector<std::weak_ptr<const Fd>> all_;  // until their relays have ended
-  net::Inbox inbox_{engine_.loop()};
-  net::DiskThread threads_{kGrantPortLimits.clients / 2};
+  net::JobThreads threads_{engine_.loop(), kGrantPortLimits.clients / 2};
+  net::Lifetime lifetime_;
 };
 
 Status on_revoke(engine::LocalEngine& engine, Revocations& revocations,

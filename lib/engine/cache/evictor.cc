@@ -85,7 +85,7 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
       limits_(limits),
       reclaim_(std::move(reclaim)),
       measured_{disk_space_at(cache.catalog()->folder())},
-      inbox_(loop) {}
+      thread_(loop, 1) {}
 
 void Evictor::start() {
   if (!needs_lower_reserve()) return;
@@ -123,16 +123,15 @@ bool Evictor::has_spare_disk(std::uint64_t bytes) const {
 }
 
 void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
-  auto deliver = inbox_.sender<Measurement>(
-      [this, needed_bytes, then = std::move(then)](const Measurement& now) {
-        measured_ = now;
-        // Finding the links costs a system call for each entry, and matters only for evictions.
-        needed_bytes > 0 && has_spare_disk(needed_bytes) ? then() : find_links(then);
-      });
-  thread_.post(
+  auto on_measured = [this, needed_bytes, then = std::move(then)](const Measurement& now) {
+    measured_ = now;
+    // Finding the links costs a system call for each entry, and matters only for evictions.
+    needed_bytes > 0 && has_spare_disk(needed_bytes) ? then() : find_links(then);
+  };
+  run_job(
+      thread_,
       [catalog = cache_.catalog(), removals = cache_.pending_removals(), reclaim = reclaim_,
-       min_free = limits_.min_free, incoming = reclaim_ ? incoming_bytes() : 0, needed_bytes,
-       deliver = std::move(deliver)] {
+       min_free = limits_.min_free, incoming = reclaim_ ? incoming_bytes() : 0, needed_bytes] {
         Measurement now;
         const auto probe = [&] {
           now.disk = disk_space_at(catalog->folder());
@@ -147,9 +146,9 @@ void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
             reclaim(lack);
             probe();
           }
-        deliver(now);
+        return now;
       },
-      [] {});
+      lifetime_.guard(std::move(on_measured)));
 }
 
 void Evictor::find_links(std::function<void()> then) {
@@ -168,21 +167,19 @@ void Evictor::find_links(std::function<void()> then) {
         id, first->path.empty() ? data : data / first->path,
         index && number < index->size() ? cache_.files().names_of((*index)[number]) : 1);
   }
-  const auto deliver =
-      inbox_.sender<std::set<ContentId>>([this, then = std::move(then)](const auto& linked) {
-        for (const auto& [id, transfer] : contents_.all())
-          transfer->edit().set_linked(linked.contains(id));
-        if (then) then();
-      });
-  thread_.post(
-      [stored = std::move(stored), deliver] {
-        std::set<ContentId> linked;
-        for (const auto& [id, path, names] : stored)
-          if (struct stat status{}; lstat(path.c_str(), &status) == 0 && status.st_nlink > names)
-            linked.insert(id);
-        deliver(linked);
-      },
-      [] {});
+  const auto on_found = [this, then = std::move(then)](const auto& linked) {
+    for (const auto& [id, transfer] : contents_.all())
+      transfer->edit().set_linked(linked.contains(id));
+    if (then) then();
+  };
+  auto find = [stored = std::move(stored)] {
+    std::set<ContentId> linked;
+    for (const auto& [id, path, names] : stored)
+      if (struct stat status{}; lstat(path.c_str(), &status) == 0 && status.st_nlink > names)
+        linked.insert(id);
+    return linked;
+  };
+  run_job(thread_, std::move(find), lifetime_.guard(on_found));
 }
 
 std::optional<DiskSpace> Evictor::disk() const {

@@ -16,8 +16,8 @@
 #include "engine/cache/retention.h"
 #include "engine/entry_editor.h"
 #include "engine/request.h"
-#include "net/disk_thread.h"
-#include "net/inbox.h"
+#include "net/jobs.h"
+#include "net/lifetime.h"
 #include "os/disk_space.h"
 #include "storage/shared_files.h"
 
@@ -100,8 +100,8 @@ class Evictor {
   };
   Measurement measured_;
   bool is_checking_reserve_ = false, is_below_reserve_ = false;
-  net::Inbox inbox_;
-  net::DiskThread thread_;
+  net::JobThreads thread_;
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

@@ -3,12 +3,11 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include <condition_variable>
-#include <mutex>
 #include <thread>
 
 #include "engine/cache/cache.h"
 #include "net/log.h"
+#include "origin/retry.h"
 #include "storage/scan.h"
 
 namespace p2p::engine {
@@ -24,13 +23,9 @@ Status scrub(const std::shared_ptr<const Manifest>& manifest, const std::filesys
              const std::stop_token& stop) {
   // This affects only the calling thread, and those that it starts. Some I/O schedulers ignore it.
   syscall(SYS_ioprio_set, kIoprioWhoProcess, 0, kIoprioIdle);
-  const auto pace = [&, began = std::chrono::steady_clock::now()](std::uint64_t done,
-                                                                  std::uint64_t) {
-    std::mutex mutex;
-    std::unique_lock lock(mutex);
-    std::condition_variable_any().wait_until(
-        lock, stop, began + from_seconds(static_cast<double>(done) / kScrubBytesPerSecond),
-        [] { return false; });
+  const auto pace = [&, began = net::Loop::now()](std::uint64_t done, std::uint64_t) {
+    const Time due = began + from_seconds(static_cast<double>(done) / kScrubBytesPerSecond);
+    origin::pause_for(due - net::Loop::now(), stop);
   };
   P2P_TRY(open_checked_source(manifest, path, {1, pace, stop}));
   return {};
@@ -55,17 +50,15 @@ void Scrubber::tick(std::int64_t interval_seconds) {
   }
   if (oldest == nullptr) return;
   next_ = kNever;
-  thread_.post(
-      [manifest = oldest->manifest, path = context_.cache->data_of(oldest->record),
-       stop = stop_.get_token(), loop_thread = std::this_thread::get_id(),
-       deliver = inbox_.sender<Status>(
-           std::bind_front(&Scrubber::on_scrubbed, this, oldest->record.content))] {
-        // Without a thread to spare, a DiskThread runs the job in place.
-        deliver(std::this_thread::get_id() != loop_thread
-                    ? scrub(manifest, path, stop)
-                    : io_error(Cause::kOutOfResources, "no thread is available"));
-      },
-      [] {});
+  const auto job = [manifest = oldest->manifest, path = context_.cache->data_of(oldest->record),
+                    stop = stop_.get_token(), loop_thread = std::this_thread::get_id()] {
+    // Without a thread to spare, a DiskThread runs the job in place.
+    return std::this_thread::get_id() != loop_thread
+               ? scrub(manifest, path, stop)
+               : io_error(Cause::kOutOfResources, "no thread is available");
+  };
+  run_job(thread_, job,
+          lifetime_.guard(std::bind_front(&Scrubber::on_scrubbed, this, oldest->record.content)));
 }
 
 void Scrubber::on_scrubbed(const ContentId& id, const Status& outcome) {

@@ -6,8 +6,8 @@
 #include <stop_token>
 
 #include "engine/contents.h"
-#include "net/disk_thread.h"
-#include "net/inbox.h"
+#include "net/jobs.h"
+#include "net/lifetime.h"
 
 namespace p2p::engine {
 
@@ -17,8 +17,7 @@ inline constexpr double kScrubBytesPerSecond = 32 * 1024 * 1024;
 class Scrubber {
  public:
   // The context must have a cache.
-  Scrubber(Context& context, Contents& contents)
-      : context_(context), contents_(contents), inbox_(context.loop) {}
+  Scrubber(Context& context, Contents& contents) : context_(context), contents_(contents) {}
   ~Scrubber() { stop_.request_stop(); }
 
   // Begins with the content whose last check is the oldest, if that is `interval_seconds` ago by
@@ -33,8 +32,8 @@ class Scrubber {
   std::int64_t interval_seconds_ = 0;
   Time next_ = Time::min();  // kNever while a content is scrubbed
   std::stop_source stop_;
-  net::Inbox inbox_;
-  net::DiskThread thread_;
+  net::JobThreads thread_{context_.loop, 1};
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

@@ -4,7 +4,6 @@
 // commit(). close() may come at any point, and is the last.
 #pragma once
 
-#include <atomic>
 #include <functional>
 #include <memory>
 #include <stop_token>

@@ -316,12 +316,8 @@ void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> re
   if (blob_) io->proofs = blob_->proofs();
   disk_.connect(*io);
   if (!blob_)
-    repeats_ = RepeatFill::begin(
-        session, io, have, disk_.wanted(),
-        [this](std::function<void()> job, std::function<void()> done) {
-          disk_.run(net::Loop::Job::kSearch, std::move(job), std::move(done));
-        },
-        [this](const Error& why) { end(why); });
+    repeats_ = RepeatFill::begin(session, io, have, disk_.wanted(), disk_,
+                                 [this](const Error& why) { end(why); });
   Assurance assurance{context_.cache != nullptr, nullptr,
                       context_.mismatches.count(entry_.record.content)};
   if (blob_ && blob_->awaits_check())

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "net/compression.h"
+#include "net/jobs.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -43,24 +44,22 @@ Unreadable OldSearch::unreadable() const {
 
 void OldSearch::start(std::function<void(const Error&)> failed) {
   failed_ = std::move(failed);
-  auto opened = std::make_shared<Result<std::unique_ptr<OldContents>>>(nullptr);
-  work_(
-      [open = open_, opened, unreadable = unreadable(), stop = stop_indexing_.get_token()] {
-        auto sources = open();
-        if (!sources) return void(*opened = sources.error());
-        *opened = std::make_unique<OldContents>(*std::move(sources));
-        if (Status indexed = (**opened)->index_groups({.stop = stop}, unreadable); !indexed)
-          *opened = std::move(indexed).error();
-      },
-      [this, opened] {
-        if (stop_.stop_requested()) return;
-        indexed_ = true;
-        if (*opened)
-          old_ = std::move(**opened);
-        else if (opened->error().code != ErrorCode::kInterrupted)
-          return fail(opened->error());
-        search();
-      });
+  const auto index = [open = open_, unreadable = unreadable(),
+                      stop = stop_indexing_.get_token()]() -> Result<std::unique_ptr<OldContents>> {
+    P2P_ASSIGN(auto sources, open());
+    auto old = std::make_unique<OldContents>(std::move(sources));
+    P2P_TRY(old->index_groups({.stop = stop}, unreadable));
+    return old;
+  };
+  net::run_job_by(work_, index, [this](Result<std::unique_ptr<OldContents>> old) {
+    if (stop_.stop_requested()) return;
+    indexed_ = true;
+    if (old)
+      old_ = *std::move(old);
+    else if (old.error().code != ErrorCode::kInterrupted)
+      return fail(old.error());
+    search();
+  });
 }
 
 void OldSearch::on_manifest(std::shared_ptr<const Manifest> manifest, node::SwarmSession& session) {
@@ -125,17 +124,15 @@ void OldSearch::want_details() {
     segments_ready_ = true;
     return on_details();
   }
-  auto indexed = std::make_shared<Status>();
-  work_(
-      [old = old_, indexed, unreadable = unreadable(), stop = stop_indexing_.get_token()] {
-        *indexed = old->index_segments({.stop = stop}, unreadable);
-      },
-      [this, indexed] {
-        if (stop_.stop_requested()) return;
-        if (!*indexed) return fail(indexed->error());
-        segments_ready_ = true;
-        on_details();
-      });
+  const auto index = [old = old_, unreadable = unreadable(), stop = stop_indexing_.get_token()] {
+    return old->index_segments({.stop = stop}, unreadable);
+  };
+  net::run_job_by(work_, index, [this](const Status& indexed) {
+    if (stop_.stop_requested()) return;
+    if (!indexed) return fail(indexed.error());
+    segments_ready_ = true;
+    on_details();
+  });
 }
 
 void OldSearch::on_details() {
@@ -173,18 +170,14 @@ void OldSearch::finish() {
   if (!planned_ || !done_) return;
   const auto done = std::exchange(done_, nullptr);
   if (!plan_ || plan_->known_bytes() == 0) return done(Found{nullptr, Bitfield(have_.size()), 0});
-  auto composed = std::make_shared<Result<Bitfield>>(Bitfield());
-  work_(
-      [plan = plan_, manifest = manifest_, writer = writer_, have = have_, composed,
-       stop = stop_.get_token()] {
-        *composed = plan->compose(*manifest, have, *writer, {.stop = stop});
-      },
-      [this, composed, done] {
-        if (stop_.stop_requested()) return;
-        if (!*composed) return done(std::move(*composed).error());
-        const std::uint64_t bytes = bytes_of_chunks(manifest_->layout(), **composed);
-        done(Found{plan_, std::move(**composed), bytes});
-      });
+  const auto job = [plan = plan_, manifest = manifest_, writer = writer_, have = have_,
+                    stop = stop_.get_token()]() -> Result<Found> {
+    P2P_ASSIGN(const Bitfield composed, plan->compose(*manifest, have, *writer, {.stop = stop}));
+    return Found{plan, composed, bytes_of_chunks(manifest->layout(), composed)};
+  };
+  net::run_job_by(work_, job, [this, done](Result<Found> found) {
+    if (!stop_.stop_requested()) done(std::move(found));
+  });
 }
 
 }  // namespace p2p::engine

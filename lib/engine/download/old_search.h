@@ -9,7 +9,6 @@
 #include <stop_token>
 
 #include "engine/request.h"
-#include "net/loop.h"
 #include "node/swarm/swarm_session.h"
 #include "storage/old_contents.h"
 #include "storage/reuse_plan.h"

@@ -20,14 +20,15 @@ constexpr Duration kSourceTimeout = std::chrono::seconds(3);
 std::unique_ptr<RepeatFill> RepeatFill::begin(node::SwarmSession& session,
                                               std::shared_ptr<const net::ContentIo> io,
                                               const Bitfield& have, const Bitfield& wanted,
-                                              Work work, std::function<void(const Error&)> failed) {
+                                              Checkpointer& disk,
+                                              std::function<void(const Error&)> failed) {
   if (io->manifest->entries.size() < 2) return nullptr;
   Bitfield missing = wanted.size() == 0 ? Bitfield(have.size(), true) : wanted;
   missing -= have;
   RepeatCandidates candidates = repeat_candidates(*io->manifest, missing);
   if (candidates.chunks.none()) return nullptr;
-  std::unique_ptr<RepeatFill> fill(new RepeatFill(session, std::move(io), std::move(missing),
-                                                  std::move(work), std::move(failed)));
+  std::unique_ptr<RepeatFill> fill(
+      new RepeatFill(session, std::move(io), std::move(missing), disk, std::move(failed)));
   session.fetch_repeats(
       std::move(candidates.chunks), peer::repeats_timeout(candidates.files),
       [self = fill.get(), stop = fill->stop_.get_token()](const RepeatList& list) {
@@ -37,11 +38,12 @@ std::unique_ptr<RepeatFill> RepeatFill::begin(node::SwarmSession& session,
 }
 
 RepeatFill::RepeatFill(node::SwarmSession& session, std::shared_ptr<const net::ContentIo> io,
-                       Bitfield missing, Work work, std::function<void(const Error&)> failed)
+                       Bitfield missing, Checkpointer& disk,
+                       std::function<void(const Error&)> failed)
     : session_(session),
       io_(std::move(io)),
       missing_(std::move(missing)),
-      work_(std::move(work)),
+      disk_(disk),
       failed_(std::move(failed)),
       composable_(missing_.size()) {}
 
@@ -155,9 +157,12 @@ void RepeatFill::compose_next() {
       std::clamp<std::size_t>(batch.size() * kMaxComposeThreads / most, 1, kMaxComposeThreads));
   const auto composed = std::make_shared<Result<Bitfield>>(Bitfield());
   is_composing_ = true;
-  work_([io = io_, reuse = plan_->reuse, skipped = std::move(skipped), job,
-         composed] { *composed = reuse->compose(*io->manifest, skipped, *io->writer, job); },
-        [this, batch = std::move(batch), composed] { on_composed(batch, *composed); });
+  disk_.run(
+      net::Loop::Job::kSearch,
+      [io = io_, reuse = plan_->reuse, skipped = std::move(skipped), job, composed] {
+        *composed = reuse->compose(*io->manifest, skipped, *io->writer, job);
+      },
+      [this, batch = std::move(batch), composed] { on_composed(batch, *composed); });
 }
 
 void RepeatFill::on_composed(const std::vector<ChunkIndex>& batch,

@@ -11,6 +11,7 @@
 #include <stop_token>
 #include <vector>
 
+#include "engine/download/checkpointer.h"
 #include "node/swarm/swarm_session.h"
 #include "storage/repeat_plan.h"
 
@@ -18,14 +19,12 @@ namespace p2p::engine {
 
 class RepeatFill {
  public:
-  // Runs a job in the background, then `done` on the loop.
-  using Work = std::function<void(std::function<void()> job, std::function<void()> done)>;
-
   // Before the session starts. Null if the file sizes rule out repeats that are worth a request.
   // `wanted` has size 0 if all chunks are. `failed` is told if the store cannot be written.
   static std::unique_ptr<RepeatFill> begin(node::SwarmSession& session,
                                            std::shared_ptr<const net::ContentIo> io,
-                                           const Bitfield& have, const Bitfield& wanted, Work work,
+                                           const Bitfield& have, const Bitfield& wanted,
+                                           Checkpointer& disk,
                                            std::function<void(const Error&)> failed);
   ~RepeatFill() { stop(); }
 
@@ -43,7 +42,7 @@ class RepeatFill {
 
  private:
   RepeatFill(node::SwarmSession& session, std::shared_ptr<const net::ContentIo> io,
-             Bitfield missing, Work work, std::function<void(const Error&)> failed);
+             Bitfield missing, Checkpointer& disk, std::function<void(const Error&)> failed);
 
   bool is_active() const { return !stop_.stop_requested() && session_.running(); }
   bool is_held(ChunkIndex chunk) const { return session_.swarm().is_held(chunk); }
@@ -55,7 +54,7 @@ class RepeatFill {
   node::SwarmSession& session_;
   std::shared_ptr<const net::ContentIo> io_;
   const Bitfield missing_;  // at the start
-  Work work_;
+  Checkpointer& disk_;
   std::function<void(const Error&)> failed_;
 
   std::optional<RepeatPlan> plan_;
