@@ -88,35 +88,26 @@ Status copy_chunks(const CopyOut& job, const Bitfield& chunks, ChunkWriter& targ
   const std::uint64_t run_chunks =
       std::clamp<std::uint64_t>(chunks.count() / threads, 1,
                                 std::max<std::uint64_t>(kMaxCopyRunBytes / layout.chunk_bytes, 1));
-  struct Run {
-    ChunkIndex next = 0, end = 0;
-  };
-  std::mutex mutex;  // guards the next two
-  ChunkIndex next_run = chunks.next_set(0);
+  std::vector<std::vector<ChunkIndex>> runs;
+  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1)) {
+    if (runs.empty() || i - runs.back().front() >= run_chunks) runs.emplace_back();
+    runs.back().push_back(i);
+  }
+  std::mutex mutex;  // guards `outcome`
   Status outcome;
-  const auto take_next = [&](Run& run, const Status& previous) -> std::optional<ChunkIndex> {
-    const std::lock_guard lock(mutex);
-    if (outcome) outcome = previous;
-    if (stop.stop_requested()) outcome = interrupted_error("interrupted");
-    if (run.next >= run.end) {
-      run = {next_run, static_cast<ChunkIndex>(
-                           std::min<std::uint64_t>(next_run + run_chunks, chunks.size()))};
-      next_run = chunks.next_set(run.end);
-    }
-    if (!outcome || run.next >= run.end) return std::nullopt;
-    return std::exchange(run.next, chunks.next_set(run.next + 1));
-  };
-  on_threads(threads, chunks.count(), [&] {
+  for_each_index(threads, runs.size(), [&](std::size_t run) {
     Bytes block;
-    Status copied;
-    Run run;
-    while (const auto chunk = take_next(run, copied)) {
-      block.resize(layout.length_of(*chunk));
-      copied = source.read(*chunk, block);
-      if (copied) copied = target.write_chunk(*chunk, block);
-    }
+    return std::ranges::all_of(runs[run], [&](ChunkIndex chunk) {
+      if (stop.stop_requested()) return false;
+      block.resize(layout.length_of(chunk));
+      Status copied = source.read(chunk, block);
+      if (copied) copied = target.write_chunk(chunk, block);
+      const std::lock_guard lock(mutex);
+      if (outcome) outcome = copied;
+      return outcome.has_value();
+    });
   });
-  return outcome;
+  return stop.stop_requested() ? interrupted_error("interrupted") : outcome;
 }
 
 // A copy waits this long for the agent to delete what it has evicted.

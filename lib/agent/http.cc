@@ -27,15 +27,11 @@ struct Place {
 
 // The file at the path; of a single file its own place, with no path.
 std::optional<Place> place_of(const Manifest& manifest, const std::string& path) {
-  Place place;
-  for (; place.entry < manifest.entries.size(); ++place.entry) {
-    const p2p::Entry& entry = manifest.entries[place.entry];
-    if (!entry.is_file()) continue;
-    place.bytes = entry.size_bytes;
-    if (manifest.root != Manifest::Root::kFolder)
-      return path.empty() ? std::optional(place) : std::nullopt;
-    if (entry.path == path) return place;
-    place.first += entry.size_bytes;
+  std::uint64_t first = 0;
+  for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
+    const p2p::Entry& entry = manifest.entries[i];
+    if (entry.is_file() && entry.path == path) return Place{first, entry.size_bytes, i};
+    first += entry.size_bytes;
   }
   return std::nullopt;
 }

@@ -184,11 +184,6 @@ void Consumers::close_unchecked_readers(const Error& why) {
       reader->close(why);
 }
 
-void Consumers::remove_chunks(const Bitfield& chunks) {
-  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1))
-    have_.reset(i);
-}
-
 Reader::Need Consumers::need(bool on_demand) {
   if (on_demand && !entry_.record.is_blob()) last_use_.resize(have_.size());
   Reader::Need sum;

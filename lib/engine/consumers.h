@@ -55,7 +55,7 @@ class Consumers {
   void set_checked();
   // Before a blob's download starts over, since bytes that were handed out cannot be taken back.
   void close_unchecked_readers(const Error& why);
-  void remove_chunks(const Bitfield& chunks);
+  void remove_chunks(const Bitfield& chunks) { have_ -= chunks; }
   bool is_readable() const { return store_ != nullptr; }
   const Bitfield& have() const { return have_; }
 

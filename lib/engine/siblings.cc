@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "base/transformed.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
@@ -29,14 +30,11 @@ bool is_offered_folder(const Transfer& transfer, const Network& network) {
 // Returns a key for each entry of a blob's manifest, or nothing while the keys are unknown.
 std::vector<Digest> file_keys(const Context& context, const Transfer& transfer) {
   const Download* const download = transfer.last_download();
-  std::vector<Digest> keys;
-  if (const FileIds ids = download && download->blob() ? download->blob()->ids() : nullptr) {
-    for (const FileId& id : *ids) keys.push_back(id.key);
-  } else if (context.cache && transfer.entry().is_complete()) {
-    if (const auto index = context.cache->files().index_of(transfer.entry().record.content))
-      for (const IndexedFile& file : *index) keys.push_back(file.key);
-  }
-  return keys;
+  if (const FileIds ids = download && download->blob() ? download->blob()->ids() : nullptr)
+    return transformed(*ids, &FileId::key);
+  if (!context.cache || !transfer.entry().is_complete()) return {};
+  const auto index = context.cache->files().index_of(transfer.entry().record.content);
+  return index ? transformed(*index, &IndexedFile::key) : std::vector<Digest>();
 }
 
 }  // namespace

@@ -569,10 +569,8 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
 void Transfer::seal(std::optional<std::vector<FileStamp>> as_checked) {
   storage_->seal(
       entry_, std::move(as_checked),
-      net::guarded(stage_.begin(Step::kSealing), [this, until = consumers_.next_number()](
-                                                     Result<std::unique_ptr<FileSet>> sealed) {
-        on_sealed(until, std::move(sealed));
-      }));
+      net::guarded(stage_.begin(Step::kSealing),
+                   std::bind_front(&Transfer::on_sealed, this, consumers_.next_number())));
 }
 
 void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> sealed) {

@@ -1,7 +1,6 @@
 #include "storage/old_contents.h"
 
 #include <algorithm>
-#include <atomic>
 #include <mutex>
 #include <tuple>
 
@@ -72,33 +71,29 @@ Status OldContents::index_segments(const HashJob& job, Unreadable unreadable) {
   std::ranges::sort(left, {}, [](const Entry& of) { return std::pair(of.source + 0u, of.offset); });
   std::mutex mutex;  // guards segments_ and failed
   Status failed;
-  std::atomic<std::size_t> next = 0;
-  on_threads(job.threads, left.size() / kGroupsAtOnce + 1, [&] {
+  for_each_index(job.threads, left.size() / kGroupsAtOnce + 1, [&](std::size_t batch) {
     Bytes bytes;
     std::vector<Entry> own;
-    for (std::size_t at; (at = next.fetch_add(kGroupsAtOnce)) < left.size();) {
-      own.clear();
-      for (std::size_t i = at; i < std::min(at + kGroupsAtOnce, left.size()); ++i) {
-        const Entry& group = left[i];
-        bytes.resize(group.bytes);
-        if (Status got = read({group.source, group.offset}, bytes); !got) {
-          if (unreadable == Unreadable::kPassedOver) continue;
-          const std::lock_guard lock(mutex);
-          failed = std::move(got);
-          next = left.size();
-          return;
-        }
-        std::uint64_t offset = group.offset;
-        for (const Segment& segment : segments_of(bytes)) {
-          own.push_back({segment.hash, segment.bytes, group.source, false, offset});
-          offset += segment.bytes;
-        }
+    const std::size_t at = batch * kGroupsAtOnce;
+    for (std::size_t i = at; i < std::min(at + kGroupsAtOnce, left.size()); ++i) {
+      const Entry& group = left[i];
+      bytes.resize(group.bytes);
+      if (Status got = read({group.source, group.offset}, bytes); !got) {
+        if (unreadable == Unreadable::kPassedOver) continue;
+        const std::lock_guard lock(mutex);
+        failed = std::move(got);
+        return false;
       }
-      const std::lock_guard lock(mutex);
-      const bool room = segments_.size() + own.size() <= kMaxOldSegments;
-      if (room) segments_.insert(segments_.end(), own.begin(), own.end());
-      if (!room || job.stop.stop_requested()) next = left.size();
+      std::uint64_t offset = group.offset;
+      for (const Segment& segment : segments_of(bytes)) {
+        own.push_back({segment.hash, segment.bytes, group.source, false, offset});
+        offset += segment.bytes;
+      }
     }
+    const std::lock_guard lock(mutex);
+    const bool room = segments_.size() + own.size() <= kMaxOldSegments;
+    if (room) segments_.insert(segments_.end(), own.begin(), own.end());
+    return room && !job.stop.stop_requested();
   });
   if (job.stop.stop_requested())
     return Error{ErrorCode::kInterrupted, "interrupted while indexing segments"};

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
+#include "base/text.h"
 #include "content/path_rules.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -22,14 +23,6 @@ constexpr std::string_view kOnly = "only ";
 constexpr std::string_view kExcept = "except ";
 constexpr std::string_view kEnds = "ends ";
 constexpr std::string_view kSuffix = ".p2p-part";
-
-std::optional<std::string_view> next_line(std::string_view& text) {
-  const std::size_t end = text.find('\n');
-  if (end == std::string_view::npos) return std::nullopt;
-  const std::string_view line = text.substr(0, end);
-  text.remove_prefix(end + 1);
-  return line;
-}
 
 }  // namespace
 
@@ -67,24 +60,23 @@ std::string PartRecord::encode() const {
 }
 
 std::optional<PartRecord> PartRecord::decode(std::string_view text) {
-  if (next_line(text) != kHead) return std::nullopt;
-  const auto owner = next_line(text);
-  if (!owner || !owner->starts_with(kContent)) return std::nullopt;
-  const auto content = id_of_hex<ContentId>(owner->substr(kContent.size()));
+  if (!text.ends_with('\n') || take_until(text, '\n') != kHead) return std::nullopt;
+  const std::string_view owner = take_until(text, '\n');
+  if (!owner.starts_with(kContent)) return std::nullopt;
+  const auto content = id_of_hex<ContentId>(owner.substr(kContent.size()));
   if (!content) return std::nullopt;
   PartRecord record{*content, {}};
   Fetch fetch;
   bool is_begun = false;
   while (!text.empty()) {
-    const auto line = next_line(text);
-    if (!line) return std::nullopt;
-    is_begun = !line->starts_with(kEnds);
-    if (line->starts_with(kOnly) && fetch.patterns.except.empty()) {
-      fetch.patterns.only.emplace_back(line->substr(kOnly.size()));
-    } else if (line->starts_with(kExcept)) {
-      fetch.patterns.except.emplace_back(line->substr(kExcept.size()));
+    const std::string_view line = take_until(text, '\n');
+    is_begun = !line.starts_with(kEnds);
+    if (line.starts_with(kOnly) && fetch.patterns.except.empty()) {
+      fetch.patterns.only.emplace_back(line.substr(kOnly.size()));
+    } else if (line.starts_with(kExcept)) {
+      fetch.patterns.except.emplace_back(line.substr(kExcept.size()));
     } else if (const auto ends =
-                   is_begun ? std::nullopt : id_of_hex<Digest>(line->substr(kEnds.size()))) {
+                   is_begun ? std::nullopt : id_of_hex<Digest>(line.substr(kEnds.size()))) {
       if (!check_patterns(fetch.patterns)) return std::nullopt;
       fetch.ends = *ends;
       record.fetches.push_back(std::exchange(fetch, {}));

@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "content/hash_chunks.h"
 #include "content/path_rules.h"
+#include "content/repeats.h"
 #include "os/mounts.h"
 #include "os/on_threads.h"
 #include "storage/place.h"
@@ -101,8 +102,7 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
                           : patterns.empty() ? whole_part(content)
                                              : choose_part(content, patterns));
   plan->first_names_ = first_chosen_names(content, plan->part_.chosen);
-  std::uint64_t end = 0;
-  for (const Entry& entry : content.entries) plan->ends_.push_back(end += entry.size_bytes);
+  plan->starts_ = entry_offsets(content);
   plan->began_ns_ = file_clock_ns();
   P2P_TRY(plan->open_root(target));
   P2P_TRY(plan->look_at_entries());
@@ -332,11 +332,11 @@ Status UpdatePlan::look_at_folders() {
 template <typename Each>
 void UpdatePlan::for_files_in(ChunkIndex chunk, Each each) const {
   const std::uint64_t from = layout_.offset_of(chunk), to = from + layout_.length_of(chunk);
-  auto entry = static_cast<std::size_t>(std::ranges::upper_bound(ends_, from) - ends_.begin());
+  auto entry =
+      static_cast<std::size_t>(std::ranges::upper_bound(starts_, from) - starts_.begin()) - 1;
   for (std::uint64_t at = from; at < to; ++entry) {
-    const std::uint64_t start = ends_[entry] - manifest_->entries[entry].size_bytes;
-    const std::uint64_t end = std::min(to, ends_[entry]);
-    if (end > at) each(entry, at - start, at - from, end - at);
+    const std::uint64_t end = std::min(to, starts_[entry + 1]);
+    if (end > at) each(entry, at - starts_[entry], at - from, end - at);
     at = end;
   }
 }

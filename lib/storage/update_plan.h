@@ -132,7 +132,7 @@ class UpdatePlan {
   std::vector<std::filesystem::path> mounts_;  // relative to root_
   Part part_;
   std::vector<Found> entries_;
-  std::vector<std::uint64_t> ends_;  // of each entry within the content
+  std::vector<std::uint64_t> starts_;  // of each entry within the content
   std::vector<std::size_t> first_names_;
   std::vector<ContentFolder> folders_;
   std::deque<Metadata> kept_;          // of folders; see Placement::keeps_top

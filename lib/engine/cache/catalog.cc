@@ -209,13 +209,10 @@ fs::path Catalog::manifest_path(const ContentId& content) const {
 }
 
 Status Catalog::save_manifest(const ContentId& content, ByteView encoded) const {
-  const fs::path path = manifest_path(content);
   P2P_TRY(make_place(content));
   P2P_TRY(set_folder_access(folder_of(content), encoded));
-  P2P_TRY(write_file_atomically(path, text_of(encoded)));
   // Who may read the store may take contents out of it, and needs it for that.
-  if (chmod(path.c_str(), 0644) != 0) return system_error("set the mode of", path, errno);
-  return {};
+  return write_file_atomically(manifest_path(content), text_of(encoded), {.mode = 0644});
 }
 
 Result<Held> Catalog::load_manifest(const ContentId& content) const {
@@ -350,10 +347,7 @@ Result<std::unique_ptr<FileSet>> Catalog::open_files(
 
 Status Catalog::remove(const ContentId& content) const {
   P2P_TRY(move_away(folder_of(content), content));
-  const fs::path parent = folder_ / kContents;
-  const Fd folder(::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!folder) return system_error("open the folder", parent, errno);
-  return sync_fd(folder.get(), parent);
+  return sync_parent_folder(folder_of(content));
 }
 
 Status Catalog::remove_data(const ContentId& content) const {

@@ -134,20 +134,12 @@ EntryRecord salvage_record(std::string_view text, const ContentId& content) {
   EntryRecord record{.content = content, .state = EntryRecord::State::kPartial};
   record.pins[kOperator];  // unless it says otherwise: nothing is removed for a record's damage
   const nlohmann::json json = nlohmann::json::accept(text) ? parse_exact(text) : nullptr;
-  if (!json.is_object()) return record;
-  const auto take = [&](const char* name, auto is_right, auto& value) {
-    const auto found = json.find(name);
-    if (found != json.end() && ((*found).*is_right)()) found->get_to(value);
-  };
-  using Json = nlohmann::json;
-  take("name", &Json::is_string, record.name);
-  take("bytes", &Json::is_number_unsigned, record.bytes);
-  bool is_pinned = true;
-  take("pinned", &Json::is_boolean, is_pinned);
-  if (!is_pinned) record.pins.clear();
-  std::string path;
-  take("source", &Json::is_string, path);
-  if (!path.empty()) record.kind = SeededPath{path};
+  record.name = json_text(json, "name");
+  if (const auto& bytes = json_member(json, "bytes"); bytes.is_number_unsigned())
+    bytes.get_to(record.bytes);
+  if (json_member(json, "pinned") == false) record.pins.clear();
+  if (const std::string path = json_text(json, "source"); !path.empty())
+    record.kind = SeededPath{path};
   return record;
 }
 

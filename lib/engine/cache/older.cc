@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
+#include "base/transformed.h"
 #include "content/zeros.h"
 
 namespace p2p::engine {
@@ -78,9 +79,7 @@ std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version
     return a.added != b.added ? a.added > b.added : a.content < b.content;
   });
   if (complete.size() > kMaxOlder) complete.resize(kMaxOlder);
-  std::vector<ContentId> found;
-  for (const Version& one : complete) found.push_back(one.content);
-  return found;
+  return transformed(complete, &Version::content);
 }
 
 }  // namespace p2p::engine

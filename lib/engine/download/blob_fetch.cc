@@ -100,13 +100,8 @@ bool BlobFetch::bypasses_peers() const {
 // The chunks to read from the origin.
 Bitfield BlobFetch::wanted() const {
   const peer::Swarm& swarm = session_->swarm();
+  if (bypasses_peers()) return Bitfield(layout_.chunk_count(), true) -= swarm.have();
   Bitfield chunks(layout_.chunk_count());
-  if (bypasses_peers()) {
-    for (ChunkIndex i = swarm.have().next_clear(0); i < chunks.size();
-         i = swarm.have().next_clear(i + 1))
-      chunks.set(i);
-    return chunks;
-  }
   if (reading_ == Reading::kUrgent) {
     if (!is_waiting_ || urgent_.empty()) return chunks;
     const auto add = [&](ChunkIndex chunk) {

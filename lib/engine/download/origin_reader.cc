@@ -8,6 +8,7 @@
 #include <thread>
 #include <utility>
 
+#include "base/transformed.h"
 #include "base/units.h"
 #include "crypto/digest.h"
 #include "net/chunk_buffer.h"
@@ -43,12 +44,6 @@ constexpr std::size_t kMaxKeptRedirects = 64;
 // this many responses in a row have had another one.
 constexpr unsigned kMaxOtherEtags = 16;
 
-std::vector<std::uint64_t> sizes_of(const origin::Listing& listing) {
-  std::vector<std::uint64_t> sizes(listing.objects.size());
-  std::ranges::transform(listing.objects, sizes.begin(), &origin::Object::bytes);
-  return sizes;
-}
-
 }  // namespace
 
 struct OriginReader::Job : std::enable_shared_from_this<Job> {
@@ -62,7 +57,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
         throttle(config.bandwidth),
         loop(its_loop),
         reader(&its_reader),
-        ranges(config.layout, sizes_of(*config.listing)),
+        ranges(config.layout, transformed(config.listing->objects, &origin::Object::bytes)),
         window(throttle.limit() > 0 ? 1 : config.listing->first_connections, net::Loop::now()),
         has_ranges(config.listing->has_ranges) {
     if (config.reuse)

@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "agent/fetch_json.h"
+#include "agent/service.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "engine/durable_handle.h"
@@ -47,14 +48,9 @@ void print_at_once(const nlohmann::json& json) {
   (void)flush_answer();
 }
 
-nlohmann::json to_json(const char* event, nlohmann::json json) {
-  json["event"] = event;
-  return json;
-}
-
 void print_done(const engine::FetchProgress& done, const ContentId& content,
                 const std::vector<std::string>& missing) {
-  nlohmann::json json = to_json("done", done);
+  nlohmann::json json = agent::event_of("done", done);
   if (!missing.empty()) json["not_found"] = missing;
   json["peers"] = done.peers_met;
   json["id"] = content.hex();
@@ -201,7 +197,7 @@ class FetchRun {
 
   void on_progress(const engine::FetchProgress& progress) {
     if (!options_.json) return line_.on_progress(progress);
-    if (is_due(next_progress_)) print_at_once(to_json("progress", progress));
+    if (is_due(next_progress_)) print_at_once(agent::event_of("progress", progress));
   }
 
   void on_waiting(const engine::FetchWait& wait) {
@@ -209,7 +205,7 @@ class FetchRun {
     if (turn_ != nullptr && (wait.gives_up_in || job_.request.timeout == Duration::zero()))
       turn_->report_stall();
     if (!options_.json) return line_.on_waiting(wait);
-    if (is_due(next_waiting_)) print_at_once(to_json("waiting", wait));
+    if (is_due(next_waiting_)) print_at_once(agent::event_of("waiting", wait));
   }
 
   void on_complete(engine::FetchProgress done) {
@@ -296,7 +292,7 @@ class FetchRun {
 };
 
 void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
-  if (options.json) print_at_once(to_json("waiting", wait));
+  if (options.json) print_at_once(agent::event_of("waiting", wait));
   net::log_info(wait.what);
 }
 
