@@ -355,8 +355,8 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
   };
   if (!request.target) return open_remote(std::move(request), std::move(events));
   // The first released agent reports no settings, and does not say whether a content is a folder.
-  CopySource source{open_remote, agent_gone(), knows_trees(client_),
-                    client_.status().settings.has_value(), client_.status().store};
+  CopySource source{open_remote, knows_trees(client_), client_.status().settings.has_value(),
+                    client_.status().store};
   if (!client_.is_remote() && client_.knows(TargetRequest::kOp))
     source.request_space =
         std::bind_front(request_space, client_, request.target->placement.deletes);

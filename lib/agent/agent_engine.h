@@ -19,10 +19,9 @@ class AgentEngine : public engine::Engine {
   // These are defined in store_client.cc.
   std::unique_ptr<engine::SeedHandle> seed(engine::SeedRequest request,
                                            engine::SeedEvents events) override;
-  void list(engine::OnListed done) override;
+  void list(engine::OnListed done);
   void set_pinned(const std::string& content, const engine::PinChange& change,
-                  engine::OnChanged done) override;
-  void remove(const std::string& content, engine::OnChanged done) override;
+                  engine::OnChanged done);
   // The agent goes on serving.
   void stop(Duration, std::function<void()> done) override { loop_.post(std::move(done)); }
 

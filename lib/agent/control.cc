@@ -9,8 +9,6 @@
 
 namespace p2p::agent {
 
-Control::~Control() { lifetime_.end(); }
-
 net::LineHandlers Control::handlers() {
   net::LineHandlers handlers;
   handlers.on_line = [this](net::LineClientId id, std::string_view line) {

@@ -27,8 +27,6 @@ inline constexpr Duration kProgressEventInterval = std::chrono::milliseconds(200
 class Control {
  public:
   explicit Control(net::Loop& loop) : loop_(loop) {}
-  // Ends all sessions.
-  ~Control();
 
   Status listen(const std::filesystem::path& path);
   Status listen(const Endpoint& where, net::LineLimits limits);
@@ -57,7 +55,7 @@ class Control {
   std::map<net::LineClientId, std::unique_ptr<Session>> sessions_;
   std::map<net::LineClientId, std::string> adopted_;
   std::unique_ptr<net::LineServer> server_;
-  net::Lifetime lifetime_;
+  net::Lifetime lifetime_;  // ends before the sessions
 };
 
 }  // namespace p2p::agent

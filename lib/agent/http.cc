@@ -126,8 +126,7 @@ std::size_t Http::waiting() const {
 }
 
 void Http::handle(const http::HttpRequest& request, http::HttpReply reply) {
-  if (request.path == "/metrics")
-    return reply.send(200, http::kMetricsContentType, metrics_text(agent_, more_));
+  if (request.path == "/metrics") return reply.send(200, http::kMetricsContentType, metrics_text());
   if (request.path == "/healthz") return reply.text(200, "ok");
   if (request.path == "/readyz")
     return agent_.stopping() ? reply.text(503, "the agent is stopping") : reply.text(200, "ok");
@@ -180,12 +179,11 @@ void Http::content(const http::HttpRequest& request, http::HttpReply reply) {
   });
 }
 
-std::string metrics_text(engine::LocalEngine& agent,
-                         const std::function<void(http::MetricsText&)>& more) {
+std::string Http::metrics_text() const {
   std::map<engine::Activity, std::size_t> activities;
   std::size_t peers = 0, problems = 0, pinned = 0;
   double rate = 0;
-  for (const engine::ContentReport& report : agent.report()) {
+  for (const engine::ContentReport& report : agent_.report()) {
     ++activities[report.activity];
     peers += report.peers;
     rate += report.rate;
@@ -201,26 +199,26 @@ std::string metrics_text(engine::LocalEngine& agent,
                 "Contents that failed a check, or that are pinned and failed to download.",
                 problems);
   metrics.gauge("p2p_agent_store_bytes", "Size of all contents in the store.",
-                agent.stored_bytes());
+                agent_.stored_bytes());
   metrics.gauge("p2p_agent_store_limit_bytes", "Maximum size of the store; 0 means no limit.",
-                agent.limits().max_bytes);
-  if (const engine::StoreSpace space = agent.space(); space.free_bytes != UINT64_MAX) {
+                agent_.limits().max_bytes);
+  if (const engine::StoreSpace space = agent_.space(); space.free_bytes != UINT64_MAX) {
     metrics.gauge("p2p_agent_disk_free_bytes", "Free space on the store's disk.", space.free_bytes);
     metrics.gauge("p2p_agent_disk_reserve_bytes", "Space that --min-free tries to keep free.",
                   space.reserve_bytes);
   }
-  if (!agent.network().config().cluster_keys.empty())
-    http::add_key_file_metric(metrics, agent.network().key_file_problem());
-  if (const node::OwnerService* owner = agent.network().node().owner_service())
+  if (!agent_.network().config().cluster_keys.empty())
+    http::add_key_file_metric(metrics, agent_.network().key_file_problem());
+  if (const node::OwnerService* owner = agent_.network().node().owner_service())
     owner->add_metrics(metrics);
   metrics.gauge("p2p_agent_peers", "Connected peers, summed over all swarms.", peers);
   metrics.gauge("p2p_agent_receive_bytes_per_second",
                 "Current download rate, summed over all fetches.", rate);
-  const engine::Counters& counts = agent.counters();
+  const engine::Counters& counts = agent_.counters();
   metrics.counter("p2p_agent_fetches_total", "Finished fetches, by result.");
   metrics.sample(counts.fetched, {{"outcome", "complete"}});
   metrics.sample(counts.failed, {{"outcome", "failed"}});
-  const node::PayloadBytes payload = agent.network().node().payload();
+  const node::PayloadBytes payload = agent_.network().node().payload();
   metrics.counter("p2p_agent_received_bytes_total",
                   "Payload bytes received, including discarded ones.", payload.received);
   metrics.counter("p2p_agent_sent_bytes_total",
@@ -235,8 +233,8 @@ std::string metrics_text(engine::LocalEngine& agent,
   metrics.counter("p2p_agent_origin_bytes_total",
                   "Bytes read from origins such as registries and web servers.",
                   counts.origin_bytes);
-  add_service_metrics(metrics, agent.network().node());
-  if (more) more(metrics);
+  add_service_metrics(metrics, agent_.network().node());
+  if (more_) more_(metrics);
   http::add_process_metrics(metrics);
   return metrics.take();
 }

@@ -46,6 +46,7 @@ class Http {
   Http(engine::LocalEngine& agent, Serves serves) : agent_(agent), serves_(serves) {}
   void handle(const http::HttpRequest& request, http::HttpReply reply);
   void content(const http::HttpRequest& request, http::HttpReply reply);
+  std::string metrics_text() const;  // for Prometheus
 
   engine::LocalEngine& agent_;
   const Serves serves_;
@@ -54,9 +55,5 @@ class Http {
   std::map<ContentId, std::weak_ptr<Opening>> openings_;
   std::unique_ptr<http::HttpServer> server_;
 };
-
-// What Prometheus reads of an agent.
-std::string metrics_text(engine::LocalEngine& agent,
-                         const std::function<void(http::MetricsText&)>& more = nullptr);
 
 }  // namespace p2p::agent

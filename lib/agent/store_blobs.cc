@@ -62,8 +62,7 @@ std::string checksum_of(const std::string& name, const NameRecord& record) {
   return sha256_of(bytes_of(text)).hex();
 }
 
-}  // namespace
-
+// A record as it goes from host to host.
 Bytes encode_name_record(const std::string& name, const NameRecord& record) {
   nlohmann::json json = {{key_of_name(name, record), name},
                          {"sha256", record.digest.hex()},
@@ -95,6 +94,8 @@ std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& 
     return std::nullopt;
   }
 }
+
+}  // namespace
 
 StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent,
                        std::vector<std::string> private_registries)

@@ -75,8 +75,4 @@ class StoreBlobs : public Blobs {
   net::Lifetime lifetime_;
 };
 
-// A record as it goes from host to host.
-Bytes encode_name_record(const std::string& name, const NameRecord& record);
-std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& name);
-
 }  // namespace p2p::agent

@@ -94,10 +94,6 @@ void AgentEngine::set_pinned(const std::string& content, const engine::PinChange
   call(pin_request(content, change), std::move(done));
 }
 
-void AgentEngine::remove(const std::string& content, engine::OnChanged done) {
-  call(RemoveRequest{content}, std::move(done));
-}
-
 Result<std::vector<engine::ListedContent>> list_contents(const Client& agent) {
   return agent.ask_for<std::vector<engine::ListedContent>>(ListRequest(), "contents");
 }

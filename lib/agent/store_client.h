@@ -1,4 +1,4 @@
-// The clients of agent/store_service.h. The ops that every engine has are methods of AgentEngine.
+// The clients of agent/store_service.h. The ops that run on a loop are methods of AgentEngine.
 // The functions here block, and fail with kInterrupted after SIGINT or SIGTERM.
 #pragma once
 

@@ -3,6 +3,7 @@
 #include <atomic>
 #include <utility>
 
+#include "agent/client.h"
 #include "base/units.h"
 #include "net/disk_thread.h"
 #include "net/inbox.h"
@@ -341,7 +342,7 @@ class TargetWriter final : public engine::ProxyHandle {
   bool is_copying_ = false, has_retried_ = false, has_failed_at_target_ = false;
   const std::shared_ptr<std::atomic<bool>> is_refused_ = std::make_shared<std::atomic<bool>>();
   std::optional<Error> lost_;
-  net::Timer cut_off_timer_{loop_, [this] { check(source_.lost); }};
+  net::Timer cut_off_timer_{loop_, [this] { check(agent_gone()); }};
   std::optional<engine::FetchProgress> fetched_;
   EarlyCopy early_;
   std::stop_source stop_, stop_early_;

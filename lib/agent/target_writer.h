@@ -27,7 +27,6 @@ class CachedHandle : public engine::ProxyHandle {
 // The cache that a TargetWriter copies from.
 struct CopySource {
   std::function<std::unique_ptr<CachedHandle>(engine::Request, engine::Events)> open;
-  Error lost;  // reported if a read of the copy is cut off
   bool takes_chunk_ranges = true;
   bool reports_is_folder = true;
   std::filesystem::path folder = {};

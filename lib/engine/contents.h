@@ -11,8 +11,6 @@
 
 namespace p2p::engine {
 
-struct Left;
-
 class Contents {
  public:
   explicit Contents(Context& context) : context_(context) {}

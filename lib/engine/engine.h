@@ -100,13 +100,6 @@ class Engine {
   // last seeded them.
   virtual std::unique_ptr<SeedHandle> seed(SeedRequest request, SeedEvents events) = 0;
 
-  virtual void list(OnListed done) = 0;
-  // `content` is a name or an id prefix, as list() shows them. The name of an image stands for all
-  // its blobs. Success means that the change survives a crash.
-  virtual void set_pinned(const std::string& content, const PinChange& change, OnChanged done) = 0;
-  // Also removes a content that is pinned or being fetched. Cause::kInUse while it is read or held.
-  virtual void remove(const std::string& content, OnChanged done) = 0;
-
   // Call it before the process exits, and run the loop until `done`. Peers that fetch from this
   // process are served for at most `drain`. Open handles may get on_failed.
   virtual void stop(Duration drain, std::function<void()> done) = 0;

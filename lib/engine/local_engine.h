@@ -64,9 +64,12 @@ class LocalEngine : public Engine {
   bool stopping() const;
 
   std::unique_ptr<SeedHandle> seed(SeedRequest request, SeedEvents events) override;
-  void list(OnListed done) override;
-  void set_pinned(const std::string& content, const PinChange& change, OnChanged done) override;
-  void remove(const std::string& content, OnChanged done) override;
+  void list(OnListed done);
+  // `content` is a name or an id prefix, as list() shows them. The name of an image stands for all
+  // its blobs. Success means that the change survives a crash.
+  void set_pinned(const std::string& content, const PinChange& change, OnChanged done);
+  // Also removes a content that is pinned or being fetched. Cause::kInUse while it is read or held.
+  void remove(const std::string& content, OnChanged done);
   void set_pinned(const ContentId& id, const PinChange& change, OnDone done);
   void remove(const ContentId& id, OnDone done);
   // Marks the content as a replica while the result exists, which must not outlive the engine. Its

@@ -141,7 +141,7 @@ bool may_be_intact(const Catalog& catalog, const CacheEntry& seeded, const HashJ
 Result<bool> check_stored_copy(const Catalog& catalog, const Scanned& scanned, const HashJob& job) {
   const ContentId id = content_id_of(scanned.encoded);
   const auto copy = open_checked_source(scanned.scan.manifest, catalog.data_of({id}), job);
-  if (copy && !catalog.load_manifest(id)) P2P_TRY(catalog.save_manifest(id, scanned.encoded));
+  if (copy && !catalog.load_manifest({id})) P2P_TRY(catalog.save_manifest(id, scanned.encoded));
   if (copy || proves_loss(copy.error())) return copy.has_value();
   return copy.error().reworded(
       "cannot check the store's copy of this content: ", copy.error().message,

@@ -32,19 +32,17 @@ Result<Range> range_of_file(const Manifest& manifest, const Part* part) {
 
 }  // namespace
 
-Result<std::unique_ptr<Stream>> Stream::start(net::Loop& loop, Handle& handle, Sink sink,
-                                              std::function<void(const Status&)> done) {
+Status start_stream(Handle& handle, std::function<Status(ByteView)> sink, OnDone done) {
   P2P_ASSIGN(const Range range, range_of_file(*handle.manifest(), handle.part()));
-  auto stream = std::make_unique<Stream>(loop);
   try {
     std::thread([source = handle.bytes(), range, chunk_bytes = handle.manifest()->chunk_bytes,
-                 sink = std::move(sink), done = stream->inbox_.sender(std::move(done))] {
+                 sink = std::move(sink), done = std::move(done)] {
       done(read_range(*source, range.first, range.end, chunk_bytes, sink));
     }).detach();
   } catch (const std::system_error& failure) {
     return io_error(Cause::kOutOfResources, "cannot start a thread: ", failure.what());
   }
-  return stream;
+  return {};
 }
 
 }  // namespace p2p::engine

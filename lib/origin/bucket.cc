@@ -29,7 +29,7 @@ class Lister {
     const Error is_prefix{ErrorCode::kUsage,
                           absl::StrCat(url_.text(), " is a prefix, not an object; write ",
                                        url_.text(), "/ to fetch the objects under it")};
-    const auto probed = get(get_first_byte, bucket_.request(url_.key));
+    const auto probed = get(bucket_.request(url_.key));
     if (!probed && probed.error().code == ErrorCode::kUsage) {
       const auto page = get_page(url_.key + "/", "", true);
       if (page && !page->objects.empty()) return is_prefix;
@@ -70,7 +70,7 @@ class Lister {
     const auto file = std::find_if(objects.begin(), objects.end(),
                                    [](const Object& each) { return !each.path.ends_with('/'); });
     if (options_.checks_access && file != objects.end())
-      if (const auto read = get(get_first_byte, bucket_.request(url_.key + file->path));
+      if (const auto read = get(bucket_.request(url_.key + file->path));
           !read && read.error().cause != Cause::kNotFound)
         return read.error();
     correct_empty_objects(objects);
@@ -78,28 +78,27 @@ class Lister {
   }
 
  private:
-  using Getter =
-      std::function<Result<Document>(Client&, const Request&, Duration, const std::stop_token&)>;
-
-  Result<Document> get(const Getter& getter, const Request& request) {
-    P2P_ASSIGN(Document document, getter(client_, request, options_.timeout, options_.stop));
+  Result<Document> get(const Request& request) {
+    const auto send = [&] {
+      return request.is_listing ? get_document(client_, request, options_.timeout, options_.stop)
+                                : get_first_byte(client_, request, options_.timeout, options_.stop);
+    };
+    P2P_ASSIGN(Document document, send());
     if (url_.store == Store::kS3 &&
         (document.answer.status / 100 == 3 || document.answer.status == 400)) {
       // Not every redirect names the region, but the response to HeadBucket does.
       Request head = bucket_.request("");
       head.head = true;
       (void)client_.perform(head, {}, options_.stop);
-      P2P_ASSIGN(document, getter(client_, request, options_.timeout, options_.stop));
+      P2P_ASSIGN(document, send());
     }
     if (document.answer.status == 200 || document.answer.status == 206) return document;
     return bucket_.error_for(request, document.answer, document.body);
   }
 
   Result<Page> get_page(const std::string& prefix, const std::string& position, bool is_probe) {
-    const auto getter = [](auto&&... arguments) { return get_document(arguments...); };
-    P2P_ASSIGN(
-        const Document document,
-        get(getter, bucket_.request(prefix, bucket_.page_query(prefix, is_probe) + position)));
+    P2P_ASSIGN(const Document document,
+               get(bucket_.request(prefix, bucket_.page_query(prefix, is_probe) + position)));
     auto page = bucket_.parse_page(document.body);
     if (page) return page;
     return malformed(page.error().message + "; check " +
@@ -116,7 +115,7 @@ class Lister {
           md5_of_etag(each.state.etag) != Checksum())
         doubtful.emplace_back(&each)->state.bytes = 1;
     for_each_index(kObjectStoreConnections, doubtful.size(), [&](std::size_t i) {
-      const auto read = get(get_first_byte, bucket_.request(url_.key + doubtful[i]->path));
+      const auto read = get(bucket_.request(url_.key + doubtful[i]->path));
       if (read) doubtful[i]->state.bytes = read->answer.file_bytes.value_or(1);
       return read || read.error().cause == Cause::kNotFound;
     });

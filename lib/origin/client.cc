@@ -718,7 +718,6 @@ Client::Client(ClientOptions options) {
   if (options.ca_file.empty() && of_environment != nullptr) options.ca_file = of_environment;
   impl_ = std::make_shared<Impl>(std::move(options));
 }
-Client::~Client() = default;
 
 Status Client::load() {
   P2P_TRY(impl_->library());

@@ -148,7 +148,6 @@ bool goes_anywhere(std::string_view name);
 class Client {
  public:
   explicit Client(ClientOptions options = {});
-  ~Client();
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
 

@@ -20,7 +20,6 @@ namespace p2p::origin {
 
 class Bucket;
 class ObjectChecksums;
-class StartedRead;
 
 // Object stores limit each connection, and small objects take their time in round trips.
 inline constexpr unsigned kObjectStoreConnections = 8;

@@ -69,7 +69,7 @@ TEST_CASE(
   REQUIRE(all.size() == 1);
   CHECK_FALSE(all[0].problem.has_value());
   CHECK(encode_record(all[0].record) == encode_record(stored->record));
-  const auto held = catalog->load_manifest(stored->record.content);
+  const auto held = catalog->load_manifest({stored->record.content});
   REQUIRE(held.has_value());
   CHECK(held->encoded_manifest == stored->encoded);
   CHECK(stored->read(*catalog).size() == stored->record.bytes);
@@ -175,7 +175,7 @@ TEST_CASE("a damaged manifest is refused, and without the record of its files th
   write(file, "tex!");
   CHECK(stored.read(*catalog).empty());
   fs::resize_file(place / "manifest", fs::file_size(place / "manifest") - 1);
-  CHECK_FALSE(catalog->load_manifest(stored.record.content).has_value());
+  CHECK_FALSE(catalog->load_manifest({stored.record.content}).has_value());
 }
 
 TEST_CASE(
@@ -216,7 +216,7 @@ TEST_CASE("damaged data is set aside, in place of what was, and removed alone") 
   CHECK_FALSE(fs::exists(damaged / "c"));
   CHECK(catalog->remove_damaged(id).has_value());
   CHECK_FALSE(fs::exists(damaged));
-  CHECK(catalog->load_manifest(id).has_value());
+  CHECK(catalog->load_manifest({id}).has_value());
   CHECK(catalog->empty_removed().has_value());
 }
 
@@ -271,7 +271,7 @@ TEST_CASE("what is sealed has its manifest on the disk, or is not sealed") {
   const fs::path manifest = catalog->manifest_path(stored.record.content);
   fs::remove(manifest);
   REQUIRE(catalog->seal(stored.record, stored.manifest).has_value());
-  CHECK(catalog->load_manifest(stored.record.content).has_value());
+  CHECK(catalog->load_manifest({stored.record.content}).has_value());
   fs::remove(manifest);
   write(manifest / "in-the-way", "");
   CHECK_FALSE(catalog->seal(stored.record, stored.manifest).has_value());

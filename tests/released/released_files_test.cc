@@ -79,7 +79,7 @@ TEST_CASE("a store's records, manifests and hashes are read") {
       CHECK(record.has_link_secret);
       CHECK(record.seeders.size() == 1);
       CHECK(record.added > 0);
-      const auto held = catalog->load_manifest(record.content);
+      const auto held = catalog->load_manifest({record.content});
       REQUIRE(held.has_value());
       CHECK(held->manifest->name == name);
       if (record.state != State::kComplete) continue;

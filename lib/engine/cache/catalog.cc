@@ -215,29 +215,15 @@ Status Catalog::save_manifest(const ContentId& content, ByteView encoded) const 
   return write_file_atomically(manifest_path(content), text_of(encoded), {.mode = 0644});
 }
 
-Result<Held> Catalog::load_manifest(const ContentId& content) const {
-  return read_manifest(content, content);
-}
-
-Result<Held> Catalog::load_manifest(const EntryRecord& record) const {
-  const ContentId& content = record.content;
-  if (!record.is_blob()) return read_manifest(content, content);
-  if (!record.blob()->manifest)
-    return io_error(Cause::kNotFound, "this file was never fetched completely");
-  P2P_ASSIGN(Held held, read_manifest(content, *record.blob()->manifest));
-  P2P_ASSIGN(const std::string text,
-             read_whole_file(path_in(folder_, content, kProofs), kMaxHashesBytes));
-  P2P_ASSIGN(held.proofs,
-             ChunkProofs::decode(bytes_of(text), content, held.manifest->chunk_hashes));
-  return held;
-}
-
 Status Catalog::save_proofs(const ContentId& content, const ChunkProofs& proofs) const {
   return write_file_atomically(path_in(folder_, content, kProofs), text_of(proofs.encode()));
 }
 
 // `manifest_id` is that of the content, unless this is a blob.
-Result<Held> Catalog::read_manifest(const ContentId& content, const ContentId& manifest_id) const {
+Result<Held> Catalog::load_manifest(const EntryRecord& record) const {
+  const ContentId& content = record.content;
+  const auto manifest_id = record.is_blob() ? record.blob()->manifest : content;
+  if (!manifest_id) return io_error(Cause::kNotFound, "this file was never fetched completely");
   const fs::path path = manifest_path(content);
   P2P_ASSIGN(const std::string text, read_whole_file(path, kMaxManifestBytes));
   Held held;
@@ -246,6 +232,11 @@ Result<Held> Catalog::read_manifest(const ContentId& content, const ContentId& m
     return malformed_error(path.string() + " is corrupt");
   P2P_ASSIGN(Manifest manifest, decode_manifest(held.encoded_manifest));
   held.manifest = std::make_shared<const Manifest>(std::move(manifest));
+  if (!record.is_blob()) return held;
+  P2P_ASSIGN(const std::string proofs,
+             read_whole_file(path_in(folder_, content, kProofs), kMaxHashesBytes));
+  P2P_ASSIGN(held.proofs,
+             ChunkProofs::decode(bytes_of(proofs), content, held.manifest->chunk_hashes));
   return held;
 }
 

@@ -86,8 +86,6 @@ class Catalog {
   Status save(const EntryRecord& record) const;
   Status save_manifest(const ContentId& content, ByteView encoded) const;
   // kMalformed where it is not the content's.
-  Result<Held> load_manifest(const ContentId& content) const;
-  // The same where it may be a blob.
   Result<Held> load_manifest(const EntryRecord& record) const;
   Status save_proofs(const ContentId& content, const ChunkProofs& proofs) const;
 
@@ -136,7 +134,6 @@ class Catalog {
   const std::filesystem::path& folder() const { return folder_; }
 
  private:
-  Result<Held> read_manifest(const ContentId& content, const ContentId& manifest) const;
   std::filesystem::path folder_of(const ContentId& content) const;
   Status move_away(const std::filesystem::path& path, const ContentId& content) const;
 

@@ -20,8 +20,6 @@ struct ObjectTable;
 
 namespace p2p::engine {
 
-class Transfer;
-
 class SiblingSearch {
  public:
   // It fills `sources`. `on_ready` is posted when the first search has ended.

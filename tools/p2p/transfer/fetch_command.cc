@@ -16,6 +16,7 @@
 #include "base/units.h"
 #include "engine/durable_handle.h"
 #include "engine/stream.h"
+#include "net/inbox.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "storage/place.h"
@@ -181,10 +182,9 @@ class FetchRun {
       return tell_part(*handle_->manifest(), *part);
     }
     const auto sink = [](ByteView bytes) { return write_to_stdout(text_of(bytes)); };
-    auto stream = engine::Stream::start(loop_, *handle_, sink,
-                                        [this](const Status& written) { on_written(written); });
-    if (!stream) return end(stream.error());
-    stream_ = *std::move(stream);
+    const auto done =
+        stream_.emplace(loop_).sender<Status>(std::bind_front(&FetchRun::on_written, this));
+    if (const Status started = engine::start_stream(*handle_, sink, done); !started) end(started);
   }
 
   void on_written(const Status& written) {
@@ -283,7 +283,7 @@ class FetchRun {
   net::Loop loop_;
   std::unique_ptr<engine::Engine> engine_;
   std::unique_ptr<engine::Handle> handle_;
-  std::unique_ptr<engine::Stream> stream_;
+  std::optional<net::Inbox> stream_;  // while stdout is written
   net::Timer linger_timer_{loop_, [this] { end({}); }};
   Time next_progress_, next_waiting_;
   unsigned attempts_ = 1;

@@ -212,7 +212,7 @@ class SeedRun {
 
   // Seeding is useless if nobody gets the link, unless it was given with --link.
   Status print_link(const Link& link) const {
-    const std::string line = link_line(link, options_.output());
+    const std::string line = link_line(link, options_.json);
     if (stays_ && !options_.link.empty()) {
       print_or_warn(line);
       return {};
@@ -286,7 +286,7 @@ class SeedRun {
 
   Result<int> serve() {
     const std::shared_ptr<void> beside = options_.beside ? options_.beside(loop_) : nullptr;
-    shown_.emplace(loop_, options_.output(), *handle_, [this] { stop(); });
+    shown_.emplace(loop_, options_.json, *handle_, [this] { stop(); });
     on_signal_ = [this](int signal) { shown_->on_signal(signal); };
     shown_->say("seeding " + summary_ + "; stop with Ctrl-C");
     loop_.run();

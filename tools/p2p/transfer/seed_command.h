@@ -20,7 +20,6 @@ struct SeedOptions : NetworkOptions {
   TreeFlags tree_flags;
   TreeOptions tree;  // set by prepare_seed()
   bool rehash = false, json = false;
-  SeedOutput output() const { return json ? SeedOutput::kJson : SeedOutput::kText; }
   bool is_piped = false;  // the path is a file that goes with this command
   CopiesOptions copies;   // if given, seeding ends once agents have them on disk
   // In place of printing the link: it is called once others can fetch by it, and the copies exist.

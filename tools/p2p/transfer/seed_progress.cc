@@ -61,9 +61,9 @@ std::string line_of(const std::vector<node::Fetcher>& fetchers, double rate, std
 
 }  // namespace
 
-SeedProgress::SeedProgress(net::Loop& loop, SeedOutput output, engine::SeedHandle& seeder,
+SeedProgress::SeedProgress(net::Loop& loop, bool as_json, engine::SeedHandle& seeder,
                            std::function<void()> stop)
-    : output_(output),
+    : as_json_(as_json),
       seeder_(seeder),
       stop_(std::move(stop)),
       sent_(net::Loop::now()),
@@ -78,7 +78,7 @@ void SeedProgress::say(const std::string& text) const {
 
 void SeedProgress::on_fetcher_gone(const node::Fetcher& fetcher, bool complete) {
   done_ += complete;
-  if (output_ == SeedOutput::kJson) {
+  if (as_json_) {
     nlohmann::json line = {{"event", complete ? "fetched" : "left"},
                            {"address", fetcher.address},
                            {"percent", complete ? 100 : percent(fetcher)}};
@@ -95,7 +95,7 @@ void SeedProgress::tick() {
   const engine::Uploads uploads = seeder_.uploads();
   if (is_ending_ && uploads.fetchers.empty()) return stop();
   sent_.on_total(uploads.sent_bytes, now);
-  if (output_ == SeedOutput::kJson) return print_progress(uploads);
+  if (as_json_) return print_progress(uploads);
   if (!line_.enabled()) {
     if (now >= next_log_) log_complete();
     return;
@@ -152,9 +152,9 @@ void SeedProgress::stop() {
   stop_();
 }
 
-std::string link_line(const Link& link, SeedOutput output) {
+std::string link_line(const Link& link, bool as_json) {
   const std::string text = link.to_string();
-  if (output == SeedOutput::kText) return text + "\n";
+  if (!as_json) return text + "\n";
   return json_line({{"event", "seeding"}, {"link", text}, {"id", link.content.hex()}}) + "\n";
 }
 

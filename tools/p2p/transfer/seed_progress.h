@@ -14,12 +14,10 @@
 
 namespace p2p::cli {
 
-enum class SeedOutput { kText, kJson };
-
 class SeedProgress {
  public:
   // `stop` ends the seeding, and is called again for each further signal.
-  SeedProgress(net::Loop& loop, SeedOutput output, engine::SeedHandle& seeder,
+  SeedProgress(net::Loop& loop, bool as_json, engine::SeedHandle& seeder,
                std::function<void()> stop);
 
   // To a person at a terminal as it is, else as a line of the log.
@@ -34,7 +32,7 @@ class SeedProgress {
   void log_complete();
   void stop();
 
-  SeedOutput output_;
+  bool as_json_;
   engine::SeedHandle& seeder_;
   std::function<void()> stop_;
   ProgressLine line_;
@@ -42,13 +40,13 @@ class SeedProgress {
   std::size_t done_ = 0;  // who got all of it here
   // The addresses of those who are done, since the last line in the log.
   std::vector<std::string> to_log_, parts_to_log_;
-  Time next_log_, next_json_;
+  Time next_log_;
   std::string last_json_;
   bool is_ending_ = false;
   net::Timer timer_;
 };
 
 // The first line on stdout.
-std::string link_line(const Link& link, SeedOutput output);
+std::string link_line(const Link& link, bool as_json);
 
 }  // namespace p2p::cli
