@@ -165,7 +165,7 @@ class BlobSender::Delivery {
 
   void read_upstream() {
     net::log_debug("forwarding ", order_.blob.name, " from byte ", at_);
-    sender_.counter_->add_forwarded();
+    sender_.counter_->add(&MirrorCounts::forwarded);
     for (int fruitless = 0; fruitless < kMaxFruitlessRequests; ++fruitless) {
       const std::uint64_t before = at_;
       if (response_ || open_upstream({})) {

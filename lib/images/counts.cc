@@ -16,9 +16,9 @@ ImageRequest Counter::last(const std::string& image) const {
   return request;
 }
 
-void Counter::add_request() {
+void Counter::add(std::uint64_t MirrorCounts::*count, std::uint64_t amount) {
   const std::lock_guard lock(mutex_);
-  ++counts_.requests;
+  counts_.*count += amount;
 }
 
 void Counter::add_hit(const std::string& image) {
@@ -29,22 +29,11 @@ void Counter::add_hit(const std::string& image) {
   images_.put(image, std::move(request));
 }
 
-void Counter::add_bytes(std::uint64_t bytes) {
-  const std::lock_guard lock(mutex_);
-  counts_.bytes += bytes;
-}
-
-void Counter::add_forwarded() {
-  const std::lock_guard lock(mutex_);
-  ++counts_.forwarded;
-}
-
 void Counter::add_remembered(const std::string& name, std::int64_t told, const std::string& why) {
   const std::int64_t now = engine::wall_clock_seconds();
   const std::chrono::seconds age(now - std::clamp<std::int64_t>(told, 0, now));
   net::log_warn("serving the cached ", name, " from ", format_duration(age), " ago: ", why);
-  const std::lock_guard lock(mutex_);
-  ++counts_.remembered;
+  add(&MirrorCounts::remembered);
 }
 
 void Counter::answered(const std::string& image, const IpAddress& from, bool is_remembered) {

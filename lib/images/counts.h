@@ -43,10 +43,8 @@ struct MirrorCounts {
 // Counts on any thread.
 class Counter {
  public:
-  void add_request();
+  void add(std::uint64_t MirrorCounts::*count, std::uint64_t amount = 1);
   void add_hit(const std::string& image);
-  void add_bytes(std::uint64_t bytes);
-  void add_forwarded();
   // Logs it too. `why`: the upstream's failure.
   void add_remembered(const std::string& name, std::int64_t told, const std::string& why);
   void answered(const std::string& image, const IpAddress& from, bool is_remembered);

@@ -14,7 +14,7 @@ namespace {
 // Some registries hide a private repository behind 404, or limit the rate of anonymous requests.
 bool may_need_login(const Refused& refused) {
   const int status = refused.response ? refused.response->answer().status : 0;
-  return status == 401 || status == 403 || status == 404 || status == 429;
+  return may_refuse_access(status) || status == 429;
 }
 
 // What a fetch does on its own thread. Owns all that it uses.

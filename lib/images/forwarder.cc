@@ -133,7 +133,7 @@ Status Forwarder::stream_checked(Call& call, origin::Response& response, const S
 }
 
 Status Forwarder::relay(Call& call, origin::Response& response, const Relay& how) const {
-  counter_->add_forwarded();
+  counter_->add(&MirrorCounts::forwarded);
   const origin::Answer& answer = response.answer();
   ResponseHead head{answer.status, forwarded_headers(answer, how.urls, call.request.header("host")),
                     body_length(answer)};

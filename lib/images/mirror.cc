@@ -251,7 +251,7 @@ std::vector<UpstreamReport> Mirror::upstreams() const {
 void Mirror::handle(const http::HttpRequest& request, http::HttpReply reply) {
   const auto call = std::shared_ptr<Call>(new Call{request, std::move(reply)});
   if (hub_ && Hub::is_asked(request.raw_path)) {
-    parts_.counter->add_request();
+    parts_.counter->add(&MirrorCounts::requests);
     return threads_.post([hub = hub_, call] { hub->answer(*call); }, [] {});
   }
   if (!request.method.empty())
@@ -267,7 +267,7 @@ void Mirror::handle(const http::HttpRequest& request, http::HttpReply reply) {
         call->reply, 404, "NAME_UNKNOWN",
         "not found; available under /v2/NAME/: manifests, blobs, tags, referrers");
   }
-  parts_.counter->add_request();
+  parts_.counter->add(&MirrorCounts::requests);
   threads_.post([call, route = *route, source = source_,
                  parts = parts_] { RegistryCall(*call, route, *source, parts).answer(); },
                 [] {});

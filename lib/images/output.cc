@@ -63,7 +63,7 @@ void Output::begin() {
 Status Output::write(ByteView bytes) {
   if (bytes.empty()) return {};
   begin();
-  counter_.add_bytes(bytes.size());
+  counter_.add(&MirrorCounts::bytes, bytes.size());
   if (pipe_->write(bytes, call_.stop)) return {};
   return interrupted_error("the client disconnected");
 }

@@ -12,10 +12,8 @@ namespace p2p::images {
 template <typename T>
 struct Waiting::Answer {
   void give(T value) {
-    {
-      const std::lock_guard lock(mutex);
-      given = std::move(value);
-    }
+    const std::lock_guard lock(mutex);
+    given = std::move(value);
     changed.notify_all();
   }
   std::optional<T> wait(Time until, std::stop_token stop) {

@@ -56,6 +56,14 @@ fs::path backup_name(const fs::path& path, std::size_t number) {
                       number == 1 ? "" : absl::StrCat(".", number));
 }
 
+// The oldest comes first.
+std::vector<fs::path> backups_of(const fs::path& path) {
+  std::vector<fs::path> found;
+  for (std::error_code failure; fs::exists(backup_name(path, found.size() + 1), failure);)
+    found.push_back(backup_name(path, found.size() + 1));
+  return found;
+}
+
 // Unlike the modification time, this cannot be copied from an older file.
 std::optional<std::pair<time_t, long>> change_time_of(const fs::path& path) {
   struct stat status {};
@@ -103,24 +111,25 @@ struct Prepared {
 
 // ---- what differs ----
 
-// For each line of `before` and `after`: does the other have it too, in the same order?
-struct Kept {
-  std::vector<bool> before, after;
+struct ShownLine {
+  char mark;
+  std::string_view text;
+  std::size_t before, after;  // how many lines of each stand above it
 };
 
-Kept longest_common(const std::vector<std::string>& before, const std::vector<std::string>& after) {
-  Kept kept{std::vector<bool>(before.size(), false), std::vector<bool>(after.size(), false)};
-  std::size_t first = 0;
-  while (first < std::min(before.size(), after.size()) && before[first] == after[first])
-    kept.before[first] = kept.after[first] = true, ++first;
-  std::size_t last = 0;
-  while (last < std::min(before.size(), after.size()) - first &&
-         before[before.size() - 1 - last] == after[after.size() - 1 - last]) {
-    kept.before[before.size() - 1 - last] = kept.after[after.size() - 1 - last] = true;
+// Marks the lines that are not in the longest common subsequence.
+std::vector<ShownLine> shown_lines(const std::vector<std::string>& before,
+                                   const std::vector<std::string>& after) {
+  const std::size_t shorter = std::min(before.size(), after.size());
+  std::size_t first = 0, last = 0;
+  while (first < shorter && before[first] == after[first]) ++first;
+  while (first + last < shorter &&
+         before[before.size() - 1 - last] == after[after.size() - 1 - last])
     ++last;
-  }
-  const std::size_t rows = before.size() - first - last, columns = after.size() - first - last;
-  if (rows == 0 || columns == 0 || rows > kMaxComparedPairs / columns) return kept;
+  const std::size_t before_end = before.size() - last, after_end = after.size() - last;
+  std::size_t rows = before_end - first;
+  const std::size_t columns = after_end - first;
+  if (rows * columns > kMaxComparedPairs) rows = 0;
   // length[i][j]: how many lines the rest from i on and the rest from j on have in common.
   std::vector<std::vector<std::uint32_t>> length(rows + 1, std::vector<std::uint32_t>(columns + 1));
   for (std::size_t i = rows; i-- > 0;)
@@ -128,31 +137,16 @@ Kept longest_common(const std::vector<std::string>& before, const std::vector<st
       length[i][j] = before[first + i] == after[first + j]
                          ? length[i + 1][j + 1] + 1
                          : std::max(length[i + 1][j], length[i][j + 1]);
-  for (std::size_t i = 0, j = 0; i < rows && j < columns;) {
-    if (before[first + i] == after[first + j])
-      kept.before[first + i++] = kept.after[first + j++] = true;
-    else if (length[i + 1][j] >= length[i][j + 1])
-      ++i;
-    else
-      ++j;
-  }
-  return kept;
-}
-
-struct ShownLine {
-  char mark;
-  std::string_view text;
-  std::size_t before, after;  // how many lines of each stand above it
-};
-
-std::vector<ShownLine> shown_lines(const std::vector<std::string>& before,
-                                   const std::vector<std::string>& after) {
-  const Kept kept = longest_common(before, after);
+  const auto mark_at = [&](std::size_t i, std::size_t j) {
+    if (i < first) return ' ';
+    if (i >= before_end) return j < after_end ? '+' : ' ';
+    if (j >= after_end || rows == 0) return '-';
+    if (before[i] == after[j]) return ' ';
+    return length[i - first + 1][j - first] >= length[i - first][j - first + 1] ? '-' : '+';
+  };
   std::vector<ShownLine> lines;
   for (std::size_t i = 0, j = 0; i < before.size() || j < after.size();) {
-    const char mark = i < before.size() && !kept.before[i] ? '-'
-                      : j < after.size() && !kept.after[j] ? '+'
-                                                           : ' ';
+    const char mark = mark_at(i, j);
     lines.push_back({mark, mark == '+' ? after[j] : before[i], i, j});
     i += mark != '+';
     j += mark != '-';
@@ -257,18 +251,13 @@ bool RuntimeFiles::is_mounted(const fs::path& path, const fs::path& visible) con
 
 bool RuntimeFiles::has_backup(const fs::path& path) {
   const auto place = place_of(path);
-  std::error_code failure;
-  return place && fs::exists(place->string() + std::string(kBackupSuffix), failure);
+  return place && !backups_of(*place).empty();
 }
 
 fs::path RuntimeFiles::newest_backup(const fs::path& path) const {
   const auto place = place_of(path), root = place_of("/");
-  fs::path newest = path;
-  std::error_code failure;
-  for (std::size_t number = 1; place && root && fs::exists(backup_name(*place, number), failure);
-       ++number)
-    newest = "/" / backup_name(*place, number).lexically_relative(*root);
-  return newest;
+  const auto backups = place && root ? backups_of(*place) : std::vector<fs::path>();
+  return backups.empty() ? path : "/" / backups.back().lexically_relative(*root);
 }
 
 bool RuntimeFiles::predates_backup(const fs::path& path, const fs::path& other) {
@@ -289,12 +278,10 @@ Status RuntimeFiles::restore_backups() {
   std::map<fs::path, File> removals;
   for (auto& [path, file] : files_) {
     std::map<fs::path, File> backups;
-    std::error_code failure;
-    for (std::size_t number = 1; file.after && fs::exists(backup_name(path, number), failure);
-         ++number) {
-      P2P_ASSIGN(const std::string text,
-                 read_whole_file(backup_name(path, number), kMaxRuntimeFileBytes));
-      backups[backup_name(path, number)].before = text;
+    if (!file.after) continue;
+    for (const fs::path& backup : backups_of(path)) {
+      P2P_ASSIGN(const std::string text, read_whole_file(backup, kMaxRuntimeFileBytes));
+      backups[backup].before = text;
       if (!is_same_text(text, *file.after)) continue;
       if (file.after != file.before) file.after = text;
       file.is_restored = true;
@@ -339,10 +326,7 @@ Status RuntimeFiles::write(std::vector<std::string>& backups) const {
         if (now != *change.before)
           return io_error(change.path.string(), " was just changed by another program; retry");
         P2P_ASSIGN(const std::optional<fs::path> backup, backup_place(change.path, now));
-        std::error_code failure;
-        const bool is_ours =
-            now.find(kSetupMark) != now.npos &&
-            !fs::exists(change.path.string() + std::string(kBackupSuffix), failure);
+        const bool is_ours = now.find(kSetupMark) != now.npos && backups_of(change.path).empty();
         if (backup && change.after && !is_ours && !files_.at(change.path).is_restored) {
           WriteOptions options = options_like(change.path);
           options.replace = false;

@@ -259,14 +259,10 @@ Status take_out_of_folder(RuntimeFiles& files, const fs::path& folder) {
   if (const TomlSection* ours = our_host(toml)) {
     // The host's subtables, such as its headers, are removed with it.
     const KeyPath host = ours->path;
-    for (bool found = true; found;) {
-      found = false;
-      for (std::size_t i = toml.sections().size(); i-- > 0 && !found;) {
-        if (!toml.sections()[i].is_below(host)) continue;
-        const std::string text = toml.without_section(toml.sections()[i], kSetupMark);
-        P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
-        found = true;
-      }
+    for (std::size_t i = toml.sections().size(); i-- > 0;) {
+      if (!toml.sections()[i].is_below(host)) continue;
+      const std::string text = toml.without_section(toml.sections()[i], kSetupMark);
+      P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
     }
   }
   const std::string rest = toml.with(0, 0, {});

@@ -13,7 +13,6 @@
 namespace p2p::images::setup {
 
 enum class Runtime { kContainerd, kPodman, kDocker };
-inline constexpr Runtime kRuntimes[] = {Runtime::kContainerd, Runtime::kPodman, Runtime::kDocker};
 
 // As people know it: "Podman and CRI-O" read the same files.
 std::string_view name_of(Runtime runtime);

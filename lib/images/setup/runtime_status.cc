@@ -2,7 +2,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
 #include <cstdint>
 #include <ctime>
 
@@ -10,6 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "base/shell_word.h"
+#include "base/text.h"
 #include "images/name.h"
 #include "images/setup/runtime_parts.h"
 #include "os/private_file.h"
@@ -22,18 +22,13 @@ namespace fs = std::filesystem;
 // Of what /proc says of a process or of the system: a few KiB.
 constexpr std::uint64_t kMaxProcBytes = 1024 * 1024;
 
-std::int64_t number_in(std::string_view text) {
-  std::int64_t number = 0;
-  std::from_chars(text.data(), text.data() + text.size(), number);
-  return number;
-}
-
 // When the system started, in seconds since 1970; 0: unknown.
 std::time_t boot_time(const fs::path& proc) {
   const auto text = read_whole_file(proc / "stat", kMaxProcBytes);
   if (!text) return 0;
   const std::size_t at = text->find("btime ");
-  return at == text->npos ? 0 : number_in(std::string_view(*text).substr(at + 6));
+  std::string_view rest = at == text->npos ? "" : std::string_view(*text).substr(at + 6);
+  return parse_number<std::time_t>(take_until(rest, '\n')).value_or(0);
 }
 
 // When the process of this name started that runs for the longest time; 0: none is seen.
@@ -55,7 +50,8 @@ std::time_t start_of(const fs::path& root, const std::string& name) {
       continue;
     const std::vector<std::string> fields = absl::StrSplit(text->substr(close + 1), ' ');
     if (fields.size() <= 20) continue;
-    const std::time_t start = boot + number_in(fields[20]) / sysconf(_SC_CLK_TCK);
+    const std::time_t start =
+        boot + parse_number<std::time_t>(trimmed(fields[20])).value_or(0) / sysconf(_SC_CLK_TCK);
     if (first == 0 || start < first) first = start;
   }
   return first;

@@ -121,6 +121,7 @@ TEST_CASE("after any series of set-ups, pruning leaves the listed registries and
   Random random(11);
   for (int round = 0; round < 30; ++round) {
     RuntimeHost host;
+    constexpr Runtime kRuntimes[] = {Runtime::kContainerd, Runtime::kPodman, Runtime::kDocker};
     const Runtime runtime = kRuntimes[round % std::size(kRuntimes)];
     for (const auto& [path, text] :
          {std::pair("/etc/containerd/config.toml", "version = 3"),
