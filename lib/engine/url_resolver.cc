@@ -353,6 +353,10 @@ class UrlResolver::Resolution {
   }
 
   void make_blob() {
+    // A stored version may replace a replica or a model.
+    const auto is_marker = [](const origin::Object& each) { return each.path.ends_with('/'); };
+    if (!request_.compare && listing_->bucket && std::ranges::all_of(listing_->objects, is_marker))
+      return end(usage_error(Cause::kNotFound, "there are no objects under the prefix"));
     run([source = source_, listing = listing_] { return blob_of(source, std::move(*listing)); },
         [this](Result<BlobSource> blob) { blob ? on_blob(*std::move(blob)) : end(blob); });
   }

@@ -511,6 +511,10 @@ class Damage(Live):
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags), (USAGE, "no objects"))
         host.env["TMPDIR"] = str(self.folder)
         self.assert_refused(host.start("cp", PREFIX, "a:copy", "--rsh", "false", "--update", "--delete"), (USAGE, "no objects"))
+        if agent:
+            for marker in ("data/", "data/folder/"):
+                self.s3.files[marker] = b""
+                self.assert_refused(host.start("fetch", PREFIX, "--store-only"), (USAGE, "no objects"))
         self.assert_has(host.got, self.files)
 
     @cases(ALONE, AGENT, ONLY_COPY)
