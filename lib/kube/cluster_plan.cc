@@ -84,6 +84,10 @@ Change remove_taint(const std::string& name, const Node& node, const std::string
           absl::StrCat("remove the taint ", key, " from the node ", name)};
 }
 
+bool predates_node(const Pod& pod, const std::map<std::string, Node>& nodes) {
+  return nodes.contains(pod.node) && pod.since < nodes.at(pod.node).created;
+}
+
 // Whether each workload on one node has a pod that is ready.
 using NodePods = std::map<std::string, bool>;
 
@@ -172,7 +176,8 @@ Plan plan_taints(const std::string& taint, absl::Time overdue,
   std::map<std::string, bool> has_started;
   if (pods != nullptr)
     for (const auto& [name, pod] : *pods)
-      if (pod.workload == "p2p-containerd") has_started[pod.node] |= pod.has_started;
+      if (pod.workload == "p2p-containerd")
+        has_started[pod.node] |= pod.has_started && !predates_node(pod, nodes);
   Plan plan;
   for (const auto& [name, node] : nodes) {
     if (taint.empty() || std::ranges::count(node.taints, taint) == 0) continue;
@@ -196,7 +201,8 @@ Plan plan_taints(const std::string& taint, absl::Time overdue,
 Plan plan_labels(const std::vector<ModelVolume>& models, const std::map<std::string, Node>& nodes,
                  const std::map<std::string, Pod>& pods) {
   std::map<std::string, NodePods> by_node;
-  for (const auto& [name, pod] : pods) by_node[pod.node][pod.workload] |= pod.is_ready;
+  for (const auto& [name, pod] : pods)
+    by_node[pod.node][pod.workload] |= pod.is_ready && !predates_node(pod, nodes);
   Plan plan;
   for (const auto& [name, node] : nodes)
     if (const json labels = label_changes(models, node, by_node[name]); !labels.empty())

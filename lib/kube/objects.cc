@@ -93,6 +93,12 @@ Pod Pod::of(const json& object) {
   const auto has_started = [](const json& status) { return field_at(status, "started") == true; };
   pod.has_started = !containers.empty() && std::ranges::all_of(containers, has_started);
   pod.is_ready = text_at(ready_condition(object), "status") == "True";
+  // The API server writes all times in one format, so they sort as text.
+  std::string since = text_at(object, "metadata.creationTimestamp");
+  for (const json& each : containers)
+    since = std::max(since, text_at(each, "state.running.startedAt"));
+  if (pod.is_ready) since = std::max(since, text_at(ready_condition(object), "lastTransitionTime"));
+  absl::ParseTime(absl::RFC3339_full, since, &pod.since, nullptr);
   return pod;
 }
 

@@ -43,6 +43,9 @@ struct Pod {
   std::string node;  // for a pod of a DaemonSet, also before it is scheduled
   // Both are false while the pod is being deleted.
   bool has_started = false, is_ready = false;
+  // When it was created, started or turned Ready, whichever was last. A pod can outlive its Node,
+  // so its status says nothing about a Node that was created later.
+  absl::Time since = absl::InfiniteFuture();
 };
 
 // Objects by name, kept current by a list and then a watch. Call add_page() until it returns an

@@ -161,6 +161,25 @@ TEST_CASE("the start-up taint goes at its time limit, with the reason") {
   CHECK(warning(&pods).empty());
 }
 
+TEST_CASE("a pod's status counts only for a Node that existed by then") {
+  const std::map<std::string, Node> nodes = {
+      {"n", {.taints = {"start"}, .created = absl::FromUnixSeconds(60)}}};
+  json object = json::parse(R"({
+    "metadata": {"creationTimestamp": "1970-01-01T00:00:59Z"}, "spec": {"nodeName": "n"},
+    "status": {"containerStatuses": [{"started": true}],
+               "conditions": [{"type": "Ready", "status": "True"}]}})");
+  const std::string field = GENERATE(as<std::string>(), "", "/metadata/creationTimestamp",
+                                     "/status/conditions/0/lastTransitionTime",
+                                     "/status/containerStatuses/0/state/running/startedAt");
+  if (!field.empty()) object[json::json_pointer(field)] = "1970-01-01T00:01:00Z";
+  std::map<std::string, Pod> pods;
+  for (const char* name : {"p2p-containerd", "p2p-model-m"})
+    (pods[name] = Pod::of(object)).workload = name;
+  CHECK(plan_taints("start", absl::UnixEpoch(), nodes, &pods).changes.empty() == field.empty());
+  const json patch = plan_labels({ModelVolume{"m", "", {}, {}}}, nodes, pods).changes.at(0).body;
+  CHECK(text_at(patch, "metadata.labels.p2p-model/m") == (field.empty() ? "pending" : "ready"));
+}
+
 TEST_CASE("the affinity of a volume in Helm's release is left to Helm") {
   FakeCluster cluster;
   cluster.converge();
