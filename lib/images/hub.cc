@@ -55,8 +55,6 @@ class LocationAuthorizer : public origin::Authorizer {
 constexpr std::string_view kHubPrefix = "/hf/";
 // If a busy hub does not say whether a repository is public, it counts as private for this long.
 constexpr Duration kUnknownVisibilityTime = std::chrono::seconds(30);
-// One failed request is no outage, so another one follows after this pause.
-constexpr Duration kHubRetryPause = std::chrono::milliseconds(100);
 // A file is downloaded whole once short ranges add up to one in this many of its bytes.
 constexpr std::uint64_t kWholeFileShare = 8;
 
@@ -82,9 +80,10 @@ std::string credentials_hash(const Call& call) {
 }
 
 // Whether the response proves that anonymous callers cannot have what was requested. A 401 may be
-// about the caller's own token, and a 403 may come from a firewall.
+// about the caller's own token, a 403 may come from a firewall, and a plain 404 from an ingress.
 bool is_not_public(const Call& call, const origin::Answer& answer) {
-  return answer.status == 404 || answer.header("x-error-code") == "GatedRepo" ||
+  const std::string_view code = answer.header("x-error-code");
+  return (answer.status == 404 && !code.empty()) || code == "GatedRepo" ||
          (answer.status == 401 && credentials_hash(call).empty());
 }
 
@@ -126,7 +125,7 @@ std::optional<UpstreamReply> Hub::open(Call& call, const origin::Request& reques
   const auto recalled = recall();
   // The client has no other way to the hub, which may be very slow.
   if (!recalled) return reply.response ? std::move(reply) : upstream_.open(request, {}, call.stop);
-  if (!was_failing && origin::pause_for(kHubRetryPause, call.stop))
+  if (!was_failing && origin::pause_for(kConfirmationPause, call.stop))
     reply = upstream_.open(request, {Wait::kUntilDown}, call.stop);
   if (reply.is_down() && send_recalled(call, *recalled, reply.why)) return std::nullopt;
   return reply;

@@ -18,8 +18,7 @@ constexpr char kManifestTypes[] =
     "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, "
     "application/vnd.docker.distribution.manifest.list.v2+json, "
     "application/vnd.docker.distribution.manifest.v2+json, */*";
-// One failed request is no outage, so another one follows after this pause.
-constexpr Duration kConfirmationPause = std::chrono::milliseconds(100);
+constexpr Duration kBusyPause = std::chrono::milliseconds(500);
 
 bool is_denied(const UpstreamReply& reply) {
   return reply.status() == 401 || reply.status() == 403;
@@ -41,6 +40,12 @@ Described described_by(const origin::Answer& answer, const Item& item) {
 }
 
 }  // namespace
+
+bool is_plain_404(const UpstreamReply& reply) {
+  return reply.status() == 404 &&
+         reply.response->answer().header("docker-distribution-api-version").empty() &&
+         !reply.response->answer().header("content-type").starts_with("application/json");
+}
 
 Registry::Registry(RegistryAddress address, const std::shared_ptr<origin::Client>& client)
     : address_(std::move(address)),
@@ -106,8 +111,8 @@ UpstreamReply Registry::open_anonymously(origin::Request request, const std::str
         reply.response ? tokens_->url_of(reply.response->answer(), repository) : std::nullopt;
     if (url && may_renew) {
       const auto failure = tokens_->renew(repository, token, *url, options.wait, stop);
-      if (failure && (failure->is_down() || failure->fault == UpstreamReply::Fault::kSilent))
-        return {nullptr, failure->is_down() ? UpstreamReply::Fault::kDown : failure->fault,
+      if (failure && (failure->is_down() || failure->fault == Fault::kSilent))
+        return {nullptr, failure->is_down() ? Fault::kDown : failure->fault,
                 "its token server failed: " + failure->why};
       may_renew = false;
       if (!failure) continue;
@@ -138,10 +143,15 @@ UpstreamReply Registry::open_as_caller(const origin::Request& request,
   return open();
 }
 
+bool Registry::may_be_busy(const UpstreamReply& reply) const {
+  return reply.status() == 503 && upstream_.report().health.down_for(net::Loop::now()) < kBusyTime;
+}
+
 // HEAD comes first, since Docker Hub counts only a GET as a pull. GET overrules it: registries and
 // their storage may refuse HEAD, or leave out the digest or the length.
 std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, const Item& item,
-                                                             const Caller& caller) const {
+                                                             const Caller& caller,
+                                                             bool retries_503) const {
   origin::Request request = request_for(item, caller);
   request.head = true;
   const bool was_failing = report().health.is_down();
@@ -156,13 +166,16 @@ std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, c
     return Described{.digest = item.name.digest, .bytes = item.bytes};
   const bool is_confirmed = was_failing || net::Loop::now() - began >= kConnectTime;
   if (!reply.response && reply.redirect.empty() && is_confirmed) return reply;
-  if (reply.fault == UpstreamReply::Fault::kSilent) return reply;
+  if (reply.fault == Fault::kSilent) return reply;
   if (caller.head && (reply.status() == 404 || reply.status() == 429)) return reply;
   if (reply.is_down() && !was_failing) origin::pause_for(kConfirmationPause, caller.stop);
 
   request.head = false;
   if (!item.is_manifest) request.end_byte = 1;
   reply = open(request);
+  while (retries_503 && may_be_busy(reply) && net::Loop::now() < began + kRegistryDownTime &&
+         origin::pause_for(kBusyPause, caller.stop))
+    reply = open(request);
   if (reply.status() == 416) return Described{.digest = item.name.digest};
   if (!reply.response || !origin::is_file(reply.response->answer())) return reply;
   Described described = described_by(reply.response->answer(), item);
@@ -175,17 +188,22 @@ std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, c
 }
 
 std::variant<Described, UpstreamReply> Registry::describe(
-    const Item& item, const Caller& caller, Wait wait, const std::function<void()>& on_not_public) {
+    const Item& item, const Caller& caller, Wait wait, const std::function<bool()>& has_copy,
+    const std::function<void()>& on_not_public) {
   const std::string& repository = item.name.repository;
   const bool has_login = !caller.authorization.empty();
-  const Upstream::Options options{wait, !item.is_manifest};
+  // A tag may have moved, so it gets the full time even in a known outage.
+  const bool is_hurried = item.name.digest && report().health.is_down();
+  const Time due = net::Loop::now() + (is_hurried ? kLastChanceTime : kRegistryDownTime);
+  const auto anonymous = token_authorizer(tokens_, repository);
+  const Upstream::Options options{wait, !item.is_manifest, "", due, has_copy, anonymous};
   bool is_private = false;
-  if (!has_login || is_public(repository).value_or(true)) {
+  if (!has_login || access(repository).is_public.value_or(true)) {
     bool may_renew = true;
     const auto open = [&](origin::Request request) {
       return open_anonymously(std::move(request), repository, options, may_renew, caller.stop);
     };
-    auto outcome = describe_by(open, item, caller);
+    auto outcome = describe_by(open, item, caller, !item.name.digest);
     if (auto* described = std::get_if<Described>(&outcome)) {
       set_public(repository, true);
       complete(*described, item, caller);
@@ -193,11 +211,14 @@ std::variant<Described, UpstreamReply> Registry::describe(
     }
     const auto& reply = std::get<UpstreamReply>(outcome);
     is_private = proves_not_public(reply, repository);
-    if (is_private) on_not_public();
+    if (is_private && !is_plain_404(reply)) on_not_public();
+    if (const std::lock_guard lock(mutex_); is_private && is_denied(reply) && item.is_manifest)
+      if (const Access* was = access_.find(repository))
+        access_.put(repository, {false, was->until, true});
     // A runtime shows its login only after the challenge that its own request would get.
     const bool needs_challenge = !tokens_->authorization(repository).empty() &&
                                  (is_denied(reply) || (item.is_manifest && reply.status() == 429));
-    if (!has_login && !needs_challenge) return outcome;
+    if (reply.fault == Fault::kOverdue || (!has_login && !needs_challenge)) return outcome;
   } else {
     on_not_public();
   }
@@ -205,9 +226,12 @@ std::variant<Described, UpstreamReply> Registry::describe(
   const auto open = [&](const origin::Request& request) {
     return open_as_caller(request, repository, accepted.authorization, options, caller.stop);
   };
-  auto outcome = describe_by(open, item, caller);
+  auto outcome = describe_by(open, item, caller, !item.name.digest);
   if (auto* described = std::get_if<Described>(&outcome)) {
-    if (has_login && is_private) set_public(repository, false);
+    if (has_login && is_private) {
+      set_public(repository, false);
+      on_not_public();  // even if the refusal was a plain 404
+    }
     described->is_closed = has_login;
     complete(*described, item, accepted);
   }
@@ -215,7 +239,7 @@ std::variant<Described, UpstreamReply> Registry::describe(
 }
 
 std::optional<Described> Registry::describe_public(const Item& item, const Caller& caller) const {
-  if (!is_public(item.name.repository).value_or(false) || report().health.is_down())
+  if (!access(item.name.repository).is_public.value_or(false) || report().health.is_down())
     return std::nullopt;
   Described described{.digest = item.name.digest, .bytes = item.bytes};
   complete(described, item, caller);
@@ -229,8 +253,8 @@ bool Registry::is_down(const Item& item, const std::stop_token& stop) {
     have_all_failed &= reply.is_down();
     return reply;
   };
-  describe_by(open, item, {.stop = stop});
-  return have_all_failed;
+  const auto last = describe_by(open, item, {.stop = stop}, true);
+  return have_all_failed && !may_be_busy(std::get<UpstreamReply>(last));
 }
 
 UpstreamReply Registry::forward(origin::Request request, const Caller& caller,
@@ -250,22 +274,22 @@ UpstreamReply Registry::forward(origin::Request request, const Caller& caller,
   return is_denied(anonymous) ? std::move(reply) : std::move(anonymous);
 }
 
-std::optional<bool> Registry::is_public(const std::string& repository) const {
+Registry::Access Registry::access(const std::string& repository) const {
   const std::lock_guard lock(mutex_);
   const Access* const found = access_.find(repository);
-  if (found == nullptr || found->until <= net::Loop::now()) return std::nullopt;
-  return found->is_public;
+  if (found != nullptr && net::Loop::now() < found->until) return *found;
+  return {.needs_login = found != nullptr && found->needs_login};
 }
 
 void Registry::on_response(const std::string& repository, int status) {
-  if (!may_refuse_access(status) || !is_public(repository).value_or(false)) return;
+  if (!may_refuse_access(status) || !access(repository).is_public.value_or(false)) return;
   const std::lock_guard lock(mutex_);
   access_.put(repository, {false, Time::min()});
 }
 
 void Registry::set_public(const std::string& repository, bool is_public) {
   const std::lock_guard lock(mutex_);
-  access_.put(repository, {is_public, net::Loop::now() + kAccessTime});
+  access_.put(repository, {is_public, net::Loop::now() + kAccessTime, !is_public});
 }
 
 }  // namespace p2p::images

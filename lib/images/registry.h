@@ -27,6 +27,10 @@ inline bool may_refuse_access(int status) {
 inline constexpr std::size_t kMaxKnownRepositories = 10'000;
 // A registry that takes connections and responds to nothing for this long is down.
 inline constexpr Duration kRegistryDownTime = std::chrono::seconds(15);
+// nginx's rate limit responds with 503, so that is an outage only if all requests fail this long.
+inline constexpr Duration kBusyTime = std::chrono::seconds(4);
+// An ingress that has lost its backend responds with 404 too, but without a registry's headers.
+bool is_plain_404(const UpstreamReply& reply);
 
 // The client on whose behalf a registry is asked.
 struct Caller {
@@ -68,6 +72,7 @@ class Registry {
 
   // Calls `on_not_public` if the registry has said that the item is absent or needs a login.
   std::variant<Described, UpstreamReply> describe(const Item& item, const Caller& caller, Wait wait,
+                                                  const std::function<bool()>& has_copy,
                                                   const std::function<void()>& on_not_public);
   // Without a request: nothing unless the repository is known to be public and the registry to be
   // up. The item needs a digest.
@@ -75,6 +80,8 @@ class Registry {
   // Asks with none of a caller's headers, which might provoke a failure. A challenge counts as a
   // response even while the token server fails.
   bool is_down(const Item& item, const std::stop_token& stop);
+  // Whether the registry has last demanded a login for a repository that it had served before.
+  bool needs_login(const std::string& repository) const { return access(repository).needs_login; }
   // After a refusal, the repository no longer counts as public.
   void on_response(const std::string& repository, int status);
   // Sends a client's request. If it has no credentials, an anonymous token is tried first.
@@ -83,13 +90,15 @@ class Registry {
 
  private:
   struct Access {
-    bool is_public = false;
+    std::optional<bool> is_public = std::nullopt;  // access() resets it after `until`
     Time until{};
+    bool needs_login = false;  // does not expire
   };
   using Open = std::function<UpstreamReply(origin::Request)>;
 
   std::variant<Described, UpstreamReply> describe_by(const Open& open, const Item& item,
-                                                     const Caller& caller) const;
+                                                     const Caller& caller, bool retries_503) const;
+  bool may_be_busy(const UpstreamReply& reply) const;
   UpstreamReply open_anonymously(origin::Request request, const std::string& repository,
                                  const Upstream::Options& options, bool& may_renew,
                                  const std::stop_token& stop);
@@ -99,7 +108,7 @@ class Registry {
   bool proves_not_public(const UpstreamReply& reply, const std::string& repository) const;
   origin::Request request_for(const Item& item, const Caller& caller) const;
   void complete(Described& described, Item item, const Caller& caller) const;
-  std::optional<bool> is_public(const std::string& repository) const;
+  Access access(const std::string& repository) const;
   void set_public(const std::string& repository, bool is_public);
 
   const RegistryAddress address_;

@@ -93,12 +93,7 @@ void record_private(Waiting& records, const Item& item, const Caller& caller,
   const std::string requested = private_name(item, item.name.digest);
   if (const auto* const failure = std::get_if<UpstreamReply>(&told)) {
     if (failure->status() != 404 || (item.is_manifest && !accepts_all_formats(caller))) return;
-    // In doubt, access ends. But an ingress that has lost its backend sends a plain 404 to
-    // everybody.
-    const origin::Answer& answer = failure->response->answer();
-    if (!caller.authorization.empty() ||
-        !answer.header("docker-distribution-api-version").empty() ||
-        answer.header("content-type").starts_with("application/json"))
+    if (!caller.authorization.empty() || !is_plain_404(*failure))  // in doubt, access ends
       records.remember(requested, agent::NameRecord::withdrawal(now));
   } else if (const auto& found = std::get<Described>(told); found.is_closed && found.digest) {
     const agent::NameRecord record{*found.digest, found.bytes.value_or(0), now};
@@ -171,7 +166,16 @@ std::variant<Described, UpstreamReply> Source::describe(Registry& registry, Item
     if (auto described = registry.describe_public(item, caller)) return *std::move(described);
   const bool serves_private = registry.address().serves_private;
   if (serves_private) wait = Wait::kUntilDown;  // mere silence opens no private image
-  auto told = registry.describe(item, caller, wait, [&] {
+  const auto has_copy = [&] {
+    if (registry.needs_login(item.name.repository)) return false;
+    const Time until = net::Loop::now() + (before ? kQueuedSearchTime : kOutageSearchTime);
+    if (item.name.digest)
+      return find({*item.name.digest}, false, {{}, false, until})[0].has_value();
+    if (!parts_.serves_remembered_tags) return false;
+    const auto tag = parts_.waiting->look_up(item.name.to_string(), until);
+    return tag && !tag->is_withdrawal();
+  };
+  auto told = registry.describe(item, caller, wait, has_copy, [&] {
     if (!item.name.digest && accepts_all_formats(caller))
       parts_.waiting->remember(item.name.to_string(),
                                agent::NameRecord::withdrawal(engine::wall_clock_seconds()));
@@ -287,11 +291,12 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& cal
   std::optional<agent::NameRecord> tag;
   if (const auto* failure = std::get_if<UpstreamReply>(&told);
       failure != nullptr && !name.digest && parts_.serves_remembered_tags) {
-    const bool is_silent = failure->fault == UpstreamReply::Fault::kSilent;
+    const bool is_silent = failure->fault == Fault::kSilent;
     if (is_silent || failure->is_down())
       tag = parts_.waiting->look_up(name.to_string(), search_deadline(name, *failure));
     if (tag && tag->is_withdrawal()) tag.reset();
-    if (tag && !failure->response) told = describe(*listed, {true, name}, caller, Wait::kUntilDown);
+    if (tag && !failure->response && failure->fault != Fault::kOverdue)
+      told = describe(*listed, {true, name}, caller, Wait::kUntilDown);
   }
   auto* const failure = std::get_if<UpstreamReply>(&told);
   auto outcome = failure != nullptr
@@ -305,8 +310,10 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& cal
 Source::Search Source::begin_search(const Item& item, const UpstreamReply& failure,
                                     const Caller& caller) const {
   Registry& listed = *registry(item.name.registry);
-  if (!listed.address().serves_private || !failure.is_down() || !listed.is_down(item, caller.stop))
-    return {item.name, false, search_deadline(item.name, failure)};
+  if (!listed.address().serves_private || !failure.is_down() || failure.fault == Fault::kOverdue ||
+      !listed.is_down(item, caller.stop))
+    return {item.name, false, search_deadline(item.name, failure),
+            listed.needs_login(item.name.repository)};
   return {item.name, true,
           net::Loop::now() + (known(item.name) ? kPrivateSearchTime : kOutageSearchTime)};
 }
@@ -317,6 +324,7 @@ Outcome<FoundManifest> Source::from_cluster(const ImageName& name,
   // A digest means the same bytes whatever the registry would say, so a rate limit will do too.
   if (!failure.is_unavailable()) return std::move(failure).refusal();
   Search search = begin_search({true, name}, failure, caller);
+  if (search.is_refused) return std::move(failure).refusal();
   if (!name.digest) {
     // The only host with the record does not offer it while it asks for a newer one itself.
     const int attempts = search.takes_private && parts_.serves_remembered_tags ? 2 : 0;
@@ -425,6 +433,7 @@ Outcome<FoundBlob> Source::blob(const ImageName& name, const Caller& caller, Wai
   const auto before = known(name);
   // A runtime that got the manifest here may have no other way.
   Search search = begin_search({false, name}, failure, caller);
+  if (search.is_refused) return std::move(failure).refusal();
   if (before && !before->is_closed && !caller.retries_upstream)
     search.until = std::max(search.until, net::Loop::now() + kOutageSearchTime);
   auto copy = find({*name.digest}, false, search).front();

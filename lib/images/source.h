@@ -98,6 +98,7 @@ class Source {
     ImageName name;
     bool takes_private = false;
     Time until{};
+    bool is_refused = false;  // the repository is private, whatever copies were public once
   };
 
   static std::string key_of(const ImageName& name, const Sha256& digest);

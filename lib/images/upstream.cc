@@ -16,8 +16,6 @@
 namespace p2p::images {
 namespace {
 
-using Fault = UpstreamReply::Fault;
-
 // One for each client, and as many for requests that are being cancelled.
 constexpr unsigned kUpstreamThreads = 2 * net::kMostHttp;
 constexpr Duration kUpstreamPoll = std::chrono::milliseconds(250);
@@ -43,15 +41,15 @@ std::string_view refusal_name(Refusal refusal) {
 }
 
 bool UpstreamReply::is_down() const {
-  return fault == Fault::kDown || (status() >= 500 && origin::is_transient(status()) &&
-                                   response->answer().redirected_to.empty());
+  if (!response) return fault == Fault::kDown || fault == Fault::kOverdue;
+  return status() >= 500 && is_unavailable() && response->answer().redirected_to.empty();
 }
 
 bool UpstreamReply::is_unavailable() const { return !response || origin::is_transient(status()); }
 
 Refused UpstreamReply::refusal() && {
   Refusal reason = fault == Fault::kSilent ? Refusal::kLate
-                   : fault == Fault::kDown ? Refusal::kOutage
+                   : is_down()             ? Refusal::kOutage
                                            : Refusal::kFailed;
   if (response) cause = origin::cause_of_status(status());
   if (response)
@@ -104,6 +102,7 @@ struct Upstream::State {
   Time trial_began = Time::min();
   Time recheck_at = kNever;
   std::string recheck_url;
+  std::optional<origin::Request> overdue;  // while it is set, a ping proves no recovery
 };
 
 void Upstream::State::on_response(Time began) {
@@ -117,6 +116,7 @@ void Upstream::State::on_response(Time began) {
 void Upstream::State::on_outcome(const UpstreamReply& reply) {
   const Time now = net::Loop::now();
   reply.is_unavailable() ? health.on_failure(reply.why, now) : health.on_success(now);
+  if (!health.is_down()) overdue.reset();
   recheck_at = now + std::clamp(health.down_for(now), kTrialInterval, kMaxRecheckInterval);
 }
 
@@ -125,9 +125,16 @@ UpstreamReply Upstream::State::reply_of(Result<std::unique_ptr<origin::Response>
   if (!opened)
     return {nullptr, is_from_storage ? Fault::kOther : on_error(opened.error(), began),
             opened.error().message, "", opened.error().cause};
-  if (!is_from_storage) on_response(began);
   UpstreamReply reply{*std::move(opened)};
   reply.why = absl::StrCat(config.name, " responded with status ", reply.status());
+  if (!reply.is_down() || net::Loop::now() - began < kQuickFailure) {
+    if (!is_from_storage) on_response(began);
+  } else if (!is_from_storage && last_response < began) {
+    // A gateway's timeout is its backend's silence, which a later request has to confirm.
+    slow_until = Time::min();
+    silent_since = silent_since.value_or(began);
+    is_unreachable |= began > *silent_since + kQuickFailure;
+  }
   return reply;
 }
 
@@ -181,7 +188,7 @@ void Upstream::State::run_pings(const std::string& url) {
     const std::lock_guard lock(mutex);
     if (stop.stop_requested()) return;
     const UpstreamReply reply = reply_of(std::move(opened), began, false);
-    if (health.is_down()) on_outcome(reply);
+    if (health.is_down() && !overdue) on_outcome(reply);
     is_pinging = silent_since.has_value();
     if (!is_pinging) return;
   } while (origin::pause_for(kTrialInterval, stop));
@@ -220,7 +227,9 @@ UpstreamReply Upstream::open(origin::Request request, const Options& options,
   State& state = *state_;
   const auto pending = std::make_shared<Pending>();
   const Time began = pending->began;
-  const std::string ping_url = state.config.ping_url.empty() ? request.url : state.config.ping_url;
+  const std::string url = request.url;
+  const std::string ping_url = state.config.ping_url.empty() ? url : state.config.ping_url;
+  Time due = std::max(options.due, began + kLastChanceTime);
   pending->storage = options.storage;
   pending->storage_since = began;
 
@@ -253,6 +262,15 @@ UpstreamReply Upstream::open(origin::Request request, const Options& options,
                         "the storage of " + state.config.name + " is not responding"};
     } else if (now >= until) {
       pending->reply = state.silence(began);
+    } else if (now >= due && !is_at_storage && !state.silent_since && (is_alive || state.overdue)) {
+      due = kNever;
+      state.overdue = {.url = url, .head = true, .authorizer = options.anonymous};
+      lock.unlock();
+      const bool has_copy = options.has_copy();
+      lock.lock();
+      if (!has_copy || pending->reply) continue;
+      pending->reply = {nullptr, Fault::kOverdue, "requests to " + state.config.name + " hang"};
+      state.on_outcome(*pending->reply);
     } else if (!is_alive && deadline != kNever && now >= began + kPingDelay &&
                !std::exchange(has_pinged, true)) {
       lock.unlock();
@@ -281,8 +299,16 @@ void Upstream::recheck() {
   std::unique_lock lock(state_->mutex);
   if (!state_->health.is_down() || net::Loop::now() < state_->recheck_at) return;
   const std::string url = state_->recheck_url;
+  const auto overdue = state_->overdue;
+  if (overdue) state_->recheck_at = net::Loop::now() + kMaxRecheckInterval;
   lock.unlock();
-  ping(url);
+  if (!overdue) return ping(url);
+  const auto repeat = [state = state_, request = *overdue] {
+    auto opened = state->client->open(request, state->ended.get_token());
+    const std::lock_guard relock(state->mutex);
+    if (opened && state->overdue) state->on_outcome(state->reply_of(std::move(opened), {}, true));
+  };
+  threads_.post(repeat, [] {});
 }
 
 UpstreamReport Upstream::report() const {

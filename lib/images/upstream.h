@@ -1,8 +1,8 @@
 // Upstream: sends the mirror's requests to one registry or hub, and tells a slow server from one
 // that is down. Calls block; thread-safe.
 //
-// If a request gets no response for kPingDelay, a ping goes out beside it. A response to anything
-// shows that the server is alive, and the request then waits as long as a direct one would. Without
+// If a request gets no response for kPingDelay, a ping goes out beside it. Any response but a slow
+// 5xx shows that the server is alive, and the request then waits as a direct one would. Without
 // any, the server is silent: pings go on until it responds, and meanwhile requests fail quickly.
 #pragma once
 
@@ -59,6 +59,8 @@ inline constexpr Duration kStorageTime = std::chrono::milliseconds(1200);
 inline constexpr Duration kKnownFaultTime = std::chrono::milliseconds(400);
 // A server that was down may be back, so it gets this long before each remembered response.
 inline constexpr Duration kLastChanceTime = std::chrono::milliseconds(600);
+// One failed request is no outage, so another one follows after this pause.
+inline constexpr Duration kConfirmationPause = std::chrono::milliseconds(100);
 
 struct UpstreamReport {
   std::string kind;  // "registry" or "hub"
@@ -78,7 +80,8 @@ struct UpstreamReply {
     kNone,
     kSilent,  // no response so far, but the server may only be slow
     kDown,
-    kOther,  // the server is up, or the fault is on this host
+    kOverdue,  // the server responds, but not to this request; see Options::due
+    kOther,    // the server is up, or the fault is on this host
   };
   std::unique_ptr<origin::Response> response;  // null if there is a fault
   Fault fault = Fault::kNone;
@@ -95,6 +98,8 @@ struct UpstreamReply {
   Refused refusal() &&;
 };
 
+using Fault = UpstreamReply::Fault;
+
 class Upstream {
  public:
   struct Config {
@@ -107,6 +112,10 @@ class Upstream {
     Wait wait = Wait::kFull;
     bool may_redirect = false;  // the client can be sent to the storage
     std::string storage = {};   // set if the request goes straight to this URL of the storage
+    // A front end may respond while its backend hangs. So at `due`, the request ends if has_copy().
+    Time due = kNever;
+    std::function<bool()> has_copy = nullptr;
+    std::shared_ptr<origin::Authorizer> anonymous = nullptr;  // for recheck() to repeat it
   };
 
   Upstream(Config config, std::shared_ptr<origin::Client> client);

@@ -10,7 +10,7 @@ import time
 from harness import DEADLINE, free_port
 from hosts import MIB, Host, Hosts, http_get, wait_until
 from object_stores import S3
-from upstream import Upstream, request, sha256, snapshot
+from upstream import REGISTRY, Upstream, request, sha256, snapshot
 from wire import Relay
 
 TOKEN = {"Authorization": "Bearer hf_secret"}
@@ -164,7 +164,7 @@ class Registries(Scenario):
         manifest, blobs = self.upstream.push()
         for host in holders:
             self.pull(host, manifest, blobs)
-        self.fail_with(404)
+        self.upstream.quirk = lambda handler: handler.respond(404, REGISTRY)
         self.assertEqual(self.get(witness, "manifests/v1").status, 404)
         withdrawn = int(time.time())
         self.fail_with(503)
@@ -198,8 +198,9 @@ class Registries(Scenario):
         old_client = {"Accept": "application/vnd.docker.distribution.manifest.v2+json"}
         image = self.upstream.push()
         for why, status, headers, token_status, client, is_withdrawn in (
-                ("deleted", 404, {}, None, {}, True),
-                ("a format that the client does not take", 404, {}, None, old_client, False),
+                ("deleted", 404, REGISTRY, None, {}, True),
+                ("an ingress", 404, {}, None, {}, False),
+                ("a format that the client does not take", 404, REGISTRY, None, old_client, False),
                 ("a firewall", 403, {}, None, {}, False),
                 ("private, with passwords", 401, {"WWW-Authenticate": 'Basic realm="r"'}, None, {}, True),
                 ("a busy token server", 401, challenge, 429, {}, False),
@@ -213,6 +214,29 @@ class Registries(Scenario):
                 self.assertEqual(self.get(host, "manifests/v1", **client).status, status)
                 self.fail_with(503)
                 self.assertEqual(self.get(host, "manifests/v1").status, 503 if is_withdrawn else 200)
+
+    def test_a_backend_that_hangs_is_down_although_its_front_end_responds(self):
+        host, released, image = self.agent("a"), threading.Event(), self.upstream.push()
+        self.addCleanup(released.set)
+        self.pull(host, *image)
+        self.wait_stored(host)
+        _, (_, uncached) = self.upstream.push()
+        self.upstream.quirk = lambda handler: handler.path != "/v2/" and not released.wait()
+        self.pull(host, *image)
+        count, up = len(self.upstream.requests), 'p2p_images_upstream_up{kind="registry",upstream="r.test"}'
+        wait_until(lambda: any(path != "/v2/" for _, path, _ in self.upstream.requests[count:]), "a request is repeated")
+        self.assertEqual(self.metric(host, up), 0)
+        threading.Timer(3, released.set).start()
+        self.assertTrue(self.get(host, f"blobs/sha256:{sha256(uncached)}").body == uncached)
+        wait_until(lambda: self.metric(host, up) == 1, "the registry is up")
+
+    def test_the_timeouts_of_a_gateway_are_not_awaited_for_each_layer(self):
+        host, image = self.agent("a"), self.upstream.push()
+        self.pull(host, *image)
+        self.wait_stored(host)
+        self.upstream.quirk = lambda handler: time.sleep(2) or handler.respond(504)
+        self.pull(host, *image)
+        self.assertEqual(self.get(host, f"blobs/sha256:{sha256(b'absent')}").status, 404)  # the 504 would be passed on
 
 
 class Hubs(Scenario):
@@ -261,6 +285,7 @@ class Hubs(Scenario):
                 ("deleted, seen by the API", answer(404, "RevisionNotFound"), info, TOKEN, True),
                 ("private", answer(401, "RepoNotFound"), file, {}, True),
                 ("gated", answer(403, "GatedRepo"), file, TOKEN, True),
+                ("an ingress", answer(404), file, {}, False),
                 ("a wrong token", answer(401), file, TOKEN, False),
                 ("a firewall", answer(403), info, {}, False),
                 ("private, seen by its owner", lambda handler: not handler.headers["Authorization"] and handler.respond(401), file, TOKEN, True)):

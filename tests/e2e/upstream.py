@@ -15,6 +15,7 @@ import urllib.parse
 from harness import DEADLINE
 
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
+REGISTRY = {"Docker-Distribution-Api-Version": "registry/2.0"}
 LARGE_BYTES = 200_000  # a hub keeps longer files at its CDN
 Response = collections.namedtuple("Response", "status headers body")
 
@@ -49,7 +50,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         path = urllib.parse.unquote(urllib.parse.urlsplit(self.path).path)
         if path not in self.server.resources:
             commit = self.server.commit if "/resolve/" in path else None
-            self.respond(404, {"X-Error-Code": "EntryNotFound", "X-Repo-Commit": commit} if commit else {})
+            self.respond(404, {"X-Error-Code": "EntryNotFound", "X-Repo-Commit": commit} if commit else REGISTRY)
             return
         headers, data = self.server.resources[path]
         wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))

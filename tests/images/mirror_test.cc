@@ -277,6 +277,39 @@ TEST_CASE_METHOD(PrivateWorld, "serve-private takes no caller's failure for an o
   CHECK(statuses("Authorization: Bearer malformed\r\n") == std::vector{500, 500, 500});
 }
 
+TEST_CASE_METHOD(PrivateWorld, "a rate limit's 503 opens no private image, and gives no old one") {
+  const auto refuse = [&](int count) {
+    registry.set_quirk([count](const http::HttpRequest&, http::HttpReply& reply) mutable {
+      if (count > 0) reply.text(503, "");
+      return count-- > 0;
+    });
+  };
+  for (const std::string& path : {tag, manifest, layer}) {
+    refuse(4);
+    CHECK(host.ask(path).status >= 400);
+  }
+  registry.push("app", "v1", image_of("new"));
+  refuse(4);
+  CHECK(host.ask(tag, kLogin).body == image_of("new").manifest());
+}
+
+TEST_CASE("a repository that has turned private is not served by digest in an outage") {
+  World world;
+  const auto image = image_of("one");
+  world.registry.push("app", "v1", image);
+  const std::string manifest = "/v2/app/manifests/" + digest_of(image.manifest()) + kNs;
+  for (const Access access : {Access::kFree, Access::kLogin, Access::kFree}) {
+    const bool is_public = access == Access::kFree;
+    world.registry.fail_with(0);
+    world.registry.set("app", access);
+    for (const std::string& path : {"/v2/app/manifests/v1" + kNs, blob_path(image.layers[0])})
+      CHECK(world.host.ask(path).status == (is_public ? 200 : 401));
+    world.registry.fail_with(502);
+    for (const std::string& path : {manifest, blob_path(image.layers[0])})
+      CHECK(world.host.ask(path).status == (is_public ? 200 : 502));
+  }
+}
+
 TEST_CASE_METHOD(PrivateWorld, "serve-private takes no failing token server for an outage") {
   registry.expire_tokens();
   registry.set_quirk([](const http::HttpRequest& request, http::HttpReply& reply) {

@@ -16,7 +16,7 @@ operators: []
 # Empty: the well-known public registries, and that of `image`.
 registries: []
 # Mirrored registries, each as HOST, whose private images are served without a login while that registry is down.
-# Every pod can then run any such image that a node has pulled before. It needs the cluster key.
+# Every pod can then run any such image that the agents have recorded and stored (docs/images.md). It needs the cluster key.
 servePrivate: []
 
 # The agents trust the public roots, and those in the node's system bundle, for which an init container reads the node's /etc.
