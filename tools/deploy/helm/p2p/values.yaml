@@ -25,6 +25,7 @@ trustNodeCertificates: true
 caCertificates: ""
 
 # For the agents' requests to registries and other origins. A URL with a password belongs in a Secret: see agent.extraEnv.
+# A model's pod requests workload identity tokens itself: put https_proxy into its `secret`.
 proxy:
   https: ""
   http: ""
