@@ -97,8 +97,14 @@ std::optional<std::uint64_t> HostOrders::first_allowed() const {
 }
 
 std::optional<Release> HostOrders::choose(bool is_due) const {
+  const Release* const fallback = releases_.fallback();
+  // A release that has worked here is a better risk than a fallback to which a rollback has failed.
+  const Release* const tried = fallback ? releases_.find_content(fallback->content) : nullptr;
+  const bool stays =
+      memory_.age > 0 && tried && tried->restores != 0 && tried->state == ReleaseState::kFailed;
   const auto avoids = [&](const Release& one) {
-    return rolls_back_ && has_rejected(one) && one.restores == 0;
+    return rolls_back_ && has_rejected(one) && one.restores == 0 &&
+           !(stays && current_ == one.content);
   };
   std::optional<Release> own;
   if (const auto& installed = memory_.installed)
@@ -107,8 +113,7 @@ std::optional<Release> HostOrders::choose(bool is_due) const {
     if (is_due && !avoids(*newest())) return *newest();
     // Deleted files are not restored for a release that the host would not install now.
     const bool must_leave = own && (avoids(*own) || current_ != own->content);
-    if (const Release* fallback = releases_.fallback();
-        fallback != nullptr && (must_leave || (fallback->number >= *first && !avoids(*fallback))))
+    if (fallback != nullptr && (must_leave || (fallback->number >= *first && !avoids(*fallback))))
       return *fallback;
   }
   return own && (current_ == own->content || own->state != ReleaseState::kFailed) ? own

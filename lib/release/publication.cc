@@ -230,18 +230,13 @@ Status Publication::prepare(const OwnersPoll& poll) {
                                 : "and this publish makes that final"));
     }
     const Release* const same = change_.starts_over ? nullptr : list.find_content(release.content);
-    if (same != nullptr && same->state == ReleaseState::kFailed) {
+    if (same != nullptr && same->state == ReleaseState::kFailed)
       notify(absl::StrCat("release ", same->number, " of ", config_.name,
                           " had the same content, and has failed or was rolled back"));
-      // This undoes a failed rollback, so no host may fall back to that again.
-      if (!failed_.empty() && newest->restores != 0 && same != newest &&
-          same->number > newest->restores)
-        release.restores = same->number;
-    } else if (same == newest && tally.probation_left && !tally.has_failed && list.fallback()) {
+    else if (same == newest && tally.probation_left && !tally.has_failed && list.fallback())
       notify(absl::StrCat("release ", same->number,
                           " has the same content and becomes the fallback, so hosts no longer "
                           "leave that content by themselves"));
-    }
     return {};
   }
   if (newest == nullptr)

@@ -376,13 +376,12 @@ TEST_CASE("a wait gives added hosts that fail the probation to recover") {
   CHECK_FALSE(progress.unsigned_event);
 }
 
-TEST_CASE("a failed rollback is neither repeated by accident nor fallen back to once undone") {
+TEST_CASE("a failed rollback is not repeated by accident") {
   ReleaseList list = list_of("pff");
   list.releases.back().content = content(1);
   list.releases.back().restores = 1;
-  Job again({ListChange::Kind::kRollBack}), undo(publishing(2));
-  for (Job* job : {&again, &undo}) job->core.on_record({0, 7}, list);
+  Job again({ListChange::Kind::kRollBack});
+  again.core.on_record({0, 7}, list);
   REQUIRE_FALSE(again.next_write());
   CHECK(again.result->error().code == ErrorCode::kExists);
-  CHECK(undo.next_write().value().releases.newest()->restores == 2);
 }

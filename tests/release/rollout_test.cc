@@ -631,3 +631,17 @@ TEST_CASE("a hotfix's canary is not the last healthy host") {
   CHECK(stage.canaries == 1);
   CHECK_FALSE(stage.includes(host_id(healthy), content(3), ""));
 }
+
+TEST_CASE("a host does not leave a release that has worked for the target of a failed rollback") {
+  ReleaseList list = list_of("pffp");
+  const bool has_failed = GENERATE(false, true);
+  if (has_failed) {
+    list.releases[2].content = content(1);
+    list.releases[2].restores = 1;
+  }
+  Host host("", content(2), {}, true);
+  REQUIRE(host.take(list) == 4);
+  host.finish();
+  host.check_result = Failure{"its check failed"};
+  CHECK(host.wait(1min) == (has_failed ? 0 : 1));
+}
