@@ -870,7 +870,7 @@ Status Store::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
   // A duplicate that comes in after the end: the same bytes are in place already.
   if (impl_->placed || impl_->is_finished || impl_->zeros.test(chunk)) return {};
   P2P_TRY(impl_->unless_removed(impl_->files->write(chunk, verified_bytes)));
-  if (impl_->hash_of(chunk) == Digest()) impl_->checksums[chunk] = checksum_of(verified_bytes);
+  impl_->checksums[chunk] = impl_->hash_of(chunk) == Digest() ? checksum_of(verified_bytes) : 1;
   if (!impl_->proof_journal) return {};
   const auto proven = impl_->options.proofs->find(chunk);
   return proven ? impl_->proof_journal->write(chunk, *proven) : Status();

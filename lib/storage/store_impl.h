@@ -31,7 +31,7 @@ struct Store::Impl {
   bool placed = false;  // in its place; only tidying is left to do
   Bitfield resumed, zeros;
   Bitfield synced;                                  // by the checkpoints so far
-  std::vector<std::atomic<std::size_t>> checksums;  // of written chunks that have no hash_of()
+  std::vector<std::atomic<std::size_t>> checksums;  // of written chunks; 1 if there is a hash_of()
   bool is_volume = false;  // a mounted folder, which is filled: `parent` is the target itself then
   bool is_shared = false;  // copy_from() has made the files
   bool is_verified = false;  // commit() has found no other program's writes
