@@ -92,7 +92,7 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
       return true;
     const bool matches = hashers.front().finish() == stated->checksum.value;
     if (matches ? stated->checksum.is_hash()
-                : !stated->is_tentative() && !stated->may_be_random && stated->obstacle == nullptr)
+                : !stated->is_tentative() && stated->obstacle == nullptr)
       plan.decide_file(i, matches);
     return true;
   });

@@ -204,11 +204,6 @@ std::optional<ObjectChecksums::Expected> ObjectChecksums::known(const Object& ob
   return known_[object.path].expected;
 }
 
-bool ObjectChecksums::is_repeated(const Object& object, const std::string& found) {
-  const std::lock_guard lock(mutex_);
-  return std::exchange(known_[object.path].last_mismatch, found) == found;
-}
-
 void ObjectChecksums::inherit(ObjectChecksums& earlier, const Object& object) {
   const std::scoped_lock lock(mutex_, earlier.mutex_);
   if (const auto found = earlier.known_.find(object.path); found != earlier.known_.end())
@@ -234,7 +229,7 @@ Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Re
     const std::lock_guard lock(mutex_);
     if (known_[object.path].has_md5_etag &&
         !split_url(request.url).value_or(UrlParts()).is_loopback())
-      expected = {.checksum = etag, .may_be_random = true};
+      expected = {etag};
     else
       expected.obstacle = "it was uploaded in parts without one, and the endpoint has no TLS";
   }

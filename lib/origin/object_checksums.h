@@ -37,8 +37,6 @@ class ObjectChecksums {
     bool may_be_whole = false;  // the server does not say whether the checksum is composite
     // A client may have set the checksum and changed the object since, as with Azure's Content-MD5.
     bool may_be_stale = false;
-    // The ETag of an upload in parts, which MinIO can be set to make up; see is_repeated().
-    bool may_be_random = false;
     // If set, the object counts as unverified for this reason, unless it matches `checksum`.
     const char* obstacle = nullptr;
 
@@ -57,12 +55,10 @@ class ObjectChecksums {
   // The next way to compute the checksum, after a mismatch with a tentative one. Blocks.
   Result<Expected> reconsider(Client& client, const Request& request, const Object& object,
                               Expected tried, const ListOptions& options);
-  // Takes note of a download's wrong checksum. True if the download before it had the same.
-  bool is_repeated(const Object& object, const std::string& found);
 
  private:
   struct Known {
-    std::string last_modified, last_mismatch;
+    std::string last_modified;
     bool has_md5_etag = false;
     std::optional<Expected> expected;
   };

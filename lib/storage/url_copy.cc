@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <mutex>
 
 #include "crypto/digest.h"
 #include "crypto/keys.h"
@@ -189,20 +190,13 @@ Part UrlCopy::missing_in(const Manifest& fetched) const {
   return part;
 }
 
-void UrlCopy::distrust(const std::string& path) {
-  const std::lock_guard lock(mutex_);
-  distrusted_.insert(path);
-}
-
 Status UrlCopy::record(const Manifest& fetched, const std::vector<FileStamp>& verified,
                        const std::vector<FileStamp>& now) const {
   if (!objects_.manifest) return {};
-  const std::lock_guard lock(mutex_);
   FileIndex index = earlier_;
   index.push_back({0, get_u64(Secret::random().view().data()), key_of_all(*objects_.ids)});
   const auto add = [&](std::size_t entry, const FileStamp& stamp) {
-    if (const Digest& key = (*objects_.ids)[entry].key;
-        key != Digest() && !distrusted_.contains(objects_.manifest->entries[entry].path))
+    if (const Digest& key = (*objects_.ids)[entry].key; key != Digest())
       index.push_back({indexed_stamp(stamp), stamp.size_bytes, key});
   };
   Status outcome;

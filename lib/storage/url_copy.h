@@ -7,9 +7,7 @@
 #pragma once
 
 #include <filesystem>
-#include <mutex>
 #include <optional>
-#include <set>
 #include <vector>
 
 #include "content/part.h"
@@ -54,9 +52,6 @@ class UrlCopy {
   // The entries of the fetched content that compare() did not find.
   Part missing_in(const Manifest& fetched) const;
 
-  const std::filesystem::path& target() const { return target_; }
-  // Keeps this file out of the index, so that the next update does not rely on it. Thread-safe.
-  void distrust(const std::string& path);
   // Saves the index. The stamps are those of save_placed_hashes(). kCorrupt if a file that
   // compare() found has changed since.
   Status record(const Manifest& fetched, const std::vector<FileStamp>& verified,
@@ -83,8 +78,6 @@ class UrlCopy {
   std::vector<std::uint64_t> seen_;  // the indexed stamps of the files at compare(), sorted
   std::vector<FileStamp> found_;     // by entry; of size 0 if the file is missing or different
   FileIndex earlier_;  // files of other selections or URLs, as far as they still exist
-  mutable std::mutex mutex_;
-  std::set<std::string> distrusted_;  // guarded by mutex_
 };
 
 }  // namespace p2p

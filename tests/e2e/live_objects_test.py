@@ -342,17 +342,10 @@ class Damage(Live):
         fetch = ("fetch", PREFIX, "-o", host.got, "--update", *flags)
         self.assertNotIn("cannot verify", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
-        bodies += [bytes(len(data))] * 2
-        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--overwrite", "--no-agent"), (CORRUPT, "checksum mismatch"))
         (host.got / "d/2.json").unlink()
-        bodies += [bytes(len(data))] * 2
-        self.assertIn("two downloads agree", host.run("fetch", PREFIX, "-o", host.got, "--update", "--no-agent").error_text())
-        self.sync(host, "--update", *flags)
-        stated["ETag"] = etag_of(b"made up")[:-1] + '-2"'
-        if agent:
-            self.assert_refused(host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "twice alike"))
-        self.assertIn("two downloads agree", host.run(*fetch).error_text())
-        self.assert_has(host.got, self.files)
+        stated["ETag"] = etag_of(b"of other bytes")[:-1] + '-2"'
+        self.assert_refused(host.start(*fetch), (CORRUPT, "d/2.json has a checksum mismatch"))
+        self.assertFalse((host.got / "d/2.json").exists())
 
     @cases(ALONE, AGENT)
     def test_verify_checks_the_download_that_it_compares_with(self, agent, flags):

@@ -68,9 +68,6 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   config.ids = ids_of(source);
   config.claimed = folder;
   config.refused = refused_;
-  config.is_cached = context.cache != nullptr;
-  for (const auto& consumer : consumers.all())
-    if (const auto& target = consumer->request.target) config.copy = target->placement.url_copy;
   config.borrows = borrows_;
   if (source.spooled) config.places = *source.spooled;
   for (const std::string& path : reread_) config.places.erase(path);

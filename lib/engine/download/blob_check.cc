@@ -136,18 +136,6 @@ class BlobCheck::Run {
     return {};
   }
 
-  // If so, the server has not made up the ETag.
-  bool target_matches(const origin::Object& object) const {
-    if (!config_->copy) return false;
-    const auto& target = config_->copy->target();
-    const Opened file = try_open_following(
-        AT_FDCWD, object.path.empty() ? target : target / local_path(object.path));
-    std::vector<ChecksumHasher> hashers;
-    hashers.emplace_back(expected_.checksum.kind, object.bytes(), expected_.part_bytes);
-    return stamp_of(file.status).size_bytes == object.bytes() && hash_file(file, hashers, {}) &&
-           hashers[0].finish() == expected_.checksum.value;
-  }
-
   void finish_object() {
     const origin::Object& object = config_->listing->objects[object_];
     const Checksum& stated = expected_.checksum;
@@ -159,28 +147,20 @@ class BlobCheck::Run {
       position -= object.bytes();
       return;
     }
-    const bool is_repeated = found != stated.value && expected_.may_be_random &&
-                             config_->listing->checksums->is_repeated(object, found) &&
-                             !target_matches(object);
-    if (is_repeated && !config_->is_cached)
-      expected_.obstacle = "two downloads agree with each other, but not with its ETag";
-    if (is_repeated && config_->copy) config_->copy->distrust(local_path(object.path));
     if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
     ++object_;
     const std::string name = object.path.empty() ? "the file" : object.path;
     if (expected_.obstacle != nullptr) {
       if ((!hasher_ || found != stated.value) && unverified++ == 0)
         first_unverified = absl::StrCat(name, ": ", expected_.obstacle);
-    } else if (is_repeated && outcome) {
-      outcome = corrupt_error(Cause::kUnsupported, name,
-                              " does not match its ETag, twice alike. If the server makes up "
-                              "ETags, use TLS or --no-agent");
     } else if (found != stated.value && outcome) {
       outcome = corrupt_error(
           name, " has a checksum mismatch: its ", stated.name(), " is ",
           absl::BytesToHexString(found), ", expected ", absl::BytesToHexString(stated.value),
           expected_.may_be_stale ? advice_on_stale_md5(*config_->listing, object, sha256_->finish())
-                                 : "");
+          : stated.kind == Checksum::Kind::kMd5 && stated.parts > 0
+              ? ". If MinIO runs with --no-compat, use TLS"
+              : "");
     }
     if (!config_->listing->is_folder && outcome)
       file_sha256 = sha256_ ? sha256_->finish() : object.sha256;

@@ -18,7 +18,6 @@
 #include "origin/client.h"
 #include "origin/listing.h"
 #include "storage/shared_files.h"
-#include "storage/url_copy.h"
 
 namespace p2p::engine {
 
@@ -38,9 +37,6 @@ class BlobCheck {
     std::shared_ptr<origin::Client> client;  // asks S3 for checksums; may be null
     // Its files were checked when they were first stored. May be null.
     std::shared_ptr<const SharedFiles> shared;
-    bool is_cached = false;  // later commands get the result without its warning
-    // Gets the objects that pass although they differ from their ETags. May be null.
-    std::shared_ptr<UrlCopy> copy = nullptr;
   };
 
   BlobCheck(net::Loop& loop, Config config);

@@ -31,8 +31,7 @@ void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
                       std::shared_ptr<const SharedFiles> shared,
                       std::function<void(const Error&)> on_store_failed) {
   check_.emplace(loop_, BlobCheck::Config{config_.listing, layout_, io.reader, config_.awaits_check,
-                                          has_origin() ? config_.origin->client : nullptr, shared,
-                                          config_.is_cached, config_.copy});
+                                          has_origin() ? config_.origin->client : nullptr, shared});
   if (shared && shared->is_exact) reuse_ = io.reuse;
   session_ = &session;
   writer_ = io.writer;

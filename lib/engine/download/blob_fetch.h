@@ -33,10 +33,8 @@ struct BlobConfig {
   FileIds ids = nullptr;
   // Without ids: the manifest as a peer has it, whose chunk hashes find the files in the cache.
   std::shared_ptr<const Manifest> claimed = nullptr;
-  bool is_cached = false;
-  std::shared_ptr<UrlCopy> copy = nullptr;  // see BlobCheck
-  ObjectPlaces places = {};                 // objects that need not be read from the origin
-  bool borrows = true;                      // other blobs are searched for its objects
+  ObjectPlaces places = {};  // objects that need not be read from the origin
+  bool borrows = true;       // other blobs are searched for its objects
 };
 
 class BlobFetch {

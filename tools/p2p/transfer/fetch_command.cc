@@ -242,7 +242,6 @@ class FetchRun {
     if (const auto next =
             is_complete_ || is_interrupted_ ? std::nullopt : job_.next_listing(why, attempts_++))
       return open(*next);
-    is_final_ &= why.cause != Cause::kUnsupported || job_.request.reads;
     is_final_ |= handle_ && handle_->has_failed_at_target();
     end(is_complete_ && !stream_ ? Status() : why);
   }
