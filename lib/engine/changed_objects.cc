@@ -9,6 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "content/name_pattern.h"
 #include "engine/url_blob.h"
+#include "net/loop.h"
 #include "origin/document.h"
 #include "origin/object_checksums.h"
 #include "os/on_threads.h"
@@ -72,7 +73,15 @@ class ObjectSpool {
       start = size_.fetch_add(*answer.file_bytes);
       return {};
     };
+    Time heard = net::Loop::now();
+    hooks.on_retry = [&](std::optional<Duration> pause) -> Status {
+      if (pause || options_.timeout == Duration() || net::Loop::now() < heard + options_.timeout)
+        return {};
+      return unreachable_error("cannot read the changed object ", object.path,
+                               ": no data for --stall-timeout");
+    };
     const auto append = [&](ByteView more) -> Status {
+      heard = net::Loop::now();
       if (bytes + more.size() > *first->file_bytes) return Error{};
       P2P_TRY(options_.on_received(more.size()));
       const auto offset = static_cast<off_t>(start + std::exchange(bytes, bytes + more.size()));

@@ -46,6 +46,7 @@ struct SpoolOptions {
   std::function<Status(std::size_t bytes)> on_received = [](std::size_t) { return Status(); };
   std::stop_token stop = {};
   bool drops_unchanged = true;  // false: an object that is listed as before does not vanish
+  Duration timeout{};  // without a byte, after which a failed request is not retried; 0: none
 };
 
 // Prepares the next attempt: puts the spooled versions into its `listing`, and removes objects

@@ -284,7 +284,7 @@ class UrlResolver::Resolution {
     run(
         [client = context_.origins, listing = listing_, attempts = attempts_,
          options = SpoolOptions{spool_folder(context_, request_), connections(), throttle(),
-                                stop_.get_token(), source_.retry_key != 0}] {
+                                stop_.get_token(), source_.retry_key != 0, request_.timeout}] {
           return spool_changes(*client, *listing, *attempts, options);
         },
         [this](const Result<std::string>& warning) {

@@ -11,7 +11,7 @@ import threading
 import time
 import unittest
 
-from harness import CORRUPT, OK, REFUSED, USAGE, flip_bytes
+from harness import CORRUPT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
 from hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
 from object_stores import Hub, etag_of
 from released_test import NEW, OLD, Versions, for_each
@@ -366,6 +366,17 @@ class Damage(Live):
         self.on_read["d/2.json"] = throttle
         self.host().run("fetch", PREFIX + "d/2.json", "-o", self.folder / "got", "--stall-timeout", 5)
         self.assertEqual((self.on_read, (self.folder / "got").read_bytes()), ({}, self.files["d/2.json"]))
+
+    def test_the_stall_timeout_ends_the_retries_of_a_changed_object(self):
+        def change(request):
+            if self.listings < 2:
+                return self.put("d/2.json", b"changed")
+            request.reply(503)
+            return True
+
+        self.on_read["d/2.json"] = change
+        fetch = self.host().start("fetch", PREFIX, "-o", self.folder / "got", "--stall-timeout", 5)
+        self.assert_refused(fetch, (UNREACHABLE, "changed object d/2.json"))
 
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
