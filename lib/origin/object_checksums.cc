@@ -223,15 +223,17 @@ Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Re
   Expected expected =
       known(object).value_or(Expected{.obstacle = "the server refuses HEAD requests"});
   // MD5 is slower than a fast link, so it is spent only where plain HTTP crosses a network.
-  if (const Checksum etag = md5_of_etag(object.state.etag);
-      expected.checksum == Checksum() && expected.obstacle == nullptr && etag.parts > 0 &&
-      request.url.starts_with("http://")) {
+  if (const Checksum etag = md5_of_etag(object.state.etag); expected.checksum == Checksum() &&
+                                                            expected.obstacle == nullptr &&
+                                                            request.url.starts_with("http://")) {
     const std::lock_guard lock(mutex_);
-    if (known_[object.path].has_md5_etag &&
-        !split_url(request.url).value_or(UrlParts()).is_loopback())
+    const bool is_remote = !split_url(request.url).value_or(UrlParts()).is_loopback();
+    if (etag.parts > 0 && known_[object.path].has_md5_etag && is_remote)
       expected = {etag};
-    else
+    else if (etag.parts > 0)
       expected.obstacle = "it was uploaded in parts without one, and the endpoint has no TLS";
+    else if (is_remote)
+      expected.obstacle = "it was uploaded without one, and the endpoint has no TLS";
   }
   if (expected.checksum.parts == expected.part_bytes.size()) return expected;
   expected.has_guessed_parts = true;

@@ -335,7 +335,7 @@ class Damage(Live):
         self.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("127.0.0.1", "0.0.0.0")  # the mock, by no loopback address
         data, self.s3.part_sizes["data/d/2.json"] = self.files["d/2.json"], [3000, 2000]
         stated = {"Server": "MinIO", "ETag": etag_of(hashlib.md5(data[:3000]).digest() + hashlib.md5(data[3000:]).digest())[:-1] + '-2"'}
-        self.s3.headers_of = lambda key: stated if key == "data/d/2.json" else {}
+        self.s3.headers_of = lambda key: stated if key == "data/d/2.json" else {"Server": "MinIO"}
         bodies = [bytes(len(data))]
         self.on_read["d/2.json"] = lambda _: self.s3.files.update({"data/d/2.json": bodies.pop() if bodies else data})
         host = self.host(agent)
@@ -377,6 +377,11 @@ class Damage(Live):
         self.on_read["d/2.json"] = change
         fetch = self.host().start("fetch", PREFIX, "-o", self.folder / "got", "--stall-timeout", 5)
         self.assert_refused(fetch, (UNREACHABLE, "changed object d/2.json"))
+
+    def test_an_object_that_nothing_protects_gets_a_warning(self):
+        self.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("127.0.0.1", "0.0.0.0")  # the mock, by no loopback address
+        self.s3.headers_of = lambda _: {"Server": "MinIO", "x-amz-server-side-encryption": "aws:kms"}
+        self.assertIn("the endpoint has no TLS", self.host().run("fetch", PREFIX, "-o", self.folder / "got").error_text())
 
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
