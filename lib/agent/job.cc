@@ -54,9 +54,7 @@ bool Job::retry_without_agent(const Error& failure) {
       !agent->knows("fetch", has_default_login ? "default_login" : "caller");
   const bool has_no_access = (failure.code == ErrorCode::kRefused && has_other_access) ||
                              (failure.code == ErrorCode::kUnreachable && is_url);
-  const bool is_unverified =
-      failure.code == ErrorCode::kCorrupt && failure.cause == Cause::kUnsupported;
-  if (!has_no_space && !has_no_access && !is_unverified) return false;
+  if (!has_no_space && !has_no_access) return false;
   // The agent may have waited for a busy server already.
   if (is_url && has_no_access && request.timeout > Duration::zero())
     request.timeout =
@@ -65,9 +63,8 @@ bool Job::retry_without_agent(const Error& failure) {
   // If the origin is down, this process is about to report the same error.
   failure.code == ErrorCode::kUnreachable ? net::log_debug(failure.message)
                                           : net::log_warn(failure.message);
-  bypass_agent(has_no_space    ? "its store has no space for this content"
-               : is_unverified ? "it stores nothing that fails a checksum"
-                               : "it cannot reach the source");
+  bypass_agent(has_no_space ? "its store has no space for this content"
+                            : "it cannot reach the source");
   return true;
 }
 
