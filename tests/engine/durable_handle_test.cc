@@ -45,11 +45,6 @@ struct FakeEngine : Engine {
     FAIL("unexpected call");
     return nullptr;
   }
-  void list(OnListed) override { FAIL("unexpected call"); }
-  void set_pinned(const std::string&, const PinChange&, OnChanged) override {
-    FAIL("unexpected call");
-  }
-  void remove(const std::string&, OnChanged) override { FAIL("unexpected call"); }
   void stop(Duration, std::function<void()>) override {}
 
   Opened& start(Demand demand, Duration timeout = Duration::zero()) {
