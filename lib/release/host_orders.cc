@@ -99,9 +99,7 @@ std::optional<std::uint64_t> HostOrders::first_allowed() const {
 std::optional<Release> HostOrders::choose(bool is_due) const {
   const Release* const fallback = releases_.fallback();
   // A release that has worked here is a better risk than a fallback to which a rollback has failed.
-  const Release* const tried = fallback ? releases_.find_content(fallback->content) : nullptr;
-  const bool stays =
-      memory_.age > 0 && tried && tried->restores != 0 && tried->state == ReleaseState::kFailed;
+  const bool stays = memory_.age > 0 && releases_.has_failed_rollback(fallback);
   const auto avoids = [&](const Release& one) {
     return rolls_back_ && has_rejected(one) && one.restores == 0 &&
            !(stays && current_ == one.content);

@@ -303,8 +303,7 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   const Release* good = change_.target == 0 ? list.last_good() : list.find(change_.target);
   if (change_.target == 0 && good != nullptr && good == newest)
     good = list.last_good(newest->content);
-  if (change_.target == 0 && good != nullptr && good->number == newest->restores &&
-      fleet_.tally(list, now_).has_failed)
+  if (change_.target == 0 && fleet_.assess(list, now_, unix_ms() / 1000).has_failed_rollback(good))
     return exists_error(
         "the rollback to release ", good->number,
         " has failed. To undo it, publish the later files again; to retry it, pass --rollback ",

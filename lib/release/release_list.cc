@@ -246,6 +246,11 @@ const Release* ReleaseList::fallback() const {
   });
 }
 
+bool ReleaseList::has_failed_rollback(const Release* listed) const {
+  const Release* const last = listed != nullptr ? find_content(listed->content) : nullptr;
+  return last != nullptr && last->restores != 0 && last->state == ReleaseState::kFailed;
+}
+
 const Release* ReleaseList::last_proven() const {
   return find_last(releases,
                    [](const Release& one) { return one.is_good() && one.has_passed_probation; });

@@ -177,6 +177,8 @@ struct ReleaseList {
   // The last good release before the newest, or its target. Hosts move only to one of these two.
   const Release* fallback() const;
 
+  // Whether the last order for its content is a rollback that has failed. Takes null.
+  bool has_failed_rollback(const Release* listed) const;
   const Release* last_proven() const;  // the newest promoted release that has passed its probation
   // Whether a rollback may need it: the newest, the last two good ones, and the last proven one.
   bool is_needed(const Release& listed) const;

@@ -446,6 +446,7 @@ void HostRollout::compare_with_control_group() {
   }
   // A host that alone fails on the fallback says nothing about the next release.
   if (is_broken_ && !runs(orders_.newest()) && runs(orders_.releases().fallback()) &&
+      !orders_.releases().has_failed_rollback(orders_.releases().fallback()) &&
       ((group.healthy > 0 && group.is_healthy()) ||
        (group.unhealthy + group.undecided == 1 && group.healthy + group.ahead > 1))) {
     memory.is_newcomer = true;

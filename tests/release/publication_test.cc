@@ -377,9 +377,9 @@ TEST_CASE("a wait gives added hosts that fail the probation to recover") {
 }
 
 TEST_CASE("a failed rollback is not repeated by accident") {
-  ReleaseList list = list_of("pff");
-  list.releases.back().content = content(1);
-  list.releases.back().restores = 1;
+  ReleaseList list = list_of(GENERATE("pff", "pfff"));
+  list.releases[2].content = content(1);
+  list.releases[2].restores = 1;
   Job again({ListChange::Kind::kRollBack});
   again.core.on_record({0, 7}, list);
   REQUIRE_FALSE(again.next_write());
