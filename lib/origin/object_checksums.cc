@@ -253,8 +253,11 @@ Result<ObjectChecksums::Expected> ObjectChecksums::add_parts(Client& client, con
                                                              const Object& object,
                                                              Expected expected,
                                                              const ListOptions& options) {
-  P2P_ASSIGN(expected.part_bytes, part_sizes(client, request, object, expected.checksum.parts,
-                                             expected.has_guessed_parts, options));
+  P2P_ASSIGN(auto sizes, part_sizes(client, request, object, expected.checksum.parts,
+                                    expected.has_guessed_parts, options));
+  // A server that no longer states the sizes does not excuse a mismatch.
+  if (sizes.empty() && !expected.part_bytes.empty()) return expected;
+  expected.part_bytes = std::move(sizes);
   if (expected.part_bytes.empty()) {
     const Checksum whole{expected.checksum.kind, expected.checksum.value};
     expected = {.checksum = expected.may_be_whole ? whole : Checksum(),

@@ -1,6 +1,7 @@
 """Prefixes and models that change while hosts read them: a changed object never costs the others."""
 
 import hashlib
+import itertools
 import os
 import random
 import re
@@ -344,6 +345,10 @@ class Damage(Live):
         self.assert_has(host.got, self.files)
         (host.got / "d/2.json").unlink()
         stated["ETag"] = etag_of(b"of other bytes")[:-1] + '-2"'
+        self.assert_refused(host.start(*fetch), (CORRUPT, "d/2.json has a checksum mismatch"))
+        # Two requests give a guess of the parts. The mismatch stands if no more are allowed.
+        stated["ETag"], heads = etag_of(b"of third bytes")[:-1] + '-2"', itertools.count()
+        self.s3.respond = lambda request: request.reply(403) if "partNumber" in request.query and next(heads) >= 2 else self.respond(request)
         self.assert_refused(host.start(*fetch), (CORRUPT, "d/2.json has a checksum mismatch"))
         self.assertFalse((host.got / "d/2.json").exists())
 
