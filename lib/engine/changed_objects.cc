@@ -73,15 +73,17 @@ class ObjectSpool {
       start = size_.fetch_add(*answer.file_bytes);
       return {};
     };
-    Time heard = net::Loop::now();
+    Time failing_since = kNever;
     hooks.on_retry = [&](std::optional<Duration> pause) -> Status {
-      if (pause || options_.timeout == Duration() || net::Loop::now() < heard + options_.timeout)
+      failing_since = std::min(failing_since, net::Loop::now());
+      if (pause || options_.timeout == Duration() ||
+          net::Loop::now() < failing_since + options_.timeout)
         return {};
       return unreachable_error("cannot read the changed object ", object.path,
                                ": no data for --stall-timeout");
     };
     const auto append = [&](ByteView more) -> Status {
-      heard = net::Loop::now();
+      failing_since = kNever;
       if (bytes + more.size() > *first->file_bytes) return Error{};
       P2P_TRY(options_.on_received(more.size()));
       const auto offset = static_cast<off_t>(start + std::exchange(bytes, bytes + more.size()));
@@ -215,8 +217,12 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   // An object's first failure calls for another listing, which has whatever has replaced it.
   const auto may_drop = [&](const Versions& one) {
     if (!options.drops_unchanged) return one.differs_from(one.last);
-    return attempts.count >= kMaxObjectAttempts || attempts.failures.contains(one.now->path) ||
-           attempts.failures.contains("");
+    const auto failed = attempts.failures.find(one.now->path);
+    // The failure of an earlier version does not count, unless no attempt is left.
+    if (failed != attempts.failures.end() && (one.last == nullptr || !one.differs_from(one.last) ||
+                                              failed->second + 1 >= kMaxObjectAttempts))
+      return true;
+    return attempts.count >= kMaxObjectAttempts || attempts.failures.contains("");
   };
   const auto read = [&](Versions& one) {
     one.is_read = true;

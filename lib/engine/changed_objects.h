@@ -46,7 +46,7 @@ struct SpoolOptions {
   std::function<Status(std::size_t bytes)> on_received = [](std::size_t) { return Status(); };
   std::stop_token stop = {};
   bool drops_unchanged = true;  // false: an object that is listed as before does not vanish
-  Duration timeout{};  // without a byte, after which a failed request is not retried; 0: none
+  Duration timeout{};           // for how long a failed request is retried; 0: no limit
 };
 
 // Prepares the next attempt: puts the spooled versions into its `listing`, and removes objects

@@ -388,6 +388,18 @@ class Damage(Live):
         self.s3.headers_of = lambda _: {"Server": "MinIO", "x-amz-server-side-encryption": "aws:kms"}
         self.assertIn("the endpoint has no TLS", self.host().run("fetch", PREFIX, "-o", self.folder / "got").error_text())
 
+    def test_an_object_that_changes_and_is_then_renamed_is_listed_again(self):
+        def change(_):
+            if self.listings == 1:
+                self.put("d/2.json", b"changed")
+            elif "d/2.json" in self.files:
+                self.put("d/renamed", b"changed")
+                self.drop("d/2.json")
+
+        self.on_read["d/2.json"] = change
+        self.sync(self.host())
+        self.assertIn("d/renamed", self.files)
+
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
         host = self.host()
