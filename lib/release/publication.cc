@@ -395,8 +395,7 @@ void Publication::draw_canaries() {
   // A host that fails on a good release would fail any stage. If most do, it is an outage.
   const auto is_sick = [&](const HostReport& host) {
     return is_stable_ && previous == list.last_good() && failed_.empty() &&
-           is_about(host, *previous) &&
-           (host.state == FollowerState::kFailed || host.is_unsteady());
+           is_about(host, *previous) && host.state == FollowerState::kFailed;
   };
   CanaryStage& stage = *change_.release.canary;
   if (stage.zone.empty() && !is_most(std::ranges::count_if(live, is_sick), live.size()))

@@ -156,11 +156,10 @@ void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& con
   for (const HostReport& host : live) {
     const bool is_previous = std::ranges::count(previous, host.host.rank()) > 0;
     const bool is_down = host.state == FollowerState::kFailed && host.runs == host.number;
+    const std::uint32_t fitness = host.is_newcomer ? 0 : is_down ? 2 : !host.is_unsteady();
     if (!host.is_legacy())
-      order.emplace_back(
-          is_previous ? 0
-                      : UINT32_MAX - 3 * host.last_canary - (host.is_newcomer ? 0 : 1 + is_down),
-          host.host.rank());
+      order.emplace_back(is_previous ? 0 : UINT32_MAX - 3 * host.last_canary - fitness,
+                         host.host.rank());
   }
   if (order.empty()) {
     if (!live.empty())

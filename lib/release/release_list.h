@@ -57,8 +57,9 @@ struct CanaryStage {
   bool includes(const HostId& host, const ContentId& content, const std::string& host_zone) const;
   // Turns the requested zone, or the share in `permille`, into a selection among the `live` hosts.
   // A share has at least one host, and prefers those that earlier attempts may have broken:
-  // those that `previous` lists, then the latest canaries, and newcomers last. Followers of version
-  // 0.1 cannot be named, so they are drawn only if there are no others.
+  // those that `previous` lists, the latest canaries, failed hosts, and last flaky ones and
+  // newcomers. Followers of version 0.1 cannot be named, so they are drawn only if there are no
+  // others.
   void draw(const std::vector<HostReport>& live, const ContentId& content,
             const std::vector<std::uint32_t>& previous);
   // After draw(): adds a wave for each of the rising shares, which include the earlier stages. A
