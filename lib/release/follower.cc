@@ -329,6 +329,13 @@ void Follower::act(const SaveMemory& action) {
 void Follower::act(const SendReport& action) {
   HostReport report = action.report;
   report.name = host_name();
+  // An operator may have switched this host by hand. That stays, but is no success of the release.
+  if (const auto id = folder_.releases.current();
+      id && report.state == FollowerState::kCurrent && id != rollout_.current()) {
+    report.state = FollowerState::kFailed;
+    report.runs = 0;
+    report.why = "it was switched by hand; restart its follower to undo that";
+  }
   const bool is_same_state = reported_.since != 0 && report.release == reported_.release &&
                              report.state == reported_.state;
   report.since = is_same_state ? reported_.since : unix_time();

@@ -127,6 +127,7 @@ class HostRollout {
   void on_checked(const std::optional<Failure>& failure, Time now);
   // The content that is current after a cancelled installation.
   void set_current(const ContentId& content) { orders_.set_current(content); }
+  const std::optional<ContentId>& current() const { return orders_.current(); }
   // The current release was deleted. False if none was known to be installed.
   bool on_current_lost(Time now);
   void on_report(const HostReport& report, Time now, const ReportLease& lease = tracker::Lease());
