@@ -146,6 +146,7 @@ Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config
       lookup_health_("the lookup of " + folder_.link.name),
       rollout_timer_(loop,
                      [this] {
+                       rollout_.see_current(folder_.releases.current());
                        rollout_.on_timeout(net::Loop::now());
                        drain();
                      }),
@@ -308,13 +309,15 @@ void Follower::act(const RunCheck& action) {
   check_.emplace(loop_, thread_, options,
                  [this](const CommandResult& result) { on_checked(result); });
   if (const Status started = check_->start(config_.check); !started)
-    rollout_.on_checked(Failure{"its check could not be started", started.error().message},
-                        net::Loop::now());
+    rollout_.see_current(folder_.releases.current());
+  rollout_.on_checked(Failure{"its check could not be started", started.error().message},
+                      net::Loop::now());
 }
 
 void Follower::on_checked(const CommandResult& result) {
   std::optional<Failure> failure;
   if (!result.has_succeeded()) failure = failure_of("check", result);
+  rollout_.see_current(folder_.releases.current());
   rollout_.on_checked(failure, net::Loop::now());
   drain();
 }
@@ -329,13 +332,6 @@ void Follower::act(const SaveMemory& action) {
 void Follower::act(const SendReport& action) {
   HostReport report = action.report;
   report.name = host_name();
-  // An operator may have switched this host by hand. That stays, but is no success of the release.
-  if (const auto id = folder_.releases.current();
-      id && report.state == FollowerState::kCurrent && id != rollout_.current()) {
-    report.state = FollowerState::kFailed;
-    report.runs = 0;
-    report.why = "it was switched by hand; restart its follower to undo that";
-  }
   const bool is_same_state = reported_.since != 0 && report.release == reported_.release &&
                              report.state == reported_.state;
   report.since = is_same_state ? reported_.since : unix_time();

@@ -293,6 +293,7 @@ void HostRollout::on_switched(Time now) {
 void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_current, Time now) {
   advance(now);
   if (!target_) return;
+  seen_.reset();
   if (is_current) orders_.on_switch(*target_);
   orders_.set_current(is_current ? target_->content : orders_.current());
   if (is_current) {
@@ -347,6 +348,9 @@ void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
 }
 
 void HostRollout::become_healthy() {
+  if (seen_ && seen_ != orders_.current() && target_ && runs(&*target_) &&
+      phase_ != Phase::kFetching)
+    return phase_ == Phase::kFailed ? suspect() : fail({"it was switched by hand"}, std::nullopt);
   HostMemory& memory = orders_.memory();
   const bool was_baked = healthy_until_ >= bake_end();
   if (!healthy_from_)

@@ -127,7 +127,8 @@ class HostRollout {
   void on_checked(const std::optional<Failure>& failure, Time now);
   // The content that is current after a cancelled installation.
   void set_current(const ContentId& content) { orders_.set_current(content); }
-  const std::optional<ContentId>& current() const { return orders_.current(); }
+  // Before on_timeout() and on_checked(), since an operator may have switched the host by hand.
+  void see_current(const std::optional<ContentId>& content) { seen_ = content; }
   // The current release was deleted. False if none was known to be installed.
   bool on_current_lost(Time now);
   void on_report(const HostReport& report, Time now, const ReportLease& lease = tracker::Lease());
@@ -206,6 +207,7 @@ class HostRollout {
   bool is_broken_ = false;            // its command or check has failed the host
   std::optional<Time> healthy_from_;  // the first and the last passed check without interruption
   Time healthy_until_{};
+  std::optional<ContentId> seen_;
   int failed_checks_ = 0, failed_commands_ = 0;  // in a row
   int checks_to_pass_ = 0;                       // until the last kFailedChecks have passed
   int inherited_checks_ = 0;  // the same, if they have not since before the switch
