@@ -448,9 +448,10 @@ void HostRollout::compare_with_control_group() {
     if (retry_at_ != kNever) retry_at_ = std::min(retry_at_, now_ + kHostSilence);
     undo_lone_rollback();
   }
-  // A host that alone fails on the fallback says nothing about the next release.
+  // A host that alone fails on the fallback says nothing about the next release, unless an
+  // earlier one has left it so: then each bad release would take down another host.
   if (is_broken_ && !runs(orders_.newest()) && runs(orders_.releases().fallback()) &&
-      !orders_.releases().has_failed_rollback(orders_.releases().fallback()) &&
+      (memory.age > 0 || memory.rejected.empty()) &&
       ((group.healthy > 0 && group.is_healthy()) ||
        (group.unhealthy + group.undecided == 1 && group.healthy + group.ahead > 1))) {
     memory.is_newcomer = true;

@@ -645,3 +645,30 @@ TEST_CASE("a host does not leave a release that has worked for the target of a f
   host.check_result = Failure{"its check failed"};
   CHECK(host.wait(1min) == (has_failed ? 0 : 1));
 }
+
+TEST_CASE("a canary that was switched back by hand does not pass its stage") {
+  Host canary("canary", content(1), {}, GENERATE(false, true));
+  canary.take(list_of("pc"));
+  canary.finish();
+  canary.core.see_current(content(1));
+  canary.wait(5min);
+  CHECK(canary.sent.report.outcome.stage == 0);
+  CHECK(canary.sent.report.why == "it was switched by hand");
+}
+
+TEST_CASE("a canary that stays down after its rollback still gives evidence") {
+  Host canary("canary", content(1), {}, true);
+  canary.take(list_of("pc"));
+  canary.check_result = Failure{"its check failed"};
+  canary.finish();
+  REQUIRE(canary.wait(30s) == 1);
+  canary.finish();
+  canary.wait(30s);
+  const ReleaseList list = list_of("pfc");
+  canary.sample = {report_on(*list.newest(), 1, FollowerState::kWaiting),
+                   report_on(*list.newest(), 2, FollowerState::kWaiting)};
+  canary.take(list);
+  canary.core.on_staged(canary.now);
+  canary.wait(1s);
+  CHECK_FALSE(canary.sent.report.is_newcomer);
+}
