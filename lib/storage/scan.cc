@@ -7,6 +7,7 @@
 #include "content/hash_chunks.h"
 #include "crypto/digest.h"
 #include "os/state_file.h"
+#include "storage/file_system_trust.h"
 #include "storage/folders.h"
 
 namespace p2p {
@@ -153,9 +154,10 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   // second look.
   files->expect_stamps(stamps, FileSet::OnChange::kFail);
   const Layout layout = manifest->layout();
-  const Bitfield unknown = options.known && !options.rehashes
-                               ? take_known(*manifest, *options.known, stamps)
-                               : Bitfield(layout.chunk_count(), true);
+  const Bitfield unknown =
+      options.known && !options.rehashes
+          ? take_known(*manifest, *options.known, trusted_stamps(stamps, walked.root))
+          : Bitfield(layout.chunk_count(), true);
   P2P_TRY(hash_readable_chunks(
       layout, *files, unknown, options.job,
       [&](ChunkIndex chunk, const Digest& digest) { manifest->chunk_hashes[chunk] = digest; }));

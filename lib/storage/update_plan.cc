@@ -14,6 +14,7 @@
 #include "content/repeats.h"
 #include "os/mounts.h"
 #include "os/on_threads.h"
+#include "storage/file_system_trust.h"
 #include "storage/place.h"
 #include "storage/scan.h"
 #include "storage/seed_state.h"
@@ -370,7 +371,7 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   }
   if (const auto known =
           placement_.rehashes ? std::nullopt : load_target_hashes(target_, layout_)) {
-    const Bitfield same = unchanged_chunks(*known, layout_, record.stamps);
+    const Bitfield same = unchanged_chunks(*known, layout_, trusted_stamps(record.stamps, target_));
     for (ChunkIndex i = same.next_set(0); i < count; i = same.next_set(i + 1))
       if ((record.chunk_hashes[i] = known->chunk_hashes[i]) != Digest()) unhashed.reset(i);
   }
