@@ -556,6 +556,8 @@ Status Store::Impl::place_update() {
   const std::unique_lock lock(files_mutex);
   const std::vector<bool> staged = entries_to_stage(*update);
   P2P_ASSIGN(auto verified, files->take_stamps(&staged));
+  // libfuse deletes an open file even if the rename that was to replace it fails.
+  present_files->keep_no_descriptors();
   P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job));
   P2P_ASSIGN(auto stamps, present_files->take_stamps(&update->part().chosen));
   P2P_ASSIGN(verified, check_kept_files(*update, std::move(verified), stamps));

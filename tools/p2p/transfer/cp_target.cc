@@ -3,14 +3,29 @@
 #include <algorithm>
 #include <utility>
 
+#include "crypto/digest.h"
 #include "net/jobs.h"
 #include "net/log.h"
+#include "storage/file_system_trust.h"
 #include "tools/p2p/transfer/update_preview.h"
 
 namespace p2p::cli {
 namespace {
 
 constexpr Duration kTargetRetryPause = std::chrono::milliseconds(300);
+
+// Hosts without shared locks would move each other's partial files, so they take turns by a file
+// beside the target. Its name is this run's, so a crash blocks no later run.
+Status take_turn(const std::filesystem::path& place, const Secret& run, std::string& held) {
+  if (!held.empty() || !is_on_unknown_file_system(place.parent_path() / ".")) return {};
+  const Digest id = chunk_digest(bytes_of(run.reveal() + place.filename().string()));
+  const std::string path = place.parent_path() / (".p2p-turn-" + id.hex());
+  if (Fd(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644))) held = path;
+  const int why = errno;
+  // sshfs may report an existing file as EPERM, and remembers a removed one until it is opened.
+  if (!held.empty() || (!try_open_following(AT_FDCWD, path).fd && why != EEXIST)) return {};
+  return exists_error(Cause::kInUse, place.string(), " is being written by another host");
+}
 
 }  // namespace
 
@@ -21,26 +36,36 @@ CopyTarget::CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob j
       job_(std::move(job)),
       home_(std::move(home)),
       handlers_(std::move(handlers)) {
+  handlers_.on_end = [this, on_end = handlers_.on_end](const Result<copy::Done>& done) {
+    if (!turn_.empty()) unlink(std::exchange(turn_, "").c_str());
+    on_end(done);
+  };
   attempt();
 }
 
 bool CopyTarget::interrupt() {
   is_interrupted_ = true;
   if (!marked_.empty()) (void)copy::set_marker(marked_, marker_id_, false);
+  if (!turn_.empty()) unlink(std::exchange(turn_, "").c_str());
   if (!handle_ || is_complete_) return false;
   handle_->interrupt();
   return true;
 }
 
 void CopyTarget::attempt() {
+  const auto turn = std::make_shared<std::string>(turn_);
   net::run_job(
       loop_, copy::expand_home(job_.path, home_), net::Loop::Job::kShort,
-      [job = job_, home = home_, seen_in = seen_in_.value_or("")] {
-        return copy::choose_target(job, home, seen_in);
+      [=, job = job_, home = home_, seen = seen_in_.value_or("")]() -> Result<copy::TargetChoice> {
+        P2P_ASSIGN(copy::TargetChoice choice, copy::choose_target(job, home, seen));
+        if (!job.dry_run && (job.overwrite || !choice.only_compares))
+          P2P_TRY(take_turn(*choice.target.output, *job.source.link.secret, *turn));
+        return choice;
       },
-      [this](const Result<copy::TargetChoice>& choice) {
+      [this, turn](const Result<copy::TargetChoice>& choice) {
+        turn_ = *turn;
         if (is_interrupted_) return;
-        if (!choice) return handlers_.on_end(choice.error());
+        if (!choice) return on_failed(choice.error());
         if (!choice->warning.empty()) net::log_warn(choice->warning);
         job_.dry_run || job_.lists || choice->only_compares
             ? compare(*choice)

@@ -49,7 +49,7 @@ class CopyTarget {
   engine::Engine& engine_;
   copy::FetchJob job_;
   const std::string home_;
-  const Handlers handlers_;
+  Handlers handlers_;
   net::Timer retry_timer_{loop_, [this] { attempt(); }};
   std::unique_ptr<engine::Handle> handle_;
   std::optional<UpdateCounts> planned_;  // by the comparison before --overwrite
@@ -57,6 +57,7 @@ class CopyTarget {
   std::filesystem::path marked_;
   engine::Target pending_;  // until the source has looked for the marker
   std::optional<std::string> seen_in_;
+  std::string turn_;  // the file of take_turn(), while this host holds it
   std::uint64_t bytes_ = 0;
   bool is_complete_ = false, is_waiting_ = false, has_retried_ = false, is_interrupted_ = false;
 };
