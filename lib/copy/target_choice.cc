@@ -305,6 +305,7 @@ engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
     return target;
   target.placement = {target.placement.restore, target.placement.allocates};
   target.placement.is_exact = target.overwrite = true;
+  target.placement.keeps_top = plan == nullptr || choice.replaces_link;  // inherits as a new copy
   return target;
 }
 

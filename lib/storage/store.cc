@@ -118,7 +118,7 @@ Status Store::Impl::prepare() {
   P2P_TRY(probe_file_system(partial, *manifest,
                             update ? entries_to_stage(*update) : chosen_entries(),
                             restore_job.restore, target));
-  if (restores()) remove_acls(partial.fd().get());
+  if (restores() && (update || !keeps_groups(options.placement))) remove_acls(partial.fd().get());
   // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
   if (!options.resumes || (options.proofs && partial.may_be_unsynced())) P2P_TRY(partial.clear());
   if (options.proofs) {

@@ -77,7 +77,7 @@ class Mover {
   Status keep_group(std::size_t index, int folder, int source, const std::string& name) const {
     struct stat old = plan_.found(index);
     const bool replaces = S_ISREG(old.st_mode) && plan_.manifest().entries[index].is_file();
-    if (!replaces && (fstat(folder, &old) != 0 || (old.st_mode & S_ISGID) == 0)) return {};
+    const bool has_group = replaces || (fstat(folder, &old) == 0 && (old.st_mode & S_ISGID) != 0);
     const auto shown = plan_.shown_root() / plan_.path_of(index);
     std::string acl;
     if (replaces) P2P_SET(acl, read_acl(folder, shown.filename(), shown));
@@ -86,7 +86,13 @@ class Mover {
     const bool is_exact = !keeps_groups(plan_.placement());
     if (replaces && is_exact && (mode & ~(mode << 3) & ~had & S_IRGRP) != 0) return {};
     // A user outside that group cannot keep it.
-    std::ignore = fchownat(source, name.c_str(), uid_t(-1), old.st_gid, AT_SYMLINK_NOFOLLOW);
+    if (has_group)
+      std::ignore = fchownat(source, name.c_str(), uid_t(-1), old.st_gid, AT_SYMLINK_NOFOLLOW);
+    if (!is_exact && !replaces && plan_.manifest().entries[index].is_file()) {
+      P2P_ASSIGN(const Metadata parent, read_metadata(folder, old, shown.parent_path()));
+      for (const Xattr& each : parent.xattrs)
+        if (each.name == "system.posix_acl_default") acl = each.value;
+    }
     if (is_exact || (acl.empty() && mode == plan_.manifest().archive->entries[index].mode))
       return {};
     const Opened file = try_open_beneath(source, name, O_RDONLY, 0);

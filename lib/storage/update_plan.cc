@@ -311,7 +311,7 @@ Status UpdatePlan::look_at_folders() {
     if (folders_.back().metadata == nullptr || is_left_to_its_owner(folder.path, status)) continue;
     P2P_ASSIGN(const Metadata metadata, read_metadata(fd, status, target_ / shown));
     const bool has_acl = std::ranges::count(metadata.xattrs, kAccessAcl, &Xattr::name) > 0;
-    has_own_folder_ |= has_acl;
+    has_own_folder_ |= has_acl || fgetxattr(fd, "system.posix_acl_default", nullptr, 0) > 0;
     if (folder.path.empty() && placement_.keeps_top) {
       folders_.back().metadata =
           &kept_.emplace_back(kept_top(*folder.metadata, metadata, placement_.restore));

@@ -200,16 +200,17 @@ class CopyHost {
             job.tree.excludes, job.has_slash || job.is_one_of_several ? "" : scan.manifest->name,
             *scan.manifest));
     if (!warning.empty()) net::log_warn(warning);
-    const auto is_for_other_group = [own = getegid()](const Metadata& each) {
-      return each.gid != own && (each.mode & (S_IRGRP | S_IROTH)) == S_IRGRP;
+    const auto changes_readers = [own = getegid()](const Metadata& each) {
+      return (each.gid != own && (each.mode & (S_IRGRP | S_IROTH)) == S_IRGRP) ||
+             (each.mode & ~restorable(each, true, Restore::kUnprivileged).mode & 044) != 0;
     };
     if (const auto& archive = scan.manifest->archive;
         archive && !job.same_owner &&
-        (std::ranges::any_of(archive->entries, is_for_other_group) ||
-         std::ranges::any_of(archive->folders, is_for_other_group)))
+        (std::ranges::any_of(archive->entries, changes_readers) ||
+         std::ranges::any_of(archive->folders, changes_readers)))
       net::log_warn(path.string() +
-                    " has files that only their group may read. New copies get your group instead, "
-                    "unless you pass --same-owner");
+                    " has files that only their group may read, or that an ACL restricts. Without "
+                    "--same-owner, new copies get your group, and stricter modes replace the ACL");
     if (!engine_)
       P2P_TRY(start_engine(job.port, job.up_limit,
                            {.answers_announces = true, .trusts_advertised = true}));
