@@ -1,11 +1,13 @@
 """`p2p cp` through a stand-in for ssh: each host is a folder, and its shell runs on this machine."""
 
 import contextlib
+import ctypes
 import os
 import pathlib
 import pty
 import shutil
 import signal
+import struct
 import subprocess
 import sys
 import unittest
@@ -13,7 +15,7 @@ import unittest
 from harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd, free_port
 from hosts import MIB, wait_until
 from json_test import documented, keys_in
-from random_tree import ACCESS_ACL, acl
+from random_tree import ACCESS_ACL, DEFAULT_ACL, acl
 from released_test import NEW, OLD, Versions
 from wire import Origin
 
@@ -238,6 +240,46 @@ class Habits(Copies):
         self.cp("model", "a:", "--update")
         self.assertEqual(copy.stat().st_mode & 0o777, 0o600)
 
+    def set_acl(self, path, name, value):
+        try:
+            os.setxattr(path, name, value)
+        except OSError:
+            self.skipTest("there are no ACLs")
+
+    def test_new_files_and_folders_inherit_the_default_acl_of_their_folder(self):
+        (team := self.hosts / "a/team").mkdir(parents=True)
+        default = bytearray(acl(34, 7))
+        default[6] = 7  # the owner may enter folders
+        self.set_acl(team, DEFAULT_ACL, default)
+        self.cp("model", "model/weights", "a:team")
+        for flag in ("--update", "--overwrite"):
+            self.random_file(f"model/sub/new{flag}/file", 10)
+            self.cp("model", "a:team", flag)
+        for copy in team.rglob("*"):
+            self.assertIn(ACCESS_ACL, os.listxattr(copy), copy)
+            self.assertTrue(copy.is_file() or os.getxattr(copy, DEFAULT_ACL) == default, copy)
+        self.assertEqual((team / "model/sub/token").stat().st_mode & 0o777, 0o600)
+        self.assertIn("up to date", self.said("model", "a:team", "--update"))
+        os.removexattr(team / "model/sub", DEFAULT_ACL)
+        self.random_file("model/sub/plain", 10)
+        self.cp("model", "a:team", "--update")
+        self.assertNotIn(ACCESS_ACL, os.listxattr(team / "model/sub/plain"))
+
+    def test_a_source_acl_that_closes_the_copy_is_reported(self):
+        self.set_acl(self.source / "weights", ACCESS_ACL, acl(34, 0))
+        self.assertIn("an ACL restricts", self.said("model", "a:"))
+
+    def test_a_file_is_closed_before_it_is_replaced(self):
+        """libfuse would delete an open file even if the rename failed."""
+        unlinked, closed = 0x4, 0x10  # IN_ATTRIB and IN_CLOSE_NOWRITE
+        (copy := self.random_file("hosts/a/model/weights", 1)).write_bytes(b"x" * 3 * MIB)
+        libc = ctypes.CDLL(None)
+        with open(libc.inotify_init1(os.O_NONBLOCK), "rb", buffering=0) as watch:
+            libc.inotify_add_watch(watch.fileno(), bytes(copy), unlinked | closed)
+            self.cp("model", "a:", "--update")
+            events = [mask for _, mask, _, _ in struct.iter_unpack("iIII", watch.read()) if mask in (unlinked, closed)]
+        self.assertEqual(events[-2:], [closed, unlinked])
+
     def test_folders_inherit_and_keep_the_setgid_bit(self):
         (team := self.hosts / "a/team").mkdir(parents=True)
         team.chmod(0o2770)
@@ -368,6 +410,34 @@ class Mounts(Copies):
         self.login(host, "ENTER='unshare -m sh enter'")
         (self.hosts / host / "view").mkdir(exist_ok=True)
         (self.hosts / host / "enter").write_text(f'set -e; {commands}; exec "$@"')
+
+    def mount_like_sshfs(self, folder, view):
+        """Each such mount has its own locks, and shows the mtime as the ctime."""
+        for each in (folder, view):
+            each.mkdir(parents=True, exist_ok=True)
+        command = ["bindfs", "--ctime-from-mtime", "-o", "attr_timeout=0,entry_timeout=0", folder, view]
+        if not shutil.which("bindfs") or subprocess.run(command).returncode:
+            self.skipTest("needs bindfs")
+        self.addCleanup(subprocess.run, ["umount", "-l", view])
+
+    def test_hosts_without_shared_locks_take_turns(self):
+        for host in "abc":
+            self.mount_like_sshfs(export := self.folder / "export", self.hosts / host / "view")
+        for flag in ("-r", "--update", "--overwrite"):
+            (self.source / "weights").write_bytes(os.urandom(MIB))
+            results = self.cp("model", "a,b,c:view", flag)
+            self.assertEqual(sum(each["bytes_fetched"] > 0 for each in results.values()), 1)
+            self.assert_same(self.source, export / "model")
+            self.assertEqual(os.listdir(export), ["model"])
+
+    def test_no_cached_hash_is_trusted_without_a_ctime(self):
+        self.mount_like_sshfs(self.source, view := self.folder / "view")
+        source, copy = view / "weights", view / "copy"
+        for changed in (source, source, copy):
+            changed.write_bytes(os.urandom(MIB))
+            os.utime(changed, (1e9, 1e9))
+            self.cp(source, f"a:{copy}", "--update")
+            self.assert_same(source, copy)
 
     def test_a_marker_tells_the_source_from_a_copy_on_a_disk_without_an_id(self):
         source = self.random_file("export/job/file", 10).parent
