@@ -309,9 +309,8 @@ void Follower::act(const RunCheck& action) {
   check_.emplace(loop_, thread_, options,
                  [this](const CommandResult& result) { on_checked(result); });
   if (const Status started = check_->start(config_.check); !started)
-    rollout_.see_current(folder_.releases.current());
-  rollout_.on_checked(Failure{"its check could not be started", started.error().message},
-                      net::Loop::now());
+    rollout_.on_checked(Failure{"its check could not be started", started.error().message},
+                        net::Loop::now());
 }
 
 void Follower::on_checked(const CommandResult& result) {
