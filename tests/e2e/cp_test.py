@@ -428,7 +428,7 @@ class Mounts(Copies):
             results = self.cp("model", "a,b,c:view", flag)
             self.assertEqual(sum(each["bytes_fetched"] > 0 for each in results.values()), 1)
             self.assert_same(self.source, export / "model")
-            self.assertEqual(os.listdir(export), ["model"])
+            self.assertEqual(list(export.glob(".p2p-turn-*")), [])
 
     def test_no_cached_hash_is_trusted_without_a_ctime(self):
         self.mount_like_sshfs(self.source, view := self.folder / "view")

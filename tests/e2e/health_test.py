@@ -120,16 +120,14 @@ class Health(Hosts):
 
     def test_a_host_that_was_switched_by_hand_does_not_count_as_running(self):
         link, host, into = self.serve_name(self.source)[1], Host(self, "host"), self.folder / "app"
-        wait_release(follower := host.follow(link, into, *self.key_flags), 1)
+        wait_release(follower := host.follow(link, into, "--check", "true", "--check-interval", 1, *self.key_flags), 1)
         self.serve_name(self.random_folder("next", 1000))
         wait_release(follower, 2)
         second = (into / "current").resolve()
         host.run("deploy", into, "rollback", second.name)
-        self.publisher.run("publish", "app", "--key", "publisher.key", "--confirm", *self.network_flags)
         wait_until(lambda: "switched by hand" in str(host.run("releases", link, "--json", *self.key_flags).json_lines()), "it is shown", follower)
-        follower.stop()
-        follower = host.follow(link, into, *self.key_flags)
-        wait_until(lambda: (into / "current").resolve() == second, "a restart undoes it", follower)
+        self.publisher.run("publish", "app", "--key", "publisher.key", "--promote", *self.network_flags)
+        wait_until(lambda: (into / "current").resolve() == second, "a promotion undoes it", follower)
 
     def test_a_follower_restores_a_deleted_release(self):
         followers = self.followers(self.serve_name(self.source)[1])
