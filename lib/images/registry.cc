@@ -28,6 +28,15 @@ bool is_password(const std::string& authorization) {
   return absl::StartsWithIgnoreCase(authorization, "basic ");
 }
 
+// A proxy's maintenance or login page may have status 200 too. In doubt, the body decides.
+bool may_be_page(const UpstreamReply& reply, const Item& item) {
+  const origin::Answer& answer = reply.response->answer();
+  if (!answer.header("docker-content-digest").empty()) return false;
+  const std::string_view type = answer.header("content-type");
+  if (item.is_manifest) return !type.starts_with("application/vnd.");
+  return type.starts_with("text/html") && (!item.bytes || answer.file_bytes != item.bytes);
+}
+
 Described described_by(const origin::Answer& answer, const Item& item) {
   Described described{.digest = item.name.digest, .bytes = item.bytes};
   // Some servers respond to every HEAD with length 0.
@@ -157,7 +166,8 @@ std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, c
   const bool was_failing = report().health.is_down();
   const Time began = net::Loop::now();
   UpstreamReply reply = open(request);
-  if (reply.status() == 200) {
+  const bool needs_body = reply.status() == 200 && may_be_page(reply, item);
+  if (reply.status() == 200 && !needs_body) {
     Described described = described_by(reply.response->answer(), item);
     if (described.digest && described.bytes) return described;
   }
@@ -171,7 +181,7 @@ std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, c
   if (reply.is_down() && !was_failing) origin::pause_for(kConfirmationPause, caller.stop);
 
   request.head = false;
-  if (!item.is_manifest) request.end_byte = 1;
+  if (!item.is_manifest && !needs_body) request.end_byte = 1;
   reply = open(request);
   while (retries_503 && may_be_busy(reply) && net::Loop::now() < began + kRegistryDownTime &&
          origin::pause_for(kBusyPause, caller.stop))
@@ -179,9 +189,12 @@ std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, c
   if (reply.status() == 416) return Described{.digest = item.name.digest};
   if (!reply.response || !origin::is_file(reply.response->answer())) return reply;
   Described described = described_by(reply.response->answer(), item);
-  if (!item.is_manifest) return described;
+  if (!item.is_manifest && !may_be_page(reply, item)) return described;
   described.body = read_body(*reply.response, kMaxImageManifestBytes, caller.stop);
-  if (!described.body) return Described();
+  if (!described.body || reply.status() == 206) return Described();
+  if (may_be_page(reply, item) && item.name.digest != sha256_of(bytes_of(*described.body)) &&
+      !parse_image_manifest(*described.body))
+    return UpstreamReply{nullptr, Fault::kOther, address_.name + " sent a page, not image data"};
   described.bytes = described.body->size();
   if (!item.name.digest) described.digest = sha256_of(bytes_of(*described.body));
   return described;
@@ -205,7 +218,7 @@ std::variant<Described, UpstreamReply> Registry::describe(
     };
     auto outcome = describe_by(open, item, caller, !item.name.digest);
     if (auto* described = std::get_if<Described>(&outcome)) {
-      set_public(repository, true);
+      if (described->digest) set_public(repository, true);
       complete(*described, item, caller);
       return outcome;
     }

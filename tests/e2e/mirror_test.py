@@ -42,6 +42,9 @@ class Scenario(Hosts):
     def fail_with(self, status):
         self.upstream.quirk = lambda handler: handler.respond(status)
 
+    def show_page(self, kind="text/html", body=b"<html>"):
+        self.upstream.quirk = lambda handler: handler.respond(200, {"Content-Type": kind}, body)
+
     def restart(self, host):
         host.agent.stop()
         host.restart_agent()
@@ -215,6 +218,37 @@ class Registries(Scenario):
                 self.fail_with(503)
                 self.assertEqual(self.get(host, "manifests/v1").status, 503 if is_withdrawn else 200)
 
+    def test_the_page_of_a_proxy_replaces_no_tag(self):
+        host, image = self.agent("a"), self.upstream.push()
+        self.pull(host, *image)
+        for kind, body in (("text/html", b"<html>"), ("application/json", b'{"status": "maintenance"}')):
+            self.show_page(kind, body)
+            self.assertEqual(self.get(host, "manifests/v1").status, 404)
+        self.fail_with(503)
+        self.pull(host, *image)
+
+    def test_the_page_of_a_proxy_makes_no_repository_public(self):
+        host, (manifest, blobs) = self.agent("a"), self.upstream.push()
+        self.pull(host, manifest, blobs)
+        layer = f"blobs/sha256:{sha256(blobs[1])}"
+        self.fail_with(401)
+        self.assertEqual(self.get(host, "manifests/v1").status, 401)
+        for path in ("manifests/v1", f"manifests/sha256:{sha256(manifest)}", layer):
+            with self.subTest(path):
+                self.show_page()
+                self.assertEqual(self.get(host, path).status, 404)
+                self.fail_with(401)
+                self.assertEqual(self.get(host, layer).status, 401)
+
+    def test_an_image_with_the_headers_of_a_page_is_stored(self):
+        host, image = self.agent("a"), self.upstream.push()
+        self.upstream.resources = {path: ({"Content-Type": "text/html"}, data) for path, (_, data) in self.upstream.resources.items()}
+        self.assertEqual(self.get(host, f"blobs/sha256:{sha256(image[1][0])}").body, image[1][0])  # before a manifest states its length
+        self.pull(host, *image)
+        self.wait_stored(host)
+        self.fail_with(503)
+        self.pull(host, *image)
+
     def test_a_backend_that_hangs_is_down_although_its_front_end_responds(self):
         host, released, image = self.agent("a"), threading.Event(), self.upstream.push()
         self.addCleanup(released.set)
@@ -272,6 +306,17 @@ class Hubs(Scenario):
         peer = self.agent("b")
         wait_until(lambda: request(peer.mirror, f"/hf/org/model/resolve/{self.upstream.commit}/weights.bin").body == self.files["weights.bin"],
                    "a peer has the file")
+
+    def test_the_page_of_a_proxy_replaces_no_response(self):
+        self.upstream.upload(self.files)
+        host = self.agent("a")
+        snapshot(host.mirror, "/hf")
+        self.show_page()
+        for path in ("api/models/org/model/revision/main", "org/model/resolve/main/config.json"):
+            self.assertEqual(request(host.mirror, f"/hf/{path}").body, b"<html>")
+        self.wait_stored(host)
+        self.fail_with(503)
+        self.assertTrue(snapshot(host.mirror, "/hf") == self.files)
 
     def test_a_withdrawn_branch_does_not_return(self):
         host, info, file = self.agent("a"), "/hf/api/models/org/model/revision/main", "/hf/org/model/resolve/main/config.json"
