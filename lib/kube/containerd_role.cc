@@ -84,6 +84,9 @@ class Containerd : public Role {
       case RestartPlan::Step::kNone:
         break;
     }
+    for (const nlohmann::json& runtime : field_at(result, "runtimes"))
+      for (const nlohmann::json& note : field_at(runtime, "notes"))
+        if (warned_.insert(note.get<std::string>()).second) net::log_info(note.get<std::string>());
     std::string reasons = text_at(result, "error") + text_at(result, "message");
     // A registry that the node's policy keeps from the mirror is still pulled from directly.
     for (const nlohmann::json& runtime : field_at(result, "runtimes"))

@@ -101,6 +101,16 @@ class HostsPolicy(Policy):
         self.set_up(*flags)
         self.assertTrue(self.has_mirror())
 
+    def test_a_cache_that_the_agent_does_not_use_is_reported(self):
+        for host, registry, is_bypassed in (("cache.test", "a.test", True), ("cache.test", "a.test=https://a.test", True),
+                                            ("cache.test/v2", "a.test=https://cache.test", False), ("a.test", "a.test", False)):
+            with self.subTest(host=host, registry=registry):
+                self.reset()
+                self.write("etc/containerd/certs.d/a.test/hosts.toml", f'[host."https://{host}"]\n')
+                for _ in range(2):
+                    self.assertEqual("bypasses the other hosts" in self.set_up("--containerd", "--registry", registry), is_bypassed)
+                    self.assertTrue(self.has_mirror())
+
     def test_config_path_neither_hides_a_restriction_nor_enables_a_tls_exception(self):
         for runtime, text in (("docker", 'server = "https://approved.test"\n'), ("containerd", "skip_verify = true\n"),
                               ("containerd", '[host."http://cache.test"]\n')):

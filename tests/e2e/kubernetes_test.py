@@ -341,6 +341,12 @@ class Setup(Kubernetes):
         self.assertTrue((self.folder / "setup/state/started").exists())
         setup.wait_line(setup.err, lambda line: "docker.io do not use the mirror" in line)
 
+    def test_a_bypassed_cache_is_logged(self):
+        self.CONFIG += '[plugins."io.containerd.grpc.v1.cri".registry]\nconfig_path = "/etc/containerd/certs.d"\n'
+        self.write("node/etc/containerd/certs.d/docker.io/hosts.toml", '[host."https://cache.example"]\n')
+        setup = self.start_setup("false")
+        setup.wait_line(setup.err, lambda line: "bypasses the other hosts" in line)
+
     def test_a_node_that_may_not_use_the_mirror_at_all_is_a_problem(self):
         self.write("node/etc/docker/certs.d/docker.io/hosts.toml", 'server = "https://cache.example"\n')
         self.start_agent()

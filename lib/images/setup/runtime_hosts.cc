@@ -150,6 +150,21 @@ Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::stri
       toml.line_of({"host"}), absl::StrCat(header, " with ", capabilities));
 }
 
+// The agent does not read hosts.toml, so it bypasses a cache that is not its own upstream.
+Status note_bypassed_host(RuntimeFiles& files, const fs::path& folder, const std::string& registry,
+                          const MirrorSetup& setup, RuntimeNotes& notes) {
+  P2P_ASSIGN(const TomlText toml, read_toml(files, folder / kHostsFile));
+  const auto next = std::ranges::find_if(toml.sections(), [&](const TomlSection& section) {
+    return is_host(section) && endpoint_of(section.path[1]) != setup.mirror;
+  });
+  const std::string& url = setup.urls.contains(registry) ? setup.urls.at(registry) : registry;
+  if (next != toml.sections().end() && endpoint_of(next->path[1]) != endpoint_of(url))
+    notes.lines.push_back("the mirror bypasses the other hosts in " + toml.shown() +
+                          "; to use one, pass --registry " + registry +
+                          "=URL to the agent and to this command");
+  return {};
+}
+
 }  // namespace
 
 Result<std::string> restriction_in(RuntimeFiles& files, const std::filesystem::path& folder,
@@ -217,6 +232,8 @@ Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
     }
     if (restriction.empty()) {
       P2P_TRY(add_to_hosts(files, folder, setup.mirror));
+      for (const std::string& registry : registries)
+        P2P_TRY(note_bypassed_host(files, folder, registry, setup, notes));
     } else {
       P2P_TRY(take_out_of_folder(files, folder));
       note_skipped(notes, absl::StrJoin(registries, ", "), restriction);
