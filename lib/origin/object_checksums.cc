@@ -259,6 +259,8 @@ Result<ObjectChecksums::Expected> ObjectChecksums::add_parts(Client& client, con
   if (sizes.empty() && !expected.part_bytes.empty()) return expected;
   expected.part_bytes = std::move(sizes);
   if (expected.part_bytes.empty()) {
+    P2P_ASSIGN(const Answer whole_object, head_object(client, request, object, options));
+    P2P_TRY(on_response(object, whole_object));  // the parts may be those of a later version
     const Checksum whole{expected.checksum.kind, expected.checksum.value};
     expected = {.checksum = expected.may_be_whole ? whole : Checksum(),
                 .obstacle = "the server does not state the sizes of its parts"};
