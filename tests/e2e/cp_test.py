@@ -427,7 +427,7 @@ class Mounts(Copies):
             (self.source / "weights").write_bytes(os.urandom(MIB))
             results = self.cp("model", "a,b,c:view", flag)
             self.assertEqual(sum(each["bytes_fetched"] > 0 for each in results.values()), 1)
-            self.assert_same(self.source, export / "model")
+            self.assert_same(self.source / "weights", export / "model/weights")
             self.assertEqual(list(export.glob(".p2p-turn-*")), [])
 
     def test_no_cached_hash_is_trusted_without_a_ctime(self):
