@@ -53,16 +53,17 @@ Result<Page> parse_s3_page(std::string_view xml) {
   constexpr std::string_view kRoot = "/ListBucketResult";
   Page page;
   Object object;
-  std::string modified, token;
-  bool has_root = false, is_truncated = false, is_encoded = false, is_complete = true;
+  std::string modified, token, truncated;
+  bool has_root = false, is_encoded = false, is_complete = true;
   P2P_TRY(read_xml(xml, [&](const std::string& path, std::string text) {
     if (!path.starts_with(kRoot)) return;
     const std::string_view name = std::string_view(path).substr(kRoot.size());
     if (name != "/Contents/Key") absl::StripAsciiWhitespace(&text);
+    is_complete &= name != "/Error";
     if (name.empty()) {
       has_root = true;
     } else if (name == "/IsTruncated") {
-      is_truncated = absl::EqualsIgnoreCase(text, "true");
+      truncated = absl::AsciiStrToLower(text);
     } else if (name == "/NextContinuationToken") {
       token = std::move(text);
     } else if (name == "/EncodingType") {
@@ -96,7 +97,7 @@ Result<Page> parse_s3_page(std::string_view xml) {
       std::replace(each.path.begin(), each.path.end(), '+', ' ');
       each.path = percent_decoded(each.path).value_or(each.path);
     }
-  if (!is_truncated) return page;
+  if (truncated.empty() ? token.empty() : truncated == "false" || truncated == "0") return page;
   // A server that knows only the first version of ListObjects gives no token.
   page.next = !token.empty()         ? "&continuation-token=" + encode_component(token)
               : page.objects.empty() ? ""
