@@ -233,7 +233,8 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
     const std::lock_guard lock(mutex);
     if (place) {
       attempts.spooled[one.now->path] = *place;
-    } else if (place.error().cause == Cause::kNotFound && listing.is_folder && may_drop(one)) {
+    } else if (place.error().cause == Cause::kNotFound &&
+               place.error().code != ErrorCode::kMalformed && listing.is_folder && may_drop(one)) {
       missing = place.error();
       one.is_missing = true;
       attempts.missing.push_back(local_path(one.now->path));

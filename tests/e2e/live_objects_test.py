@@ -400,6 +400,12 @@ class Damage(Live):
         self.sync(self.host())
         self.assertIn("d/renamed", self.files)
 
+    @cases(("<html>no route</html>", "text/html"), ("<Error><Code>NoSuchBucket</Code></Error>", "application/xml"))
+    def test_a_404_that_is_not_about_the_object_fails_the_fetch(self, body, kind):
+        self.s3.respond = lambda request: (request.reply(404, body, headers={"Content-Type": kind}) if request.decoded.endswith(".json")
+                                           else self.respond(request))
+        self.assert_refused(self.host().start("fetch", PREFIX, "-o", self.folder / "got"), (CORRUPT, "d/2.json"))
+
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
         host = self.host()
