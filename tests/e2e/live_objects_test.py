@@ -406,6 +406,11 @@ class Damage(Live):
                                            else self.respond(request))
         self.assert_refused(self.host().start("fetch", PREFIX, "-o", self.folder / "got"), (CORRUPT, "d/2.json"))
 
+    def test_a_mismatch_with_the_etag_of_an_unknown_server_is_named(self):
+        self.s3.headers_of = lambda key: {"Server": "nginx", **({"ETag": etag_of(b"other bytes")} if key == "data/d/2.json" else {})}
+        self.assertIn("d/2.json: its MD5 differs from its ETag, so it may be damaged\n",
+                      self.host().run("fetch", PREFIX, "-o", self.folder / "got").error_text())
+
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
         host = self.host()

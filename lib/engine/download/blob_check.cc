@@ -123,6 +123,9 @@ class BlobCheck::Run {
       has_skipped_ |= expected.unproven.kind != Checksum::Kind::kNone;
       if (doubts_etags_ && expected.unproven.kind != Checksum::Kind::kNone)
         expected = {expected.unproven};
+      else if (expected.checksum == Checksum() && expected.unproven != Checksum())
+        expected = {.checksum = expected.unproven,
+                    .obstacle = "its MD5 differs from its ETag, so it may be damaged"};
     }
     object_end_ = position + object.bytes();
     expected_ = std::move(expected);
