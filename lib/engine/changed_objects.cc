@@ -20,8 +20,7 @@ namespace {
 
 constexpr std::size_t kMaxProbes = 16;
 
-// No listing confirms a spooled version, and a gateway may send its own page with status 200, or an
-// older version.
+// No listing confirms a spooled version, and a gateway may send its own page or an older version.
 bool is_version_of(const origin::Object& listed, const origin::Object& read,
                    const origin::Answer& answer) {
   const auto has_md5 = [](const origin::Object& each) {

@@ -158,8 +158,7 @@ class DurableHandle final : public ProxyHandle {
     const bool is_lost = why.code == ErrorCode::kInterrupted || why.code == ErrorCode::kUnreachable;
     const bool is_exhausted = request_.reads && why.cause == Cause::kOutOfResources;
     if (!lost_) lost_at_ = net::Loop::now();
-    // Bytes that were read from an unfinished blob must be checked by the download that delivered
-    // them.
+    // Bytes read from an unfinished blob must be checked by the download that delivered them.
     const bool gives_up =
         request_.demand == Demand::kNow && !is_complete_ &&
         (reads_->was_used() || (is_connected_ && why.code == ErrorCode::kUnreachable) ||

@@ -4,7 +4,6 @@
 #include <set>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "content/peer_secret.h"
 #include "crypto/digest.h"
@@ -59,8 +58,7 @@ bool remove_other_versions(Contents& contents, const Sha256& digest, bool also_p
   return has_pinned;
 }
 
-// Returns whether the new download inherits a pin. The pinned one stays until the new one is
-// sealed.
+// Returns whether the new download inherits a pin. The old one stays until the new one is sealed.
 bool begin_new_version(Contents& contents, Sha256& digest) {
   std::copy_n(Secret::random().view().begin(), kUrlBytesOfDigest,
               digest.bytes.begin() + kUrlBytesOfDigest);

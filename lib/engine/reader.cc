@@ -69,8 +69,7 @@ bool Reader::is_present(ChunkIndex first, ChunkIndex last) const {
   return true;
 }
 
-// A reader that has seen the checked blob, such as a mount, sees nothing of a repair before its
-// check.
+// A reader that has seen the checked blob, such as a mount, sees no unchecked repair.
 bool Reader::is_withheld(ChunkIndex chunk) const {
   return assurance_.is_trusted && (was_checked_ || chunk + 1 == have_.size());
 }

@@ -448,8 +448,7 @@ void Transfer::download(bool is_new) {
       {ErrorCode::kCorrupt, "the download had to start over; run the command again"});
   auto blob = blob_attempts_.next(context_, entry_, consumers_);
   if (!blob) return fail(Problem::of(blob.error()), blob.error());
-  // Reads of a cache are verified anyway, so a mount or a later download need not hash what it
-  // resumes.
+  // Cache reads are verified anyway, so a mount or a later download need not hash what it resumes.
   const auto is_mount = [](const Consumer& each) { return each.request.demand != Demand::kNow; };
   const bool trusts = !is_suspect_ && (consumers_.have().size() > 0 || consumers_.any(is_mount));
   const Resume resume = is_new ? Resume::kNothing : trusts ? Resume::kTrust : Resume::kVerify;

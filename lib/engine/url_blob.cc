@@ -186,8 +186,7 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
                          kMaxBlobBytes, " bytes");
     blob.bytes += object.bytes();
     object.state.lacks_digest = !object.has_digest();
-    // The servers of a CDN may differ in the time, so it counts only beside a gateway's
-    // placeholder.
+    // A CDN's servers may differ in the time, so it counts only beside a gateway's placeholder.
     if (scheme == origin::Scheme::kWeb && object.state.etag.starts_with('"' + std::string(32, '0')))
       object.modified = origin::seconds_of_date(object.state.last_modified);
     if (object.has_digest()) object.state = {object.bytes()};

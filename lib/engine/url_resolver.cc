@@ -171,8 +171,7 @@ class UrlResolver::Resolution {
       earlier.mapped().spooled.clear();
       if (source_.retry_key != 0) resolver_.outdated_.insert(std::move(earlier));
     }
-    // Only the server can say that a file is public. Until it has, credentials must not fill a
-    // public entry.
+    // Credentials must not fill a public entry until the server has said that the file is public.
     const bool is_public = has_digest_on_web() && !has_credentials();
     if (const auto bytes =
             is_public ? resolver_.contents_.bytes_of_file(*source_.sha256) : std::nullopt)

@@ -57,8 +57,7 @@ Result<IssuedCredentials> token_by_file(const std::string& text,
   return exchange_for_token({.url = url, .certificates = certificates}, form, stop);
 }
 
-// The file is read again only after a refusal, so a login as another user does not affect a
-// running command.
+// The file is reread only after a refusal, so another user's login affects no running command.
 FoundSource source_of_google_file(const std::string& path, std::string text,
                                   const std::shared_ptr<const std::string>& certificates) {
   auto provider = [path, text = std::move(text),

@@ -257,8 +257,7 @@ Status Deployment::fall_back(const Link& link, const Error& why) {
 }
 
 // Unpins one release, and fetches again. First come those that the folder no longer has, which an
-// agent cannot tell if it does not see the folder. Others stay in the folder, from where a follower
-// serves them.
+// agent cannot tell if it does not see the folder. A follower serves the others from the folder.
 Status Deployment::free_space(const Link& link, const Error& why) {
   P2P_ASSIGN(const std::set<ContentId> obsolete, folder_.obsolete());
   std::vector<ContentId> spare(obsolete.begin(), obsolete.end());

@@ -23,8 +23,7 @@ namespace {
 // The trackers of one name, and the members that own it.
 constexpr std::size_t kMaxConnections = 2 * kMaxLinkAddresses + 2 * gossip::kOwners;
 constexpr Duration kDiscoveryPoll = std::chrono::milliseconds(10);
-// Under churn the member table may never be in sync. It is used once it has not grown for this
-// long.
+// Under churn the member table may never be in sync, so it is used after this long without growth.
 constexpr Duration kTableStable = std::chrono::seconds(5);
 constexpr Duration kConnectionPoll = std::chrono::milliseconds(20);
 constexpr Duration kPollRetry = std::chrono::milliseconds(200);

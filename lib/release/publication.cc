@@ -18,8 +18,7 @@ constexpr Duration kPollTimePerHost = std::chrono::milliseconds(2);
 // Time for a handshake and an announce.
 constexpr Duration kConnectTime = std::chrono::milliseconds(250);
 constexpr std::size_t kMaxMergedRecords = 64;
-// A thief of the key may have used up the release numbers. Starting over ignores those from here
-// on.
+// A thief of the key may have used up the release numbers. Starting over ignores all from this on.
 constexpr std::uint64_t kMaxPlausibleRelease = std::uint64_t{1} << 31;
 
 Error not_listed(const std::string& name, std::uint64_t number) {
@@ -181,8 +180,7 @@ std::optional<Error> Publication::find_fork() const {
   return std::nullopt;
 }
 
-// Fixes what the change refers to, so that a retry on top of another publisher's record means the
-// same.
+// Fixes what the change refers to, so that a retry on another publisher's record means the same.
 Status Publication::prepare(const OwnersPoll& poll) {
   Release& release = change_.release;
   const bool has_plan = adds_release() || change_.kind == Kind::kPromote;

@@ -450,9 +450,9 @@ void HostRollout::compare_with_control_group() {
   }
   // A host that alone fails on the fallback says nothing about the next release, unless an
   // earlier one has left it so: then each bad release would take down another host.
-  if (is_broken_ && !runs(orders_.newest()) && runs(orders_.releases().fallback()) &&
-      (memory.age > 0 || memory.rejected.empty() ||
-       orders_.has_rejected(*orders_.releases().fallback())) &&
+  const Release* const fallback = orders_.releases().fallback();
+  if (is_broken_ && !runs(orders_.newest()) && runs(fallback) &&
+      (memory.age > 0 || memory.rejected.empty() || orders_.has_rejected(*fallback)) &&
       ((group.healthy > 0 && group.is_healthy()) ||
        (group.unhealthy + group.undecided == 1 && group.healthy + group.ahead > 1))) {
     memory.is_newcomer = true;
