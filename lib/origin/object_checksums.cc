@@ -232,7 +232,7 @@ Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Re
       expected = {etag};
     else if (etag.parts > 0)
       expected.obstacle = "it was uploaded in parts without one, and the endpoint has no TLS";
-    else if (is_remote)
+    else if (is_remote && expected.unproven == Checksum())
       expected.obstacle = "it was uploaded without one, and the endpoint has no TLS";
   }
   if (expected.checksum.parts == expected.part_bytes.size()) return expected;

@@ -123,7 +123,7 @@ class BlobCheck::Run {
       has_skipped_ |= expected.unproven.kind != Checksum::Kind::kNone;
       if (doubts_etags_ && expected.unproven.kind != Checksum::Kind::kNone)
         expected = {expected.unproven};
-      else if (expected.checksum == Checksum() && expected.unproven != Checksum())
+      else if (expected.checksum == Checksum() && !expected.obstacle && expected.unproven.is_hash())
         expected = {.checksum = expected.unproven,
                     .obstacle = "its MD5 differs from its ETag, so it may be damaged"};
     }
