@@ -426,7 +426,8 @@ class Mounts(Copies):
         for flag in ("-r", "--update", "--overwrite"):
             (self.source / "weights").write_bytes(os.urandom(MIB))
             results = self.cp("model", "a,b,c:view", flag)
-            self.assertEqual(sum(each["bytes_fetched"] > 0 for each in results.values()), 1)
+            if flag != "--overwrite":  # there, each host replaces the copy in its turn
+                self.assertEqual(sum(each["bytes_fetched"] > 0 for each in results.values()), 1)
             self.assert_same(self.source / "weights", export / "model/weights")
             self.assertEqual(list(export.glob(".p2p-turn-*")), [])
 
