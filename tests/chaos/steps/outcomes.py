@@ -207,7 +207,8 @@ def roll_back_beside_flaky_host(world):
         try:
             check(eventually(lambda: marks.stat().st_size >= FAILED_CHECKS), LIVENESS, "a follower has stopped checking")
             service.orders.give(stable)
-            job = service.machine("first").run("publish", "service", "--rollback", number, "--max-unavailable", 1, "--key", service.key, *service.flags)
+            job = service.machine("first").run("publish", "service", "--rollback", number, "--max-unavailable", 1,
+                                               "--key", service.key, *service.flags)
             check(job.code == OK, LIVENESS, "a rollback fails although its release has a source", job)
             service.await_build(stable)
         finally:
