@@ -623,7 +623,7 @@ TEST_CASE("a forwarded layer of unknown length is checked too") {
   world.registry.set_quirk([=](const http::HttpRequest&, http::HttpReply& reply) {
     const auto body = std::make_shared<Body>();
     body->left = is_wrong ? "x" + layer.substr(1) : layer;
-    reply.stream(200, {}, std::nullopt, body);
+    reply.stream(200, {{"Content-Type", "application/octet-stream"}}, std::nullopt, body);
     return true;
   });
   const auto answer = world.host.ask(blob_path(layer));
