@@ -165,12 +165,16 @@ class Links(Hosts):
         start_agent(self.host, *self.network_flags)
         self.assertEqual(self.seeded_link(), self.link[:49])
         corrupt(self, self.got / "b.bin")
-        for name, text in (("first", "banning this peer"), ("second", "changed since they were seeded")):
+
+        def is_banned_by(name):
             fetch = Host(self, name).start("fetch", self.link, "-o", self.folder / name / "got", *self.network_flags)
-            fetch.wait_line(fetch.err, lambda line: text in line)
-            if name == "second":
-                self.assertNotIn("banning", fetch.error_text())
+            fetch.wait_line(fetch.err, lambda line: "banning this peer" in line or "changed since they were seeded" in line)
             fetch.stop()
+            return "banning" in fetch.error_text()
+
+        self.assertTrue(is_banned_by("first"))
+        # The report is not acknowledged, and may be late or lost if its sender is stopped at once.
+        self.assertFalse(all(is_banned_by(f"next{number}") for number in range(5)))
         wait_until(lambda: self.problem() == "damaged", "the path is listed as damaged")
         self.host.agent.stop()
         start_agent(self.host, *self.network_flags)
