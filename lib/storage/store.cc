@@ -537,7 +537,7 @@ bool Store::Impl::has_outdated_part_record() const {
 
 Status Store::Impl::record_placed(const std::vector<FileStamp>& verified,
                                   const std::vector<FileStamp>& now) const {
-  // Where times are whole seconds, an edit right after the command would leave the stamp as it is.
+  // Some file systems store whole seconds, so an edit in this second would not change the stamp.
   constexpr std::int64_t kSecond = 1'000'000'000, kStep = kSecond + kSecond / 50;
   if (const auto last = std::ranges::max_element(now, {}, &FileStamp::ctime_ns);
       last != now.end() && last->ctime_ns % kSecond == 0)
