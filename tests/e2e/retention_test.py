@@ -403,6 +403,20 @@ class Drain(Fleet):
         self.ci_run("drain", dead.address)
         self.assertEqual(self.hosts()[dead.address]["state"], "retired")
 
+    def test_the_dead_follower_of_a_host_that_is_up_again_can_be_retired(self):
+        host = self.holder()
+        follower = host.follow(self.publish("app", self.source, "--copies", 1), self.folder / "followed")
+        wait_release(follower, 1)
+        follower.stop(signal.SIGKILL)
+
+        def retires():
+            drain = self.ci("drain", self.hosts()[host.address]["name"])
+            self.assert_refused(drain, (USAGE, "is up"))
+            return "retired the dead followers" in drain.stderr()
+        wait_until(retires, "the follower is retired")
+        self.assertFalse(retires())
+        self.assertEqual(self.hosts()[host.address]["state"], "up")
+
 
 class Damage(Fleet):
     def test_scrubbing_repairs_a_pin(self):

@@ -111,16 +111,23 @@ Result<int> retire_host(const DrainOptions& options) {
                                  " is up; run `p2p drain` on it. If it has just died, repeat this "
                                  "when `p2p hosts` shows it as down"),
                     Cause::kInUse};
-  // A member that is no longer a planner takes every host for dead.
-  if (is_running && !is_dead) return is_up;
+  // A member that is no longer a planner takes every host for dead, so no agent must match. A host
+  // that was rebuilt under its name and address has left dead followers all the same.
+  const bool is_only_up = is_running && !is_dead;
+  if (is_only_up) query.address = "none";
   if (const auto& operators = known.cluster.operators; !operators.empty()) {
     agent::ReplicateRequest keys;
-    P2P_TRY(set_signers(keys, options, agent));
+    if (const Status set = set_signers(keys, options, agent); !set)
+      return is_only_up ? is_up : set.error();
     const auto own = Secret::parse(keys.own_signer);
     const bool is_listed = own && std::ranges::count(operators, Signer::from_seed(*own).id().hex());
     query.signer = is_listed ? keys.own_signer : keys.signer;
   }
-  P2P_ASSIGN(const agent::ClusterListing retired, read_hosts(query, options, agent));
+  const auto response = read_hosts(query, options, agent);
+  if (is_only_up && response && response->cluster.retired_followers > 0)
+    net::log_info("retired the dead followers named ", text, ", but not its agent");
+  if (is_only_up) return is_up;
+  P2P_ASSIGN(const agent::ClusterListing retired, response);
   const auto followers = retired.cluster.retired_followers;
   const bool has_follower = retired.cluster.running_followers != 0;
   if (retired.hosts.empty() && followers == 0)
