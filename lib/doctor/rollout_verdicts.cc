@@ -63,9 +63,8 @@ Findings judge_rollout(const std::string& name, const ReleaseList& releases, con
                                   : "run `p2p doctor` on that host");
   const std::chrono::seconds bake(release.canary ? release.canary->bake_seconds : 0);
   const std::string stage = release.canary ? fleet.tally(releases, now).text() : "";
-  const std::string orders = releases.fallback() && release.restores == 0
-                                 ? "a fix, --rollback or --promote"
-                                 : "a fix or --promote";
+  const std::string orders =
+      releases.advised_rollback() ? "a fix, --rollback or --promote" : "a fix or --promote";
   const std::string advice = "repair its hosts, or run `p2p publish` with " + orders;
   if (release.state == ReleaseState::kFailed)
     warn("stuck", " has failed, and no further host installs it", advice);

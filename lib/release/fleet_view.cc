@@ -324,6 +324,21 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
   return group;
 }
 
+bool FleetView::may_spread(const Release& fallback, Time now) const {
+  std::size_t switched = 0, ailing = 0;
+  for (const auto& [id, host] : hosts_) {
+    const HostReport& report = host.report;
+    if (report.runs != fallback.number || report.is_newcomer || report.has_stopped ||
+        report.is_exempt || silence(host, now) > kProbation)
+      continue;
+    ++switched;
+    ailing +=
+        report.age > 0 && (!is_live(host, now) || report.checked_ms == HostReport::kCheckFails);
+  }
+  // The hosts that a rollback has yet to reach may be the cause.
+  return fallback.restores != 0 || !is_over_a_tenth(ailing, switched);
+}
+
 bool FleetView::may_skip_queue(const HostReport& own, const Release& release, Time now) const {
   if (release.max_unavailable == 0 || release.canary || own.runs == 0) return true;
   const auto position = [&](const HostReport& host) {

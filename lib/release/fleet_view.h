@@ -143,6 +143,8 @@ class FleetView {
   StageTally tally(const ReleaseList& list, Time now, Absent absent = Absent::kAwaited) const;
   // With `at`, a host is healthy only if its checks have passed from before that time until after.
   ControlGroup control_group(const ReleaseList& list, Time now, std::optional<Time> at = {}) const;
+  // As StageTally::may_go_on(), for a fallback whose turns were not over at the next order.
+  bool may_spread(const Release& fallback, Time now) const;
   // For a host that is down, and so needs no turn. The cause may be an outage, so until the release
   // is healthy somewhere, only as many of them switch as its limit allows.
   bool may_skip_queue(const HostReport& own, const Release& release, Time now) const;

@@ -98,8 +98,13 @@ std::optional<std::uint64_t> HostOrders::first_allowed() const {
 
 std::optional<Release> HostOrders::choose(bool is_due) const {
   const Release* const fallback = releases_.fallback();
-  // A release that has worked here is a better risk than a fallback to which a rollback has failed.
-  const bool stays = memory_.age > 0 && releases_.has_failed_rollback(fallback);
+  // A fallback to which a rollback has failed is worth the risk only to undo a switch from it.
+  const auto is_fallback = [&](const auto& own) {
+    return own && own->content == fallback->content;
+  };
+  const bool stays =
+      releases_.has_failed_rollback(fallback) &&
+      (memory_.age > 0 || !(is_fallback(memory_.previous) || is_fallback(memory_.installed)));
   const auto avoids = [&](const Release& one) {
     return rolls_back_ && has_rejected(one) && one.restores == 0 &&
            !(stays && current_ == one.content);

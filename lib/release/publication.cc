@@ -224,14 +224,14 @@ Status Publication::prepare(const OwnersPoll& poll) {
         notify(absl::StrCat("release ", newest->number, " fails on its hosts, ",
                             failed_.empty()
                                 ? "but stays the fallback: most run it, and were healthy on it. If "
-                                  "it is at fault, roll back to the release before it by number"
+                                  "it is at fault, roll back to an earlier release by number"
                                 : "and this publish makes that final"));
     }
     const Release* const same = change_.starts_over ? nullptr : list.find_content(release.content);
     if (same != nullptr && same->state == ReleaseState::kFailed)
       notify(absl::StrCat("release ", same->number, " of ", config_.name,
                           " had the same content, and has failed or was rolled back"));
-    else if (same == newest && tally.probation_left && !tally.has_failed && list.fallback())
+    else if (same == newest && tally.probation_left && !tally.has_failed && list.advised_rollback())
       notify(absl::StrCat("release ", same->number,
                           " has the same content and becomes the fallback, so hosts no longer "
                           "leave that content by themselves"));

@@ -250,6 +250,11 @@ bool ReleaseList::has_failed_rollback(const Release* listed) const {
   return last != nullptr && last->restores != 0 && last->state == ReleaseState::kFailed;
 }
 
+const Release* ReleaseList::advised_rollback() const {
+  const Release* const good = last_good(newest()->content);
+  return newest()->restores == 0 && !has_failed_rollback(good) ? good : nullptr;
+}
+
 const Release* ReleaseList::last_proven() const {
   return find_last(releases,
                    [](const Release& one) { return one.is_good() && one.has_passed_probation; });

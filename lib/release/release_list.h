@@ -180,6 +180,8 @@ struct ReleaseList {
 
   // Whether the last order for its content is a rollback that has failed. Takes null.
   bool has_failed_rollback(const Release* listed) const;
+  // The release that an operator is advised to roll back to if the newest fails, or null.
+  const Release* advised_rollback() const;
   const Release* last_proven() const;  // the newest promoted release that has passed its probation
   // Whether a rollback may need it: the newest, the last two good ones, and the last proven one.
   bool is_needed(const Release& listed) const;

@@ -194,7 +194,7 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
   retry_at_ = suspected_at_ = kNever;
   phase_ = Phase::kFetching;
   install();
-  if (chosen && runs(&*chosen)) healthy_from_.reset();
+  if (is_target(*orders_.newest()) && runs(&*target_)) healthy_from_.reset();
 }
 
 void HostRollout::install() {
@@ -395,7 +395,7 @@ void HostRollout::fail(const Failure& failure, std::optional<Duration> retry) {
 bool HostRollout::has_stayed() const {
   return runs(orders_.newest()) && !orders_.newest()->canary &&
          runs(orders_.releases().fallback()) && orders_.memory().age > 0 &&
-         orders_.memory().turn_attempt != turn_id(*orders_.newest());
+         orders_.memory().turn_attempt - orders_.newest()->nonce > orders_.newest()->promotions;
 }
 
 // A failure on the fallback, or after the probation, says nothing about the release.
@@ -479,6 +479,8 @@ Time HostRollout::bake_end() const {
 
 FleetView::Scope HostRollout::poll_scope() const {
   const bool is_in_doubt = std::min(suspected_at_, left_alone_at_) != kNever;
+  if (gate_.is_next() && gate_.limit() > 0 && !is_target(*orders_.newest()))
+    return FleetView::Scope::kSample;
   const bool needs_sample =
       has_control_group()
           ? is_in_doubt || (gate_.is_next() && (is_broken_ || !orders_.newest()->canary))
@@ -504,13 +506,16 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
     compare_with_control_group();
   }
   const FleetView& fleet = watch_->fleet();
+  const bool is_newest = is_target(*orders_.newest());
   const bool is_judged = gate_.state() != SwitchGate::State::kIdle &&
-                         scope != FleetView::Scope::kStatus && is_target(*orders_.newest());
+                         (is_newest ? scope != FleetView::Scope::kStatus
+                                    : scope == FleetView::Scope::kSample && gate_.limit() > 0);
   // A host whose command has not succeeded cannot recover by waiting.
   const bool may_go_on =
       !is_judged ||
-      (gate_.limit() > 0 ? fleet.tally(orders_.releases(), now).may_go_on(true)
-                         : !is_started_ || fleet.may_skip_queue(sent_.report, *target_, now));
+      (!is_newest          ? fleet.may_spread(*target_, now)
+       : gate_.limit() > 0 ? fleet.tally(orders_.releases(), now).may_go_on(true)
+                           : !is_started_ || fleet.may_skip_queue(sent_.report, *target_, now));
   // Polls can overlap, and one without reports must not end a hold.
   if (scope == poll_scope() || is_judged || gate_.state() != SwitchGate::State::kWaiting ||
       !gate_.is_next())

@@ -97,9 +97,7 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
     return progress;
   }
 
-  if (const Release* good = list.last_good(release_.content);
-      good && release_.restores == 0 && !list.has_failed_rollback(good))
-    progress.last_good = good->number;
+  if (const Release* good = list.advised_rollback()) progress.last_good = good->number;
   const std::optional<CanaryStage>& signed_stage = releases_.newest()->canary;
   if (release_.state == ReleaseState::kPromoted) {
     if (signed_stage) progress.unsigned_event = ReleaseEvent::kPassed;

@@ -632,7 +632,7 @@ TEST_CASE("a hotfix's canary is not the last healthy host") {
   CHECK_FALSE(stage.includes(host_id(healthy), content(3), ""));
 }
 
-TEST_CASE("a host does not leave a release that has worked for the target of a failed rollback") {
+TEST_CASE("a host does not fall back to the target of a failed rollback") {
   ReleaseList list = list_of("pffp");
   const bool has_failed = GENERATE(false, true);
   if (has_failed) {
@@ -641,6 +641,8 @@ TEST_CASE("a host does not leave a release that has worked for the target of a f
   }
   Host host("", content(2), {}, true);
   REQUIRE(host.take(list) == 4);
+  CHECK((list.advised_rollback() == nullptr) == has_failed);
+  if (GENERATE(false, true)) host.check_result = Failure{"its check failed"};
   host.finish();
   host.check_result = Failure{"its check failed"};
   CHECK(host.wait(1min) == (has_failed ? 0 : 1));
@@ -671,4 +673,38 @@ TEST_CASE("a canary that stays down after its rollback still gives evidence") {
   canary.core.on_staged(canary.now);
   canary.wait(1s);
   CHECK_FALSE(canary.sent.report.is_newcomer);
+}
+
+TEST_CASE("a later order does not resume the halted release before it") {
+  ReleaseList list = list_of(GENERATE("ppc", "ppf"));
+  list.releases[1].max_unavailable = 1;
+  const auto on_fallback = [&](std::uint32_t checked_ms) {
+    HostReport report = report_on(*list.newest(), 1, FollowerState::kWaiting);
+    report.age = 1;
+    report.checked_ms = checked_ms;
+    return report;
+  };
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  host.gets_turns = true;
+  host.sample = {on_fallback(HostReport::kCheckFails)};
+  REQUIRE(host.take(list) == 2);
+  host.core.on_staged(host.now);
+  host.wait(40s);
+  CHECK_FALSE(host.has_switched);
+  host.hear(on_fallback(1));
+  CHECK(host.has_switched);
+}
+
+TEST_CASE("a host that leaves the queue has been healthy without interruption") {
+  ReleaseList list = list_of("pp");
+  list.releases[1].max_unavailable = 1;
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  host.take(list);
+  host.core.on_staged(host.now);
+  host.wait(1min);
+  list.releases[1].state = ReleaseState::kFailed;
+  REQUIRE(host.take(list) == 1);
+  CHECK(host.sent.report.healthy_seconds >= 50);
 }

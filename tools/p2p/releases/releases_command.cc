@@ -186,7 +186,7 @@ Result<int> list_releases(const ReleasesOptions& options) {
     print_line("release ", newest.number, ": ", state.halted);
   else if (newest.state == ReleaseState::kFailed)
     print_line("release ", newest.number, " has failed: publish a fix, ",
-               state.releases.fallback() && newest.restores == 0 ? "roll back, " : "",
+               state.releases.advised_rollback() ? "roll back, " : "",
                "or send it to all hosts with `p2p publish ", link.name, " --promote ",
                newest.number, "`");
   if (const auto left = probation_left(releases.back(), state);
