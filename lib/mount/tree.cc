@@ -116,18 +116,12 @@ std::optional<Item> Tree::look(Node node) const {
   if (node % 2 == 1 || index >= manifest_->entries.size()) return std::nullopt;
   const Entry& entry = manifest_->entries[index];
   const Metadata* const metadata = is_archive() ? archived_[index].metadata : nullptr;
-  switch (entry.kind) {
-    case Entry::Kind::kEmptyFolder:
-      return Item{.metadata = metadata};
-    case Entry::Kind::kSymlink:
-      return Item{.kind = Item::Kind::kSymlink,
-                  .size_bytes = entry.target.size(),
-                  .target = &entry.target,
-                  .metadata = metadata};
-    case Entry::Kind::kFile:
-    case Entry::Kind::kExecutable:
-      break;
-  }
+  if (entry.kind == Entry::Kind::kEmptyFolder) return Item{.metadata = metadata};
+  if (entry.kind == Entry::Kind::kSymlink)
+    return Item{.kind = Item::Kind::kSymlink,
+                .size_bytes = entry.target.size(),
+                .target = &entry.target,
+                .metadata = metadata};
   return Item{.kind = Item::Kind::kFile,
               .is_executable = entry.kind == Entry::Kind::kExecutable,
               .size_bytes = entry.size_bytes,

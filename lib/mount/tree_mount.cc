@@ -148,18 +148,19 @@ class OpenReads {
     const std::lock_guard lock(mutex_);
     return reads_.empty() ? nullptr : erase(reads_.begin());
   }
-  // Null: it was answered. The caller may be a thread that nobody joins, so the session must
-  // outlast what it does with the request, up to end_answer().
-  fuse_req_t begin_answer(ByteSource::Read read) {
-    const std::lock_guard lock(mutex_);
+  // False if it was answered before. The caller may be a thread that nobody joins, so the session
+  // must outlast `reply`; see wait_for_answers().
+  bool answer(ByteSource::Read read, auto reply) {
+    std::unique_lock lock(mutex_);
     const auto found = reads_.find(read);
-    if (found == reads_.end()) return nullptr;
+    if (found == reads_.end()) return false;
+    const fuse_req_t request = erase(found);
     ++answering_;
-    return erase(found);
-  }
-  void end_answer() {
-    const std::lock_guard lock(mutex_);
+    lock.unlock();
+    reply(request);
+    lock.lock();
     if (--answering_ == 0) answered_.notify_all();
+    return true;
   }
   void wait_for_answers() {
     std::unique_lock lock(mutex_);
@@ -220,12 +221,10 @@ class Received {
   [[maybe_unused]] std::array<std::size_t, 8> more_{};
 };
 
-}  // namespace
-
-struct TreeMount::Impl {
+struct Impl final : TreeMount {
   Impl(std::shared_ptr<const Manifest> manifest, ByteSource& given_bytes, MountOptions given)
       : tree(std::move(manifest), given.shown), bytes(given_bytes), options(std::move(given)) {}
-  ~Impl();
+  ~Impl() override;
 
   Status start(const std::filesystem::path& folder);
   Status greet() const;
@@ -235,10 +234,7 @@ struct TreeMount::Impl {
   bool shows_owners() const { return tree.is_archive() && options.restore == Restore::kAll; }
   Metadata metadata_of(const Item& item) const;
   std::vector<Xattr> xattrs_of(Node node) const;
-  struct stat status_of(Node node, const Item& item) const;
   std::optional<fuse_entry_param> entry_of(Node node) const;
-  void list(fuse_req_t request, Node node, std::size_t bytes, std::uint64_t from, bool plus) const;
-  void read(fuse_req_t request, Node node, std::uint64_t from, std::size_t size);
   void let_dying_go();
 
   const Tree tree;
@@ -255,10 +251,6 @@ struct TreeMount::Impl {
   // Shared with answers that come when this is gone.
   const std::shared_ptr<OpenReads> reads = std::make_shared<OpenReads>();
 };
-
-namespace {
-
-using Impl = TreeMount::Impl;
 
 Impl& impl_of(fuse_req_t request) { return *static_cast<Impl*>(fuse().req_userdata(request)); }
 
@@ -314,13 +306,62 @@ void on_opendir(fuse_req_t request, fuse_ino_t, fuse_file_info* folder) {
 }
 
 template <bool kPlus>
-void on_readdir(fuse_req_t request, fuse_ino_t node, std::size_t size, off_t from,
+void on_readdir(fuse_req_t request, fuse_ino_t node, std::size_t size, off_t offset,
                 fuse_file_info*) {
-  impl_of(request).list(request, node, size, static_cast<std::uint64_t>(from), kPlus);
+  const Impl& impl = impl_of(request);
+  auto from = static_cast<std::uint64_t>(offset);
+  std::vector<char> listed(size);
+  std::size_t filled = 0;
+  const auto add = [&](const char* name, Node one, std::uint64_t next) {
+    const fuse_entry_param entry = impl.entry_of(one).value();
+    char* const out = listed.data() + filled;
+    const std::size_t left = size - filled;
+    const auto place = static_cast<off_t>(next);
+    const std::size_t taken =
+        kPlus ? fuse().add_direntry_plus(request, out, left, name, &entry, place)
+              : fuse().add_direntry(request, out, left, name, &entry.attr, place);
+    if (taken > left) return false;
+    filled += taken;
+    return true;
+  };
+  // The first two places are those that every folder has.
+  bool has_space = true;
+  if (from == 0) has_space = add(".", node, ++from);
+  if (from == 1 && has_space) has_space = add("..", impl.tree.parent(node), ++from);
+  while (has_space) {
+    const auto child = impl.tree.child(node, from - 2);
+    if (!child) break;
+    from = child->next + 2;
+    has_space = add(std::string(child->name).c_str(), child->node, from);
+  }
+  fuse().reply_buf(request, listed.data(), filled);
 }
 
-void on_read(fuse_req_t request, fuse_ino_t node, std::size_t size, off_t from, fuse_file_info*) {
-  impl_of(request).read(request, node, static_cast<std::uint64_t>(from), size);
+void on_read(fuse_req_t request, fuse_ino_t node, std::size_t size, off_t offset, fuse_file_info*) {
+  const Impl& impl = impl_of(request);
+  const auto from = static_cast<std::uint64_t>(offset);
+  const auto item = impl.tree.look(node);
+  if (!item || item->kind != Item::Kind::kFile)
+    return (void)fuse().reply_err(request, item ? EISDIR : ENOENT);
+  size = std::min<std::uint64_t>(size, item->size_bytes - std::min(from, item->size_bytes));
+  if (size == 0) return (void)fuse().reply_buf(request, nullptr, 0);
+  const ByteSource::Read id = impl.reads->add(request, fuse().req_ctx(request)->pid);
+  // From here on the request may have its answer, and be gone.
+  fuse().req_interrupt_func(
+      request,
+      [](fuse_req_t interrupted, void* open) {
+        static_cast<OpenReads*>(open)->on_signal(interrupted);
+      },
+      impl.reads.get());
+  impl.bytes.read(
+      id, item->first_byte + from, size, [id, open = impl.reads](const Result<ByteView>& got) {
+        open->answer(id, [&](fuse_req_t waiting) {
+          if (got)
+            fuse().reply_buf(waiting, reinterpret_cast<const char*>(got->data()), got->size());
+          else
+            fuse().reply_err(waiting, EIO);
+        });
+      });
 }
 
 // A `size` of 0 asks for the length.
@@ -360,26 +401,20 @@ void on_statfs(fuse_req_t request, fuse_ino_t) {
   fuse().reply_statfs(request, &status);
 }
 
-fuse_lowlevel_ops operations() {
-  fuse_lowlevel_ops made{};
-  made.init = on_init;
-  made.lookup = on_lookup;
-  made.getattr = on_getattr;
-  made.readlink = on_readlink;
-  made.open = on_open;
-  made.read = on_read;
-  made.opendir = on_opendir;
-  made.readdir = on_readdir<false>;
-  made.readdirplus = on_readdir<true>;
-  made.getxattr = on_getxattr;
-  made.listxattr = on_listxattr;
-  made.statfs = on_statfs;
-  return made;
-}
+constexpr fuse_lowlevel_ops kOperations{.init = on_init,
+                                        .lookup = on_lookup,
+                                        .getattr = on_getattr,
+                                        .readlink = on_readlink,
+                                        .open = on_open,
+                                        .read = on_read,
+                                        .opendir = on_opendir,
+                                        .readdir = on_readdir<false>,
+                                        .statfs = on_statfs,
+                                        .getxattr = on_getxattr,
+                                        .listxattr = on_listxattr,
+                                        .readdirplus = on_readdir<true>};
 
-}  // namespace
-
-Metadata TreeMount::Impl::metadata_of(const Item& item) const {
+Metadata Impl::metadata_of(const Item& item) const {
   const bool is_folder = item.kind == Item::Kind::kFolder;
   if (item.metadata == nullptr) {
     const std::uint32_t mode = item.kind == Item::Kind::kSymlink ? 0777
@@ -395,105 +430,42 @@ Metadata TreeMount::Impl::metadata_of(const Item& item) const {
   return shown;
 }
 
-std::vector<Xattr> TreeMount::Impl::xattrs_of(Node node) const {
+std::vector<Xattr> Impl::xattrs_of(Node node) const {
   const auto item = tree.look(node);
   return item ? metadata_of(*item).xattrs : std::vector<Xattr>();
 }
 
-struct stat TreeMount::Impl::status_of(Node node, const Item& item) const {
-  const Metadata metadata = metadata_of(item);
-  struct stat status {};
-  status.st_ino = node;
-  status.st_nlink = item.links;  // of a folder: how many are in it is not counted
-  status.st_uid = metadata.uid;
-  status.st_gid = metadata.gid;
-  status.st_size = static_cast<off_t>(item.size_bytes);
-  status.st_blksize = 4096;
-  status.st_blocks = static_cast<blkcnt_t>((item.size_bytes + kBlockBytes - 1) / kBlockBytes);
-  status.st_atim = status.st_mtim =
-      status.st_ctim = {metadata.mtime_seconds, metadata.mtime_nanoseconds};
-  const mode_t type = item.kind == Item::Kind::kFolder    ? S_IFDIR
-                      : item.kind == Item::Kind::kSymlink ? S_IFLNK
-                                                          : S_IFREG;
-  status.st_mode = type | metadata.mode;
-  return status;
-}
-
-std::optional<fuse_entry_param> TreeMount::Impl::entry_of(Node node) const {
+std::optional<fuse_entry_param> Impl::entry_of(Node node) const {
   const auto item = tree.look(node);
   if (!item) return std::nullopt;
   fuse_entry_param entry{};
   entry.ino = node;
-  entry.attr = status_of(node, *item);
   entry.attr_timeout = entry.entry_timeout = kForever;
+  const Metadata metadata = metadata_of(*item);
+  struct stat& status = entry.attr;
+  status.st_ino = node;
+  status.st_nlink = item->links;  // of a folder: how many are in it is not counted
+  status.st_uid = metadata.uid;
+  status.st_gid = metadata.gid;
+  status.st_size = static_cast<off_t>(item->size_bytes);
+  status.st_blksize = 4096;
+  status.st_blocks = static_cast<blkcnt_t>((item->size_bytes + kBlockBytes - 1) / kBlockBytes);
+  status.st_atim = status.st_mtim =
+      status.st_ctim = {metadata.mtime_seconds, metadata.mtime_nanoseconds};
+  const mode_t type = item->kind == Item::Kind::kFolder    ? S_IFDIR
+                      : item->kind == Item::Kind::kSymlink ? S_IFLNK
+                                                           : S_IFREG;
+  status.st_mode = type | metadata.mode;
   return entry;
 }
 
-void TreeMount::Impl::list(fuse_req_t request, Node node, std::size_t size, std::uint64_t from,
-                           bool plus) const {
-  std::vector<char> listed(size);
-  std::size_t filled = 0;
-  const auto add = [&](const char* name, Node one, std::uint64_t next) {
-    const fuse_entry_param entry = entry_of(one).value();
-    char* const out = listed.data() + filled;
-    const std::size_t left = size - filled;
-    const auto place = static_cast<off_t>(next);
-    const std::size_t taken =
-        plus ? fuse().add_direntry_plus(request, out, left, name, &entry, place)
-             : fuse().add_direntry(request, out, left, name, &entry.attr, place);
-    if (taken > left) return false;
-    filled += taken;
-    return true;
-  };
-  // The first two places are those that every folder has.
-  bool has_space = true;
-  if (from == 0) has_space = add(".", node, ++from);
-  if (from == 1 && has_space) has_space = add("..", tree.parent(node), ++from);
-  while (has_space) {
-    const auto child = tree.child(node, from - 2);
-    if (!child) break;
-    from = child->next + 2;
-    has_space = add(std::string(child->name).c_str(), child->node, from);
-  }
-  fuse().reply_buf(request, listed.data(), filled);
+void Impl::let_dying_go() {
+  const auto interrupt = [](fuse_req_t waiting) { fuse().reply_err(waiting, EINTR); };
+  for (const ByteSource::Read id : reads->dying())
+    if (reads->answer(id, interrupt)) bytes.cancel(id);
 }
 
-void TreeMount::Impl::read(fuse_req_t request, Node node, std::uint64_t from, std::size_t size) {
-  const auto item = tree.look(node);
-  if (!item || item->kind != Item::Kind::kFile)
-    return (void)fuse().reply_err(request, item ? EISDIR : ENOENT);
-  size = std::min<std::uint64_t>(size, item->size_bytes - std::min(from, item->size_bytes));
-  if (size == 0) return (void)fuse().reply_buf(request, nullptr, 0);
-  const ByteSource::Read id = reads->add(request, fuse().req_ctx(request)->pid);
-  // From here on the request may have its answer, and be gone.
-  fuse().req_interrupt_func(
-      request,
-      [](fuse_req_t interrupted, void* open) {
-        static_cast<OpenReads*>(open)->on_signal(interrupted);
-      },
-      reads.get());
-  bytes.read(id, item->first_byte + from, size, [id, open = reads](const Result<ByteView>& got) {
-    const fuse_req_t waiting = open->begin_answer(id);
-    if (waiting == nullptr) return;
-    if (got)
-      fuse().reply_buf(waiting, reinterpret_cast<const char*>(got->data()), got->size());
-    else
-      fuse().reply_err(waiting, EIO);
-    open->end_answer();
-  });
-}
-
-void TreeMount::Impl::let_dying_go() {
-  for (const ByteSource::Read id : reads->dying()) {
-    const fuse_req_t waiting = reads->begin_answer(id);
-    if (waiting == nullptr) continue;
-    fuse().reply_err(waiting, EINTR);
-    reads->end_answer();
-    bytes.cancel(id);
-  }
-}
-
-Status TreeMount::Impl::start(const std::filesystem::path& folder) {
+Status Impl::start(const std::filesystem::path& folder) {
   P2P_ASSIGN(const Fuse opened, open_fuse(options.libraries));
   fuse(&opened).set_log_func(keep_fuse_log);
   // Only root may mount with suid.
@@ -504,7 +476,6 @@ Status TreeMount::Impl::start(const std::filesystem::path& folder) {
   std::string name = "p2p";
   std::array<char*, 3> words = {name.data(), flags.data(), nullptr};
   fuse_args arguments{2, words.data(), 0};
-  static const fuse_lowlevel_ops kOperations = operations();
   session = fuse().session_new(&arguments, &kOperations, sizeof kOperations, this);
   fuse().opt_free_args(&arguments);
   if (session == nullptr) return fuse_error("cannot create a FUSE session");
@@ -515,7 +486,7 @@ Status TreeMount::Impl::start(const std::filesystem::path& folder) {
 }
 
 // The kernel's first request, and what may be asked with it.
-Status TreeMount::Impl::greet() const {
+Status Impl::greet() const {
   const int device = fuse().session_fd(session);
   pollfd asked{device, POLLIN, 0};
   Received received;
@@ -527,7 +498,7 @@ Status TreeMount::Impl::greet() const {
   return {};
 }
 
-Status TreeMount::Impl::start_threads() {
+Status Impl::start_threads() {
   ending = Fd(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
   if (!ending) return io_error(cause_of_errno(errno), "cannot set up FUSE: ", std::strerror(errno));
   try {
@@ -538,7 +509,7 @@ Status TreeMount::Impl::start_threads() {
   return {};
 }
 
-void TreeMount::Impl::serve() {
+void Impl::serve() {
   // One for each thread: a request then wakes one of them.
   const Fd epoll(epoll_create1(EPOLL_CLOEXEC));
   epoll_event request{EPOLLIN | EPOLLEXCLUSIVE, {}}, end{EPOLLIN, {}};
@@ -558,7 +529,7 @@ void TreeMount::Impl::serve() {
   if (!closing && !was_unmounted.exchange(true) && options.on_unmounted) options.on_unmounted();
 }
 
-TreeMount::Impl::~Impl() {
+Impl::~Impl() {
   closing = true;
   if (ending) eventfd_write(ending.get(), 1);
   for (std::thread& thread : threads) thread.join();
@@ -569,13 +540,12 @@ TreeMount::Impl::~Impl() {
   fuse().session_destroy(session);
 }
 
+}  // namespace
+
 Status TreeMount::check_host(const MountOptions& options) {
   P2P_TRY(open_fuse(options.libraries));
   return check_device(options.device);
 }
-
-TreeMount::TreeMount(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
-TreeMount::~TreeMount() = default;
 
 Result<std::unique_ptr<TreeMount>> TreeMount::open(std::shared_ptr<const Manifest> manifest,
                                                    ByteSource& bytes,
@@ -583,7 +553,7 @@ Result<std::unique_ptr<TreeMount>> TreeMount::open(std::shared_ptr<const Manifes
                                                    MountOptions options) {
   auto impl = std::make_unique<Impl>(std::move(manifest), bytes, std::move(options));
   P2P_TRY(impl->start(folder));
-  return std::unique_ptr<TreeMount>(new TreeMount(std::move(impl)));
+  return std::unique_ptr<TreeMount>(std::move(impl));
 }
 
 }  // namespace p2p::mount

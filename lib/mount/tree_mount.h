@@ -38,8 +38,6 @@ struct MountOptions {
 
 class TreeMount {
  public:
-  struct Impl;
-
   // Can this host mount anything? kUsage says what it lacks, and what to do.
   static Status check_host(const MountOptions& options);
 
@@ -49,11 +47,7 @@ class TreeMount {
                                                  const std::filesystem::path& folder,
                                                  MountOptions options);
   // Unmounts. Whoever has a file open, or is in the folder, holds up nothing: their reads fail.
-  ~TreeMount();
-
- private:
-  explicit TreeMount(std::unique_ptr<Impl> impl);
-  std::unique_ptr<Impl> impl_;
+  virtual ~TreeMount() = default;
 };
 
 }  // namespace p2p::mount
