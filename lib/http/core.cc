@@ -119,7 +119,7 @@ HttpCore::~HttpCore() {
   close(wake_);
 }
 
-Result<Endpoint> HttpCore::listen(const Endpoint& where) {
+Result<Endpoint> HttpCore::start(const Endpoint& where) {
   auto [socket, local] = net::listen_tcp(where);
   if (!socket)
     return Error{
@@ -131,6 +131,7 @@ Result<Endpoint> HttpCore::listen(const Endpoint& where) {
   P2P_CHECK(listener != nullptr && evhttp_bind_listener(http_, listener) != nullptr);
   evconnlistener_set_error_cb(listener, [](evconnlistener* failed, void*) { pause(failed); });
   connections_->set_listener(listener);
+  thread_ = std::thread([this] { event_base_dispatch(base_); });
   return local;
 }
 
@@ -145,15 +146,9 @@ void HttpCore::pause(evconnlistener* listener) {
       listener, &kRetryListening);
 }
 
-void HttpCore::start() {
-  thread_ = std::thread([this] { event_base_dispatch(base_); });
-}
-
 void HttpCore::stop() {
-  if (thread_.joinable()) {
-    post([this] { event_base_loopbreak(base_); });
-    thread_.join();
-  }
+  post([this] { event_base_loopbreak(base_); });
+  thread_.join();
   readers_.reset();  // what hangs is left behind
   std::vector<std::function<void()>> dropped;
   {
@@ -356,7 +351,7 @@ void HttpCore::stream(std::uint64_t id, int status, const HttpHeaders& headers,
 // Reads the next block, while the one before it is sent.
 void HttpCore::pull(Exchange& exchange) {
   Stream& stream = *exchange.stream;
-  if (stream.reading || stream.ended || stream.ready.bytes > 0) return;
+  if (stream.reading || stream.ended || stream.ready.pulled.bytes > 0) return;
   stream.reading = true;
   stream.woken = false;
   const auto size = static_cast<std::size_t>(
@@ -364,25 +359,21 @@ void HttpCore::pull(Exchange& exchange) {
   auto wake = [weak = weak_from_this(), id = exchange.id] {
     if (auto core = weak.lock()) core->post([raw = core.get(), id] { raw->on_wake(id); });
   };
-  struct Read {
-    HttpPull pulled{HttpPull::What::kFailed};
-    Block block{};
-  };
-  auto read = std::make_shared<Read>();
+  auto read = std::make_shared<Block>();
   ++reads_[stream.mount];
   readers_->on(stream.mount)
       .post(
           [read, size, pool = blocks_, weak = std::weak_ptr(stream.body), wake = std::move(wake)] {
             const auto body = weak.lock();
             if (!body) return;  // its client has gone while this waited for the disk
-            read->block.buffer = pool->take(size);
-            read->pulled = body->read(MutableBytes(read->block.buffer->payload(), size), wake);
+            read->buffer = pool->take(size);
+            read->pulled = body->read(MutableBytes(read->buffer->payload(), size), wake);
             P2P_CHECK(read->pulled.bytes <= size);
           },
           [this, id = exchange.id, mount = stream.mount, read] {
             post([this, id, mount, read] {
               if (--reads_[mount] == 0) reads_.erase(mount);
-              on_pulled(id, read->pulled, std::move(read->block));
+              on_pulled(id, std::move(*read));
             });
           });
 }
@@ -394,15 +385,14 @@ void HttpCore::on_wake(std::uint64_t id) {
   pull(*exchange);
 }
 
-void HttpCore::on_pulled(std::uint64_t id, HttpPull pulled, Block block) {
+void HttpCore::on_pulled(std::uint64_t id, Block block) {
   Exchange* exchange = find(id);
   if (exchange == nullptr) return;
   Stream& stream = *exchange->stream;
   stream.reading = false;
-  switch (pulled.what) {
+  switch (const HttpPull pulled = block.pulled; pulled.what) {
     case HttpPull::What::kBytes:
       P2P_CHECK(pulled.bytes > 0);
-      block.bytes = pulled.bytes;
       stream.ready = std::move(block);
       if (stream.left) *stream.left -= pulled.bytes;
       stream.ended = stream.left == 0u;
@@ -422,7 +412,7 @@ void HttpCore::on_pulled(std::uint64_t id, HttpPull pulled, Block block) {
 void HttpCore::pump(Exchange& exchange) {
   Stream& stream = *exchange.stream;
   if (stream.sending) return;
-  if (stream.ready.bytes == 0) {
+  if (stream.ready.pulled.bytes == 0) {
     if (!stream.ended) return pull(exchange);
     // Ended before its length: the client is to see that.
     if (stream.left.value_or(0) > 0) return connections_->cut(exchange.connection);
@@ -431,7 +421,7 @@ void HttpCore::pump(Exchange& exchange) {
   stream.sending = true;
   evbuffer* buffer = evbuffer_new();
   const Block block = std::exchange(stream.ready, {});
-  append_shared(buffer, {block.buffer->payload(), block.bytes}, block.buffer);
+  append_shared(buffer, {block.buffer->payload(), block.pulled.bytes}, block.buffer);
   evhttp_send_reply_chunk_with_cb(
       exchange.request, buffer,
       [](evhttp_connection* taken, void* core) {

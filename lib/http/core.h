@@ -26,10 +26,9 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
   HttpCore(HttpLimits limits, std::function<void(HttpRequest, HttpReply)> on_request);
   ~HttpCore();
 
-  // Before start().
-  Result<Endpoint> listen(const Endpoint& where);
-  void start();
-  // Ends the threads and cuts all clients. Once, after listen().
+  // Listens, and starts the thread.
+  Result<Endpoint> start(const Endpoint& where);
+  // Ends the threads and cuts all clients. Once, after start().
   void stop();
 
   // On the core's thread, in order; dropped after stop(). Thread-safe.
@@ -46,7 +45,7 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
   // Of a body, read from where it lies.
   struct Block {
     net::BufferRef buffer;
-    std::size_t bytes = 0;
+    HttpPull pulled{HttpPull::What::kFailed};
   };
   struct Exchange;
 
@@ -62,7 +61,7 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
   static void pause(evconnlistener* listener);
   void begin_answer(Exchange& exchange, const HttpHeaders& headers);
   void pull(Exchange& exchange);
-  void on_pulled(std::uint64_t id, HttpPull pulled, Block block);
+  void on_pulled(std::uint64_t id, Block block);
   void on_wake(std::uint64_t id);
   void pump(Exchange& exchange);
 

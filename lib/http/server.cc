@@ -7,15 +7,14 @@
 namespace p2p::http {
 
 HttpReply::~HttpReply() {
-  if (exchange_ != 0) text(500, "internal error: the request got no response");
+  if (!core_.expired()) text(500, "internal error: the request got no response");
 }
 
 void HttpReply::send(int status, const std::string& content_type, std::string body,
                      HttpHeaders extra) {
-  const std::uint64_t exchange = std::exchange(exchange_, 0);
-  const auto core = core_.lock();
-  if (!core || exchange == 0) return;
-  core->post([raw = core.get(), exchange, status, content_type, body = std::move(body),
+  const auto core = std::exchange(core_, {}).lock();
+  if (!core) return;
+  core->post([raw = core.get(), exchange = exchange_, status, content_type, body = std::move(body),
               extra = std::move(extra)]() mutable {
     raw->send(exchange, status, content_type, std::move(body), extra);
   });
@@ -23,10 +22,9 @@ void HttpReply::send(int status, const std::string& content_type, std::string bo
 
 void HttpReply::stream(int status, HttpHeaders headers, std::optional<std::uint64_t> length,
                        std::shared_ptr<HttpBody> body) {
-  const std::uint64_t exchange = std::exchange(exchange_, 0);
-  const auto core = core_.lock();
-  if (!core || exchange == 0) return;
-  core->post([raw = core.get(), exchange, status, headers = std::move(headers), length,
+  const auto core = std::exchange(core_, {}).lock();
+  if (!core) return;
+  core->post([raw = core.get(), exchange = exchange_, status, headers = std::move(headers), length,
               body = std::move(body)]() mutable {
     raw->stream(exchange, status, headers, length, std::move(body));
   });
@@ -45,9 +43,8 @@ Result<std::unique_ptr<HttpServer>> HttpServer::start(net::Loop& loop, const End
     });
   };
   auto core = std::make_shared<HttpCore>(std::move(limits), std::move(hand_on));
-  P2P_ASSIGN(server->local_, core->listen(where));
+  P2P_ASSIGN(server->local_, core->start(where));
   server->core_ = std::move(core);
-  server->core_->start();
   return server;
 }
 

@@ -94,10 +94,7 @@ class HttpReply {
  public:
   HttpReply(std::weak_ptr<HttpCore> core, std::uint64_t exchange, std::stop_token client)
       : core_(std::move(core)), exchange_(exchange), client_(std::move(client)) {}
-  HttpReply(HttpReply&& other) noexcept
-      : core_(std::move(other.core_)),
-        exchange_(std::exchange(other.exchange_, 0)),
-        client_(std::move(other.client_)) {}
+  HttpReply(HttpReply&&) noexcept = default;
   HttpReply& operator=(HttpReply&&) = delete;
   ~HttpReply();
 
@@ -116,8 +113,8 @@ class HttpReply {
               std::shared_ptr<HttpBody> body);
 
  private:
-  std::weak_ptr<HttpCore> core_;
-  std::uint64_t exchange_;  // 0: answered
+  std::weak_ptr<HttpCore> core_;  // empty once answered or moved from
+  std::uint64_t exchange_;
   std::stop_token client_;
 };
 
