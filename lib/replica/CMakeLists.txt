@@ -16,7 +16,6 @@ add_library(p2p_replica_core STATIC
 target_link_libraries(p2p_replica_core PUBLIC p2p_content p2p_tracker)
 
 add_library(p2p_replica STATIC
-  drain_service.cc
   holder_service.cc
   list_service.cc
   items.cc

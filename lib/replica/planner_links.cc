@@ -25,8 +25,6 @@ constexpr Duration kMemberRetry = std::chrono::minutes(1);
 constexpr Duration kLostContactTimeout = std::chrono::seconds(90);
 constexpr std::size_t kMaxLinkedMembers = 20'000;
 
-SwarmId planner_swarm() { return {Hasher::derive("p2p 1 replica planners").finish().bytes}; }
-
 }  // namespace
 
 PlannerLinks::PlannerLinks(node::Node& node, std::vector<HostPort> trackers, Client& client,
@@ -79,7 +77,7 @@ void PlannerLinks::tick() {
 std::vector<HostPort> PlannerLinks::member_planners() {
   node::GossipService* const gossip = node_.gossip();
   if (gossip == nullptr) return {};
-  static const SwarmId swarm = planner_swarm();
+  static const SwarmId swarm{Hasher::derive("p2p 1 replica planners").finish().bytes};
   const Time now = net::Loop::now();
   std::vector<HostPort> planners;
   std::map<HostPort, Time> refusing;

@@ -112,7 +112,7 @@ Time Requester::next_timeout() const {
 void Requester::on_timeout(Time now) {
   if (outcome_) return;
   if (now >= deadline_ && failure_) {
-    outcome_ = *failure_;
+    finish(*failure_);
   } else if (now >= deadline_) {
     give_up(unreachable_error(
                 Cause::kTimeout, "timed out after ", format_duration(now - started_), ": ",
@@ -127,16 +127,13 @@ void Requester::on_timeout(Time now) {
 
 void Requester::give_up(Error why, Time now) {
   if (outcome_ || failure_) return;
-  if (!submitted_ || submitted_->is_withdrawn()) {
-    outcome_ = std::move(why);
-  } else if (change_.is_only_source && !sessions_.empty() &&
-             (!progress_ || progress_->complete + progress_->down == 0 ||
-              (change_.needs_all && leased_at_))) {
-    take_back(std::move(why), now);
-  } else {
-    why.message += ". The request remains active; `p2p replicas` shows its state";
-    outcome_ = std::move(why);
-  }
+  if (!submitted_ || submitted_->is_withdrawn()) return finish(std::move(why));
+  if (change_.is_only_source && !sessions_.empty() &&
+      (!progress_ || progress_->complete + progress_->down == 0 ||
+       (change_.needs_all && leased_at_)))
+    return take_back(std::move(why), now);
+  why.message += ". The request remains active; `p2p replicas` shows its state";
+  finish(std::move(why));
 }
 
 const Requester::Answer* Requester::best_answer(Time now) const {
@@ -161,35 +158,33 @@ void Requester::decide(Time now) {
       sessions_, [](const auto& each) { return each.second.answer.has_value(); });
   if (!has_all && now - settled_since_ < kAnswerTime) return;
   if (submitted_) return follow(*best, now);
-  if (role_in(best->overview) == Role::kSigner && change_.own_signer &&
-      Authority(best->overview.operators).is_operator(change_.own_signer->id()))
+  if (const Status sent = submit_first(best->overview, now); !sent) finish(sent.error());
+}
+
+Status Requester::submit_first(const Overview& overview, Time now) {
+  if (role_in(overview) == Role::kSigner && change_.own_signer &&
+      Authority(overview.operators).is_operator(change_.own_signer->id()))
     change_.signer = change_.own_signer;
-  role_ = role_in(best->overview);
-  auto next = next_version(best->overview);
-  if (!next) {
-    outcome_ = next.error();
-    return;
-  }
+  role_ = role_in(overview);
+  P2P_ASSIGN(Request next, next_version(overview));
   const bool is_active = previous_ && !previous_->is_withdrawn();
-  if (!next->is_withdrawn()) {
+  if (!next.is_withdrawn()) {
     // Without a signature, the final version could not expire before the lease.
     const bool may_lease = role_ != Role::kUnsigned || change_.lifetime == Duration::zero() ||
                            change_.lifetime >= kLease;
     if (change_.is_only_source && !is_active && may_lease) leased_at_ = now;
-    next->expires = expiry(best->overview);
+    next.expires = expiry(overview);
   }
-  if (const Status allowed = check_rights(*next); !allowed) {
-    outcome_ = allowed.error();
-    return;
-  }
+  P2P_TRY(check_rights(next));
   // A concurrent command may restore this request after it has failed.
-  if (is_active && !next->is_withdrawn() && next->expires != 0 &&
-      (previous_->expires == 0 || previous_->expires > next->expires))
-    earlier_expiry_ = std::exchange(next->expires, previous_->expires);
-  if (next->is_withdrawn()) override_others(replaced_);
+  if (is_active && !next.is_withdrawn() && next.expires != 0 &&
+      (previous_->expires == 0 || previous_->expires > next.expires))
+    earlier_expiry_ = std::exchange(next.expires, previous_->expires);
+  if (next.is_withdrawn()) override_others(replaced_);
   if (change_.request.purges) override_others(others_);
-  first_version_ = next->version;
-  submit(*std::move(next));
+  first_version_ = next.version;
+  submit(std::move(next));
+  return {};
 }
 
 Requester::Role Requester::role_in(const Overview& overview) const {
@@ -337,7 +332,7 @@ void Requester::follow(const Answer& answer, Time now) {
   if (answer.tallies.empty() || submitted_->supersedes(*answer.tallies.front().request)) {
     const bool is_known =
         !answer.tallies.empty() && !answer.tallies.front().request->is_withdrawn();
-    outcome_ = failure_.value_or(
+    return finish(failure_.value_or(
         answer.overview.enforces && (is_known || submitted_->is_withdrawn())
             ? refused_error(
                   change_.signer
@@ -345,29 +340,27 @@ void Requester::follow(const Answer& answer, Time now) {
                         "--operators"
                       : "the cluster has operators, and this command cannot sign; upgrade it")
             : limit_error("the cluster has reached its limit of ", kMaxRequests,
-                          " replica requests; withdraw some"));
-    return;
+                          " replica requests; withdraw some")));
   }
   const Tally& tally = answer.tallies.front();
   const bool is_stored = tally.witnesses >= std::min(kConfirmations, answer.overview.hosts);
   if (failure_) {
-    if (is_stored) outcome_ = taken_back_;
+    if (is_stored) finish(taken_back_);
     return;
   }
   if (!includes(*tally.request, *submitted_, change_.request.copies)) {
     const bool has_expired = submitted_->expires != 0 && *tally.request == submitted_->withdrawn();
-    outcome_ = exists_error("the request for " + submitted_->name +
-                            (has_expired ? " expired before its copies were complete"
-                                         : " was changed concurrently by another command"));
-    return;
+    return finish(exists_error("the request for " + submitted_->name +
+                               (has_expired ? " expired before its copies were complete"
+                                            : " was changed concurrently by another command")));
   }
   progress_ = tally;
   if (update_lease(tally, answer.overview, now)) return;
   if (submitted_->is_withdrawn()) {
-    if (is_stored && tally.complete + tally.fetching == 0) outcome_ = tally;
+    if (is_stored && tally.complete + tally.fetching == 0) finish(tally);
     if (tally.shortage == Shortage::kNoSpace)
-      outcome_ = refused_error("withdrew the request for ", submitted_->name, ", but ",
-                               tally.reason, "; correct `operators` there, and restart the agent");
+      finish(refused_error("withdrew the request for ", submitted_->name, ", but ", tally.reason,
+                           "; correct `operators` there, and restart the agent"));
     return;
   }
   const bool has_own = tally.complete >= change_.request.copies;
@@ -378,10 +371,7 @@ void Requester::follow(const Answer& answer, Time now) {
       override_others(replaced_);
       return query_again();
     }
-    if (earlier_expiry_ == 0 || *tally.request != *submitted_) {
-      outcome_ = tally;
-      return;
-    }
+    if (earlier_expiry_ == 0 || *tally.request != *submitted_) return finish(tally);
     Request next = *submitted_;
     ++next.version;
     next.expires = std::exchange(earlier_expiry_, 0);
@@ -394,7 +384,7 @@ void Requester::follow(const Answer& answer, Time now) {
   // One full host is no reason to take the data from all the others.
   if (submitted_->is_for_all() && tally.complete > 0) return give_up(std::move(why), now);
   if (*tally.request == *submitted_) return take_back(std::move(why), now);
-  outcome_ = std::move(why);
+  finish(std::move(why));
 }
 
 void Requester::take_back(Error why, Time now) {

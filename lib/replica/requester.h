@@ -94,6 +94,7 @@ class Requester : public Client {
 
   const Answer* best_answer(Time now) const;
   void decide(Time now);
+  Status submit_first(const Overview& overview, Time now);
   Role role_in(const Overview& overview) const;
   Result<Request> next_version(const Overview& overview);
   Status check_rights(const Request& request) const;
@@ -105,6 +106,7 @@ class Requester : public Client {
   bool update_lease(const Tally& tally, const Overview& overview, Time now);
   void follow(const Answer& answer, Time now);
   void take_back(Error why, Time now);
+  void finish(Result<Tally> result) { outcome_ = std::move(result); }
 
   Change change_;
   const Time started_;

@@ -6,18 +6,9 @@ namespace p2p::replica {
 namespace {
 
 const char* shortage_name(const Tally& tally) {
+  constexpr std::array kShortages = {"ok", "pending", "no-room", "no-source"};
   if (tally.request->is_withdrawn()) return "withdrawn";
-  switch (tally.shortage) {
-    case Shortage::kNone:
-      return "ok";
-    case Shortage::kPending:
-      return "pending";
-    case Shortage::kNoSpace:
-      return "no-room";
-    case Shortage::kNoSource:
-      return "no-source";
-  }
-  return "";
+  return kShortages.at(static_cast<std::size_t>(tally.shortage));
 }
 
 const char* copy_state_name(const Location& location) {

@@ -9,16 +9,21 @@
 namespace p2p::replica {
 namespace {
 
+std::uint64_t total(const std::map<std::string_view, std::uint64_t>& contents) {
+  std::uint64_t sum = 0;
+  for (const auto& [content, bytes] : contents) sum += bytes;
+  return sum;
+}
+
 // The copies on one host. A content that several owners have requested takes its space once.
-class HostCopies {
- public:
-  explicit HostCopies(const ListedHost& host) : host_(host) {}
-  void add(const agent::RequestRow& request) { requests_.push_back(&request); }
+struct HostCopies {
+  const ListedHost& host;
+  std::vector<const agent::RequestRow*> requests = {};
 
   bool has_space_for(const WantedCopies& wanted, const std::vector<std::string>& withdrawn) const {
     std::map<std::string_view, std::uint64_t> before, after;  // bytes by content
     std::size_t count = 0;
-    for (const agent::RequestRow* request : requests_) {
+    for (const agent::RequestRow* request : requests) {
       const std::string& key = request->content.empty() ? request->id : request->content;
       before[key] = request->bytes;
       if (std::ranges::count(withdrawn, request->id) > 0) continue;
@@ -29,22 +34,12 @@ class HostCopies {
     if (after.contains(wanted.content)) return true;
     // Both are upper bounds: images share layers, and the host's own figure includes the copies of
     // a request that has just been withdrawn.
-    const std::uint64_t freed = std::min(total(before) - total(after), host_.used_bytes);
-    const std::uint64_t used = std::min(total(after), host_.used_bytes - freed);
+    const std::uint64_t freed = std::min(total(before) - total(after), host.used_bytes);
+    const std::uint64_t used = std::min(total(after), host.used_bytes - freed);
     const std::uint64_t limit =
-        std::min(host_.space_bytes, host_.capacity_bytes.value_or(UINT64_MAX));
+        std::min(host.space_bytes, host.capacity_bytes.value_or(UINT64_MAX));
     return used <= limit && wanted.bytes <= limit - used;
   }
-
- private:
-  static std::uint64_t total(const std::map<std::string_view, std::uint64_t>& contents) {
-    std::uint64_t sum = 0;
-    for (const auto& [content, bytes] : contents) sum += bytes;
-    return sum;
-  }
-
-  const ListedHost& host_;
-  std::vector<const agent::RequestRow*> requests_;
 };
 
 }  // namespace
@@ -55,12 +50,12 @@ std::optional<std::vector<std::string>> plan_withdrawals(const SpaceListing& lis
   std::map<std::pair<std::string, std::string>, HostCopies> hosts;  // by name and address
   for (const ListedHost& host : listing.hosts)
     if (host.state == "up" && host.space_bytes > 0)
-      hosts.try_emplace({host.name, host.address}, host);
+      hosts.try_emplace({host.name, host.address}, HostCopies{host});
   for (const agent::ListedRequest& request : listing.requests)
     for (const auto& holder : request.hosts)
       if (const auto host = hosts.find({holder.name, holder.address});
           host != hosts.end() && holder.state != "failed")
-        host->second.add(request);
+        host->second.requests.push_back(&request);
   const std::size_t needed =
       wanted.copies == kAllHosts ? std::max<std::size_t>(hosts.size(), 1) : wanted.copies;
   const auto is_enough = [&](const std::vector<std::string>& withdrawn) {
