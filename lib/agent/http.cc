@@ -68,14 +68,11 @@ void answer(const http::HttpRequest& request, const std::string& path, const Con
   const std::string etag = list ? "" : absl::StrCat("\"", id.hex(), "\"");
   const http::HttpHeaders for_caches = {{"ETag", etag},
                                         {"Cache-Control", "private, max-age=31536000, immutable"}};
-  switch (http::check_conditions(request, etag)) {
-    case http::HttpCondition::kFailed:
-      return reply.text(412, "precondition failed: If-Match does not match the ETag");
-    case http::HttpCondition::kNotModified:
-      return reply.send(304, "", "", list ? http::HttpHeaders() : for_caches);
-    case http::HttpCondition::kHolds:
-      break;
-  }
+  const http::HttpCondition condition = http::check_conditions(request, etag);
+  if (condition == http::HttpCondition::kFailed)
+    return reply.text(412, "precondition failed: If-Match does not match the ETag");
+  if (condition == http::HttpCondition::kNotModified)
+    return reply.send(304, "", "", list ? http::HttpHeaders() : for_caches);
   if (list) return reply.send(200, "application/json", list_of(manifest));
   http::HttpHeaders headers = for_caches;
   headers.emplace_back("Content-Type", "application/octet-stream");

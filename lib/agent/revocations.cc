@@ -53,7 +53,7 @@ void Revocations::on_loaded() {
 void Revocations::Followed::announce() {
   const Bytes word = is_read ? list.record() : Bytes();
   for (node::AnnounceClient& client : clients) client.set_word(word);
-  if (own) own->set_word(word);
+  for (node::AnnounceClient& client : own) client.set_word(word);
 }
 
 bool Revocations::Followed::is_connected() const {
@@ -77,33 +77,28 @@ void Revocations::follow(const Secret& key, unsigned number) {
   node::Node& node = engine_.network().node();
   Followed& added = followed_.emplace_back(Followed{key, number, {key, number}});
   added.list.add(saved_[added.list.swarm()], engine::wall_clock_seconds());
-  const auto announce_at = [&](const std::vector<HostPort>& owners, std::size_t spread) {
-    tracker::AnnouncerConfig config{.swarm = added.list.swarm(), .spread = spread};
-    added.clients.emplace_back(
-        engine_.loop(), node.owner_connections(), node::rank_trackers(config.swarm, owners, key),
-        config, Random(random_seed()), [](const std::vector<tracker::PeerRecord>&) {});
-    added.clients.back().set_on_word(
-        [this, &added](const HostPort&, const std::optional<Bytes>& record) {
-          if (record) on_record(added, *record, true);
-        });
+  const SwarmId swarm = added.list.swarm();
+  const auto announce_at = [&](const std::vector<node::OwnerAddress>& owners, std::size_t spread,
+                               bool is_own = false) {
+    auto& clients = is_own ? added.own : added.clients;
+    clients.emplace_back(engine_.loop(), node.owner_connections(), owners,
+                         tracker::AnnouncerConfig{.swarm = swarm, .spread = spread},
+                         Random(random_seed()), [](const std::vector<tracker::PeerRecord>&) {});
+    clients.back().set_on_word([this, &added, is_own](const HostPort&, const auto& record) {
+      if (record) on_record(added, *record, !is_own || is_only_owner());
+    });
   };
   if (const auto& trackers = engine_.network().config().trackers; !trackers.empty())
-    announce_at(trackers, 0);
+    announce_at(node::rank_trackers(swarm, trackers, key), 0);
   if (node.gossip() != nullptr) {
     announce_at({}, gossip::kOwners);
-    added.members.emplace(*node.gossip(), added.list.swarm(), added.clients.back());
+    added.members.emplace(*node.gossip(), swarm, added.clients.back());
   }
   if (node.gossip() != nullptr && file_) {
     const Endpoint& local = node.transport().local();
     const HostPort self{local.address.is_any() ? "127.0.0.1" : local.address.to_string(),
                         local.port};
-    tracker::AnnouncerConfig config{.swarm = added.list.swarm()};
-    added.own = std::make_unique<node::AnnounceClient>(
-        engine_.loop(), node.owner_connections(), std::vector<node::OwnerAddress>{{self, key}},
-        config, Random(random_seed()), [](const std::vector<tracker::PeerRecord>&) {});
-    added.own->set_on_word([this, &added](const HostPort&, const std::optional<Bytes>& record) {
-      if (record) on_record(added, *record, is_only_owner());
-    });
+    announce_at({node::OwnerAddress{self, key}}, 0, /*is_own=*/true);
   }
   added.announce();
 }
@@ -310,7 +305,7 @@ void Revocations::tick() {
   if (engine_.stopping()) {
     for (Followed& each : followed_) {
       for (node::AnnounceClient& client : each.clients) client.stop();
-      if (each.own) each.own->stop();
+      for (node::AnnounceClient& client : each.own) client.stop();
     }
     return;
   }

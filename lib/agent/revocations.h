@@ -47,7 +47,7 @@ class Revocations {
     std::list<node::AnnounceClient> clients = {};
     std::optional<node::TableOwners> members = {};
     // A member is an owner too, and may be the only one that another host has told.
-    std::unique_ptr<node::AnnounceClient> own = nullptr;
+    std::list<node::AnnounceClient> own = {};  // at most one
     bool is_read = false;          // an owner has sent its record, or said that it has none
     bool is_acknowledged = false;  // an owner has all of the list
 

@@ -126,11 +126,8 @@ Status StoreBlobs::restore(std::string_view text) {
 
 void StoreBlobs::save() const {
   std::string text;
-  for (const auto& [name, known] : names_) {
-    const Bytes line = encode_name_record(name, known.own);
-    text.append(line.begin(), line.end());
-    text += '\n';
-  }
+  for (const auto& [name, known] : names_)
+    text.append(text_of(encode_name_record(name, known.own))).push_back('\n');
   agent_.cache().write(file_, std::move(text));
 }
 
