@@ -78,7 +78,9 @@ Deployment::Deployment(net::Loop& loop, net::JobThreads& thread, ReleasesFolder 
       folder_(std::move(folder)),
       backend_(std::move(backend)),
       options_(std::move(options)),
-      events_(std::move(events)) {}
+      events_(std::move(events)) {
+  if (backend_.agent) agent_.emplace(loop_, *backend_.agent);
+}
 
 Deployment::~Deployment() {
   command_.reset();
@@ -443,23 +445,19 @@ std::string Deployment::owner() const {
   return std::string(engine::kFolderOwner) + (failure ? folder_.path() : real).string();
 }
 
-agent::AgentEngine& Deployment::remote() {
-  return agent_ ? *agent_ : agent_.emplace(loop_, *backend_.agent);
-}
-
 void Deployment::set_pinned(const ContentId& id, bool pinned, const engine::OnChanged& done) {
-  if (!backend_.agent) return done(engine::Changed());
-  remote().set_pinned(id.hex(), {pinned, owner()}, [this, id, done](const auto& changed) {
+  if (!agent_) return done(engine::Changed());
+  agent_->set_pinned(id.hex(), {pinned, owner()}, [this, id, done](const auto& changed) {
     // An agent of version 0.3.0 leaves the pin without an owner in place.
     if (!changed || std::ranges::count(changed->owners, engine::kLegacyOwner) == 0)
       return done(changed);
-    remote().set_pinned(id.hex(), {false, engine::kLegacyOwner}, done);
+    agent_->set_pinned(id.hex(), {false, engine::kLegacyOwner}, done);
   });
 }
 
 void Deployment::list(const std::function<void(const std::vector<engine::ListedContent>&)>& done) {
-  if (!backend_.agent) return done({});
-  remote().list([done](auto contents) { done(std::move(contents).value_or({})); });
+  if (!agent_) return done({});
+  agent_->list([done](auto contents) { done(std::move(contents).value_or({})); });
 }
 
 }  // namespace p2p::release

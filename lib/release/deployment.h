@@ -111,7 +111,6 @@ class Deployment {
 
   void fail_unless(const Status& status);
   std::string owner() const;
-  agent::AgentEngine& remote();
   // These succeed at once without an agent. A failed listing is empty.
   void set_pinned(const ContentId& id, bool pinned, const engine::OnChanged& done);
   void list(const std::function<void(const std::vector<engine::ListedContent>&)>& done);
