@@ -8,8 +8,6 @@
 namespace p2p {
 namespace {
 
-EVP_CIPHER_CTX* context_in(void* context) { return static_cast<EVP_CIPHER_CTX*>(context); }
-
 // Looked up once: that takes longer than a frame. Nothing of the host's configuration of OpenSSL is
 // heeded, so that the one binary does the same everywhere.
 const EVP_CIPHER* aes_256_gcm() {
@@ -25,16 +23,15 @@ const EVP_CIPHER* aes_256_gcm() {
 
 }  // namespace
 
-void BulkGcm::Free::operator()(void* context) const { EVP_CIPHER_CTX_free(context_in(context)); }
-
-BulkGcm::BulkGcm(const Secret& key, Direction direction) : context_(EVP_CIPHER_CTX_new()) {
+BulkGcm::BulkGcm(const Secret& key, Direction direction)
+    : context_(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free) {
   P2P_CHECK(context_ != nullptr);
-  P2P_CHECK(EVP_CipherInit_ex(context_in(context_.get()), aes_256_gcm(), nullptr, key.view().data(),
-                              nullptr, direction == Direction::kEncrypt ? 1 : 0) == 1);
+  P2P_CHECK(EVP_CipherInit_ex(context_.get(), aes_256_gcm(), nullptr, key.view().data(), nullptr,
+                              direction == Direction::kEncrypt ? 1 : 0) == 1);
 }
 
 void BulkGcm::encrypt(ByteView nonce, ByteView additional, MutableBytes body, MutableBytes tag) {
-  EVP_CIPHER_CTX* const context = context_in(context_.get());
+  EVP_CIPHER_CTX* const context = context_.get();
   int written = 0;
   P2P_CHECK(EVP_EncryptInit_ex(context, nullptr, nullptr, nullptr, nonce.data()) == 1 &&
             EVP_EncryptUpdate(context, nullptr, &written, additional.data(),
@@ -47,7 +44,7 @@ void BulkGcm::encrypt(ByteView nonce, ByteView additional, MutableBytes body, Mu
 }
 
 bool BulkGcm::decrypt(ByteView nonce, ByteView additional, MutableBytes body, MutableBytes tag) {
-  EVP_CIPHER_CTX* const context = context_in(context_.get());
+  EVP_CIPHER_CTX* const context = context_.get();
   int written = 0;
   P2P_CHECK(EVP_DecryptInit_ex(context, nullptr, nullptr, nullptr, nonce.data()) == 1 &&
             EVP_DecryptUpdate(context, nullptr, &written, additional.data(),

@@ -9,6 +9,8 @@
 #include "base/bytes.h"
 #include "crypto/keys.h"
 
+struct evp_cipher_ctx_st;
+
 namespace p2p {
 
 // One direction of one stream key. Not thread-safe.
@@ -24,10 +26,7 @@ class BulkGcm {
   bool decrypt(ByteView nonce, ByteView additional, MutableBytes body, MutableBytes tag);
 
  private:
-  struct Free {
-    void operator()(void* context) const;
-  };
-  std::unique_ptr<void, Free> context_;  // EVP_CIPHER_CTX; wiped when it is freed
+  std::unique_ptr<evp_cipher_ctx_st, void (*)(evp_cipher_ctx_st*)> context_;  // wiped when freed
 };
 
 }  // namespace p2p

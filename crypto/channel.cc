@@ -23,9 +23,8 @@ std::size_t max_body_bytes(FrameKind kind) {
 }
 
 Error tampered() {
-  return Error{
-      ErrorCode::kMalformed,
-      "frame authentication failed: data was modified, dropped, replayed or reordered in transit"};
+  return malformed_error(
+      "frame authentication failed: data was modified, dropped, replayed or reordered in transit");
 }
 
 // From here on OpenSSL is faster than libsodium (crypto/bulk_gcm.h): measured, they are even at 1
@@ -137,9 +136,8 @@ Result<FrameHeader> parse_frame_header(ByteView bytes) {
   const FrameHeader header{word & kDataBit ? FrameKind::kData : FrameKind::kMessage,
                            word & kLengthMask};
   if (header.body_bytes > max_body_bytes(header.kind))
-    return Error{ErrorCode::kLimit,
-                 "a frame claims " + std::to_string(header.body_bytes) + " bytes; at most " +
-                     std::to_string(max_body_bytes(header.kind)) + " are allowed"};
+    return limit_error("a frame claims ", header.body_bytes, " bytes; at most ",
+                       max_body_bytes(header.kind), " are allowed");
   return header;
 }
 

@@ -75,10 +75,7 @@ bool Checksum::has_valid_length() const { return value.size() == algorithm_of(ki
 
 ChecksumHasher::ChecksumHasher(Checksum::Kind kind, std::uint64_t file_bytes,
                                std::vector<std::uint64_t> part_bytes)
-    : kind_(kind),
-      context_(EVP_MD_CTX_new(),
-               [](void* context) { EVP_MD_CTX_free(static_cast<EVP_MD_CTX*>(context)); }),
-      left_(std::move(part_bytes)) {
+    : kind_(kind), context_(EVP_MD_CTX_new(), EVP_MD_CTX_free), left_(std::move(part_bytes)) {
   P2P_CHECK(context_ != nullptr && kind != Checksum::Kind::kNone);
   P2P_CHECK(OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, nullptr) ==
             1);
@@ -90,23 +87,20 @@ void ChecksumHasher::begin() {
   const Algorithm& algorithm = algorithm_of(kind_);
   crc_ = algorithm.bytes == 8 ? UINT64_MAX : UINT32_MAX;
   if (algorithm.digest != nullptr)
-    P2P_CHECK(EVP_DigestInit_ex(static_cast<EVP_MD_CTX*>(context_.get()), algorithm.digest(),
-                                nullptr) == 1);
+    P2P_CHECK(EVP_DigestInit_ex(context_.get(), algorithm.digest(), nullptr) == 1);
 }
 
 void ChecksumHasher::add(ByteView bytes) {
   if (const auto crc = algorithm_of(kind_).crc)
     crc_ = crc(crc_, bytes);
   else
-    P2P_CHECK(EVP_DigestUpdate(static_cast<EVP_MD_CTX*>(context_.get()), bytes.data(),
-                               bytes.size()) == 1);
+    P2P_CHECK(EVP_DigestUpdate(context_.get(), bytes.data(), bytes.size()) == 1);
 }
 
 std::string ChecksumHasher::end() {
   Bytes value(algorithm_of(kind_).bytes);
   if (algorithm_of(kind_).crc == nullptr)
-    P2P_CHECK(EVP_DigestFinal_ex(static_cast<EVP_MD_CTX*>(context_.get()), value.data(), nullptr) ==
-              1);
+    P2P_CHECK(EVP_DigestFinal_ex(context_.get(), value.data(), nullptr) == 1);
   else
     for (std::size_t i = 0; i < value.size(); ++i)
       value[value.size() - 1 - i] = static_cast<std::uint8_t>(~crc_ >> 8 * i);

@@ -8,6 +8,8 @@
 
 #include "base/bytes.h"
 
+struct evp_md_ctx_st;
+
 namespace p2p {
 
 inline constexpr std::size_t kGitHashDigits = 40;
@@ -54,7 +56,7 @@ class ChecksumHasher {
   std::string end();
 
   Checksum::Kind kind_;
-  std::unique_ptr<void, void (*)(void*)> context_;
+  std::unique_ptr<evp_md_ctx_st, void (*)(evp_md_ctx_st*)> context_;
   std::uint64_t crc_ = 0;
   std::vector<std::uint64_t> left_;  // by part
   std::size_t part_ = 0;

@@ -35,29 +35,21 @@ struct Additional {
 };
 
 Secret datagram_key(const Secret& root, const PeerId& sender, std::uint64_t epoch) {
-  std::array<std::uint8_t, PeerId::kSize + 8> session;
-  std::copy(sender.bytes.begin(), sender.bytes.end(), session.begin());
-  put_u64(session.data() + PeerId::kSize, epoch);
-  return key_of(Hasher::keyed(root).update(session));
+  return key_of(Hasher::keyed(root).update(sender.view()).update_number(epoch));
 }
 
 }  // namespace
 
 SessionTag session_tag_of(const PeerId& id, std::uint64_t epoch) {
-  std::array<std::uint8_t, 8> number;
-  put_u64(number.data(), epoch);
-  const Digest digest =
-      Hasher::derive("p2p 1 session tag").update(id.view()).update(number).finish();
-  SessionTag tag;
-  std::copy_n(digest.bytes.begin(), tag.size(), tag.begin());
-  return tag;
+  Hasher hasher = Hasher::derive("p2p 1 session tag");
+  return hasher.update(id.view()).update_number(epoch).truncated<SessionTag>();
 }
 
 Result<std::uint64_t> fresh_epoch(std::uint64_t clock_ms, std::uint64_t last) {
   if (last == std::numeric_limits<std::uint64_t>::max())
-    return Error{ErrorCode::kMalformed,
-                 "the saved epoch is at its maximum, so the saved state is corrupt; start with a "
-                 "new key pair"};
+    return malformed_error(
+        "the saved epoch is at its maximum, so the saved state is corrupt; start with a "
+        "new key pair");
   return std::max(clock_ms, last + 1);
 }
 

@@ -1,6 +1,7 @@
 // BLAKE3 digests. The only place (with digest.cc) that knows which hash p2p uses.
 #pragma once
 
+#include <concepts>
 #include <cstdint>
 #include <string_view>
 
@@ -22,7 +23,21 @@ class Hasher {
   ~Hasher();  // wipes the key, and what was hashed under it
 
   Hasher& update(ByteView bytes);
+  // Big-endian, in as many bytes as its type has.
+  Hasher& update_number(std::unsigned_integral auto number) {
+    std::uint8_t bytes[8];
+    put_u64(bytes, number);
+    return update(ByteView(bytes).last(sizeof number));
+  }
   Digest finish() const;
+  // The first bytes of finish(), as many as the array holds.
+  template <typename Array>
+  Array truncated() const {
+    Array start;
+    static_assert(sizeof start <= Digest::kSize);
+    std::copy_n(finish().bytes.begin(), start.size(), start.begin());
+    return start;
+  }
 
  private:
   // Room for a blake3_hasher without its header; digest.cc checks the size.

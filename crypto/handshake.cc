@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/transformed.h"
 #include "crypto/derived_key.h"
 #include "crypto/digest.h"
 #include "crypto/invite_key.h"
@@ -30,19 +31,16 @@ Error wrong_magic(std::size_t matching_bytes) {
 Error refused_by_other(std::uint8_t reason) {
   switch (reason) {
     case static_cast<std::uint8_t>(HandshakeRefusal::kUnknownSecret):
-      return {ErrorCode::kRefused, "the peer rejected the link secret or cluster key"};
+      return refused_error("the peer rejected the link secret or cluster key");
     case static_cast<std::uint8_t>(HandshakeRefusal::kBusy):
-      return {ErrorCode::kRefused, "the peer is busy and is not accepting connections"};
+      return refused_error("the peer is busy and is not accepting connections");
     default:
-      return {ErrorCode::kRefused,
-              "the peer refused the connection (reason " + std::to_string(reason) + ")"};
+      return refused_error("the peer refused the connection (reason ", reason, ")");
   }
 }
 
 Bytes encode_ciphers(const std::vector<Cipher>& ciphers) {
-  Bytes bytes;
-  for (const Cipher cipher : ciphers) bytes.push_back(static_cast<std::uint8_t>(cipher));
-  return bytes;
+  return transformed(ciphers, [](Cipher cipher) { return static_cast<std::uint8_t>(cipher); });
 }
 
 void append_abilities(Bytes& payload, const Abilities& abilities) {
@@ -61,8 +59,7 @@ Abilities abilities_in(ByteView payload) {
 // The first of ours, best first, that the other side lists; it may list ones we do not know.
 std::optional<Cipher> choose_cipher(const std::vector<Cipher>& ours, ByteView theirs) {
   for (const Cipher cipher : ours)
-    if (std::find(theirs.begin(), theirs.end(), static_cast<std::uint8_t>(cipher)) != theirs.end())
-      return cipher;
+    if (std::ranges::count(theirs, static_cast<std::uint8_t>(cipher)) > 0) return cipher;
   return std::nullopt;
 }
 
@@ -143,9 +140,8 @@ Status Handshake::State::take(ByteView& rest) {
   if (!gather(kLengthBytes, rest)) return {};
   const std::size_t length = get_u16(buffer.data());
   if (length == 0 || length > kMaxHandshakeMessageBytes)
-    return malformed_error("the peer announced a handshake message of " + std::to_string(length) +
-                           " bytes; 1 to " + std::to_string(kMaxHandshakeMessageBytes) +
-                           " are allowed");
+    return malformed_error("the peer announced a handshake message of ", length, " bytes; 1 to ",
+                           kMaxHandshakeMessageBytes, " are allowed");
   if (!gather(kLengthBytes + length, rest)) return {};
   gathered_bytes = 0;
   return on_message(ByteView(buffer).subspan(kLengthBytes, length));
@@ -298,9 +294,7 @@ bool Handshake::complete() const { return state_->awaiting == State::Awaiting::k
 
 Session Handshake::take_session() {
   P2P_CHECK(complete() && state_->session);
-  Session session = std::move(*state_->session);
-  state_->session.reset();
-  return session;
+  return *std::exchange(state_->session, std::nullopt);
 }
 
 }  // namespace p2p

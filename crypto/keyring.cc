@@ -24,42 +24,34 @@ Secret datagram_root_of(const Secret& cluster_key) {
 }  // namespace
 
 KeyHint key_hint_of(const Secret& cluster_key) {
-  const Digest digest = Hasher::derive("p2p 1 key hint").update(cluster_key.view()).finish();
-  KeyHint hint;
-  std::copy_n(digest.bytes.begin(), hint.size(), hint.begin());
-  return hint;
+  return Hasher::derive("p2p 1 key hint").update(cluster_key.view()).truncated<KeyHint>();
 }
 
 std::string hint_text(const KeyHint& hint) {
-  return absl::BytesToHexString(
-      absl::string_view(reinterpret_cast<const char*>(hint.data()), hint.size()));
+  return absl::BytesToHexString(std::string(text_of(hint)));
 }
 
 Result<std::optional<Secret>> parse_key_line(std::string_view line, std::size_t number) {
   const std::string text = with_straight_quotes(line.substr(0, line.find('#')));
-  const std::size_t first = text.find_first_not_of(kBlanks);
-  if (first == text.npos) return std::optional<Secret>();
-  Result<Secret> key =
-      Secret::parse(text.substr(first, text.find_last_not_of(kBlanks) + 1 - first));
-  if (!key)
-    return Error{ErrorCode::kMalformed,
-                 absl::StrCat("line ", number, " is not a valid key: ", key.error().message)};
+  const std::string_view word = trimmed(text, kBlanks);
+  if (word.empty()) return std::optional<Secret>();
+  Result<Secret> key = Secret::parse(word);
+  if (!key) return malformed_error("line ", number, " is not a valid key: ", key.error().message);
   return std::optional<Secret>(*key);
 }
 
 Result<Keyring> Keyring::of(std::vector<Secret> keys) {
   if (keys.empty()) return Error{ErrorCode::kUsage, "no key found"};
   if (keys.size() > kMaxKeys)
-    return Error{ErrorCode::kLimit, absl::StrCat(keys.size(), " keys; at most ", kMaxKeys,
-                                                 " are allowed, so remove one that is not in use")};
-  auto shared = std::make_shared<Shared>();
+    return limit_error(keys.size(), " keys; at most ", kMaxKeys,
+                       " are allowed, so remove one that is not in use");
+  auto shared = std::make_shared<std::vector<Entry>>();
   for (const Secret& key : keys) {
     const KeyHint hint = key_hint_of(key);
-    for (const Entry& other : shared->keys)
+    for (const Entry& other : *shared)
       if (other.hint == hint)
-        return Error{ErrorCode::kUsage,
-                     absl::StrCat("the key ", hint_text(hint), " is listed twice; remove one")};
-    shared->keys.push_back({key, hint, datagram_root_of(key)});
+        return usage_error("the key ", hint_text(hint), " is listed twice; remove one");
+    shared->push_back({key, hint, datagram_root_of(key)});
   }
   Keyring ring;
   ring.shared_ = std::move(shared);
@@ -93,7 +85,7 @@ std::vector<Secret> Keyring::secrets() const {
 
 const Keyring::Entry& Keyring::entry(std::size_t index) const {
   P2P_CHECK(index < size());
-  return shared_->keys[index];
+  return (*shared_)[index];
 }
 
 }  // namespace p2p

@@ -50,7 +50,7 @@ class Keyring {
   // kMaxKeyFileBytes, kMalformed with the number of a line that is no key, and the errors of of().
   static Result<Keyring> parse(std::string_view text);
 
-  std::size_t size() const { return shared_ ? shared_->keys.size() : 0; }
+  std::size_t size() const { return shared_ ? shared_->size() : 0; }
   bool empty() const { return size() == 0; }
   // Below: index < size(); 0 is the key in use.
   const Secret& operator[](std::size_t index) const { return entry(index).key; }
@@ -69,12 +69,9 @@ class Keyring {
     KeyHint hint;
     Secret datagram_root;
   };
-  struct Shared {
-    std::vector<Entry> keys;
-  };
   const Entry& entry(std::size_t index) const;
 
-  std::shared_ptr<const Shared> shared_;
+  std::shared_ptr<const std::vector<Entry>> shared_;
 };
 
 }  // namespace p2p

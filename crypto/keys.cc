@@ -40,16 +40,15 @@ std::optional<Secret> Secret::from_bytes(ByteView bytes) {
 Result<Secret> Secret::parse(std::string_view text) {
   // The text never goes into an error: errors end up in logs.
   if (text.size() != kTextBytes)
-    return Error{ErrorCode::kMalformed, "a secret must have " + std::to_string(kTextBytes) +
-                                            " characters, not " + std::to_string(text.size())};
+    return malformed_error("a secret must have ", kTextBytes, " characters, not ", text.size());
   Secret secret;
   std::size_t written = 0;
   if (sodium_base642bin(secret.bytes_.data(), kSize, text.data(), text.size(), nullptr, &written,
                         nullptr, kBase64) != 0 ||
       written != kSize ||
       secret.reveal() != text)  // libsodium 1.0.18 takes some bytes that are no letters
-    return Error{ErrorCode::kMalformed,
-                 "invalid secret: expected 43 letters, digits, '-' and '_', copied exactly"};
+    return malformed_error(
+        "invalid secret: expected 43 letters, digits, '-' and '_', copied exactly");
   return secret;
 }
 

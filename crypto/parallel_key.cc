@@ -13,17 +13,9 @@ namespace {
 
 constexpr std::string_view kMagic = "p2ps";
 
-std::array<std::uint8_t, 16> first_half(const Digest& digest) {
-  std::array<std::uint8_t, 16> half;
-  std::copy_n(digest.view().begin(), half.size(), half.begin());
-  return half;
-}
-
 }  // namespace
 
-bool ParallelHello::begins(ByteView bytes) {
-  return bytes.size() >= kMagic.size() && std::equal(kMagic.begin(), kMagic.end(), bytes.begin());
-}
+bool ParallelHello::begins(ByteView bytes) { return text_of(bytes).starts_with(kMagic); }
 
 ParallelHello ParallelHello::parse(ByteView bytes) {
   P2P_CHECK(bytes.size() == kBytes && begins(bytes));
@@ -37,12 +29,11 @@ ParallelHello ParallelHello::parse(ByteView bytes) {
 }
 
 ParallelKey::ParallelKey(const Secret& secret) : secret_(secret) {
-  static constexpr std::uint8_t kName[] = {'n', 'a', 'm', 'e'};
-  name_ = first_half(Hasher::keyed(secret_).update(kName).finish());
+  name_ = Hasher::keyed(secret_).update(bytes_of("name")).truncated<ParallelName>();
 }
 
 std::array<std::uint8_t, 16> ParallelKey::proof_of(std::uint8_t number) const {
-  return first_half(Hasher::keyed(secret_).update(ByteView(&number, 1)).finish());
+  return Hasher::keyed(secret_).update_number(number).truncated<std::array<std::uint8_t, 16>>();
 }
 
 Bytes ParallelKey::hello(std::uint8_t number) const {

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/transformed.h"
 #include "crypto/derived_key.h"
 #include "crypto/digest.h"
 
@@ -14,24 +15,14 @@ namespace {
 
 Secret hint_key_of(const Secret& psk) {
   static const Hasher context = Hasher::derive("p2p 1 psk hint");
-  Hasher hasher = context;
-  hasher.update(psk.view());
-  return key_of(hasher);
-}
-
-PskHint make_hint(const Secret& hint_key, const PeerId& ephemeral) {
-  const Digest digest = Hasher::keyed(hint_key).update(ephemeral.view()).finish();
-  PskHint hint;
-  std::copy_n(digest.bytes.begin(), hint.size(), hint.begin());
-  return hint;
+  return key_of(Hasher(context).update(psk.view()));
 }
 
 }  // namespace
 
 PskList::PskList(std::vector<Secret> psks) {
   auto shared = std::make_shared<Shared>();
-  shared->hint_keys.reserve(psks.size());
-  for (const Secret& psk : psks) shared->hint_keys.push_back(hint_key_of(psk));
+  shared->hint_keys = transformed(psks, hint_key_of);
   shared->psks = std::move(psks);
   shared_ = std::move(shared);
 }
@@ -45,13 +36,13 @@ const Secret& PskList::operator[](std::size_t index) const {
 
 PskHint PskList::hint(std::size_t index, const PeerId& ephemeral) const {
   P2P_CHECK(index < size());
-  return make_hint(shared_->hint_keys[index], ephemeral);
+  return Hasher::keyed(shared_->hint_keys[index]).update(ephemeral.view()).truncated<PskHint>();
 }
 
 std::optional<std::size_t> PskList::find(ByteView hint, const PeerId& ephemeral) const {
   if (hint.size() != PskHint{}.size()) return std::nullopt;
   for (std::size_t i = 0; i < size(); ++i) {
-    const PskHint candidate = make_hint(shared_->hint_keys[i], ephemeral);
+    const PskHint candidate = this->hint(i, ephemeral);
     if (sodium_memcmp(candidate.data(), hint.data(), candidate.size()) == 0) return i;
   }
   return std::nullopt;

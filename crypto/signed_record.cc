@@ -10,24 +10,18 @@ namespace {
 
 Secret seal_key_of(const Secret& secret) { return derive_key("p2p 1 name seal", {secret.view()}); }
 
-void add_number(Hasher& hasher, std::uint64_t number) {
-  std::uint8_t bytes[8];
-  put_u64(bytes, number);
-  hasher.update(bytes);
-}
-
 Digest signed_by_root(const Appointment& appointment) {
   Hasher hasher = Hasher::derive("p2p 1 name appointment");
   hasher.update(appointment.signer.view());
-  add_number(hasher, appointment.serial);
+  hasher.update_number(appointment.serial);
   return hasher.finish();
 }
 
 Digest signed_by_signer(const SignedRecord& signed_record) {
   Hasher hasher = Hasher::derive("p2p 1 name word");
   hasher.update(signed_record.swarm().view());
-  add_number(hasher, signed_record.appointment.serial);
-  add_number(hasher, signed_record.number);
+  hasher.update_number(signed_record.appointment.serial);
+  hasher.update_number(signed_record.number);
   hasher.update(signed_record.sealed);
   return hasher.finish();
 }
