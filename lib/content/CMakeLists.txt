@@ -8,7 +8,6 @@ add_library(p2p_content STATIC
   checked_record.cc
   chunk_proofs.cc
   invite.cc
-  layout.cc
   link.cc
   manifest.cc
   manifest_codec.cc

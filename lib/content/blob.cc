@@ -8,20 +8,14 @@ namespace p2p {
 ContentId blob_id(const Sha256& digest, BlobKind of_kind) {
   Hasher hasher = Hasher::derive("p2p 1 blob");
   hasher.update(digest.view());
-  const std::uint8_t kind = static_cast<std::uint8_t>(of_kind);
-  hasher.update(ByteView(&kind, 1));
+  hasher.update_number(static_cast<std::uint8_t>(of_kind));
   return ContentId{hasher.finish().bytes};
 }
 
 // No part can have a line end: URLs and headers have none.
 Sha256 url_digest(std::string_view url, std::string_view strong_etag, std::uint64_t bytes) {
-  Sha256Hasher hasher;
-  for (const std::string_view part : {url, strong_etag}) {
-    hasher.update(bytes_of(part));
-    hasher.update(bytes_of("\n"));
-  }
-  hasher.update(bytes_of(std::to_string(bytes)));
-  return hasher.finish();
+  return sha256_of(
+      bytes_of(absl::StrCat(std::string(url), "\n", std::string(strong_etag), "\n", bytes)));
 }
 
 Secret open_blob_key() {

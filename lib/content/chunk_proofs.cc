@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/transformed.h"
 #include "content/checked_record.h"
 #include "crypto/digest.h"
 
@@ -23,12 +24,7 @@ ChunkProofs::ChunkProofs(const ContentId& content, ChunkIndex chunks, RefusedSig
 
 Digest ChunkProofs::signed_text(ChunkIndex chunk, const Digest& digest) const {
   Hasher hasher = Hasher::derive("p2p 1 chunk of a blob");
-  hasher.update(content_.view());
-  std::uint8_t number[4];
-  put_u32(number, chunk);
-  hasher.update(number);
-  hasher.update(digest.view());
-  return hasher.finish();
+  return hasher.update(content_.view()).update_number(chunk).update(digest.view()).finish();
 }
 
 ChunkProof ChunkProofs::sign(ChunkIndex chunk, const Digest& digest) const {
@@ -77,13 +73,10 @@ std::optional<ChunkProof> ChunkProofs::proof_of(ChunkIndex chunk) {
 
 std::vector<Digest> ChunkProofs::digests() const {
   std::lock_guard lock(mutex_);
-  std::vector<Digest> digests;
-  digests.reserve(known_.size());
-  for (const auto& known : known_) {
+  return transformed(known_, [](const auto& known) {
     P2P_CHECK(known);
-    digests.push_back(known->digest);
-  }
-  return digests;
+    return known->digest;
+  });
 }
 
 std::map<SignerId, ChunkIndex> ChunkProofs::signers() const {

@@ -41,7 +41,12 @@ inline constexpr std::uint64_t kWantedChunks = 2048;
 // The chunk size rule: the smallest size that cuts the content into at most `wanted_chunks`, within
 // the limits. Many chunks shorten the start of a swarm (a relay passes whole chunks on); few keep
 // the bookkeeping small.
-std::uint32_t pick_chunk_bytes(std::uint64_t total_bytes,
-                               std::uint64_t wanted_chunks = kWantedChunks);
+inline std::uint32_t pick_chunk_bytes(std::uint64_t total_bytes,
+                                      std::uint64_t wanted_chunks = kWantedChunks) {
+  std::uint32_t chunk_bytes = kMinChunkBytes;
+  while (chunk_bytes < kMaxChunkBytes && total_bytes > wanted_chunks * chunk_bytes)
+    chunk_bytes *= 2;
+  return chunk_bytes;
+}
 
 }  // namespace p2p

@@ -23,15 +23,13 @@ constexpr AddressKind kAddressKinds[] = {{"t=", "tracker", &Link::trackers},
 
 // Nothing of the link is repeated: a link that lost its '#' has the secret in its last address, and
 // errors end up in logs.
-Error broken(const std::string& problem) {
-  return Error{ErrorCode::kMalformed, absl::StrCat("invalid p2p link: ", problem,
-                                                   "; check that it was copied completely")};
+Error broken(const auto&... problem) {
+  return malformed_error("invalid p2p link: ", problem..., "; check that it was copied completely");
 }
 
 Result<ContentId> parse_content(std::string_view text) {
   if (text.size() != kIdCharacters)
-    return broken(
-        absl::StrCat("the content id has ", text.size(), " characters instead of ", kIdCharacters));
+    return broken("the content id has ", text.size(), " characters instead of ", kIdCharacters);
   std::string bytes;
   const bool decoded =
       absl::WebSafeBase64Unescape(absl::string_view(text.data(), text.size()), &bytes);
@@ -46,16 +44,14 @@ Status parse_address(std::string_view part, std::size_t number, Link& link) {
   const auto kind = std::find_if(std::begin(kAddressKinds), std::end(kAddressKinds),
                                  [&](const AddressKind& k) { return part.starts_with(k.key); });
   if (kind == std::end(kAddressKinds))
-    return broken(absl::StrCat("part ", number,
-                               " after the content id does not begin with 't=', 'j=' or 's='"));
+    return broken("part ", number, " after the content id does not begin with 't=', 'j=' or 's='");
   const std::string name = absl::StrCat(kind->name, " address in part ", number);
   std::vector<HostPort>& addresses = link.*kind->addresses;
   if (addresses.size() == kMaxLinkAddresses)
-    return broken(
-        absl::StrCat("the ", name, " exceeds the limit of ", kMaxLinkAddresses, " such addresses"));
+    return broken("the ", name, " exceeds the limit of ", kMaxLinkAddresses, " such addresses");
   Result<HostPort> address = HostPort::parse(part.substr(2));
   if (!address || address->port == 0)
-    return broken(absl::StrCat("the ", name, " is not HOST:PORT with a port from 1 to 65535"));
+    return broken("the ", name, " is not HOST:PORT with a port from 1 to 65535");
   addresses.push_back(*std::move(address));
   return {};
 }
@@ -63,16 +59,15 @@ Status parse_address(std::string_view part, std::size_t number, Link& link) {
 }  // namespace
 
 std::string link_text_of(const ContentId& content) {
-  return absl::WebSafeBase64Escape(
-      absl::string_view(reinterpret_cast<const char*>(content.bytes.data()), content.bytes.size()));
+  return absl::WebSafeBase64Escape(std::string(text_of(content.view())));
 }
 
 Result<Link> Link::parse(std::string_view text) {
   if (text.size() > kMaxLinkBytes)
-    return Error{ErrorCode::kMalformed, absl::StrCat("invalid p2p link: it has ", text.size(),
-                                                     " characters, more than ", kMaxLinkBytes)};
+    return malformed_error("invalid p2p link: it has ", text.size(), " characters, more than ",
+                           kMaxLinkBytes);
   if (!text.starts_with(kScheme))
-    return broken(absl::StrCat("it does not begin with '", std::string(kScheme), "'"));
+    return broken("it does not begin with '", std::string(kScheme), "'");
   text.remove_prefix(kScheme.size());
 
   Link link;
@@ -80,7 +75,7 @@ Result<Link> Link::parse(std::string_view text) {
     const std::string_view fragment = text.substr(hash + 1);
     if (fragment.find('#') != std::string_view::npos) return broken("it has more than one '#'");
     Result<Secret> secret = Secret::parse(fragment);
-    if (!secret) return broken(absl::StrCat("after the '#': ", secret.error().message));
+    if (!secret) return broken("after the '#': ", secret.error().message);
     link.secret = *std::move(secret);
     text = text.substr(0, hash);
   }

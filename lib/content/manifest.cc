@@ -10,32 +10,29 @@
 namespace p2p {
 namespace {
 
-Error malformed(std::string message) {
-  return Error{ErrorCode::kMalformed, "manifest: " + std::move(message)};
-}
+Error bad_manifest(const auto&... parts) { return malformed_error("manifest: ", parts...); }
 
 Error over_limit(const std::string& what, std::uint64_t found, std::uint64_t limit) {
-  return Error{ErrorCode::kLimit,
-               absl::StrCat("manifest: ", found, " ", what, ", more than ", limit)};
+  return limit_error("manifest: ", found, " ", what, ", more than ", limit);
 }
 
 Status of_manifest(const Status& status) {
-  return status ? status : malformed(status.error().message);
+  return status ? status : bad_manifest(status.error().message);
 }
 
 // The path has been checked, so it may be shown.
 Status check_fields(const Entry& entry) {
   const auto about = [&] { return absl::StrCat("entry '", entry.path, "': "); };
   if (entry.kind > Entry::Kind::kSymlink)
-    return malformed(absl::StrCat(about(), "unknown kind ", static_cast<unsigned>(entry.kind)));
+    return bad_manifest(about(), "unknown kind ", static_cast<unsigned>(entry.kind));
   if (!entry.is_file() && entry.size_bytes != 0)
-    return malformed(about() + "has a size but is not a file");
+    return bad_manifest(about() + "has a size but is not a file");
   if (entry.kind == Entry::Kind::kSymlink) {
     const Status target = check_symlink_target(entry.target);
-    return target ? target : malformed(about() + target.error().message);
+    return target ? target : bad_manifest(about() + target.error().message);
   }
   if (!entry.target.empty())
-    return malformed(about() + "has a symlink target but is not a symlink");
+    return bad_manifest(about() + "has a symlink target but is not a symlink");
   return {};
 }
 
@@ -45,14 +42,14 @@ Status check_fields(const Entry& entry) {
 // them takes no longer than reading the path.
 Status check_order(std::string_view path, std::vector<std::string_view>& prefixes) {
   if (!prefixes.empty() && path == prefixes.back())
-    return malformed(absl::StrCat("the path '", std::string(path), "' occurs twice"));
+    return bad_manifest("the path '", std::string(path), "' occurs twice");
   if (!prefixes.empty() && path < prefixes.back())
-    return malformed(absl::StrCat("not sorted at the path '", std::string(path), "'"));
+    return bad_manifest("not sorted at the path '", std::string(path), "'");
   while (!prefixes.empty() && !path.starts_with(prefixes.back())) prefixes.pop_back();
   for (const std::string_view prefix : prefixes)
     if (path[prefix.size()] == '/')
-      return malformed(absl::StrCat("'", std::string(path), "' is below '", std::string(prefix),
-                                    "', which is an entry itself"));
+      return bad_manifest("'", std::string(path), "' is below '", std::string(prefix),
+                          "', which is an entry itself");
   prefixes.push_back(path);
   return {};
 }
@@ -62,11 +59,10 @@ Status check_entries(const Manifest& manifest) {
     return over_limit("entries", manifest.entries.size(), kMaxEntries);
   if (manifest.root == Manifest::Root::kFile) {
     if (manifest.entries.size() != 1)
-      return malformed(
-          absl::StrCat("a single file must have one entry, not ", manifest.entries.size()));
+      return bad_manifest("a single file must have one entry, not ", manifest.entries.size());
     const Entry& file = manifest.entries.front();
     if (!file.is_file() || !file.path.empty())
-      return malformed("the entry of a single file must be a file without a path");
+      return bad_manifest("the entry of a single file must be a file without a path");
     return check_fields(file);
   }
   std::vector<std::string_view> prefixes;
@@ -80,22 +76,20 @@ Status check_entries(const Manifest& manifest) {
 
 Status check_chunks_named(const Manifest& manifest) {
   if (!is_valid_chunk_size(manifest.chunk_bytes))
-    return malformed(absl::StrCat("invalid chunk size of ", manifest.chunk_bytes,
-                                  " bytes: it must be a power of two from ", kMinChunkBytes, " to ",
-                                  kMaxChunkBytes));
+    return bad_manifest("invalid chunk size of ", manifest.chunk_bytes,
+                        " bytes: it must be a power of two from ", kMinChunkBytes, " to ",
+                        kMaxChunkBytes);
   std::uint64_t total_bytes = 0;
   for (const Entry& entry : manifest.entries) {
     if (entry.size_bytes > kMaxContentBytes - total_bytes)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("manifest: with '", entry.path, "' of ", entry.size_bytes,
-                                " bytes the content is larger than ", kMaxContentBytes, " bytes")};
+      return limit_error("manifest: with '", entry.path, "' of ", entry.size_bytes,
+                         " bytes the content is larger than ", kMaxContentBytes, " bytes");
     total_bytes += entry.size_bytes;
   }
   const ChunkIndex chunks = Layout{total_bytes, manifest.chunk_bytes}.chunk_count();
   if (chunks > kMaxChunks) return over_limit("chunks", chunks, kMaxChunks);
   if (manifest.chunk_hashes.size() != chunks)
-    return malformed(
-        absl::StrCat(manifest.chunk_hashes.size(), " chunk hashes for ", chunks, " chunks"));
+    return bad_manifest(manifest.chunk_hashes.size(), " chunk hashes for ", chunks, " chunks");
   return {};
 }
 
@@ -148,7 +142,7 @@ std::uint32_t version_of(const Manifest& manifest) {
 
 Status validate_manifest(const Manifest& manifest) {
   if (manifest.root != Manifest::Root::kFile && manifest.root != Manifest::Root::kFolder)
-    return malformed("the root is neither file nor folder");
+    return bad_manifest("the root is neither file nor folder");
   P2P_TRY(of_manifest(check_name(manifest.name)));
   P2P_TRY(check_entries(manifest));
   P2P_TRY(check_chunks_named(manifest));

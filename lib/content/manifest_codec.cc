@@ -76,18 +76,15 @@ Bytes encode_manifest(const Manifest& manifest) {
 
 Result<Manifest> decode_manifest(ByteView bytes) {
   if (bytes.size() > kMaxManifestBytes)
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("manifest of ", bytes.size(), " bytes is over the limit of ",
-                              kMaxManifestBytes)};
+    return limit_error("manifest of ", bytes.size(), " bytes is over the limit of ",
+                       kMaxManifestBytes);
   Manifest manifest;
   std::uint64_t version = 0;
   std::optional<ByteView> archive;
   P2P_TRY(FieldReader::decode(bytes, "manifest", [&](FieldReader& fields) {
     manifest_fields(fields, manifest, version, archive);
   }));
-  if (archive) {
-    P2P_ASSIGN(manifest.archive, decode_archive(*archive, manifest));
-  }
+  if (archive) P2P_SET(manifest.archive, decode_archive(*archive, manifest));
   P2P_TRY(validate_manifest(manifest));
   // The hash of these bytes is the content id, so a content must have one encoding.
   if (version != version_of(manifest) ||

@@ -20,13 +20,17 @@ Error malformed(const char* problem) {
   return Error{ErrorCode::kMalformed, absl::StrCat("segment index: ", problem)};
 }
 
-std::uint32_t get_u24(const std::uint8_t* in) {
-  return std::uint32_t{in[0]} << 16 | get_u16(in + 1);
-}
-
-void put_u24(std::uint8_t* out, std::uint32_t value) {
-  out[0] = static_cast<std::uint8_t>(value >> 16);
-  put_u16(out + 1, static_cast<std::uint16_t>(value));
+// A record is the segment's length in two or three bytes, and then its hash.
+Bytes encode_records(const std::vector<Segment>& segments, std::size_t record_bytes) {
+  Bytes bytes;
+  bytes.reserve(segments.size() * record_bytes);
+  for (const Segment& segment : segments) {
+    std::uint8_t wide[12];
+    put_u32(wide, segment.bytes);
+    put_u64(wide + 4, segment.hash);
+    bytes.insert(bytes.end(), std::end(wide) - record_bytes, std::end(wide));
+  }
+  return bytes;
 }
 
 Status walk_strip(const Layout& layout, const ChunkReader& reader, std::uint64_t start,
@@ -95,9 +99,8 @@ Status walk_groups(const Layout& layout, const ChunkReader& reader, const HashJo
 
 Result<Outline> make_outline(const Layout& layout, const ChunkReader& reader, const HashJob& job) {
   const auto too_long = [] {
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat("the content is too large: its segment index would exceed ",
-                              kMaxOutlineBytes, " bytes")};
+    return limit_error("the content is too large: its segment index would exceed ",
+                       kMaxOutlineBytes, " bytes");
   };
   // What cannot fit is not read: groups have kMaxGroupBytes at most.
   if (layout.total_bytes / kMaxGroupBytes * kGroupRecordBytes > kMaxOutlineBytes) return too_long();
@@ -116,14 +119,7 @@ Result<Outline> make_outline(const Layout& layout, const ChunkReader& reader, co
 }
 
 Bytes encode_outline(const Outline& outline) {
-  Bytes bytes(outline.groups.size() * kGroupRecordBytes);
-  std::uint8_t* out = bytes.data();
-  for (const Segment& group : outline.groups) {
-    put_u24(out, group.bytes);
-    put_u64(out + 3, group.hash);
-    out += kGroupRecordBytes;
-  }
-  return bytes;
+  return encode_records(outline.groups, kGroupRecordBytes);
 }
 
 Result<Outline> decode_outline(ByteView bytes, std::uint64_t total_bytes) {
@@ -133,7 +129,7 @@ Result<Outline> decode_outline(ByteView bytes, std::uint64_t total_bytes) {
   groups.reserve(bytes.size() / kGroupRecordBytes);
   std::uint64_t left = total_bytes;
   for (; !bytes.empty(); bytes = bytes.subspan(kGroupRecordBytes)) {
-    const Segment group{get_u24(bytes.data()), get_u64(bytes.data() + 3)};
+    const Segment group{get_u32(bytes.data()) >> 8, get_u64(bytes.data() + 3)};
     if (group.bytes == 0 || group.bytes > kMaxGroupBytes || group.bytes > left)
       return malformed("invalid group size");
     left -= group.bytes;
@@ -158,14 +154,7 @@ Result<Bytes> make_detail(const Outline& outline, std::size_t first, std::size_t
 }
 
 Bytes encode_detail(const std::vector<Segment>& segments) {
-  Bytes bytes(segments.size() * kSegmentRecordBytes);
-  std::uint8_t* out = bytes.data();
-  for (const Segment& segment : segments) {
-    put_u16(out, static_cast<std::uint16_t>(segment.bytes));
-    put_u64(out + 2, segment.hash);
-    out += kSegmentRecordBytes;
-  }
-  return bytes;
+  return encode_records(segments, kSegmentRecordBytes);
 }
 
 Result<std::vector<Segment>> decode_detail(ByteView bytes, const Outline& outline,

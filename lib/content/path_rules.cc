@@ -46,9 +46,8 @@ std::string shown(std::string_view text) {
   return absl::StrCat("'", std::string(text), cut ? "...'" : "'");
 }
 
-Error refuse(std::string_view what, std::string_view text, const std::string& problem) {
-  return Error{ErrorCode::kMalformed,
-               absl::StrCat(std::string(what), " ", shown(text), " ", problem)};
+Error refuse(std::string_view what, std::string_view text, const auto&... problem) {
+  return malformed_error(std::string(what), " ", shown(text), " ", problem...);
 }
 
 bool has_drive_letter(std::string_view path) {
@@ -56,26 +55,24 @@ bool has_drive_letter(std::string_view path) {
          absl::ascii_isalpha(static_cast<unsigned char>(path[0]));
 }
 
-Error too_much(std::string_view what, std::string_view text, const std::string& problem) {
-  return Error{ErrorCode::kLimit, refuse(what, text, problem).message};
+Error too_much(std::string_view what, std::string_view text, const auto&... problem) {
+  return Error{ErrorCode::kLimit, refuse(what, text, problem...).message};
 }
 
 Status check_component(std::string_view what, std::string_view text, std::string_view component) {
   if (component.empty()) return refuse(what, text, "has an empty component (an extra '/')");
   if (component == "." || component == "..")
-    return refuse(what, text, absl::StrCat("has a '", std::string(component), "' component"));
+    return refuse(what, text, "has a '", std::string(component), "' component");
   if (component.size() > kMaxComponentBytes)
-    return too_much(what, text,
-                    absl::StrCat("has a component of ", component.size(), " bytes, more than ",
-                                 kMaxComponentBytes));
+    return too_much(what, text, "has a component of ", component.size(), " bytes, more than ",
+                    kMaxComponentBytes);
   return {};
 }
 
 // The rules that names and paths share.
 Status check_whole(std::string_view what, std::string_view text) {
   if (text.size() > kMaxPathBytes)
-    return too_much(what, text,
-                    absl::StrCat("has ", text.size(), " bytes, more than ", kMaxPathBytes));
+    return too_much(what, text, "has ", text.size(), " bytes, more than ", kMaxPathBytes);
   if (const char* problem = character_problem(text, Bidi::kRefused))
     return refuse(what, text, problem);
   if (has_drive_letter(text)) return refuse(what, text, "begins with a drive letter");
@@ -112,8 +109,7 @@ Status check_path(std::string_view path) {
     rest.remove_prefix(slash + 1);
   }
   if (depth > kMaxPathDepth)
-    return too_much(kWhat, path,
-                    absl::StrCat("is ", depth, " folders deep, more than ", kMaxPathDepth));
+    return too_much(kWhat, path, "is ", depth, " folders deep, more than ", kMaxPathDepth);
   return {};
 }
 
@@ -129,8 +125,7 @@ Status check_symlink_target(std::string_view target) {
   constexpr std::string_view kWhat = "the symlink target";
   if (target.empty()) return Error{ErrorCode::kMalformed, "a symlink target is empty"};
   if (target.size() > kMaxSymlinkBytes)
-    return too_much(kWhat, target,
-                    absl::StrCat("has ", target.size(), " bytes, more than ", kMaxSymlinkBytes));
+    return too_much(kWhat, target, "has ", target.size(), " bytes, more than ", kMaxSymlinkBytes);
   if (const char* problem = character_problem(target, Bidi::kAllowed))
     return refuse(kWhat, target, problem);
   return {};

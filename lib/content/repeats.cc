@@ -86,8 +86,7 @@ void keep_largest_runs(RepeatList& list, const Manifest& manifest) {
   if (list.size() <= kMaxRepeatRuns) return;
   const std::vector<std::uint64_t> offsets = entry_offsets(manifest);
   const auto bytes_of = [&](const RepeatRun& run) {
-    const std::uint32_t last = run.first + run.count - 1;
-    return offsets[last] + manifest.entries[last].size_bytes - offsets[run.first];
+    return offsets[run.first + run.count] - offsets[run.first];
   };
   std::ranges::nth_element(list, list.begin() + kMaxRepeatRuns, std::greater(), bytes_of);
   list.resize(kMaxRepeatRuns);

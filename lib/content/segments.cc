@@ -26,8 +26,7 @@ const Gear& gear() {
     Gear table;
     for (unsigned byte = 0; byte < table.size(); ++byte) {
       Hasher hasher = Hasher::derive("p2p 1 segment gear");
-      const auto value = static_cast<std::uint8_t>(byte);
-      hasher.update(ByteView(&value, 1));
+      hasher.update_number(static_cast<std::uint8_t>(byte));
       table[byte] = get_u64(hasher.finish().bytes.data());
     }
     return table;
