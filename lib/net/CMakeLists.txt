@@ -32,7 +32,6 @@ add_library(p2p_net STATIC
   plain_tcp.cc
   saved_state.cc
   service_health.cc
-  socket_error.cc
   stepped_loop.cc
   tcp_socket.cc
   terminal_text.cc

@@ -19,7 +19,7 @@ void ChunkInbox::on_partial(const peer::Partial& partial, const Layout& layout) 
   P2P_CHECK(told_.on_partial(partial, layout).has_value());
 }
 
-ChunkInbox::Next ChunkInbox::next_of(ChunkIndex chunk, std::uint32_t length) const {
+ByteRange ChunkInbox::next_of(ChunkIndex chunk, std::uint32_t length) const {
   const std::vector<ByteRange>* const ranges = told_.of(chunk);
   if (!ranges) return {received_, length - received_};
   std::uint32_t before = received_;
@@ -89,12 +89,12 @@ Result<ChunkInbox::Progress> ChunkInbox::on_data(ChunkIndex chunk, std::uint32_t
     if (current_) end(*current_);
     current_ = chunk;
   }
-  const Next next = next_of(chunk, length);
+  const ByteRange next = next_of(chunk, length);
   if (offset != next.offset) return violation("sent data out of order", chunk);
   if (bytes.size() > next.bytes) return violation("sent a range that was not requested", chunk);
   Progress progress{chunk, static_cast<std::uint32_t>(bytes.size()), dropped, nullptr};
   received_ += progress.bytes;
-  const Next then = next_of(chunk, length);
+  const ByteRange then = next_of(chunk, length);
   next_offset_ = then.offset;
   const bool last = then.bytes == 0;
   progress.partial = told_.of(chunk) != nullptr;

@@ -77,10 +77,7 @@ class ChunkInbox {
 
   // Where the next byte of the chunk belongs, after the first `received_` of those that come; and
   // how many may come without a gap.
-  struct Next {
-    std::uint32_t offset, bytes;
-  };
-  Next next_of(ChunkIndex chunk, std::uint32_t length) const;
+  ByteRange next_of(ChunkIndex chunk, std::uint32_t length) const;
 
   std::shared_ptr<BufferPool> pool_;
   ToldRanges told_;

@@ -8,7 +8,6 @@
 #include "net/invite_trade.h"
 #include "net/lane.h"
 #include "net/parallel_connections.h"
-#include "net/socket_error.h"
 #include "net/tcp_socket.h"
 
 namespace p2p::net {

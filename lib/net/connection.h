@@ -99,15 +99,17 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   bool place(ByteView begun);
   // Is there anything against a frame that begins so?
   Status check(const FrameHeader& header) const;
-  // All return false when the connection was closed.
-  bool on_frame(FrameKind kind, ByteView body);
-  bool on_message_frame(ByteView body);
-  bool on_data_frame(ByteView body);
-  // Lets the inbox see the messages that announce or end data. False: a violation.
-  bool note_incoming(const WireMessage& message);
-  bool note_proof(const peer::Proof& proof);
+  // Takes the first frame and returns its length, or 0 if it is incomplete.
+  Result<std::size_t> take_frame(MutableBytes data);
+  // An error is the other side's violation, and ends up in break_off().
+  Status on_frame(FrameKind kind, MutableBytes frame);
+  Status on_message_frame(ByteView body);
+  Status on_data_frame(ByteView body);
+  // Lets the inbox see the messages that announce or end data.
+  Status note_incoming(const WireMessage& message);
+  Status note_proof(const peer::Proof& proof);
   void note_outgoing(const WireMessage& message);
-  bool break_off(const Error& why);
+  void break_off(const Error& why);
   void store(ChunkIndex chunk, BufferRef whole, bool partial);
 
   // Writing.
@@ -130,7 +132,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
 
   // Strands.
   void expect_parallel();
-  bool on_parallel_message(const ParallelMessage& message);
+  Status on_parallel_message(const ParallelMessage& message);
   void take_fragments();
   void begin_fragments();
   void write_fragment(std::size_t payload_bytes);

@@ -40,27 +40,26 @@ void Connection::add_parallel(const ParallelHello& hello, int socket) {
     parallel_->add(hello, socket);
 }
 
-bool Connection::on_parallel_message(const ParallelMessage& message) {
+Status Connection::on_parallel_message(const ParallelMessage& message) {
   if (const auto* overloaded = std::get_if<Overloaded>(&message)) {
     peer_load_ = *overloaded;
-    return true;
+    return {};
   }
   if (!parallel_)
-    return break_off(
-        malformed_error("sent a message about parallel connections, which were not negotiated"));
+    return malformed_error("sent a message about parallel connections, which were not negotiated");
   if (const auto* more = std::get_if<MoreConnections>(&message)) {
     if (!outbound_)
-      return break_off(malformed_error("requested parallel connections from the accepting side"));
+      return malformed_error("requested parallel connections from the accepting side");
     parallel_->dial(more->count);
-    return !closed_;
+    return {};
   }
   if (std::exchange(gets_fragments_, true))
-    return break_off(malformed_error("started sending fragments twice"));
+    return malformed_error("started sending fragments twice");
   // Those that came before this message did.
   lane_.loop().post([weak = weak_from_this()] {
     if (const auto connection = weak.lock()) connection->take_fragments();
   });
-  return true;
+  return {};
 }
 
 void Connection::on_fragments(std::size_t bytes) {
@@ -74,10 +73,8 @@ void Connection::take_fragments() {
     if (!fragment) break;
     process_and_keep(*fragment);
     if (closed_ || lagging_) return;
-    if (!unread_.empty() || placed_) {
-      break_off(malformed_error("sent a fragment that ends within a frame"));
-      return;
-    }
+    if (!unread_.empty() || placed_)
+      return break_off(malformed_error("sent a fragment that ends within a frame"));
   }
   if (!closed_) watch_frame();
 }

@@ -1,11 +1,9 @@
 #include <algorithm>
 #include <cstring>
 
-#include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
 #include "net/connection.h"
 #include "net/lane.h"
-#include "net/socket_error.h"
 #include "net/tcp_socket.h"
 
 namespace p2p::net {
@@ -137,8 +135,7 @@ void Connection::on_ended() {
   uv_read_stop(reinterpret_cast<uv_stream_t*>(&socket_));
   // What it sent before on its strands may still be on the way.
   if (gets_fragments_ && !finishing_ && !parallel_->ended()) return;
-  close(Error{ErrorCode::kUnreachable, absl::StrCat(remote_.to_string(), " closed the connection"),
-              Cause::kConnectionLost});
+  close(unreachable_error(Cause::kConnectionLost, remote_.to_string(), " closed the connection"));
 }
 
 void Connection::on_placed_read(std::size_t count) {
@@ -148,13 +145,9 @@ void Connection::on_placed_read(std::size_t count) {
   const ByteView behind(placed_->start + placed_->whole, placed_->have - placed_->whole);
   const MutableBytes data = lane_.read_buffer().first(behind.size());
   std::copy(behind.begin(), behind.end(), data.begin());
-  const auto body = session_->opener.open(MutableBytes(placed_->start, placed_->whole));
-  if (!body) {
-    break_off(body.error());
-    return;
-  }
-  ++frames_;
-  if (on_data_frame(*body)) process_and_keep(data);
+  const Status taken = on_frame(FrameKind::kData, MutableBytes(placed_->start, placed_->whole));
+  if (!taken) break_off(taken.error());
+  if (!closed_) process_and_keep(data);
 }
 
 void Connection::process_unread() {
@@ -228,9 +221,8 @@ void Connection::check_frame(std::uint64_t frames) {
   // What we did not read, to keep to our limits, is not held against it.
   const Duration held = held_for_ + (held_down_ ? Loop::now() - held_since_ : Duration{0});
   if (held > Duration::zero()) return watch_frame_for(std::min(held, lane_.frame_time()));
-  close(Error{ErrorCode::kUnreachable,
-              absl::StrCat(remote_.to_string(), " stalled in the middle of a message"),
-              Cause::kTimeout});
+  close(unreachable_error(Cause::kTimeout, remote_.to_string(),
+                          " stalled in the middle of a message"));
 }
 
 std::size_t Connection::process(MutableBytes data) {
@@ -239,86 +231,71 @@ std::size_t Connection::process(MutableBytes data) {
     return hand_over(data);
   if (handshake_ && !finishing_) used = shake_hands(data);
   while (session_ && !closed_ && !finishing_ && !lagging_) {
-    const MutableBytes rest = data.subspan(used);
-    if (rest.size() < kFrameHeaderBytes) break;
-    const auto header = parse_frame_header(rest);
-    if (!header) {
-      break_off(header.error());
-      break;
-    }
-    if (const Status fine = check(*header); !fine) {
-      break_off(fine.error());
-      break;
-    }
-    const std::size_t whole = header->body_bytes + kFrameOverheadBytes;
-    if (rest.size() < whole) break;
-    const auto body = session_->opener.open(rest.first(whole));
-    if (!body) {
-      break_off(body.error());
-      break;
-    }
-    used += whole;
-    ++frames_;
-    if (!on_frame(header->kind, *body)) break;
+    const auto taken = take_frame(data.subspan(used));
+    if (!taken) break_off(taken.error());
+    if (!taken || *taken == 0) break;
+    used += *taken;
   }
   if (!closed_) tell_progress();
   return finishing_ ? data.size() : used;  // nobody wants the rest of what ends
 }
 
-bool Connection::break_off(const Error& why) {
-  close(why.reworded(absl::StrCat(remote_.to_string(), ": ", why.message)));
-  return false;
+Result<std::size_t> Connection::take_frame(MutableBytes data) {
+  if (data.size() < kFrameHeaderBytes) return 0;
+  P2P_ASSIGN(const FrameHeader header, parse_frame_header(data));
+  P2P_TRY(check(header));
+  const std::size_t whole = header.body_bytes + kFrameOverheadBytes;
+  if (data.size() < whole) return 0;
+  P2P_TRY(on_frame(header.kind, data.first(whole)));
+  return whole;
 }
 
-bool Connection::on_frame(FrameKind kind, ByteView body) {
+void Connection::break_off(const Error& why) { close(why.prefixed(remote_.to_string() + ": ")); }
+
+Status Connection::on_frame(FrameKind kind, MutableBytes frame) {
+  P2P_ASSIGN(const ByteView body, session_->opener.open(frame));
+  ++frames_;
   return kind == FrameKind::kData ? on_data_frame(body) : on_message_frame(body);
 }
 
-bool Connection::on_message_frame(ByteView body) {
+Status Connection::on_message_frame(ByteView body) {
   auto message = messages_.read(body);
-  if (!message)
-    return break_off(message.error().reworded(
-        absl::StrCat("sent a malformed message: ", message.error().message)));
-  if (!*message) return true;  // only a later version knows it
+  if (!message) return message.error().prefixed("sent a malformed message: ");
+  if (!*message) return {};  // only a later version knows it
   if (const auto* const about_strands = std::get_if<ParallelMessage>(&**message))
     return on_parallel_message(*about_strands);
-  if (!note_incoming(**message)) return false;
+  P2P_TRY(note_incoming(**message));
   const auto* const swarm = std::get_if<peer::Message>(&**message);
-  if (swarm && std::holds_alternative<peer::Proof>(*swarm)) return true;  // for this side alone
+  if (swarm && std::holds_alternative<peer::Proof>(*swarm)) return {};  // for this side alone
   report_sent();  // the message may be a reply to a chunk
   tell(Received{std::move(**message)}, body.size());
-  return true;
+  return {};
 }
 
-bool Connection::note_incoming(const WireMessage& message) {
+Status Connection::note_incoming(const WireMessage& message) {
   const auto* swarm = std::get_if<peer::Message>(&message);
-  if (!swarm) return true;
+  if (!swarm) return {};
   if (std::holds_alternative<peer::Join>(*swarm)) budget_ = &kSwarmBudget;
   if (const auto* reject = std::get_if<peer::Reject>(swarm)) {
     reject->chunk == peer::kAnyChunk ? inbox_.on_any_rejected() : inbox_.on_reject(reject->chunk);
   } else if (const auto* partial = std::get_if<peer::Partial>(swarm)) {
-    if (!io_)
-      return break_off(
-          Error{ErrorCode::kMalformed, "requested chunk ranges before joining a swarm"});
-    if (const Status sound = lacks_.on_partial(*partial, io_->layout); !sound)
-      return break_off(sound.error());
+    if (!io_) return malformed_error("requested chunk ranges before joining a swarm");
+    return lacks_.on_partial(*partial, io_->layout);
   } else if (const auto* give = std::get_if<peer::Give>(swarm)) {
-    if (!io_) return break_off(Error{ErrorCode::kMalformed, "sent a chunk before any request"});
-    if (const Status given = inbox_.on_give(give->chunk, io_->layout); !given)
-      return break_off(given.error());
+    if (!io_) return malformed_error("sent a chunk before any request");
+    return inbox_.on_give(give->chunk, io_->layout);
   } else if (const auto* proof = std::get_if<peer::Proof>(swarm)) {
     return note_proof(*proof);
   }
-  return true;
+  return {};
 }
 
-bool Connection::note_proof(const peer::Proof& proof) {
-  if (!io_ || !io_->proofs)
-    return break_off(Error{ErrorCode::kMalformed, "sent a signature for a chunk that has a hash"});
+Status Connection::note_proof(const peer::Proof& proof) {
+  if (!io_ || !io_->proofs) return malformed_error("sent a signature for a chunk that has a hash");
   std::erase_if(proofs_, [&](const peer::Proof& old) { return old.chunk == proof.chunk; });
   if (proofs_.size() == kMaxProofs) proofs_.erase(proofs_.begin());
   proofs_.push_back(proof);
-  return true;
+  return {};
 }
 
 void Connection::note_outgoing(const WireMessage& message) {
@@ -331,22 +308,21 @@ void Connection::note_outgoing(const WireMessage& message) {
     inbox_.on_partial(*partial, io_->layout);
 }
 
-bool Connection::on_data_frame(ByteView body) {
+Status Connection::on_data_frame(ByteView body) {
   const ChunkIndex chunk = get_u32(body.data());
   std::uint32_t offset = get_u32(body.data() + 4);
   ByteView payload = body.subspan(kDataHeaderBytes);
   const bool packed = (offset & kCompressedBit) != 0;
   if (packed) {
-    const auto bytes = decompress(payload, lane_.unpack_buffer());
-    if (!bytes) return break_off(bytes.error());
+    P2P_ASSIGN(const std::size_t bytes, decompress(payload, lane_.unpack_buffer()));
     offset &= ~kCompressedBit;
-    payload = lane_.unpack_buffer().first(*bytes);
+    payload = lane_.unpack_buffer().first(bytes);
   }
   if (placed_) std::memcpy(placed_->start, placed_->under_head.data(), placed_->under_head.size());
   auto received = packed ? inbox_.on_decompressed(chunk, offset, payload, io_->layout)
                          : inbox_.on_data(chunk, offset, payload, io_->layout);
   placed_.reset();
-  if (!received) return break_off(received.error());
+  if (!received) return received.error();
   // Told once for as many frames as came together: a frame may be a single byte.
   const auto fate = received->dropped ? ChunkData::Fate::kDropped : ChunkData::Fate::kKept;
   if (progress_ && (progress_->chunk != chunk || progress_->fate != fate)) tell_progress();
@@ -356,7 +332,7 @@ bool Connection::on_data_frame(ByteView body) {
   if ((packed || load_.is_overloaded()) && session_->abilities.has(Ability::kParallelConnections) &&
       load_.update(std::chrono::nanoseconds(uv_metrics_idle_time(lane_.loop().raw())), Loop::now()))
     send(ParallelMessage(Overloaded{load_.is_overloaded()}));
-  return !closed_;
+  return {};
 }
 
 void Connection::store(ChunkIndex chunk, BufferRef whole, bool partial) {
@@ -372,8 +348,7 @@ void Connection::store(ChunkIndex chunk, BufferRef whole, bool partial) {
     std::optional<decltype(Event::what)> verdict = std::nullopt;
   };
   const auto writing = std::make_shared<Writing>(Writing{io_, std::move(whole), verdicts_});
-  const auto proof = std::find_if(proofs_.begin(), proofs_.end(),
-                                  [&](const peer::Proof& each) { return each.chunk == chunk; });
+  const auto proof = std::ranges::find(proofs_, chunk, &peer::Proof::chunk);
   if (proof != proofs_.end()) {
     writing->proof = proof->proof;
     proofs_.erase(proof);

@@ -1,12 +1,10 @@
 #include <algorithm>
 #include <array>
 
-#include "absl/strings/str_cat.h"
 #include "net/connection.h"
 #include "net/drain_watch.h"
 #include "net/lane.h"
 #include "net/message_part.h"
-#include "net/socket_error.h"
 #include "net/tcp_socket.h"
 
 namespace p2p::net {
@@ -87,8 +85,7 @@ void Connection::write(ByteView plain) {
 bool Connection::within_budget() {
   if (outbox_.message_bytes() + (writing_ ? out_.size() : 0) <= budget_->send_queue_bytes)
     return true;
-  close(Error{ErrorCode::kLimit,
-              absl::StrCat(remote_.to_string(), " is not reading: the send queue is full")});
+  close(limit_error(remote_.to_string(), " is not reading: the send queue is full"));
   return false;
 }
 
@@ -161,8 +158,8 @@ void Connection::pump() {
   // The receiving key counts too, since senders up to version 0.4.0 have no limit.
   if (session_ &&
       std::max(session_->sealer.bytes(), session_->opener.bytes()) >= lane_.max_key_bytes())
-    return close(Error{ErrorCode::kUnreachable, "the connection's key has reached its data limit",
-                       Cause::kConnectionLost});
+    return close(unreachable_error(Cause::kConnectionLost,
+                                   "the connection's key has reached its data limit"));
   begin_fragments();
   while (!closed_ && can_write() && outbox_.ready()) {
     if (outbox_.has_data() && outbox_.gather(session_->sealer, io_->layout)) continue;

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <vector>
 
-#include "absl/strings/str_cat.h"
 #include "net/connection.h"
 #include "net/drain_watch.h"
 
@@ -25,8 +24,7 @@ Lane::Lane(LaneConfig config, EventQueue& events, Loop* shared)
   sweep_timer_ = std::make_unique<Timer>(loop_, [this] { sweep(); });
   bandwidth_timer_ = std::make_unique<Timer>(loop_, [this] { wake_waiting(); });
   drain_watch_ = std::make_unique<DrainWatch>(loop_, [this](ConnectionId id) {
-    if (const auto found = connections_.find(id); found != connections_.end())
-      found->second->on_drained();
+    if (const auto connection = find_open(id)) connection->on_drained();
   });
   if (own_loop_) thread_ = std::thread([this] { loop_.run(); });
 }
@@ -118,9 +116,8 @@ void Lane::arm_sweep() {
 void Lane::sweep_handshakes(Deadlines& handshakes, Time now) {
   while (!handshakes.empty() && handshakes.front().first <= now) {
     if (const auto late = handshakes.front().second.lock(); late && late->handshaking())
-      late->close(Error{ErrorCode::kUnreachable,
-                        absl::StrCat(late->remote().to_string(), ": handshake timed out"),
-                        Cause::kTimeout});
+      late->close(
+          unreachable_error(Cause::kTimeout, late->remote().to_string(), ": handshake timed out"));
     handshakes.pop_front();
   }
 }

@@ -13,7 +13,6 @@
 #include <map>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "net/descriptor_plan.h"
 #include "net/line_client.h"
 #include "net/plain_tcp.h"
@@ -45,9 +44,8 @@ struct Write {
 };
 
 Error socket_failure(const std::string& what, const std::filesystem::path& path, int number) {
-  return Error{ErrorCode::kIo,
-               absl::StrCat("cannot ", what, " ", path.string(), ": ", std::strerror(number)),
-               cause_of_errno(number)};
+  return io_error(cause_of_errno(number), "cannot ", what, " ", path.string(), ": ",
+                  std::strerror(number));
 }
 
 // A listening socket, or why there is none.
@@ -56,17 +54,15 @@ Result<int> open_socket(const std::filesystem::path& path) {
   address.sun_family = AF_UNIX;
   const std::string text = path.string();
   if (text.empty() || text.size() >= sizeof address.sun_path)
-    return Error{ErrorCode::kUsage, absl::StrCat("the socket path is longer than ",
-                                                 sizeof address.sun_path - 1, " bytes: ", text)};
+    return usage_error("the socket path is longer than ", sizeof address.sun_path - 1,
+                       " bytes: ", text);
   std::memcpy(address.sun_path, text.data(), text.size());
   struct stat found {};
   if (lstat(text.c_str(), &found) == 0) {
     if (!S_ISSOCK(found.st_mode))
-      return Error{ErrorCode::kExists,
-                   text + " already exists and is not a socket; choose another path"};
+      return exists_error(text + " already exists and is not a socket; choose another path");
     if (connect_unix(path))
-      return Error{ErrorCode::kExists, "another process is already listening on " + text,
-                   Cause::kInUse};
+      return exists_error(Cause::kInUse, "another process is already listening on " + text);
     unlink(text.c_str());
   }
   Fd fd(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));

@@ -7,7 +7,6 @@
 #include <thread>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "net/address.h"
 
@@ -15,8 +14,7 @@ namespace p2p::net {
 namespace {
 
 Error not_found(const HostPort& target, const std::string& why) {
-  return Error{ErrorCode::kUnreachable,
-               absl::StrCat("cannot resolve host '", target.host, "': ", why), Cause::kDns};
+  return unreachable_error(Cause::kDns, "cannot resolve host '", target.host, "': ", why);
 }
 
 }  // namespace

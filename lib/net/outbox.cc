@@ -31,13 +31,8 @@ void Outbox::push_message(const WireMessage& message) {
   messages_.resize(messages_.size() + kFrameTagBytes);
 }
 
-std::vector<Outbox::Outgoing>::iterator Outbox::find(ChunkIndex chunk) {
-  return std::find_if(chunks_.begin(), chunks_.end(),
-                      [&](const Outgoing& sending) { return sending.chunk == chunk; });
-}
-
 bool Outbox::drop_chunk(ChunkIndex chunk) {
-  const auto found = find(chunk);
+  const auto found = std::ranges::find(chunks_, chunk, &Outgoing::chunk);
   if (found == chunks_.end()) return false;
   chunks_.erase(found);
   return true;
@@ -85,7 +80,7 @@ std::optional<Outbox::Block> Outbox::next_read(const Layout& layout, std::uint32
 void Outbox::on_read(const Block& block, const BufferRef& buffer,
                      const std::vector<CompressedPart>& parts) {
   --reads_;
-  const auto sending = find(block.chunk);
+  const auto sending = std::ranges::find(chunks_, block.chunk, &Outgoing::chunk);
   // The chunk may have been taken back, and perhaps asked for anew, since the block was to be read.
   if (sending == chunks_.end() || sending->loaded != block.offset) return;
   sending->loaded += block.bytes;

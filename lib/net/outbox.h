@@ -101,7 +101,6 @@ class Outbox {
   static std::vector<ByteRange> ranges_of(const Outgoing& sending, std::uint32_t offset,
                                           std::uint32_t bytes);
   Filled fill_data(Sealer& sealer, const Layout& layout, std::size_t payload_bytes);
-  std::vector<Outgoing>::iterator find(ChunkIndex chunk);
 
   // What is plain, then frames that are to be sealed where they stand.
   Bytes messages_;

@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "net/address.h"
 #include "net/lane.h"
-#include "net/socket_error.h"
 #include "net/tcp_socket.h"
 
 namespace p2p::net {

@@ -31,8 +31,7 @@ std::string control_of(int socket) {
 // Takes a better one than the system's usual. Refused where the system does not have it, or lets
 // nobody choose; and what an operator chose stays.
 bool take_better_control(int socket, std::string_view control) {
-  return std::find(std::begin(PathWatch::kUsual), std::end(PathWatch::kUsual), control) !=
-             std::end(PathWatch::kUsual) &&
+  return std::ranges::count(PathWatch::kUsual, control) > 0 &&
          setsockopt(socket, IPPROTO_TCP, TCP_CONGESTION, PathWatch::kBetter.data(),
                     PathWatch::kBetter.size()) == 0;
 }

@@ -48,4 +48,11 @@ void set_read_threshold(uv_tcp_t& socket, std::size_t bytes) {
   setsockopt(descriptor_of(socket), SOL_SOCKET, SO_RCVLOWAT, &least, sizeof least);
 }
 
+Error socket_error(const char* what, const Endpoint& remote, int status) {
+  const bool is_unreachable = status == UV_ECONNREFUSED || status == UV_EHOSTUNREACH ||
+                              status == UV_ENETUNREACH || status == UV_ETIMEDOUT;
+  return make_error(is_unreachable ? ErrorCode::kUnreachable : ErrorCode::kIo,
+                    cause_of_errno(-status), what, " ", remote.to_string(), ": ", uv_text(status));
+}
+
 }  // namespace p2p::net

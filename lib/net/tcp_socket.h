@@ -1,10 +1,12 @@
-// Settings of the TCP connections between peers.
+// Settings and errors of the TCP connections between peers.
 #pragma once
 
 #include <uv.h>
 
 #include <cstddef>
 
+#include "base/endpoint.h"
+#include "base/result.h"
 #include "base/time.h"
 
 namespace p2p::net {
@@ -25,5 +27,9 @@ Duration round_trip_of(uv_tcp_t& socket);
 
 // The socket polls as readable only once it holds this many bytes, or has ended (SO_RCVLOWAT).
 void set_read_threshold(uv_tcp_t& socket, std::size_t bytes);
+
+// What went wrong with a socket, in words: who it was with, and why.
+// `status` is libuv's. kUnreachable where nobody answers there, else kIo.
+Error socket_error(const char* what, const Endpoint& remote, int status);
 
 }  // namespace p2p::net

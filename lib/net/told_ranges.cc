@@ -6,11 +6,7 @@ Status ToldRanges::on_partial(const peer::Partial& partial, const Layout& layout
   for (const PartialChunk& chunk : partial.chunks) {
     if (chunk.chunk >= layout.chunk_count())
       return Error{ErrorCode::kMalformed, "requested ranges of a chunk that does not exist"};
-    const auto before = ranges_.find(chunk.chunk);
-    if (before != ranges_.end()) {
-      count_ -= before->second.size();
-      ranges_.erase(before);
-    }
+    if (const auto before = ranges_.extract(chunk.chunk)) count_ -= before.mapped().size();
     if (chunk.missing.empty()) continue;
     if (!are_partial_ranges(chunk.missing, layout.length_of(chunk.chunk)))
       return Error{ErrorCode::kMalformed, "requested invalid ranges of a chunk"};

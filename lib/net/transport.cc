@@ -116,10 +116,8 @@ Status Transport::listen(const Endpoint& where) {
   if (status != 0) {
     close_and_delete(*listener_, listener_);
     listener_ = nullptr;
-    return Error{ErrorCode::kIo,
-                 absl::StrCat("cannot listen on ", where.to_string(), ": ", uv_text(status),
-                              "; choose another address or port"),
-                 cause_of_errno(-status)};
+    return io_error(cause_of_errno(-status), "cannot listen on ", where.to_string(), ": ",
+                    uv_text(status), "; choose another address or port");
   }
   sockaddr_storage bound{};
   int length = sizeof bound;

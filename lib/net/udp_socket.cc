@@ -4,7 +4,6 @@
 #include <memory>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "net/address.h"
 
@@ -56,10 +55,8 @@ Status UdpSocket::bind(const Endpoint& where) {
           static_cast<State*>(handle->data)->receive(size, from, flags);
         });
   if (status != 0)
-    return Error{
-        ErrorCode::kIo,
-        absl::StrCat("cannot listen for UDP on ", where.to_string(), ": ", uv_text(status)),
-        cause_of_errno(-status)};
+    return io_error(cause_of_errno(-status), "cannot listen for UDP on ", where.to_string(), ": ",
+                    uv_text(status));
   int wanted = kUdpReceiveBufferBytes;
   uv_recv_buffer_size(reinterpret_cast<uv_handle_t*>(&state_->udp), &wanted);  // or what there is
   sockaddr_storage bound{};

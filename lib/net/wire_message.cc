@@ -80,8 +80,7 @@ Result<WireMessage> decode_wire(ByteView body) {
 Result<std::optional<WireMessage>> MessageReader::read(ByteView body) {
   if (is_of_later_version(body)) {
     if (++passed_over_ > kMaxPassedOver)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("more than ", kMaxPassedOver, " consecutive unknown messages")};
+      return limit_error("more than ", kMaxPassedOver, " consecutive unknown messages");
     return std::optional<WireMessage>();
   }
   passed_over_ = 0;
