@@ -23,21 +23,16 @@ namespace {
 // Of an identity, or of the members that were known: both are far smaller.
 constexpr std::uint64_t kMaxStateBytes = 64 * 1024;
 
-struct Kept {
-  Secret key;
-  std::uint64_t epoch = 0;
-};
-
-Result<std::optional<Kept>> read_identity(const std::filesystem::path& path) {
+// With the epoch of the last start; a new identity if there is no file.
+Result<MemberState> read_identity(const std::filesystem::path& path) {
   P2P_ASSIGN(const auto text, read_state_file(path, kMaxStateBytes));
-  if (!text) return std::optional<Kept>();
+  if (!text) return MemberState{KeyPair::random()};
   const nlohmann::json json = parse_untrusted_json(*text);
   const auto key = Secret::parse(json_text(json, "private_key"));
   if (!key || !json_member(json, "epoch").is_number_unsigned())
-    return Error{ErrorCode::kIo,
-                 absl::StrCat(path.string(),
-                              " is corrupt; remove it, and this host will join as a new member")};
-  return std::optional(Kept{*key, json["epoch"].get<std::uint64_t>()});
+    return io_error(path.string(),
+                    " is corrupt; remove it, and this host will join as a new member");
+  return MemberState{KeyPair::from_private(*key), json["epoch"].get<std::uint64_t>()};
 }
 
 // Those that can be read: it is only a hint.
@@ -80,16 +75,14 @@ Result<MemberState> open_member_state(std::uint16_t port) {
   const std::filesystem::path file = folder / absl::StrCat(port, ".json");
   auto lock = lock_file(folder / absl::StrCat(port, ".lock"));
   if (!lock && lock.error().code == ErrorCode::kExists) {
-    net::log_info(absl::StrCat("another process uses this host's member identity for port ", port,
-                               "; joining as a new member"));
+    net::log_info("another process uses this host's member identity for port ", port,
+                  "; joining as a new member");
     return passing_member();
   }
   if (!lock) return lock.error();
   lock->release();  // until the process ends
-  P2P_ASSIGN(const std::optional<Kept> kept, read_identity(file));
-  MemberState state;
-  state.identity = kept ? KeyPair::from_private(kept->key) : KeyPair::random();
-  P2P_ASSIGN(state.epoch, fresh_epoch(clock_ms(), kept ? kept->epoch : 0));
+  P2P_ASSIGN(MemberState state, read_identity(file));
+  P2P_ASSIGN(state.epoch, fresh_epoch(clock_ms(), state.epoch));
   P2P_TRY(keep_identity(file, state));
   state.identity_file = file;
   const std::filesystem::path known_file = folder / absl::StrCat(port, ".members");

@@ -31,10 +31,6 @@ HostedSwarm::HostedSwarm(net::Loop& loop, net::Transport& transport, OwnerConnec
     : loop_(loop),
       transport_(transport),
       owners_(owners),
-      id_(config.swarm),
-      listen_port_(config.listen_port),
-      advertised_(config.advertised),
-      zone_(config.book.zone),
       random_(random),
       session_(loop, transport, scheduler, std::move(config), std::move(handlers),
                random.fork("session")) {}
@@ -113,9 +109,9 @@ AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<Owne
                                         std::size_t spread) {
   tracker::AnnouncerConfig config{.swarm = session_.id_under(listing.psk),
                                   .spread = spread,
-                                  .listen_port = listen_port_,
-                                  .zone = zone_,
-                                  .advertised = advertised_};
+                                  .listen_port = session_.config().listen_port,
+                                  .zone = session_.config().book.zone,
+                                  .advertised = session_.config().advertised};
   AnnounceClient& added = announcers_.emplace_back(
       loop_, owners_, ranked, std::move(config),
       random_.fork("announcer " + std::to_string(announcers_.size())),
@@ -165,10 +161,11 @@ void HostedSwarm::tell_own_table(OwnerService& table) {
   const std::uint16_t have = session_.running() ? permille_of(session_.swarm().have()) : 0;
   if (own_entry_ == std::pair(complete, have / 10)) return;
   own_entry_ = {complete, have / 10};
-  if (own_endpoints_.empty())
-    own_endpoints_ = advertised_.empty() ? reachable_endpoints(transport_.local()) : advertised_;
+  if (own_endpoints_.empty()) own_endpoints_ = session_.config().advertised;
+  if (own_endpoints_.empty()) own_endpoints_ = reachable_endpoints(transport_.local());
   for (const Secret& psk : session_.psks())
-    table.set_self(session_.id_under(psk), own_endpoints_, complete, zone_, have);
+    table.set_self(session_.id_under(psk), own_endpoints_, complete, session_.config().book.zone,
+                   have);
 }
 
 void HostedSwarm::tell_whether_alone() {

@@ -58,7 +58,7 @@ class HostedSwarm {
               Random random);
 
   // Names it within the node, and stays when the keys change.
-  const SwarmId& id() const { return id_; }
+  const SwarmId& id() const { return session_.config().swarm; }
   SwarmSession& session() { return session_; }
   const SwarmSession& session() const { return session_; }
   PayloadBytes payload() const;
@@ -108,10 +108,6 @@ class HostedSwarm {
   net::Loop& loop_;
   net::Transport& transport_;
   OwnerConnections& owners_;
-  SwarmId id_;
-  std::uint16_t listen_port_;
-  std::vector<Endpoint> advertised_;
-  std::string zone_;
   Random random_;
   SwarmSession session_;
   std::optional<LinkOwners> announced_at_;  // from announce() to stop_announcing()

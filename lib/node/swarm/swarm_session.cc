@@ -231,20 +231,15 @@ void SwarmSession::on_chunk_composed(ChunkIndex chunk, bool fits) {
   drain();
 }
 
-bool SwarmSession::drain_repeats() {
-  bool any = false;
-  while (auto action = repeats_.poll_action()) {
-    any = true;
-    if (auto* message = std::get_if<peer::SendMessage>(&*action))
-      send(message->connection, std::move(message->message));
-    else if (std::holds_alternative<peer::FindRepeats>(*action))
-      find_repeats();
-    else if (std::holds_alternative<peer::RepeatsOverdue>(*action))
-      swarm_->hold(Bitfield(swarm_->have().size()), {}, net::Loop::now());
-    else if (repeats_.list() && !swarm_->is_done())
-      on_repeats_(*repeats_.list());
-  }
-  return any;
+void SwarmSession::act(peer::RepeatsAction action) {
+  if (auto* message = std::get_if<peer::SendMessage>(&action))
+    send(message->connection, std::move(message->message));
+  else if (std::holds_alternative<peer::FindRepeats>(action))
+    find_repeats();
+  else if (std::holds_alternative<peer::RepeatsOverdue>(action))
+    swarm_->hold(Bitfield(swarm_->have().size()), {}, net::Loop::now());
+  else if (repeats_.list() && !swarm_->is_done())
+    on_repeats_(*repeats_.list());
 }
 
 void SwarmSession::find_repeats() {
@@ -295,21 +290,28 @@ void SwarmSession::look_for_missing(Time now) {
   leases_->update();
 }
 
+bool SwarmSession::drain(auto& core) {
+  bool any = false;
+  while (auto action = core.poll_action()) {
+    act(std::move(*action));
+    any = true;
+  }
+  return any;
+}
+
+void SwarmSession::act(peer::TurnAction action) {
+  if (auto* message = std::get_if<peer::SendMessage>(&action))
+    return send(message->connection, std::move(message->message));
+  const bool reads = std::holds_alternative<peer::StartReading>(action);
+  if (reads && !is_alone_ && !ever_joined()) scheduler_.set_peers_missing(true);
+  swarm_->set_filling(reads, net::Loop::now());
+  leases_->set_reading(reads);
+  handlers_.on_turn(reads);
+}
+
 bool SwarmSession::drain_turn() {
   if (!turn_ || !swarm_) return false;
-  bool any = false;
-  while (auto action = turn_->poll_action()) {
-    any = true;
-    if (auto* message = std::get_if<peer::SendMessage>(&*action)) {
-      send(message->connection, std::move(message->message));
-      continue;
-    }
-    const bool reads = std::holds_alternative<peer::StartReading>(*action);
-    if (reads && !is_alone_ && !ever_joined()) scheduler_.set_peers_missing(true);
-    swarm_->set_filling(reads, net::Loop::now());
-    leases_->set_reading(reads);
-    handlers_.on_turn(reads);
-  }
+  const bool any = drain(*turn_);
   while (auto lease = leases_->poll_message()) send(lease->connection, std::move(lease->message));
   return any;
 }
@@ -779,8 +781,9 @@ void SwarmSession::drain() {
   do {
     book_.set_hunger(hunger(), net::Loop::now());
     look_for_missing(net::Loop::now());
-  } while (drain_swarm() || drain_turn() || drain_book() || drain_manifest() || drain_outline() ||
-           drain_repeats());
+  } while ((swarm_ && drain(*swarm_)) || drain_turn() || drain(book_) ||
+           (!swarm_ && drain(manifest_fetch_)) || (outline_fetch_ && drain(*outline_fetch_)) ||
+           drain(repeats_));
   draining_ = false;
   Time core = swarm_ ? swarm_->next_timeout() : manifest_fetch_.next_timeout();
   core = std::min(core, repeats_.next_timeout());
@@ -788,16 +791,6 @@ void SwarmSession::drain() {
   if (turn_ && swarm_) core = std::min({core, turn_->next_timeout(), next_look_});
   timer_.arm(stopped_ ? kNever : std::min(book_.next_timeout(), core));
   scheduler_.wake_sessions();
-}
-
-bool SwarmSession::drain_swarm() {
-  if (!swarm_) return false;
-  bool any = false;
-  while (auto action = swarm_->poll_action()) {
-    act(std::move(*action));
-    any = true;
-  }
-  return any;
 }
 
 void SwarmSession::act(peer::SwarmAction action) {
@@ -826,60 +819,43 @@ void SwarmSession::act(peer::SwarmAction action) {
   }
 }
 
-bool SwarmSession::drain_book() {
-  bool any = false;
-  while (auto action = book_.poll_action()) {
-    any = true;
-    if (auto* dial = std::get_if<peer::Dial>(&*action)) {
-      dials_[transport_.dial_with_any(dial->endpoint, psks())] = dial->endpoint;
-    } else if (auto* close = std::get_if<peer::Close>(&*action)) {
-      if (!close->known.empty()) send(close->connection, peer::Peers{std::move(close->known)});
-      say_bye(close->connection, std::move(close->bye));
-    } else if (auto* peers = std::get_if<peer::SendPeers>(&*action)) {
-      send(peers->connection, peer::Peers{std::move(peers->endpoints)});
-    }
+void SwarmSession::act(peer::PeerBookAction action) {
+  if (auto* dial = std::get_if<peer::Dial>(&action)) {
+    dials_[transport_.dial_with_any(dial->endpoint, psks())] = dial->endpoint;
+  } else if (auto* close = std::get_if<peer::Close>(&action)) {
+    if (!close->known.empty()) send(close->connection, peer::Peers{std::move(close->known)});
+    say_bye(close->connection, std::move(close->bye));
+  } else if (auto* peers = std::get_if<peer::SendPeers>(&action)) {
+    send(peers->connection, peer::Peers{std::move(peers->endpoints)});
   }
-  return any;
 }
 
-bool SwarmSession::drain_manifest() {
-  if (swarm_) return false;
-  bool any = false;
-  while (auto action = manifest_fetch_.poll_action()) {
-    any = true;
-    if (auto* message = std::get_if<peer::SendMessage>(&*action)) {
-      send(message->connection, std::move(message->message));
-    } else if (auto* disconnect = std::get_if<peer::Disconnect>(&*action)) {
-      const auto found = neighbours_.find(disconnect->connection);
-      if (found == neighbours_.end()) continue;
-      if (disconnect->ban) book_.ban(found->second.opened.peer);
-      say_bye(disconnect->connection, std::move(disconnect->bye));
-    } else if (auto* done = std::get_if<peer::ManifestDone>(&*action)) {
-      handlers_.on_manifest(std::move(done->encoded));
-    }
+void SwarmSession::act(peer::ManifestAction action) {
+  if (auto* message = std::get_if<peer::SendMessage>(&action)) {
+    send(message->connection, std::move(message->message));
+  } else if (auto* disconnect = std::get_if<peer::Disconnect>(&action)) {
+    const auto found = neighbours_.find(disconnect->connection);
+    if (found == neighbours_.end()) return;
+    if (disconnect->ban) book_.ban(found->second.opened.peer);
+    say_bye(disconnect->connection, std::move(disconnect->bye));
+  } else if (auto* done = std::get_if<peer::ManifestDone>(&action)) {
+    handlers_.on_manifest(std::move(done->encoded));
   }
-  return any;
 }
 
-bool SwarmSession::drain_outline() {
-  if (!outline_fetch_) return false;
-  bool any = false;
-  while (auto action = outline_fetch_->poll_action()) {
-    any = true;
-    if (auto* message = std::get_if<peer::SendMessage>(&*action)) {
-      send(message->connection, std::move(message->message));
-    } else if (auto* disconnect = std::get_if<peer::Disconnect>(&*action)) {
-      say_bye(disconnect->connection, std::move(disconnect->bye));
-    } else if (auto* outline = std::get_if<peer::OutlineDone>(&*action)) {
-      outline_handlers_.on_outline(std::move(outline->outline));
-    } else if (auto* detail = std::get_if<peer::DetailDone>(&*action)) {
-      outlines_.keep_detail(detail->first, detail->count, encode_detail(detail->segments));
-      outline_handlers_.on_detail(detail->first, std::move(detail->segments));
-    } else if (std::holds_alternative<peer::DetailsDone>(*action)) {
-      outline_handlers_.on_details_done();
-    }
+void SwarmSession::act(peer::OutlineAction action) {
+  if (auto* message = std::get_if<peer::SendMessage>(&action)) {
+    send(message->connection, std::move(message->message));
+  } else if (auto* disconnect = std::get_if<peer::Disconnect>(&action)) {
+    say_bye(disconnect->connection, std::move(disconnect->bye));
+  } else if (auto* outline = std::get_if<peer::OutlineDone>(&action)) {
+    outline_handlers_.on_outline(std::move(outline->outline));
+  } else if (auto* detail = std::get_if<peer::DetailDone>(&action)) {
+    outlines_.keep_detail(detail->first, detail->count, encode_detail(detail->segments));
+    outline_handlers_.on_detail(detail->first, std::move(detail->segments));
+  } else if (std::holds_alternative<peer::DetailsDone>(action)) {
+    outline_handlers_.on_details_done();
   }
-  return any;
 }
 
 }  // namespace p2p::node

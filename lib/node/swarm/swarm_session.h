@@ -126,6 +126,7 @@ class SwarmSession {
   // As Swarm::drop_chunks().
   void drop_chunks(const Bitfield& chunks);
 
+  const SessionConfig& config() const { return config_; }
   const std::string& shown_name() const { return config_.shown_name; }
   // Of a blob: see peer::OriginTurn.
   bool is_blob() const { return turn_.has_value(); }
@@ -253,11 +254,8 @@ class SwarmSession {
   std::string who(net::ConnectionId id) const;
 
   void drain();
-  bool drain_swarm();
-  bool drain_book();
-  bool drain_manifest();
-  bool drain_outline();
-  bool drain_repeats();
+  // Carries out the actions of a core. False: it had none.
+  bool drain(auto& core);
   void find_repeats();
   void pass_to_swarm(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message);
   void on_done();
@@ -268,6 +266,11 @@ class SwarmSession {
   bool on_outline_message(net::ConnectionId id, const peer::Message& message);
   void leave_cores(net::ConnectionId id, Time now);
   void act(peer::SwarmAction action);
+  void act(peer::PeerBookAction action);
+  void act(peer::ManifestAction action);
+  void act(peer::OutlineAction action);
+  void act(peer::RepeatsAction action);
+  void act(peer::TurnAction action);
 
   net::Loop& loop_;
   net::Transport& transport_;

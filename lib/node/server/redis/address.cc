@@ -11,9 +11,9 @@ namespace {
 constexpr std::string_view kScheme = "redis://";
 
 Error usage(const std::string& problem) {
-  return Error{ErrorCode::kUsage, "--store: " + problem +
-                                      "; write it like redis://store.example:6379/0, with "
-                                      "the password in a --store-password-file"};
+  return usage_error("--store: " + problem +
+                     "; write it like redis://store.example:6379/0, with "
+                     "the password in a --store-password-file");
 }
 
 // Without the %XX. Errors where these make no sense, and for control characters.
@@ -39,9 +39,8 @@ Result<StoreAddress> StoreAddress::parse(std::string_view url) {
     rest.remove_prefix(at + 1);
     const std::size_t colon = who.find(':');
     P2P_ASSIGN(address.user, unescaped(who.substr(0, colon)));
-    if (colon != std::string_view::npos) {
-      P2P_ASSIGN(address.password, unescaped(who.substr(colon + 1)));
-    }
+    if (colon != std::string_view::npos)
+      P2P_SET(address.password, unescaped(who.substr(colon + 1)));
   }
   if (const std::size_t slash = rest.find('/'); slash != std::string_view::npos) {
     const std::string_view number = rest.substr(slash + 1);

@@ -28,10 +28,9 @@ bool has_no_password(std::string_view error) {
 void warn_of_open_store(const StoreAddress& address) {
   static bool told = false;
   if (std::exchange(told, true)) return;
-  net::log_warn(
-      absl::StrCat("the store ", address.to_string(),
-                   " requires no password, although one is configured here; anyone who can reach "
-                   "it can change the trackers' data. Set requirepass in its configuration"));
+  net::log_warn("the store ", address.to_string(),
+                " requires no password, although one is configured here; anyone who can reach "
+                "it can change the trackers' data. Set requirepass in its configuration");
 }
 
 // What an error means for whoever is to mend it.

@@ -102,11 +102,10 @@ void RedisStore::on_time(const redisReply& reply) {
   const Duration ahead = std::chrono::system_clock::now().time_since_epoch() - unix_now();
   const bool off = std::chrono::abs(ahead) > kStoreClockOff;
   if (off && !clock_told_)
-    net::log_warn(
-        absl::StrCat("this host's clock is ", std::llround(std::abs(to_seconds(ahead))),
-                     ahead > Duration::zero() ? " s ahead of" : " s behind", " that of the store ",
-                     address_.to_string(),
-                     "; peers expire by the store's clock. Synchronize this host's clock"));
+    net::log_warn("this host's clock is ", std::llround(std::abs(to_seconds(ahead))),
+                  ahead > Duration::zero() ? " s ahead of" : " s behind", " that of the store ",
+                  address_.to_string(),
+                  "; peers expire by the store's clock. Synchronize this host's clock");
   clock_told_ = off;
   if (!up()) begin_sharing();
 }
@@ -114,8 +113,8 @@ void RedisStore::on_time(const redisReply& reply) {
 void RedisStore::begin_sharing() {
   up_ = true;
   up_since_ = net::Loop::now();
-  net::log_info(absl::StrCat("sharing peers through ", address_.to_string(),
-                             told_ ? " again; resynchronizing this tracker's peers" : ""));
+  net::log_info("sharing peers through ", address_.to_string(),
+                told_ ? " again; resynchronizing this tracker's peers" : "");
   told_.reset();
   for (auto& [swarm, followed] : followed_) to_read_.push(swarm);
   write_changes();
@@ -266,11 +265,10 @@ void RedisStore::write_hash(const SwarmId& swarm, const Changes& changes, bool o
 
 void RedisStore::on_written(const SwarmId& swarm, const redisReply& reply) {
   const Time now = net::Loop::now();
-  if (reply.type == REDIS_REPLY_ERROR &&
-      (refusal_logged_ == Time::min() || now - refusal_logged_ >= kSkipLogEvery)) {
+  if (reply.type == REDIS_REPLY_ERROR && now >= refusal_logged_ + kSkipLogEvery) {
     refusal_logged_ = now;
-    net::log_warn(absl::StrCat("the store ", address_.to_string(), " refuses to store peers (",
-                               key_of(swarm), "): ", shown(reply)));
+    net::log_warn("the store ", address_.to_string(), " refuses to store peers (", key_of(swarm),
+                  "): ", shown(reply));
   }
   if (held_up_ && commands_->unanswered() < kMaxUnansweredCommands / 2) write_changes();
 }
@@ -331,9 +329,8 @@ RedisStore::Followed* RedisStore::still(const Reading& reading) {
 void RedisStore::on_news(const redisReply& reply) {
   if (is_too_large(reply)) return skip("notification: " + shown(reply));
   if (reply.type == REDIS_REPLY_ERROR)
-    return on_lost(Error{ErrorCode::kRefused,
-                         absl::StrCat(address_.to_string(),
-                                      " rejected the subscription to changes: ", shown(reply))});
+    return on_lost(refused_error(address_.to_string(),
+                                 " rejected the subscription to changes: ", shown(reply)));
   if (!is_array(reply, 3)) return;
   const std::string_view kind = view_of(reply.element[0]);
   if (kind == "subscribe") on_subscribed(view_of(reply.element[1]));
@@ -478,9 +475,8 @@ void RedisStore::skip(const std::string& what) {
   const Time now = net::Loop::now();
   if (skip_logged_ != Time::min() && now - skip_logged_ < kSkipLogEvery) return;
   skip_logged_ = now;
-  net::log_warn(absl::StrCat("the store ", address_.to_string(),
-                             " has unreadable entries; skipping them (", skipped_,
-                             " so far): ", what));
+  net::log_warn("the store ", address_.to_string(), " has unreadable entries; skipping them (",
+                skipped_, " so far): ", what);
 }
 
 // ---- names and times ----
