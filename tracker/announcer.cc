@@ -6,26 +6,16 @@
 #include "base/take_front.h"
 
 namespace p2p::tracker {
-namespace {
-
-std::vector<Endpoint> sendable(const std::vector<Endpoint>& advertised) {
-  std::vector<Endpoint> kept;
-  for (const Endpoint& endpoint : advertised)
-    if (endpoint.is_dialable() && kept.size() < kMaxAdvertised) kept.push_back(endpoint);
-  return kept;
-}
-
-}  // namespace
 
 Announcer::Announcer(AnnouncerConfig config, Random random, Time now)
     : config_(std::move(config)), random_(random.fork("announcer")), now_(now) {
-  config_.advertised = sendable(config_.advertised);
+  std::erase_if(config_.advertised, [](const Endpoint& each) { return !each.is_dialable(); });
+  if (config_.advertised.size() > kMaxAdvertised) config_.advertised.resize(kMaxAdvertised);
   set_owners(std::exchange(config_.owners, {}), now);
 }
 
 Announcer::OwnerLink* Announcer::find(OwnerNumber owner) {
-  const auto found = std::find_if(links_.begin(), links_.end(),
-                                  [&](const OwnerLink& link) { return link.number == owner; });
+  const auto found = std::ranges::find(links_, owner, &OwnerLink::number);
   return found == links_.end() ? nullptr : &*found;
 }
 

@@ -43,7 +43,7 @@ void Owner::advance(Time now) {
   table_.expire(now_);
   unfollow_unasked();
   close_useless();
-  if (!watched_.empty()) end_watches();
+  std::erase_if(watched_, [&](const auto& swarm) { return swarm.second.until <= now_; });
 }
 
 void Owner::on_timeout(Time now) { advance(now); }

@@ -376,7 +376,6 @@ class Owner {
   // owner_watch.cc
   void on_report(ConnectionId id, const Connection& connection, const Report& report);
   void ask_for_reports(const SwarmId& swarm, WatchedSwarm& watched);
-  void end_watches();
 
   // owner_store.cc
   void follow(ConnectionId id, const Announce& announce, bool complete);
@@ -414,7 +413,6 @@ class Owner {
   OwnerStats stats_;
   bool keeps_replicas_ = false;
   std::map<SwarmId, WatchedSwarm> watched_;
-  std::size_t watched_peers_ = 0;  // of all
   std::deque<OwnerAction> actions_;
 };
 

@@ -132,10 +132,7 @@ void Owner::on_store_loaded(const SwarmId& swarm, Time now) {
     if (connection == connections_.end()) continue;
     const auto entry = table_.find(swarm, connection->second.peer);
     if (!entry || entry->complete) continue;
-    Announce asked;
-    asked.swarm = swarm;
-    asked.want = want;
-    auto peers = peers_for(asked, connection->second);
+    auto peers = peers_for({.swarm = swarm, .want = want}, connection->second);
     if (!peers.empty()) send(id, Handout{swarm, Duration::zero(), std::move(peers)});
   }
 }

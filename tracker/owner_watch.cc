@@ -16,13 +16,9 @@ constexpr double kNewestWeight = 0.5;
 void Owner::watch(const SwarmId& swarm, Time now) {
   advance(now);
   if (table_.swarm_size(swarm) == 0) return;
-  if (!watched_.contains(swarm) && watched_.size() >= kMaxWatchedSwarms) {
-    const auto oldest = std::min_element(
-        watched_.begin(), watched_.end(),
-        [](const auto& a, const auto& b) { return a.second.until < b.second.until; });
-    watched_peers_ -= oldest->second.peers.size();
-    watched_.erase(oldest);
-  }
+  if (!watched_.contains(swarm) && watched_.size() >= kMaxWatchedSwarms)
+    watched_.erase(
+        std::ranges::min_element(watched_, {}, [](const auto& each) { return each.second.until; }));
   WatchedSwarm& watched = watched_.try_emplace(swarm).first->second;
   watched.until = now_ + kWatchFor;
   if (now_ < watched.look_at) return;
@@ -31,20 +27,21 @@ void Owner::watch(const SwarmId& swarm, Time now) {
 }
 
 void Owner::ask_for_reports(const SwarmId& swarm, WatchedSwarm& watched) {
-  watched_peers_ -= std::erase_if(watched.peers, [&](const auto& item) {
+  std::erase_if(watched.peers, [&](const auto& item) {
     const auto entry = table_.find(swarm, item.first);
     return !entry || entry->connection != item.second.connection || !is_connected(*entry);
   });
+  std::size_t in_all = 0;
+  for (const auto& [id, each] : watched_) in_all += each.peers.size();
   const auto has_room = [&] {
-    return watched.peers.size() < kMaxWatchedPeers && watched_peers_ < kMaxWatchedPeersInAll;
+    return watched.peers.size() < kMaxWatchedPeers && in_all < kMaxWatchedPeersInAll;
   };
   const std::size_t size = table_.swarm_size(swarm);
   if (has_room()) {
     const std::size_t first = size > kMaxWatchedPeers ? random_.below(size) : 0;
     for (const TableEntry& entry : table_.page(swarm, first, kMaxWatchedPeers))
       if (has_room() && is_connected(entry))
-        watched_peers_ +=
-            watched.peers.try_emplace(entry.peer, WatchedPeer{entry.connection, now_}).second;
+        in_all += watched.peers.try_emplace(entry.peer, WatchedPeer{entry.connection, now_}).second;
   }
   for (auto& [peer, of] : watched.peers) {
     if (of.asked_until - now_ > kAskAhead) continue;
@@ -71,14 +68,6 @@ void Owner::on_report(ConnectionId id, const Connection& connection, const Repor
     table_.set_have_percent(report.swarm, connection.peer,
                             static_cast<std::uint8_t>(std::uint64_t{report.have_chunks} *
                                                       kFullPercent / report.chunks));
-}
-
-void Owner::end_watches() {
-  std::erase_if(watched_, [&](const auto& item) {
-    const bool over = item.second.until <= now_;
-    if (over) watched_peers_ -= item.second.peers.size();
-    return over;
-  });
 }
 
 }  // namespace p2p::tracker

@@ -15,7 +15,9 @@ std::size_t PeerTable::size_of(const Groups& groups) {
   return total;
 }
 
-std::size_t PeerTable::SlotHash::operator()(const Key& key) const { return absl::Hash<Key>()(key); }
+std::size_t PeerTable::SlotHash::operator()(const Key& key) const {
+  return absl::HashOf(key.swarm, key.peer);
+}
 
 std::size_t PeerTable::SlotHash::operator()(Slot slot) const {
   const Entry& entry = table->at(slot);
@@ -239,10 +241,8 @@ std::vector<TableEntry> PeerTable::sample_site(const SwarmId& swarm, const PeerI
   if (const Zone* zone = zone_of(slot); zone != nullptr && slots.size() == kMaxPeersInMessage) {
     constexpr std::uint8_t kListening[] = {kPublic, kPublic + 1};
     const IpAddress address = sites_.find(slot)->public_address;
-    std::array<Slot, kMaxPeersInMessage> near;
-    const std::size_t count =
-        draw(zone->groups, kListening, Skip{at(slot).group, at(slot).zone_position}, near);
-    for (const Slot other : std::span(near).first(count)) {
+    const Skip self{at(slot).group, at(slot).zone_position};
+    for (const Slot other : draw(zone->groups, kListening, self, kMaxPeersInMessage)) {
       const auto site = sites_.find(other);
       if (site && site->public_address == address && std::ranges::count(slots, other) == 0)
         slots.push_back(other);
@@ -260,35 +260,26 @@ std::vector<PeerRecord> PeerTable::draw_records(const Groups& lists, Skip skip, 
                                                 std::size_t want, bool with_shares) {
   constexpr std::uint8_t kDialable[] = {kPublic, kPublic + 1, kLoopback, kLoopback + 1};
   const std::span<const std::uint8_t> groups(kDialable, to.is_loopback() ? 4 : 2);
-  std::array<Slot, kMaxPeersInMessage> slots;
-  const std::span<Slot> out(slots.data(), std::min(want, slots.size()));
-  const std::size_t count = draw(lists, groups, skip, out);
-  std::vector<PeerRecord> records;
-  records.reserve(count);
-  for (const Slot slot : out.first(count)) {
+  return transformed(draw(lists, groups, skip, want), [&](Slot slot) {
     const Entry& entry = at(slot);
-    PeerRecord& record = records.emplace_back(PeerRecord{entry.endpoint, entry.group % 2 == 1});
-    if (!with_shares) continue;
-    if (record.complete)
+    PeerRecord record{entry.endpoint, entry.group % 2 == 1};
+    if (with_shares && record.complete)
       record.have_percent = kFullPercent;
-    else if (entry.have_percent != kUnknownPercent)
+    else if (with_shares && entry.have_percent != kUnknownPercent)
       record.have_percent = entry.have_percent;
-  }
-  return records;
+    return record;
+  });
 }
 
 std::vector<PeerId> PeerTable::draw_peers(const Groups& lists, std::span<const std::uint8_t> groups,
                                           Skip skip, std::size_t want) {
-  std::array<Slot, kMaxPeersInMessage> slots;
-  const std::span<Slot> out(slots.data(), std::min(want, slots.size()));
-  const std::size_t count = draw(lists, groups, skip, out);
-  return transformed(out.first(count), [this](Slot slot) { return at(slot).peer; });
+  return transformed(draw(lists, groups, skip, want), [this](Slot slot) { return at(slot).peer; });
 }
 
-// Draws as many different members as fit into `out`, each equally likely and in random order, from
-// the groups taken as one row in which `skip` is left out.
-std::size_t PeerTable::draw(const Groups& lists, std::span<const std::uint8_t> groups, Skip skip,
-                            std::span<Slot> out) {
+// Draws up to `want` different members, at most kMaxPeersInMessage, each equally likely and in
+// random order, from the groups taken as one row in which `skip` is left out.
+PeerTable::Slots PeerTable::draw(const Groups& lists, std::span<const std::uint8_t> groups,
+                                 Skip skip, std::size_t want) {
   std::size_t row = 0;
   std::size_t skipped = SIZE_MAX;
   for (const std::uint8_t group : groups) {
@@ -297,7 +288,8 @@ std::size_t PeerTable::draw(const Groups& lists, std::span<const std::uint8_t> g
   }
   if (skipped != SIZE_MAX) --row;
 
-  const std::size_t count = std::min(out.size(), row);
+  const std::size_t count = std::min({want, kMaxPeersInMessage, row});
+  Slots out(count);
   std::array<std::uint32_t, kMaxPeersInMessage> picked;
   if (row <= 4 * kMaxPeersInMessage) {
     // A small row is shuffled as far as needed (Fisher and Yates).
@@ -321,7 +313,7 @@ std::size_t PeerTable::draw(const Groups& lists, std::span<const std::uint8_t> g
     out[i] = lists[*group][position];
     fetch_into_cache(&at(out[i]), sizeof(Entry));
   }
-  return count;
+  return out;
 }
 
 std::size_t PeerTable::swarm_size(const SwarmId& swarm) const {

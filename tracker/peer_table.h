@@ -20,6 +20,7 @@
 #include "absl/container/btree_set.h"
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/flat_hash_set.h"
+#include "absl/container/inlined_vector.h"
 #include "base/backoff.h"
 #include "base/endpoint.h"
 #include "base/id.h"
@@ -242,10 +243,6 @@ class PeerTable {
   struct Key {
     std::uint32_t swarm;
     const PeerId& peer;
-    template <typename H>
-    friend H AbslHashValue(H state, const Key& key) {
-      return H::combine(std::move(state), key.swarm, key.peer);
-    }
   };
   struct SlotHash {
     using is_transparent = void;
@@ -291,8 +288,9 @@ class PeerTable {
     std::uint32_t position = 0;
   };
   Skip skip_of(Slot slot) const;  // in the swarm's lists
-  std::size_t draw(const Groups& lists, std::span<const std::uint8_t> groups, Skip skip,
-                   std::span<Slot> out);
+  using Slots = absl::InlinedVector<Slot, kMaxPeersInMessage>;
+  Slots draw(const Groups& lists, std::span<const std::uint8_t> groups, Skip skip,
+             std::size_t want);
   std::vector<PeerRecord> draw_records(const Groups& lists, Skip skip, const IpAddress& to,
                                        std::size_t want, bool with_shares = false);
   std::vector<PeerId> draw_peers(const Groups& lists, std::span<const std::uint8_t> groups,

@@ -138,19 +138,17 @@ std::vector<PeerRecord> PeerTable::sample_far(const SwarmId& swarm, const PeerId
   const Slot slot = find_slot(swarm, asker);
   if (zone_of(slot) == nullptr) return {};
   const Entry& self = at(slot);
-  std::array<Slot, kMaxPeersInMessage> drawn;
-  want = std::min(want, drawn.size());
-  std::size_t count = 0;
-  for (std::size_t tries = kFarTries * want; tries > 0 && count < want; --tries) {
+  Slots drawn;
+  want = std::min(want, kMaxPeersInMessage);
+  for (std::size_t tries = kFarTries * want; tries > 0 && drawn.size() < want; --tries) {
     const Slot other = draw_far(swarms_[self.swarm], to.is_loopback());
     if (other == kNoSlot || at(other).zone == self.zone) continue;
     const Endpoint& endpoint = at(other).endpoint;
     if (!endpoint.is_dialable() || (endpoint.address.is_loopback() && !to.is_loopback())) continue;
-    if (std::find(drawn.begin(), drawn.begin() + count, other) != drawn.begin() + count) continue;
-    drawn[count++] = other;
+    if (std::ranges::count(drawn, other) == 0) drawn.push_back(other);
   }
   std::vector<PeerRecord> records;
-  for (const Slot other : std::span(drawn).first(count))
+  for (const Slot other : drawn)
     records.push_back(PeerRecord{at(other).endpoint, at(other).group % 2 == 1, true});
   return records;
 }
@@ -165,8 +163,7 @@ std::vector<PeerId> PeerTable::sample_gateways(const SwarmId& swarm, const PeerI
     if (gateways.empty()) break;
     const Entry& other = at(gateways[random_.below(gateways.size())]);
     if (other.zone == at(slot).zone) continue;
-    if (std::find(peers.begin(), peers.end(), other.peer) == peers.end())
-      peers.push_back(other.peer);
+    if (std::ranges::count(peers, other.peer) == 0) peers.push_back(other.peer);
   }
   return peers;
 }
