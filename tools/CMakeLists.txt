@@ -3,7 +3,6 @@ find_package(nlohmann_json REQUIRED)
 add_library(p2p_tools STATIC
   p2p/parser/command_line.cc
   p2p/parser/command_spec.cc
-  p2p/parser/command_tree.cc
   p2p/parser/config_text.cc
   p2p/parser/help_text.cc
   p2p/parser/parser.cc
@@ -19,7 +18,6 @@ p2p_compile_alone(p2p/parser/config_text.cc p2p/parser/parser.cc)
 add_executable(p2p
   p2p/engine_choice.cc
   p2p/flag_warnings.cc
-  p2p/gossip_options.cc
   p2p/grant_port.cc
   p2p/host_setup.cc
   p2p/json_output.cc
@@ -29,7 +27,6 @@ add_executable(p2p
   p2p/network_options.cc
   p2p/operator_keys.cc
   p2p/options.cc
-  p2p/process.cc
   p2p/progress_line.cc
   p2p/service_text.cc
   p2p/standard_streams.cc
@@ -39,10 +36,7 @@ add_executable(p2p
   p2p/diagnostics/doctor_command.cc
   p2p/diagnostics/doctor_source.cc
   p2p/diagnostics/hosts_command.cc
-  p2p/diagnostics/lookup_command.cc
-  p2p/diagnostics/members_command.cc
-  p2p/diagnostics/query_options.cc
-  p2p/diagnostics/reachability_command.cc
+  p2p/diagnostics/query_commands.cc
   p2p/releases/deploy_command.cc
   p2p/releases/deploy_options.cc
   p2p/releases/follow_command.cc
@@ -61,7 +55,6 @@ add_executable(p2p
   p2p/replicas/replicate_command.cc
   p2p/replicas/runtime_setup_command.cc
   p2p/services/agent_command.cc
-  p2p/services/http_options.cc
   p2p/services/images_options.cc
   p2p/services/kubernetes_command.cc
   p2p/services/node_command.cc

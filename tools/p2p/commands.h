@@ -120,6 +120,9 @@ Result<std::string> parse_zone(const std::string& text);
 std::vector<std::string> with_tracker_ports(const std::vector<std::string>& texts);
 // The HOST[:PORT] of each --tracker. A link must have room for them: at most kMaxLinkAddresses.
 Result<std::vector<HostPort>> parse_trackers(const std::vector<std::string>& texts);
+// The members that --join and a link name. kUsage.
+Result<std::vector<HostPort>> parse_join(const std::vector<std::string>& texts,
+                                         const std::vector<HostPort>& of_link);
 // The HOST[:PORT] of each --advertise.
 Result<std::vector<HostPort>> parse_advertised(const std::vector<std::string>& texts);
 // A link as an argument, or "-": from stdin, which keeps its secret out of the process list. As
@@ -131,6 +134,15 @@ Result<std::string> read_link_text(const std::string& argument);
 bool names_link_file(const std::string& argument);
 // A file of one short line (a password), without the blanks around it.
 Result<std::string> read_short_file(const std::string& flag, const std::string& path);
+
+// Where the daemons answer HTTP.
+struct HttpAddresses {
+  std::optional<Endpoint> all;      // --http
+  std::optional<Endpoint> metrics;  // --metrics
+};
+
+// Empty texts: the flag is not given.
+Result<HttpAddresses> parse_http_addresses(const std::string& http, const std::string& metrics);
 
 // How to scan: progress on the line, and the chunk size of the flag where it is given.
 Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_size);

@@ -29,13 +29,12 @@ constexpr std::array<LimitFlag, 4> kLimitFlags = {{
 Result<std::uint64_t> parse_limit(const std::string& flag, const std::string& text) {
   if (text.empty()) return std::uint64_t{0};
   const auto rate = parse_rate(text);
-  if (!rate) return Error{ErrorCode::kUsage, absl::StrCat(flag, ": ", rate.error().message)};
+  if (!rate) return usage_error(flag, ": ", rate.error().message);
   const auto bytes = static_cast<std::uint64_t>(std::llround(*rate));
   if (bytes >= net::kLeastBytesPerSecond || *rate == 0) return bytes;
-  return Error{ErrorCode::kUsage,
-               absl::StrCat(flag, ": ", text, " is below the minimum of ",
-                            format_rate(static_cast<double>(net::kLeastBytesPerSecond)),
-                            "; use 0 for no limit")};
+  return usage_error(flag, ": ", text, " is below the minimum of ",
+                     format_rate(static_cast<double>(net::kLeastBytesPerSecond)),
+                     "; use 0 for no limit");
 }
 
 }  // namespace
@@ -56,9 +55,8 @@ void add_limit_options(CommandSpec& command, LimitOptions& options) {
 
 Result<net::BandwidthLimits> parse_limits(const LimitOptions& options) {
   net::BandwidthLimits limits;
-  for (const LimitFlag& flag : kLimitFlags) {
-    P2P_ASSIGN(limits.*flag.rate, parse_limit(flag.name, options.*flag.text));
-  }
+  for (const LimitFlag& flag : kLimitFlags)
+    P2P_SET(limits.*flag.rate, parse_limit(flag.name, options.*flag.text));
   return limits;
 }
 

@@ -1,12 +1,21 @@
-// p2p: the command line. Each command stands in a file of its own.
+// p2p: the command line. How a process begins, whatever state it was started in, and how it ends.
 #include <malloc.h>
+#include <sys/prctl.h>
 
 #include <algorithm>
+#include <csignal>
+#include <cstdio>
+#include <cstdlib>
+#include <exception>
+#include <new>
 #include <sstream>
 #include <string>
+#include <system_error>
 
 #include "agent/call.h"
+#include "base/check.h"
 #include "base/exit_code.h"
+#include "base/version.h"
 #include "crypto/keys.h"
 #include "net/log.h"
 #include "node/node.h"
@@ -15,10 +24,49 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/parser/help_text.h"
-#include "tools/p2p/process.h"
 #include "tools/p2p/standard_streams.h"
 
+namespace p2p::cli {
 namespace {
+
+Error error_of(const std::exception_ptr& exception) {
+  try {
+    std::rethrow_exception(exception);
+  } catch (const std::bad_alloc&) {
+    return io_error(Cause::kOutOfResources, "out of memory");
+  } catch (const std::system_error& error) {
+    const bool full = error.code() == std::errc::no_space_on_device;
+    return {full ? ErrorCode::kDiskFull : ErrorCode::kIo, error.what(),
+            cause_of_errno(error.code().value())};
+  } catch (const std::exception& error) {
+    return io_error(error.what(), " (this is a bug in p2p ", kProgramVersion,
+                    "; please report it with the command line)");
+  } catch (...) {
+    return io_error("unknown exception");
+  }
+}
+
+[[noreturn]] void end_by_exception() try {
+  const std::exception_ptr exception = std::current_exception();
+  P2P_CHECK(exception != nullptr);  // else something else is wrong: a bug
+  const Error error = error_of(exception);
+  net::log_error("fatal error: " + error.message);
+  print_json_error(exit_code_of(error.code), error.message, error.cause);
+  (void)flush_answer();
+  std::_Exit(exit_code_of(error.code));
+} catch (const std::bad_alloc&) {
+  // The log needs memory too.
+  std::fputs("fatal error: out of memory\n", stderr);
+  std::_Exit(exit_code_of(ErrorCode::kIo));
+}
+
+void keep_memory_private() {
+  const char* wanted = std::getenv("P2P_CORE_DUMPS");
+  if (wanted && *wanted) return;
+  // A limit on the size of core files would not do: it does not bind where they go to a program
+  // (core(5)).
+  prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
+}
 
 // Without a fixed threshold, glibc keeps freed chunks of 4 MiB: a fetch stood at 115 MiB with 60 in
 // use. It lies above the buffer that libcurl allocates for each request, which would otherwise be
@@ -29,25 +77,42 @@ void give_freed_memory_back() {
   mallopt(M_TRIM_THRESHOLD, 2 * kMappedBytes);
 }
 
-}  // namespace
+// First of all in main:
+// - descriptors 0 to 2 are taken (tools/p2p/standard_streams.h);
+// - a reader that has gone and a file size limit are errors of the write, not signals that kill;
+// - memory, which holds keys and links, is neither dumped nor open to other processes of the same
+//   user, debuggers among them, unless P2P_CORE_DUMPS is set in the environment;
+// - an exception that nobody catches, on any thread, ends the process with a message and the exit
+//   code of its kind. Nothing is unwound then: files that are being written are sound after any
+//   death, but a loop that is taken apart in the middle of a step may hang.
+void begin_process() {
+  occupy_closed_streams();
+  std::signal(SIGPIPE, SIG_IGN);
+  std::signal(SIGXFSZ, SIG_IGN);
+  keep_memory_private();
+  std::set_terminate(end_by_exception);
+}
 
-namespace p2p::cli {
-namespace {
+// The parser and what it writes to, in one: its options are bound to places in the rest.
+struct Program {
+  Program();
 
-struct Globals {
+  CommandSpec app{"p2p",
+                  "Distribute files, folders, container images and models from peer to peer"};
   std::string config;
   bool verbose = false, quiet = false;
   net::LogFormat log_format = net::LogFormat::kText;
+  Run run;
 };
 
 // The whole command line. `run` is set to the body of the command that is chosen.
-void build(CommandSpec& app, Globals& globals, Run& run) {
+Program::Program() {
   app.add("--help-all", FlagSpec::Help{}, "Show the help with all flags");
-  add_flag_option(app, "--config FILE", globals.config,
+  add_flag_option(app, "--config FILE", config,
                   "Read flags from this TOML file, which has a [section] for each command");
-  add_flag_option(app, "-v,--verbose", globals.verbose, "Also log debug messages");
-  add_flag_option(app, "-q,--quiet", globals.quiet, "Log only warnings and errors");
-  app.add_enum("--log-format", globals.log_format,
+  add_flag_option(app, "-v,--verbose", verbose, "Also log debug messages");
+  add_flag_option(app, "-q,--quiet", quiet, "Log only warnings and errors");
+  app.add_enum("--log-format", log_format,
                "Format of the log on stderr; json is one object per line",
                {{"text", net::LogFormat::kText}, {"json", net::LogFormat::kJson}})
       ->from_environment()
@@ -103,15 +168,6 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
   add_version(app, run);
 }
 
-// The parser and what it writes to, in one: its options are bound to places in the rest.
-struct Program {
-  CommandSpec app{"p2p",
-                  "Distribute files, folders, container images and models from peer to peer"};
-  Globals globals;
-  Run run;
-  Program() { build(app, globals, run); }
-};
-
 Words typed;
 
 constexpr FlagChecks kFlagChecks{unrelated_variable, flag_warning};
@@ -139,10 +195,9 @@ int run_command_line() {
     print(*asked);
     return kOk;
   }
-  const Globals& globals = program.globals;
-  net::set_log_format(globals.log_format);
-  if (globals.verbose) net::set_log_level(net::LogLevel::kDebug);
-  if (globals.quiet) net::set_log_level(net::LogLevel::kWarn);
+  net::set_log_format(program.log_format);
+  if (program.verbose) net::set_log_level(net::LogLevel::kDebug);
+  if (program.quiet) net::set_log_level(net::LogLevel::kWarn);
   for (const std::string& warning : origins().warnings) net::log_warn(warning);
   const auto code = agent::read_answers([&] { return Result<int>(program.run()); });
   return code ? *code : fail(code.error());
@@ -163,7 +218,7 @@ Status parse_command_line_again() { return parse_command_line(typed); }
 int main(int argc, char** argv) {
   using namespace p2p;
   cli::begin_process();
-  give_freed_memory_back();
+  cli::give_freed_memory_back();
   init_crypto();
   net::raise_descriptor_limit();
   cli::typed.assign(argv + std::min(argc, 1), argv + argc);

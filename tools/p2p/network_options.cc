@@ -8,6 +8,8 @@
 #include "agent/socket_path.h"
 #include "agent/store_client.h"
 #include "net/log.h"
+#include "node/member_state.h"
+#include "node/node.h"
 #include "os/key_file.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/parser/variables.h"
@@ -119,6 +121,15 @@ bool agent_listens(const AgentOptions& options) {
 
 bool demands_agent(const AgentOptions& options) {
   return !options.never && !options.socket.empty() && origin_of("--agent") == "--agent";
+}
+
+void add_gossip_options(CommandSpec& command, GossipOptions& options) {
+  add_flag_option(command, "--gossip ADDR:PORT", options.gossip,
+                  "UDP address for gossip, by which a cluster finds peers without a tracker")
+      ->group(FlagGroup::kNetwork);
+  add_list_option(command, "--join HOST:PORT", options.join,
+                  "Join the gossip cluster through this member")
+      ->group(FlagGroup::kNetwork);
 }
 
 void add_advertise_option(CommandSpec& command, NetworkOptions& options) {
@@ -250,6 +261,33 @@ Result<agent::Client> require_agent(const AgentOptions& options) {
   return *std::move(agent);
 }
 
+Result<std::pair<node::GossipConfig, KeyPair>> membership_of(
+    const GossipOptions& options, const std::vector<HostPort>& of_link,
+    const std::string& cluster_key, const std::optional<IpAddress>& advertised) {
+  P2P_ASSIGN(const Keyring keys, read_cluster_keys(cluster_key));
+  node::GossipConfig config;
+  P2P_ASSIGN(config.join, parse_join(options.join, of_link));
+  config.is_closed = !keys.empty();
+  config.keys = config.is_closed ? keys : Keyring::of({open_tracker_key()}).value();
+  config.listen = node::default_listen_endpoint();
+  if (!options.gossip.empty()) P2P_SET(config.listen, parse_place("--gossip", options.gossip));
+  if (advertised) config.advertised = Endpoint{*advertised, config.listen.port};
+  const auto kept = node::open_member_state(config.listen.port);
+  if (!kept)
+    net::log_warn(kept.error().message + "; joining with a new identity that is not saved");
+  const node::MemberState state = kept ? *kept : node::passing_member();
+  config.epoch = state.epoch;
+  config.known = state.known;
+  if (!state.known_file.empty()) config.keep = std::bind_front(node::keep_known, state.known_file);
+  if (!state.identity_file.empty()) {
+    config.renew = [file = state.identity_file] {
+      const node::MemberState renewed = node::renewed_member(file);
+      return gossip::MemberKey{renewed.identity.public_key, renewed.epoch};
+    };
+  }
+  return std::pair(std::move(config), state.identity);
+}
+
 Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
                                              const std::vector<HostPort>& members_of_link) {
   engine::NetworkConfig config;
@@ -262,15 +300,12 @@ Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
   config.origin_connections = options.origin_connections;
   config.threads = options.threads;
   P2P_ASSIGN(config.listen, parse_listen(options.listen));
+  if (!options.gossip.given() && members_of_link.empty()) return config;
   std::optional<IpAddress> address;
   for (const HostPort& each : config.advertised)
     if (auto ip = IpAddress::parse(each.host); ip && !address) address = *ip;
-  P2P_ASSIGN(auto membership,
+  P2P_ASSIGN(std::tie(config.gossip, config.identity),
              membership_of(options.gossip, members_of_link, options.cluster_key, address));
-  if (membership) {
-    config.gossip = std::move(membership->config);
-    config.identity = membership->identity;
-  }
   return config;
 }
 

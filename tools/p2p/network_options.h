@@ -9,7 +9,6 @@
 #include "engine/network_config.h"
 #include "storage/store.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/gossip_options.h"
 #include "tools/p2p/limit_options.h"
 
 namespace p2p::cli {
@@ -17,6 +16,13 @@ namespace p2p::cli {
 struct AgentOptions {
   std::string socket;
   bool never = false;
+};
+
+struct GossipOptions {
+  std::string gossip;
+  std::vector<std::string> join;
+
+  bool given() const { return !gossip.empty() || !join.empty(); }
 };
 
 struct NetworkOptions {
@@ -35,6 +41,8 @@ struct NetworkOptions {
 
 // --agent and, for commands that can do without one, --no-agent.
 void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without);
+// --gossip and --join.
+void add_gossip_options(CommandSpec& command, GossipOptions& options);
 // One flag each, for commands that do not take all of add_network_options().
 void add_advertise_option(CommandSpec& command, NetworkOptions& options);
 FlagSpec* add_cluster_key_option(CommandSpec& command, NetworkOptions& options);
@@ -74,6 +82,11 @@ Result<net::BandwidthLimits> request_limits(const NetworkOptions& options);
 // For commands without network flags.
 Result<agent::Client> require_agent(const AgentOptions& options);
 
+// A member's configuration and identity. `cluster_key` is the path of the key file, empty for an
+// open cluster. `advertised`: the address that others reach this host at, where it is given.
+Result<std::pair<node::GossipConfig, KeyPair>> membership_of(
+    const GossipOptions& options, const std::vector<HostPort>& of_link,
+    const std::string& cluster_key, const std::optional<IpAddress>& advertised);
 // For the own process. Locks the host's gossip identity for the port of --gossip, so call it once.
 Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
                                              const std::vector<HostPort>& members_of_link);

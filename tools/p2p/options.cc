@@ -74,8 +74,16 @@ Result<HostPort> parse_one_advertised(const std::string& given) {
   // A bare name gets a port to be parsed with, and loses it again.
   const bool has_port = text.rfind(':') != std::string::npos;
   auto parsed = HostPort::parse(has_port ? text : text + ":0");
-  if (!parsed) return Error{ErrorCode::kUsage, "--advertise: " + parsed.error().message};
+  if (!parsed) return usage_error("--advertise: " + parsed.error().message);
   return parsed;
+}
+
+// `given` is the text as the user wrote it.
+Result<HostPort> parse_remote(const char* flag, std::string_view text, const std::string& given) {
+  auto remote = HostPort::parse(text);
+  if (!remote) return usage_error(flag, ": ", remote.error().message);
+  if (remote->port == 0) return usage_error(flag, ": ", given, " needs a port from 1 to 65535");
+  return remote;
 }
 
 }  // namespace
@@ -140,24 +148,34 @@ Result<Endpoint> parse_place(const std::string& flag, const std::string& given) 
   auto place = Endpoint::parse(is_local ? "127.0.0.1" + text.substr(host.size()) : text);
   if (place) return place;
   const auto name = HostPort::parse(text);
-  return Error{
-      ErrorCode::kUsage,
-      absl::StrCat(
-          flag, ": ",
-          name ? "'" + name->host + "' is a host name, but an IP address of this host is required"
-               : place.error().message,
-          "; write it like 0.0.0.0:7000, [::]:7000 or 127.0.0.1:0 (0: any free port)")};
+  return usage_error(
+      flag, ": ",
+      name ? "'" + name->host + "' is a host name, but an IP address of this host is required"
+           : place.error().message,
+      "; write it like 0.0.0.0:7000, [::]:7000 or 127.0.0.1:0 (0: any free port)");
 }
 
 Result<Endpoint> parse_listen(const std::string& text) {
   return text.empty() ? node::default_listen_endpoint() : parse_place("--listen", text);
 }
 
+Result<HttpAddresses> parse_http_addresses(const std::string& http, const std::string& metrics) {
+  HttpAddresses where;
+  if (!http.empty()) P2P_SET(where.all, parse_place("--http", http));
+  if (!metrics.empty()) P2P_SET(where.metrics, parse_place("--metrics", metrics));
+  if (where.all && where.metrics && where.all->port != 0 &&
+      where.all->port == where.metrics->port &&
+      (where.all->address == where.metrics->address || where.all->address.is_any() ||
+       where.metrics->address.is_any()))
+    return usage_error("--metrics: ", metrics, " and --http ", http,
+                       " overlap; give one of them another port");
+  return where;
+}
+
 Result<std::string> parse_zone(const std::string& text) {
   if (!is_zone(text))
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("--zone: at most ", kMaxZoneBytes,
-                              " printable ASCII characters without spaces, like rack-17")};
+    return usage_error("--zone: at most ", kMaxZoneBytes,
+                       " printable ASCII characters without spaces, like rack-17");
   return text;
 }
 
@@ -175,25 +193,33 @@ std::vector<std::string> with_tracker_ports(const std::vector<std::string>& text
 
 Result<std::vector<HostPort>> parse_trackers(const std::vector<std::string>& texts) {
   std::vector<HostPort> trackers;
-  for (const std::string& text : with_tracker_ports(texts)) {
-    auto tracker = HostPort::parse(text);
-    if (!tracker) return Error{ErrorCode::kUsage, "--tracker: " + tracker.error().message};
-    if (tracker->port == 0)
-      return Error{ErrorCode::kUsage, "--tracker: " + text + " needs a port from 1 to 65535"};
-    trackers.push_back(*std::move(tracker));
-  }
+  for (const std::string& text : with_tracker_ports(texts))
+    P2P_SET(trackers.emplace_back(), parse_remote("--tracker", text, text));
   if (trackers.size() > kMaxLinkAddresses)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("--tracker: ", trackers.size(), " trackers, above the limit of ",
-                              kMaxLinkAddresses)};
+    return usage_error("--tracker: ", trackers.size(), " trackers, above the limit of ",
+                       kMaxLinkAddresses);
   return trackers;
+}
+
+Result<std::vector<HostPort>> parse_join(const std::vector<std::string>& texts,
+                                         const std::vector<HostPort>& of_link) {
+  std::vector<HostPort> join;
+  for (const std::string& text : texts) {
+    const std::size_t blanks = std::min(text.find_first_not_of(" \t"), text.size());
+    const std::string bare = text.substr(blanks, text.find_last_not_of(" \t\r\n") + 1 - blanks);
+    P2P_ASSIGN(join.emplace_back(), parse_remote("--join", bare, text));
+  }
+  join.insert(join.end(), of_link.begin(), of_link.end());
+  if (join.size() > 2 * kMaxLinkAddresses)
+    return usage_error("--join: ", join.size(), " members, above the limit of ",
+                       2 * kMaxLinkAddresses);
+  return join;
 }
 
 Result<std::vector<HostPort>> parse_advertised(const std::vector<std::string>& texts) {
   std::vector<HostPort> advertised;
-  for (const std::string& text : texts) {
-    P2P_ASSIGN(advertised.emplace_back(), parse_one_advertised(text));
-  }
+  for (const std::string& text : texts)
+    P2P_SET(advertised.emplace_back(), parse_one_advertised(text));
   return advertised;
 }
 
@@ -221,11 +247,9 @@ Result<Link> read_link(const std::string& argument) {
 Result<std::string> read_short_file(const std::string& flag, const std::string& path) {
   P2P_ASSIGN(const std::string text, read_flag_file(flag.c_str(), path, kMaxShortFileBytes));
   if (text.size() > kMaxShortFileBytes)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(flag, ": ", path, " is longer than ", kMaxShortFileBytes, " bytes")};
+    return usage_error(flag, ": ", path, " is longer than ", kMaxShortFileBytes, " bytes");
   auto plain = plain_text(text);
-  if (!plain)
-    return Error{ErrorCode::kUsage, absl::StrCat(flag, ": ", path, ": ", plain.error().message)};
+  if (!plain) return usage_error(flag, ": ", path, ": ", plain.error().message);
   return trimmed(*plain);
 }
 
@@ -239,8 +263,8 @@ Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_si
   if (chunk_size.empty()) return options;
   const auto bytes = parse_size(chunk_size);
   if (!bytes || !is_valid_chunk_size(*bytes))
-    return Error{ErrorCode::kUsage,
-                 "--chunk-size: must be a power of two from 64KiB to 4MiB, not " + chunk_size};
+    return usage_error("--chunk-size: must be a power of two from 64KiB to 4MiB, not " +
+                       chunk_size);
   options.chunk_bytes = static_cast<std::uint32_t>(*bytes);
   return options;
 }

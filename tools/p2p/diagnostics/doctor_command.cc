@@ -147,8 +147,7 @@ class Checkup {
 struct FoundAgent {
   AgentFacts facts;
   std::optional<agent::Client> client = std::nullopt;
-  std::string config_file = {};
-  doctor::RestartSettings settings = {};
+  doctor::AgentInfo info = {};
 };
 
 // The first default socket that listens, or else the first that exists.
@@ -184,8 +183,7 @@ Result<FoundAgent> examine_agent(const std::string& named, bool is_expected) {
   facts.version = about->version;
   facts.own_version = kProgramVersion;
   facts.is_stopping = found.client->status().stopping;
-  found.config_file = about->config_file;
-  found.settings = about->settings;
+  found.info = *about;
   return found;
 }
 
@@ -213,20 +211,18 @@ CheckedConfig check_agent_config(const std::string& file) {
 void adopt_settings(DoctorContext& context, const FoundAgent& agent,
                     const std::optional<AgentConfig>& config) {
   NetworkOptions& options = context.options;
-  std::string store;
   if (agent.client) {
     if (options.trackers.empty())
       for (const HostPort& tracker : agent.client->status().trackers)
         options.trackers.push_back(tracker.to_string());
-    store = agent.client->status().store;
+    context.folder = agent.client->status().store;
   }
   if (config) {
     if (options.trackers.empty()) options.trackers = config->trackers;
     if (options.gossip.join.empty()) options.gossip.join = config->gossip.join;
     if (options.cluster_key.empty()) options.cluster_key = config->cluster_key;
-    if (store.empty()) store = config->store;
+    if (context.folder.empty()) context.folder = config->store;
   }
-  context.folder = store;
 }
 
 Status set_up_network(DoctorContext& context, bool listens) {
@@ -433,10 +429,10 @@ Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorC
   checkup.add(doctor::judge_agent(agent.facts));
   if (state == AgentFacts::State::kRunning) {
     context.agent = agent.client;
-    if (agent.config_file != config_file) config = check_agent_config(agent.config_file);
+    if (agent.info.config_file != config_file) config = check_agent_config(agent.info.config_file);
     if (config.config)
-      config.finding =
-          doctor::judge_config(agent.config_file, config.config->settings, agent.settings);
+      config.finding = doctor::judge_config(agent.info.config_file, config.config->settings,
+                                            agent.info.settings);
     for (const char* flag : {"--listen", "--advertise", "--gossip", "--join"})
       warn_of_no_effect(flag, "with an agent, whose settings are checked; pass --no-agent");
   } else if (!is_alone) {

@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
-#include <optional>
 #include <utility>
 
 #include "absl/strings/ascii.h"
@@ -29,13 +28,7 @@
 namespace p2p::cli {
 namespace {
 
-struct LastRead {
-  Origins origins;
-  std::set<std::string> typed;
-  std::map<std::string, std::string> places;  // of a flag's value that was not typed
-};
-
-LastRead last_read;
+Origins last_read;
 
 // ---- words ----
 
@@ -88,8 +81,7 @@ bool has_flag(const CommandSpec& app, const std::string& flag, bool with_value) 
 
 // An empty value is what a script or a template leaves of an unset variable.
 void warn_of_empty_switch(const std::string& name) {
-  last_read.origins.warnings.push_back(name +
-                                       " has an empty value and is ignored; write true or false");
+  last_read.warnings.push_back(name + " has an empty value and is ignored; write true or false");
 }
 
 // "--zone=" has an empty value; the parser would take the next word for it. It would also take
@@ -124,7 +116,7 @@ Words with_separate_numbers(const CommandSpec& app, const Words& words) {
                                return flag != nullptr && flag->takes_number;
                              });
     if (is_numbered && number == 1)
-      last_read.origins.warnings.push_back(
+      last_read.warnings.push_back(
           absl::StrCat(word, " means true; for the number 1, write `", parts.first, " 1`"));
     if (is_numbered && number > 1)
       all.insert(all.end(), {parts.first, parts.second});
@@ -137,7 +129,7 @@ Words with_separate_numbers(const CommandSpec& app, const Words& words) {
 // ---- the file ----
 
 struct ConfigFile {
-  std::string path;
+  std::string path;      // empty: there is none
   std::string named_by;  // "--config" or its variable
   ConfigText text;
 
@@ -152,14 +144,14 @@ Result<std::string> read_file(const std::string& path, const std::string& named_
   return text;
 }
 
-Result<std::optional<ConfigFile>> read_config(const Words& typed_paths) {
+Result<ConfigFile> read_config(const Words& typed_paths) {
   ConfigFile file{.named_by = "--config"};
   if (!typed_paths.empty()) {
     file.path = typed_paths.back();
   } else {
     file.path = variable("P2P_CONFIG");
     file.named_by = "P2P_CONFIG";
-    if (file.path.empty()) return std::optional<ConfigFile>();
+    if (file.path.empty()) return ConfigFile();
   }
   if (const std::string why = expand_home(file.path); !why.empty())
     return usage_error(file.named_by, ": ", why);
@@ -172,7 +164,7 @@ Result<std::optional<ConfigFile>> read_config(const Words& typed_paths) {
   file.text = *std::move(read);
   for (const Setting& setting : file.text.settings)
     for (const std::string& value : setting.values) remember_secrets(value);
-  return std::optional(std::move(file));
+  return file;
 }
 
 // Names are told apart by their letters alone: "Max_Size" is max-size.
@@ -184,8 +176,8 @@ std::string plain_name(const std::string& name) {
 const FlagSpec* option_called(const CommandSpec& app, const std::string& name) {
   for (const FlagSpec& flag : app.flags) {
     if (flag.is_builtin() || flag.name == "--config") continue;
-    for (const std::string& each : {flag.name, flag.short_name, flag.old_name})
-      if (!each.empty() && plain_name(each) == plain_name(name)) return &flag;
+    for (const std::string& each : flag.accepted_names())
+      if (plain_name(each) == plain_name(name)) return &flag;
   }
   return nullptr;
 }
@@ -251,9 +243,9 @@ Result<Found> find_settings(const Chain& chosen, const ConfigFile& file) {
     if (!is_new && setting.goes_on && option->repeats())
       first.values.insert(first.values.end(), setting.values.begin(), setting.values.end());
     else if (!is_new)
-      last_read.origins.warnings.push_back(absl::StrCat(file.line(setting.line), ": ", name,
-                                                        " is already set in line ", first.line,
-                                                        ", so this line is ignored"));
+      last_read.warnings.push_back(absl::StrCat(file.line(setting.line), ": ", name,
+                                                " is already set in line ", first.line,
+                                                ", so this line is ignored"));
   }
   return found;
 }
@@ -264,7 +256,7 @@ void warn_of_odd_lines(const ConfigFile& file) {
   if (lines.empty()) return;
   const bool more = lines.size() > kShown;
   if (more) lines.resize(kShown);
-  last_read.origins.warnings.push_back(
+  last_read.warnings.push_back(
       absl::StrCat(file.path, ": line ", absl::StrJoin(lines, ", "), more ? " and others" : "",
                    lines.size() == 1 ? " is" : " are",
                    " not valid TOML, and read as in earlier versions; put text in quotes, start "
@@ -287,11 +279,6 @@ void give(Parser& parser, const FlagSpec& flag, const Setting& setting) {
 
 // ---- all three ----
 
-struct UnsetFlag {
-  const FlagSpec* flag;
-  std::string command;  // "seed"; empty for a global flag
-};
-
 // `p2p verify PATH` with a link in the environment: the word that was typed is not the link.
 bool lacks_an_argument(const Parser& typed, const CommandSpec& command) {
   bool follows_variable = false;
@@ -304,19 +291,18 @@ bool lacks_an_argument(const Parser& typed, const CommandSpec& command) {
 }
 
 // The flags of the chosen commands for which no value was typed.
-std::vector<UnsetFlag> unset_flags(const Parser& typed, const Chain& chosen) {
-  std::vector<UnsetFlag> unset;
+std::vector<const FlagSpec*> unset_flags(const Parser& typed, const Chain& chosen) {
+  std::vector<const FlagSpec*> unset;
   for (const CommandSpec* command : chosen) {
     const bool shifts = lacks_an_argument(typed, *command);
     for (const FlagSpec& flag : command->flags)
-      if (typed.values(flag).empty() || (shifts && flag.is_positional()))
-        unset.push_back({&flag, command == chosen.front() ? "" : command->name});
+      if (typed.values(flag).empty() || (shifts && flag.is_positional())) unset.push_back(&flag);
   }
   return unset;
 }
 
 Result<Found> fill_from_file(Parser& parser, const ConfigFile& file, const Chain& chosen,
-                             std::vector<UnsetFlag>& unset) {
+                             std::vector<const FlagSpec*>& unset) {
   P2P_ASSIGN(const Found found, find_settings(chosen, file));
   warn_of_odd_lines(file);
   for (const CommandSpec* command : chosen)
@@ -324,9 +310,8 @@ Result<Found> fill_from_file(Parser& parser, const ConfigFile& file, const Chain
       const auto setting = found.find(&flag);
       if (setting == found.end()) continue;
       const std::string where = file.line(setting->second.line);
-      if (std::erase_if(unset, [&](const UnsetFlag& each) { return each.flag == &flag; }) == 0) {
-        last_read.origins.overruled.push_back(
-            absl::StrCat(setting->second.path.back(), " in ", where));
+      if (std::erase(unset, &flag) == 0) {
+        last_read.overruled.push_back(absl::StrCat(setting->second.path.back(), " in ", where));
         continue;
       }
       give(parser, flag, setting->second);
@@ -336,15 +321,14 @@ Result<Found> fill_from_file(Parser& parser, const ConfigFile& file, const Chain
 }
 
 // Whether the flag got a value; see FlagSpec::inherits().
-bool inherit(Parser& parser, const CommandSpec& app, const std::optional<ConfigFile>& file,
-             const Found& found, const UnsetFlag& unset) {
-  const FlagSpec& flag = *unset.flag;
-  if (flag.inherited_from.empty() || own_variable(unset.command, flag)) return false;
+bool inherit(Parser& parser, const CommandSpec& app, const ConfigFile& file, const Found& found,
+             const FlagSpec& flag) {
+  if (flag.inherited_from.empty() || own_variable(flag.command, flag)) return false;
   for (const std::string& command : flag.inherited_from) {
     const auto setting = found.find(app.find_subcommand(command)->find_flag(flag.name));
     std::string place;
     if (setting != found.end()) {
-      place = file->line(setting->second.line);
+      place = file.line(setting->second.line);
       give(parser, flag, setting->second);
     } else if (const auto value = own_variable(command, flag)) {
       place = value->name;
@@ -353,7 +337,7 @@ bool inherit(Parser& parser, const CommandSpec& app, const std::optional<ConfigF
       continue;
     }
     last_read.places[flag.name] = place;
-    last_read.origins.inherited[flag.name] = command;
+    last_read.inherited[flag.name] = command;
     return true;
   }
   return false;
@@ -376,14 +360,15 @@ std::string given_value(const Parser& typed, const Parser& filled, const Chain& 
 void warn_of_unread_variable(const std::string& command, const FlagSpec& flag) {
   const std::string obvious = shared_name(flag.name);
   if (flag.old_name.empty() || variable(obvious).empty()) return;
-  last_read.origins.warnings.push_back(absl::StrCat(
-      obvious, " is ignored; set ", own_name(command, obvious), " or pass ", flag.name));
+  last_read.warnings.push_back(absl::StrCat(obvious, " is ignored; set ",
+                                            own_name(command, obvious), " or pass ", flag.name));
 }
 
-void fill_from_environment(Parser& parser, const std::vector<UnsetFlag>& unset,
+void fill_from_environment(Parser& parser, const std::vector<const FlagSpec*>& unset,
                            const GivenFlags& given, const FlagChecks& checks) {
   for (int dependency = 0; dependency < kDependencies; ++dependency)
-    for (const auto& [flag, command] : unset) {
+    for (const FlagSpec* flag : unset) {
+      const std::string& command = flag->command;
       if (flag->variable.empty() || dependency_of(command, flag->name) != dependency) continue;
       const auto value = value_of_variable(command, *flag, given);
       if (!value) {
@@ -396,12 +381,12 @@ void fill_from_environment(Parser& parser, const std::vector<UnsetFlag>& unset,
               ? checks.unrelated_variable(command, flag->name, value->text, given)
               : "";
       if (!unrelated.empty()) {
-        last_read.origins.warnings.push_back(absl::StrCat(value->name, " is ignored: ", unrelated));
+        last_read.warnings.push_back(absl::StrCat(value->name, " is ignored: ", unrelated));
         continue;
       }
       parser.add_value(*flag, value->text);
       last_read.places[flag->name] = value->name;
-      if (value->name == flag->variable) last_read.origins.host_wide.insert(flag->name);
+      if (value->name == flag->variable) last_read.host_wide.insert(flag->name);
     }
 }
 
@@ -427,13 +412,13 @@ Status settle_key(const Parser& parser, const CommandSpec& command) {
 }
 
 // Does not rely on the parser, which stops at the first mistake.
-std::string log_format_of(const Words& words, const Result<std::optional<ConfigFile>>& file) {
+std::string log_format_of(const Words& words, const Result<ConfigFile>& file) {
   for (std::size_t i = 0; i < words.size() && words[i] != "--"; ++i) {
     if (words[i].starts_with("--log-format=")) return words[i].substr(words[i].find('=') + 1);
     if (words[i] == "--log-format" && i + 1 < words.size()) return words[i + 1];
   }
-  if (file && *file)
-    for (const Setting& setting : (*file)->text.settings)
+  if (file)
+    for (const Setting& setting : file->text.settings)
       if (plain_name(setting.path.back()) == "log-format" && !setting.values.empty())
         return setting.values.back();
   return variable("P2P_LOG_FORMAT");
@@ -452,7 +437,7 @@ void collect_warnings(const Chain& chosen, const GivenFlags& given, const FlagCh
     for (const FlagSpec& flag : command->flags) {
       if (flag.is_positional() || given(flag.name).empty()) continue;
       const std::string warning = checks.warning(chosen.back()->name, flag, given);
-      if (!warning.empty()) last_read.origins.warnings.push_back(with_origin(warning));
+      if (!warning.empty()) last_read.warnings.push_back(with_origin(warning));
     }
 }
 
@@ -477,31 +462,27 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
     if (help) return short_help_text(chosen, help_columns());
   }
   auto config = read_config(typed.values(*app.find_flag("--config")));
-  last_read.origins.logs_json = absl::EqualsIgnoreCase(log_format_of(words, config), "json");
-  last_read.origins.prints_json =
+  last_read.logs_json = absl::EqualsIgnoreCase(log_format_of(words, config), "json");
+  last_read.prints_json =
       has_json_flag(typed, typed, chosen) || std::ranges::count(typed.unmatched(), "--json") > 0;
   if (lacks_value) return usage_error("'", words.back(), "' needs a value.");
   P2P_TRY(check_words(typed));
   P2P_ASSIGN(const auto file, std::move(config));
 
   Parser parser(app, words);
-  std::vector<UnsetFlag> unset = unset_flags(typed, chosen);
-  Found found;
-  if (file) {
-    last_read.origins.config_file = file->path;
-    P2P_ASSIGN(found, fill_from_file(parser, *file, chosen, unset));
-  }
-  std::erase_if(unset,
-                [&](const UnsetFlag& flag) { return inherit(parser, app, file, found, flag); });
+  std::vector<const FlagSpec*> unset = unset_flags(typed, chosen);
+  last_read.config_file = file.path;
+  P2P_ASSIGN(const Found found, fill_from_file(parser, file, chosen, unset));
+  std::erase_if(unset, [&](const auto* flag) { return inherit(parser, app, file, found, *flag); });
   const GivenFlags given = [&](const std::string& name) {
     return given_value(typed, parser, chosen, name);
   };
   fill_from_environment(parser, unset, given, checks);
-  last_read.origins.prints_json = has_json_flag(typed, parser, chosen);
+  last_read.prints_json = has_json_flag(typed, parser, chosen);
   if (const Parser::Outcome second = parser.parse(); second.kind != Parser::Outcome::kParsed)
     return usage_error(with_origin(value_error(parser, chosen, second.text).message));
   P2P_TRY(settle_key(parser, *chosen.back()));
-  last_read.origins.command = chosen.back()->name;
+  last_read.command = chosen.back()->name;
   for (const CommandSpec* command : chosen)
     for (const FlagSpec& flag : command->flags)
       if (!typed.values(flag).empty()) last_read.typed.insert(flag.name);
@@ -514,15 +495,15 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
 
 Result<std::string> read_command_line(const CommandSpec& app, Words words,
                                       const FlagChecks& checks) {
-  last_read = LastRead();
-  last_read.origins.words = words;
+  last_read = Origins();
+  last_read.words = words;
   words = with_whole_links(
       with_help_flag(app, with_empty_values(app, with_separate_numbers(app, words))));
   for (const std::string& word : words) remember_secrets(word);
   return read(app, words, checks);
 }
 
-const Origins& origins() { return last_read.origins; }
+const Origins& origins() { return last_read; }
 
 std::string origin_of(const std::string& flag) {
   const auto place = last_read.places.find(flag);

@@ -39,6 +39,8 @@ struct Origins {
   std::vector<std::string> warnings;   // for the log
   std::map<std::string, std::string> inherited;  // for a flag, the command whose setting it took
   std::set<std::string> host_wide;               // flags whose value is from a shared variable
+  std::set<std::string> typed;
+  std::map<std::string, std::string> places;  // of a flag's value that was not typed
 };
 const Origins& origins();
 

@@ -1,9 +1,22 @@
 #include "tools/p2p/parser/command_spec.h"
 
+#include <algorithm>
+
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/transformed.h"
 #include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
+namespace {
+
+std::vector<FlagSpec> flags_where(const std::list<FlagSpec>& flags, auto is_wanted) {
+  std::vector<FlagSpec> wanted;
+  std::ranges::copy_if(flags, std::back_inserter(wanted), is_wanted);
+  return wanted;
+}
+
+}  // namespace
 
 FlagSpec* FlagSpec::from_environment() { return envname(shared_name(name)); }
 
@@ -13,8 +26,8 @@ FlagSpec* FlagSpec::formerly(std::string_view old) {
   return this;
 }
 
-FlagSpec* FlagSpec::inherits(std::string_view command) {
-  inherited_from.emplace_back(command);
+FlagSpec* FlagSpec::inherits(std::string_view other_command) {
+  inherited_from.emplace_back(other_command);
   return this;
 }
 
@@ -29,12 +42,9 @@ FlagSpec* FlagSpec::show_default() {
 
 FlagSpec* FlagSpec::one_of(std::initializer_list<const char*> names) {
   for (const char* choice : names) choices.push_back({choice, 0});
-  validator = [allowed = choices](const std::string& text) {
-    for (const Choice& choice : allowed)
-      if (text == choice.name) return "";
-    return "not a choice";
-  };
-  return this;
+  return transform([allowed = choice_names()](const std::string& text) {
+    return std::ranges::count(allowed, text) > 0 ? "" : "not a choice";
+  });
 }
 
 FlagSpec* FlagSpec::time(Validator to_seconds) {
@@ -66,8 +76,36 @@ bool FlagSpec::repeats() const {
   return std::holds_alternative<std::vector<std::string>*>(target) && !is_single;
 }
 
+std::vector<std::string> FlagSpec::names() const {
+  return short_name.empty() ? std::vector{name} : std::vector{short_name, name};
+}
+
+std::vector<std::string> FlagSpec::accepted_names() const {
+  std::vector<std::string> all = names();
+  if (!old_name.empty()) all.push_back(old_name);
+  return all;
+}
+
+std::vector<std::string> FlagSpec::choice_names() const {
+  return transformed(choices, [](const Choice& choice) { return std::string(choice.name); });
+}
+
+std::vector<std::string> FlagSpec::variables() const {
+  if (variable.empty()) return {};
+  if (old_name.empty()) return {variable};
+  return {own_name(command, shared_name(name)), variable};
+}
+
+std::string FlagSpec::value_name() const {
+  if (is_positional()) return name;
+  if (!takes_value()) return "";
+  if (!choices.empty()) return absl::StrJoin(choice_names(), "|");
+  if (!placeholder.empty()) return placeholder;
+  return is_integer() || std::holds_alternative<double*>(target) ? "NUMBER" : "TEXT";
+}
+
 CommandSpec::CommandSpec(std::string_view command_name, std::string_view description)
-    : name(command_name), help(description) {
+    : words{std::string(command_name)}, name(command_name), help(description) {
   add("-h,--help", FlagSpec::Help{}, "Show this help");
 }
 
@@ -76,6 +114,7 @@ CommandSpec::~CommandSpec() = default;
 CommandSpec* CommandSpec::add_subcommand(std::string_view command_name,
                                          std::string_view description) {
   CommandSpec& command = subcommands.emplace_back(command_name, description);
+  command.words.insert(command.words.begin(), words.begin(), words.end());
   command.footer_text = footer_text;
   command.group_title = next_group_title;
   return &command;
@@ -92,15 +131,11 @@ FlagSpec* CommandSpec::add(std::string_view names, FlagSpec::Target target,
     flag.short_name = names.substr(0, comma);
     names.remove_prefix(comma + 1);
   }
+  if (!is_program()) flag.command = name;
   flag.name = names;
   flag.target = target;
   flag.help = description;
   return &flag;
-}
-
-CommandSpec* CommandSpec::hidden() {
-  is_hidden = true;
-  return this;
 }
 
 const FlagSpec* CommandSpec::find_flag(std::string_view flag_name) const {
@@ -114,6 +149,40 @@ const CommandSpec* CommandSpec::find_subcommand(std::string_view command_name) c
   for (const CommandSpec& command : subcommands)
     if (command.name == command_name) return &command;
   return nullptr;
+}
+
+std::string CommandSpec::full_name() const { return absl::StrJoin(words, " "); }
+
+std::vector<FlagSpec> CommandSpec::arguments() const {
+  return flags_where(flags, &FlagSpec::is_positional);
+}
+
+std::vector<FlagSpec> CommandSpec::named_flags() const {
+  return flags_where(flags, std::not_fn(&FlagSpec::is_positional));
+}
+
+std::vector<FlagSpec> CommandSpec::common_flags() const {
+  return flags_where(flags, [](const FlagSpec& flag) {
+    return !flag.is_positional() && flag.name != "--help" && flag.name != "--version";
+  });
+}
+
+std::vector<std::reference_wrapper<const CommandSpec>> CommandSpec::commands() const {
+  std::vector<std::reference_wrapper<const CommandSpec>> shown;
+  for (const CommandSpec& below : subcommands)
+    if (!below.is_hidden) shown.emplace_back(below);
+  return shown;
+}
+
+std::vector<std::string> CommandSpec::command_names() const {
+  return transformed(commands(), &CommandSpec::name);
+}
+
+std::vector<const CommandSpec*> CommandSpec::all_commands() const {
+  std::vector<const CommandSpec*> all = {this};
+  for (const CommandSpec& below : commands())
+    std::ranges::copy(below.all_commands(), std::back_inserter(all));
+  return all;
 }
 
 FlagSpec* add_own_option(CommandSpec& command, std::string_view names, FlagSpec::Target target,

@@ -64,7 +64,7 @@ struct FlagSpec {
   FlagSpec* formerly(std::string_view old);
   // Unless the flag is set for its own command, it takes the setting of that command: its section
   // in the file, then its variable (P2P_FETCH_ZONE). Both override the shared variable.
-  FlagSpec* inherits(std::string_view command);
+  FlagSpec* inherits(std::string_view other_command);
   FlagSpec* group(FlagGroup section) { return set(in_group, section); }
   // The short help describes it beside the common flags.
   FlagSpec* frequent() { return set(is_frequent, true); }
@@ -89,7 +89,13 @@ struct FlagSpec {
   bool takes_value() const;
   bool repeats() const;
   ValueKind value_kind() const;
+  std::vector<std::string> names() const;           // "-o", "--output"; or an argument's name
+  std::vector<std::string> accepted_names() const;  // those and the old name
+  std::vector<std::string> choice_names() const;    // all possible values; empty: any are
+  std::vector<std::string> variables() const;       // those that the help shows
+  std::string value_name() const;  // stands for its value, like FILE; empty: it takes none
 
+  std::string command;     // "seed"; empty for a global flag
   std::string name;        // "--output", or "LINK"
   std::string short_name;  // "-o", or empty
   std::string old_name;    // see formerly()
@@ -144,12 +150,25 @@ struct CommandSpec {
   // requires a subcommand.
   void callback(std::function<void()> function) { on_chosen = std::move(function); }
   // Leaves the command out of --help, manual pages and completions.
-  CommandSpec* hidden();
+  void hidden() { is_hidden = true; }
 
   // Null if there is none. A flag is also found by its old name.
   const FlagSpec* find_flag(std::string_view flag_name) const;
   const CommandSpec* find_subcommand(std::string_view command_name) const;
 
+  std::string full_name() const;  // "p2p keys add"
+  bool is_program() const { return words.size() == 1; }
+  std::vector<FlagSpec> arguments() const;  // in their order
+  std::vector<FlagSpec> named_flags() const;
+  // The flags that may stand behind a subcommand too.
+  std::vector<FlagSpec> common_flags() const;
+  // These three leave out hidden commands.
+  std::vector<std::reference_wrapper<const CommandSpec>> commands() const;
+  std::vector<std::string> command_names() const;
+  // The command itself, then all below it, each before its own.
+  std::vector<const CommandSpec*> all_commands() const;
+
+  std::vector<std::string> words;  // like "p2p", "keys", "add"
   std::string name, help, footer_text;
   std::string group_title, next_group_title;
   std::list<FlagSpec> flags;

@@ -250,14 +250,13 @@ bool read_as_released(const Statement& statement, const std::vector<std::string>
   // A flag alone has a name and nothing else.
   const std::string_view name = trimmed(std::string_view(text).substr(0, text.find_first_of("=#")));
   if (name.empty() || name.find_first_of(" \t:`") != name.npos) return false;
-  bool any = false;
+  const std::size_t before = settings.size();
   for (Setting& setting : parse_ini_line(text)) {
     setting.path.insert(setting.path.begin(), path.begin(), path.end());
     setting.line = statement.line;
     settings.push_back(std::move(setting));
-    any = true;
   }
-  return any;
+  return settings.size() > before;
 }
 
 Error without_end(std::size_t line) {

@@ -4,6 +4,8 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
+#include <map>
 #include <utility>
 #include <vector>
 
@@ -11,8 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "tools/p2p/parser/command_tree.h"
-#include "tools/p2p/parser/usage_errors.h"
+#include "absl/strings/strip.h"
 #include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
@@ -23,6 +24,24 @@ constexpr std::size_t kFlagTextColumn = 30, kCommandTextColumn = 16, kNarrowText
 // With less space than this beside their names, descriptions go below them.
 constexpr std::size_t kMinTextColumns = 36;
 constexpr std::ptrdiff_t kMaxShortHelpLines = 55;
+constexpr std::size_t kMaxUngroupedFlags = 10;
+
+// In the order of FlagGroup.
+constexpr std::array kGroupTitles = {"Common flags",
+                                     "Selecting files",
+                                     "Writing files",
+                                     "Updating a copy",
+                                     "Rollout",
+                                     "Health checks",
+                                     "Storage and eviction",
+                                     "Replicas",
+                                     "URLs and registries",
+                                     "Registry mirror",
+                                     "HTTP and metrics",
+                                     "Network",
+                                     "Rate limits and threads",
+                                     "Agent"};
+static_assert(kGroupTitles.size() == static_cast<std::size_t>(FlagGroup::kAgent) + 1);
 
 class HelpWriter {
  public:
@@ -73,63 +92,63 @@ class HelpWriter {
   std::string text_;
 };
 
-void write_parameter(HelpWriter& writer, const Parameter& parameter) {
-  const bool has_name = !parameter.names.empty();
-  std::string head = parameter.names.size() == 1 ? "      " : "  ";
-  absl::StrAppend(&head, absl::StrJoin(parameter.names, ", "),
-                  has_name && !parameter.value.empty() ? " " : "", parameter.value);
+void write_parameter(HelpWriter& writer, const FlagSpec& parameter) {
+  const bool has_name = !parameter.is_positional();
+  std::string head = has_name && parameter.short_name.empty() ? "      " : "  ";
+  head += absl::StrJoin(parameter.names(), ", ");
+  if (has_name && parameter.takes_value()) head += " " + parameter.value_name();
   Words notes;
   if (has_name && parameter.repeats()) notes.emplace_back("[repeatable]");
   if (!parameter.default_text.empty()) notes.push_back("[default: " + parameter.default_text + "]");
   if (!parameter.old_name.empty()) notes.push_back("[old name: " + parameter.old_name + "]");
-  if (!parameter.variables.empty())
-    notes.push_back("[env: " + absl::StrJoin(parameter.variables, ", ") + "]");
+  if (!parameter.variable.empty())
+    notes.push_back("[env: " + absl::StrJoin(parameter.variables(), ", ") + "]");
   writer.entry(std::move(head), kFlagTextColumn, parameter.help, notes);
 }
 
 void write_section(HelpWriter& writer, const std::string& title,
-                   const std::vector<Parameter>& parameters) {
+                   const std::vector<FlagSpec>& parameters) {
   if (!parameters.empty()) writer.title(title);
-  for (const Parameter& parameter : parameters) write_parameter(writer, parameter);
+  for (const FlagSpec& parameter : parameters) write_parameter(writer, parameter);
 }
 
-void write_commands(HelpWriter& writer, const Command& command) {
+void write_commands(HelpWriter& writer, const CommandSpec& command) {
   std::string title;
-  for (const Command& below : command.commands) {
+  for (const CommandSpec& below : command.commands()) {
     const std::string next = below.group_title.empty() ? "Commands" : below.group_title;
     if (std::exchange(title, next) != next) writer.title(title);
-    writer.entry("  " + below.words.back(), kCommandTextColumn, below.help);
+    writer.entry("  " + below.name, kCommandTextColumn, below.help);
   }
 }
 
 // The flags of the commands above the last one, unless it has its own of the same name.
-std::vector<Parameter> outer_flags(const Chain& chain) {
-  std::vector<Parameter> flags;
+std::vector<FlagSpec> outer_flags(const Chain& chain) {
+  std::vector<FlagSpec> flags;
   for (auto outer = chain.rbegin() + 1; outer != chain.rend(); ++outer)
-    for (Parameter& flag : common_flags(describe(**outer)))
-      if (chain.back()->find_flag(flag.names.back()) == nullptr) flags.push_back(std::move(flag));
+    for (FlagSpec& flag : (*outer)->common_flags())
+      if (chain.back()->find_flag(flag.name) == nullptr) flags.push_back(std::move(flag));
   return flags;
 }
 
-std::string usage_of(const Chain& chain, const Command& command) {
-  std::string line = name_of(chain) + " [FLAG]...";
-  if (!command.commands.empty()) line += command.is_runnable ? " [COMMAND]" : " COMMAND";
-  for (const Parameter& argument : command.arguments)
-    absl::StrAppend(&line, argument.is_required ? " " : " [", argument.value,
+std::string usage_of(const CommandSpec& command) {
+  std::string line = command.full_name() + " [FLAG]...";
+  if (!command.commands().empty()) line += command.on_chosen ? " [COMMAND]" : " COMMAND";
+  for (const FlagSpec& argument : command.arguments())
+    absl::StrAppend(&line, argument.is_required ? " " : " [", argument.name,
                     argument.is_required ? "" : "]", argument.repeats() ? "..." : "");
   return line;
 }
 
-void write_header(HelpWriter& writer, const Chain& chain, const Command& command) {
+void write_header(HelpWriter& writer, const CommandSpec& command) {
   writer.paragraph(command.help);
   writer.blank_line();
-  writer.usage(usage_of(chain, command));
-  write_section(writer, "Arguments", command.arguments);
+  writer.usage(usage_of(command));
+  write_section(writer, "Arguments", command.arguments());
   write_commands(writer, command);
 }
 
-void write_footer(HelpWriter& writer, const Command& command) {
-  const Footer footer = parse_footer(command.footer);
+void write_footer(HelpWriter& writer, const CommandSpec& command) {
+  const Footer footer = parse_footer(command.footer_text);
   if (!footer.examples.empty()) writer.title("Example");
   for (const std::string& line : footer.examples) writer.verbatim("  " + line);
   for (const std::string& paragraph : footer.paragraphs) {
@@ -151,9 +170,9 @@ std::size_t help_columns() {
 }
 
 std::string help_text(const Chain& chain, std::size_t columns) {
-  const Command command = describe(*chain.back());
+  const CommandSpec& command = *chain.back();
   HelpWriter writer(columns);
-  write_header(writer, chain, command);
+  write_header(writer, command);
   for (const FlagSection& section : flag_sections(command))
     write_section(writer, section.title, section.flags);
   write_section(writer, "Global flags", outer_flags(chain));
@@ -165,28 +184,54 @@ std::string short_help_text(const Chain& chain, std::size_t columns) {
   if (chain.size() == 1 ||
       std::ranges::count(help_text(chain, kPipedHelpColumns), '\n') <= kMaxShortHelpLines)
     return help_text(chain, columns);
-  const Command command = describe(*chain.back());
+  const CommandSpec& command = *chain.back();
   HelpWriter writer(columns);
-  write_header(writer, chain, command);
+  write_header(writer, command);
   writer.title("Common flags");
   Words others;
   for (FlagSection& section : flag_sections(command))
-    for (Parameter& flag : section.flags) {
-      const std::string& name = flag.names.back();
-      if (name == "--help") continue;
-      flag.variables.clear();
+    for (FlagSpec& flag : section.flags) {
+      if (flag.name == "--help") continue;
+      flag.variable.clear();
       if (flag.in_group == FlagGroup::kCommon || flag.is_frequent)
         write_parameter(writer, flag);
       else
-        others.push_back(name);
+        others.push_back(flag.name);
     }
-  for (const Parameter& flag : outer_flags(chain))
-    if (flag.names.back() != "--help-all") others.push_back(flag.names.back());
+  for (const FlagSpec& flag : outer_flags(chain))
+    if (flag.name != "--help-all") others.push_back(flag.name);
   writer.blank_line();
   writer.paragraph("--help-all also describes the environment variables, and: " +
                    absl::StrJoin(others, " "));
   write_footer(writer, command);
   return writer.text();
+}
+
+std::vector<FlagSection> flag_sections(const CommandSpec& command) {
+  std::vector<FlagSpec> flags = command.named_flags();
+  std::rotate(flags.begin(), flags.begin() + 1, flags.end());  // --help is declared first
+  if (flags.size() <= kMaxUngroupedFlags) return {{"Flags", std::move(flags)}};
+  std::map<FlagGroup, std::vector<FlagSpec>> groups;
+  for (FlagSpec& flag : flags) groups[flag.in_group].push_back(std::move(flag));
+  std::vector<FlagSection> sections;
+  sections.reserve(groups.size());
+  for (auto& [group, members] : groups)
+    sections.push_back({kGroupTitles.at(static_cast<std::size_t>(group)), std::move(members)});
+  return sections;
+}
+
+Footer parse_footer(const std::string& text) {
+  Footer footer;
+  for (const auto paragraph : absl::StrSplit(text, "\n\n", absl::SkipEmpty())) {
+    std::vector<std::string> lines = absl::StrSplit(paragraph, '\n');
+    if (lines.front() != "Example:") {
+      footer.paragraphs.push_back(absl::StrJoin(lines, " "));
+      continue;
+    }
+    for (std::size_t i = 1; i < lines.size(); ++i)
+      footer.examples.emplace_back(absl::StripPrefix(lines[i], "  "));
+  }
+  return footer;
 }
 
 }  // namespace p2p::cli

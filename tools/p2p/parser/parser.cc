@@ -6,13 +6,12 @@
 #include <sstream>
 #include <utility>
 
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
 namespace {
-
-using Options = std::map<const FlagSpec*, CLI::Option*>;
 
 // Visits a flag's target and creates the option that writes to it.
 struct OptionMaker {
@@ -50,8 +49,7 @@ struct OptionMaker {
 };
 
 CLI::Option* make_option(CLI::App& app, const FlagSpec& flag, std::string& last_text) {
-  std::string names = flag.short_name.empty() ? flag.name : flag.short_name + "," + flag.name;
-  if (!flag.old_name.empty()) names += "," + flag.old_name;
+  std::string names = absl::StrJoin(flag.accepted_names(), ",");
   CLI::Option* option = std::visit(OptionMaker{app, flag, std::move(names)}, flag.target);
   option->required(flag.is_required);
   const auto validate = [&flag, &last_text](std::string& text) {
@@ -91,7 +89,7 @@ struct Parser::Impl {
 
   const CommandSpec& program;
   Words reversed_words;
-  Options options;
+  std::map<const FlagSpec*, CLI::Option*> options;
   std::map<const FlagSpec*, std::string> last_texts;  // empty until a validator has run
   CLI::App root;
 };

@@ -11,7 +11,6 @@
 #include "absl/strings/str_join.h"
 #include "base/transformed.h"
 #include "content/pasted_link.h"
-#include "tools/p2p/parser/command_tree.h"
 
 namespace p2p::cli {
 namespace {
@@ -44,12 +43,10 @@ std::size_t distance(const std::string& a, const std::string& b) {
   return last[b.size()];
 }
 
-std::vector<std::string> flags_of(const Command& command) {
+std::vector<std::string> flags_of(const CommandSpec& command) {
   std::vector<std::string> flags;
-  for (const Parameter& flag : command.flags) {
-    flags.insert(flags.end(), flag.names.begin(), flag.names.end());
-    if (!flag.old_name.empty()) flags.push_back(flag.old_name);
-  }
+  for (const FlagSpec& flag : command.named_flags())
+    std::ranges::copy(flag.accepted_names(), std::back_inserter(flags));
   return flags;
 }
 
@@ -70,12 +67,12 @@ std::string suggest_synonym(const std::string& word, const std::vector<std::stri
   return "";
 }
 
-Error unknown_flag(const Chain& chain, const std::string& word) {
+Error unknown_flag(const CommandSpec& program, const CommandSpec& command,
+                   const std::string& word) {
   const std::string flag = word.substr(0, word.find('='));
-  const Command program = describe(*chain.front()), command = describe(*chain.back());
   std::vector<std::string> known = flags_of(command);
   if (absl::c_linear_search(known, flag))
-    return usage_error("'", flag, "' is a flag of `", name_of(chain),
+    return usage_error("'", flag, "' is a flag of `", command.full_name(),
                        "`: put it after the command");
   for (const std::string& each : flags_of(program)) known.push_back(each);
   std::string meant = did_you_mean(flag, known);
@@ -86,34 +83,31 @@ Error unknown_flag(const Chain& chain, const std::string& word) {
                                         {"--endpoint-url", " Set AWS_ENDPOINT_URL."}})
     if (flag == foreign && absl::c_linear_search(known, "--header")) meant = advice;
   if (flag == "--socket" && absl::c_linear_search(known, "--agent"))
-    return usage_error("Unknown flag '--socket' for `", name_of(chain),
+    return usage_error("Unknown flag '--socket' for `", command.full_name(),
                        "`. Give the path of the agent's socket with --agent.");
   std::string others = suggest_synonym(flag, known);
   if (flag == "--only" && absl::c_linear_search(known, "--exclude"))
     others = " Use --exclude to leave files out.";
-  for (const Command* other : all_commands(program))
+  for (const CommandSpec* other : program.all_commands())
     if (others.empty() && absl::c_linear_search(flags_of(*other), flag))
-      others = absl::StrCat(" `", other->name(), "` has this flag.");
-  return usage_error("Unknown flag ", shown(flag),
-                     others.empty() && chain.size() == 1 ? "" : " for `" + name_of(chain) + "`",
-                     ".", others.empty() ? meant : others);
+      others = absl::StrCat(" `", other->full_name(), "` has this flag.");
+  return usage_error(
+      "Unknown flag ", shown(flag),
+      others.empty() && command.is_program() ? "" : " for `" + command.full_name() + "`", ".",
+      others.empty() ? meant : others);
 }
 
-std::vector<std::string> names_below(const CommandSpec& app) {
-  return transformed(describe(app).commands, [](const Command& each) { return each.words.back(); });
-}
-
-Error unknown_command(const Chain& chain, const std::string& word) {
-  if (chain.size() == 1 && is_meant_as_link(word))
+Error unknown_command(const CommandSpec& command, const std::string& word) {
+  if (command.is_program() && is_meant_as_link(word))
     return usage_error("A link needs a command before it: p2p fetch 'p2p://...'");
   std::error_code ignored;
-  const std::vector<std::string> names = names_below(*chain.back());
+  const std::vector<std::string> names = command.command_names();
   std::string meant = suggest_synonym(word, names);
   if (meant.empty()) meant = did_you_mean(word, names);
-  if (meant.empty() && chain.size() == 1 && std::filesystem::exists(word, ignored))
+  if (meant.empty() && command.is_program() && std::filesystem::exists(word, ignored))
     meant = " To share this file or folder: p2p seed " + word;
-  return usage_error("Unknown command ", shown(word), chain.size() == 1 ? "" : " for `",
-                     chain.size() == 1 ? "" : name_of(chain) + "`", ".", meant,
+  return usage_error("Unknown command ", shown(word), command.is_program() ? "" : " for `",
+                     command.is_program() ? "" : command.full_name() + "`", ".", meant,
                      meant.empty() ? " The commands are " + absl::StrJoin(names, ", ") + "." : "");
 }
 
@@ -155,11 +149,6 @@ std::string value_text(const FlagSpec& flag, const Words& values, const std::str
 
 }  // namespace
 
-std::string name_of(const Chain& chain) {
-  return absl::StrJoin(chain, " ",
-                       [](std::string* text, const CommandSpec* app) { text->append(app->name); });
-}
-
 std::string did_you_mean(const std::string& word, const std::vector<std::string>& known) {
   std::size_t least = 1 + std::max<std::size_t>(1, word.size() / 3);
   std::string nearest;
@@ -172,25 +161,25 @@ std::string did_you_mean(const std::string& word, const std::vector<std::string>
 }
 
 Status check_words(const Parser& parser) {
-  const Chain chain = parser.chosen();
+  const CommandSpec& command = *parser.chosen().back();
   std::vector<std::string> unknown = parser.unmatched();
   std::erase(unknown, "--");
   const auto flag = std::ranges::find_if(unknown, is_flag);
-  const bool has_commands = !chain.back()->subcommands.empty();
+  const bool has_commands = !command.subcommands.empty();
   // The value of an unknown flag is a word too many as well.
-  if (flag != unknown.end()) return unknown_flag(chain, *flag);
-  if (!unknown.empty() && has_commands) return unknown_command(chain, unknown.front());
+  if (flag != unknown.end()) return unknown_flag(*parser.chosen().front(), command, *flag);
+  if (!unknown.empty() && has_commands) return unknown_command(command, unknown.front());
   if (!unknown.empty()) {
-    const auto takes = transformed(describe(*chain.back()).arguments, &Parameter::value);
-    const bool has_target = chain.back()->find_flag("--output") && !takes.empty();
-    return usage_error("`", name_of(chain), "` takes ",
+    const auto takes = transformed(command.arguments(), &FlagSpec::name);
+    const bool has_target = command.find_flag("--output") && !takes.empty();
+    return usage_error("`", command.full_name(), "` takes ",
                        takes.empty() ? "no argument" : "only " + absl::StrJoin(takes, " and "),
                        ": remove ", shown(unknown.front()),
                        has_target ? ", or put -o before it to use it as the target" : "", ".");
   }
-  if (has_commands && !chain.back()->on_chosen)
-    return usage_error("`", name_of(chain),
-                       "` needs a command: ", one_of(names_below(*chain.back())), ".");
+  if (has_commands && !command.on_chosen)
+    return usage_error("`", command.full_name(),
+                       "` needs a command: ", one_of(command.command_names()), ".");
   return {};
 }
 
@@ -199,7 +188,7 @@ Error value_error(Parser& parser, const Chain& chain, const std::string& failure
     for (const FlagSpec& flag : command->flags) {
       const Words& values = parser.values(flag);
       if (flag.is_required && values.empty())
-        return usage_error("`", name_of(chain), "` needs ", flag.name, ": ", flag.help);
+        return usage_error("`", chain.back()->full_name(), "` needs ", flag.name, ": ", flag.help);
       if (values.empty()) continue;
       if (const auto text = parser.rejection(flag))
         return usage_error(flag.name, ": ", value_text(flag, values, *text));

@@ -2,16 +2,12 @@
 #pragma once
 
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "base/result.h"
 #include "tools/p2p/parser/parser.h"
 
 namespace p2p::cli {
-
-// "p2p keys add"
-std::string name_of(const Chain& chain);
 
 // Words that are no command, no flag, or too many; the app has parsed them. None: all have a place.
 Status check_words(const Parser& parser);

@@ -34,12 +34,10 @@
 #include "replica/holder_service.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
-#include "tools/p2p/gossip_options.h"
 #include "tools/p2p/host_setup.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/operator_keys.h"
 #include "tools/p2p/parser/command_line.h"
-#include "tools/p2p/services/http_options.h"
 #include "tools/p2p/services/images_options.h"
 
 namespace p2p::cli {

@@ -9,8 +9,8 @@
 #include "os/state_folder.h"
 #include "replica/planner_service.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/gossip_options.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/network_options.h"
 #include "tools/p2p/operator_keys.h"
 
 namespace p2p::cli {
@@ -32,13 +32,13 @@ Result<int> run_node(const NodeOptions& options) {
   std::optional<IpAddress> advertised;
   if (!options.advertised.empty()) {
     const auto address = IpAddress::parse(options.advertised);
-    if (!address) return Error{ErrorCode::kUsage, "--advertise: " + address.error().message};
+    if (!address) return usage_error("--advertise: " + address.error().message);
     advertised = *address;
   }
   GossipOptions gossip = options.gossip;
   if (gossip.gossip.empty()) gossip.gossip = node::default_listen_endpoint().to_string();
   P2P_ASSIGN(auto membership, membership_of(gossip, {}, options.cluster_key, advertised));
-  const auto& [config, identity] = membership.value();
+  const auto& [config, identity] = membership;
   Endpoint listen{config.listen.address, 0};
   if (!options.listen.empty()) P2P_SET(listen, parse_listen(options.listen));
   const bool open = !config.is_closed;

@@ -23,7 +23,6 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/operator_keys.h"
-#include "tools/p2p/services/http_options.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {

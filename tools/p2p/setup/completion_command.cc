@@ -10,7 +10,6 @@
 #include "base/exit_code.h"
 #include "base/shell_word.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/parser/command_tree.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -22,24 +21,11 @@ std::string fish_quoted(const std::string& text) {
 }
 
 // The flags that may be typed at a command: its own, and those of the program that stand anywhere.
-std::vector<Parameter> flags_at(const Command& command, const Command& program) {
-  std::vector<Parameter> flags = command.flags;
-  if (&command == &program) return flags;
-  for (Parameter& flag : common_flags(program)) flags.push_back(std::move(flag));
+std::vector<FlagSpec> flags_at(const CommandSpec& command, const CommandSpec& program) {
+  std::vector<FlagSpec> flags = command.named_flags();
+  if (command.is_program()) return flags;
+  for (FlagSpec& flag : program.common_flags()) flags.push_back(std::move(flag));
   return flags;
-}
-
-// A flag's old name is not offered, but its value must not be taken for an argument.
-std::vector<std::string> accepted_names(const Parameter& flag) {
-  std::vector<std::string> names = flag.names;
-  if (!flag.old_name.empty()) names.push_back(flag.old_name);
-  return names;
-}
-
-std::string names_of(const std::vector<Command>& commands) {
-  std::vector<std::string> names;
-  for (const Command& command : commands) names.push_back(command.words.back());
-  return absl::StrJoin(names, " ");
 }
 
 // ---- bash ----
@@ -102,26 +88,27 @@ _p2p() {
 complete -F _p2p p2p
 )";
 
-std::string bash_value(const Parameter& parameter) {
+std::string bash_value(const FlagSpec& parameter) {
   if (parameter.value_kind() == ValueKind::kFile) return "@file";
   if (parameter.value_kind() == ValueKind::kFolder) return "@folder";
-  return absl::StrJoin(parameter.choice_names, " ");
+  return absl::StrJoin(parameter.choice_names(), " ");
 }
 
-std::string bash_script(const Command& program) {
+std::string bash_script(const CommandSpec& program) {
   std::string script = kBashHead;
-  for (const Command* command : all_commands(program)) {
+  for (const CommandSpec* command : program.all_commands()) {
     std::vector<std::string> flags, values, arguments;
-    for (const Parameter& flag : flags_at(*command, program)) {
-      flags.insert(flags.end(), flag.names.begin(), flag.names.end());
-      if (flag.value.empty()) continue;
-      for (const std::string& name : accepted_names(flag))
+    for (const FlagSpec& flag : flags_at(*command, program)) {
+      std::ranges::copy(flag.names(), std::back_inserter(flags));
+      if (!flag.takes_value()) continue;
+      // A flag's old name is not offered, but its value must not be taken for an argument.
+      for (const std::string& name : flag.accepted_names())
         values.push_back(absl::StrCat("[", name, "]=", shell_quoted(bash_value(flag))));
     }
-    for (const Parameter& argument : command->arguments)
+    for (const FlagSpec& argument : command->arguments())
       arguments.push_back(shell_quoted(bash_value(argument)));
-    absl::StrAppend(&script, "    ", shell_quoted(command->name()),
-                    ")\n      commands=", shell_quoted(names_of(command->commands)),
+    absl::StrAppend(&script, "    ", shell_quoted(command->full_name()), ")\n      commands=",
+                    shell_quoted(absl::StrJoin(command->command_names(), " ")),
                     "\n      flags=", shell_quoted(absl::StrJoin(flags, " ")), "\n      values=(",
                     absl::StrJoin(values, " "), ")\n      arguments=(",
                     absl::StrJoin(arguments, " "), ")\n      ;;\n");
@@ -152,78 +139,74 @@ std::string zsh_escaped(const std::string& text) {
 
 // ":what it is:how to complete it". Nothing is offered by "()": " " would say what is expected, and
 // then no flag could be completed in the place of an argument.
-std::string zsh_value(const Parameter& parameter) {
+std::string zsh_value(const FlagSpec& parameter) {
   std::string action = "()";
   if (parameter.value_kind() == ValueKind::kFile) action = "_files";
   if (parameter.value_kind() == ValueKind::kFolder) action = "_files -/";
-  if (!parameter.choice_names.empty())
-    action = absl::StrCat("(", absl::StrJoin(parameter.choice_names, " "), ")");
-  return absl::StrCat(":", zsh_escaped(parameter.value), ":", action);
+  if (!parameter.choices.empty())
+    action = absl::StrCat("(", absl::StrJoin(parameter.choice_names(), " "), ")");
+  return absl::StrCat(":", zsh_escaped(parameter.value_name()), ":", action);
 }
 
 // One word for each of its names; a flag that stands there already is not offered again.
-std::string zsh_flag(const Parameter& flag) {
+std::string zsh_flag(const FlagSpec& flag) {
   std::string lines;
-  for (const std::string& name : flag.names) {
+  for (const std::string& name : flag.names()) {
     const bool is_long = name.compare(0, 2, "--") == 0;
-    const char* joint = flag.value.empty() ? "" : is_long ? "=" : "+";
+    const char* joint = !flag.takes_value() ? "" : is_long ? "=" : "+";
     const std::string once =
-        flag.repeats() ? "*" : absl::StrCat("(", absl::StrJoin(flag.names, " "), ")");
+        flag.repeats() ? "*" : absl::StrCat("(", absl::StrJoin(flag.names(), " "), ")");
     absl::StrAppend(&lines, " \\\n    ",
                     shell_quoted(absl::StrCat(once, name, joint, "[", zsh_escaped(flag.help), "]",
-                                              flag.value.empty() ? "" : zsh_value(flag))));
+                                              !flag.takes_value() ? "" : zsh_value(flag))));
   }
   // With '!' zsh recognises a flag and does not offer it.
   if (!flag.old_name.empty())
     absl::StrAppend(
         &lines, " \\\n    ",
-        shell_quoted("!" + flag.old_name + (flag.value.empty() ? "" : "=" + zsh_value(flag))));
+        shell_quoted("!" + flag.old_name + (!flag.takes_value() ? "" : "=" + zsh_value(flag))));
   return lines;
 }
 
-std::string zsh_function_name(const Command& command) {
+std::string zsh_function_name(const CommandSpec& command) {
   return "_" + absl::StrJoin(command.words, "_");
 }
 
 // The commands below a command, after its own flags.
-std::string zsh_commands(const Command& command) {
+std::string zsh_commands(const CommandSpec& command) {
   std::string text =
       " \\\n    '1: :->command' '*:: :->rest'\n"
       "  case $state in\n"
       "    command)\n"
       "      commands=(\n";
-  for (const Command& below : command.commands)
-    absl::StrAppend(&text, "        ",
-                    shell_quoted(absl::StrCat(below.words.back(), ":", below.help)), "\n");
+  for (const CommandSpec& below : command.commands())
+    absl::StrAppend(&text, "        ", shell_quoted(absl::StrCat(below.name, ":", below.help)),
+                    "\n");
   text +=
       "      )\n"
       "      _describe -t commands command commands ;;\n"
       "    rest)\n"
       "      case $line[1] in\n";
-  for (const Command& below : command.commands)
-    absl::StrAppend(&text, "        ", below.words.back(), ") ", zsh_function_name(below), " ;;\n");
+  for (const CommandSpec& below : command.commands())
+    absl::StrAppend(&text, "        ", below.name, ") ", zsh_function_name(below), " ;;\n");
   return text + "      esac ;;\n  esac\n";
 }
 
-std::string zsh_script(const Command& program) {
+std::string zsh_script(const CommandSpec& program) {
   std::string script = kZshHead;
-  for (const Command* command : all_commands(program)) {
+  for (const CommandSpec* command : program.all_commands()) {
     absl::StrAppend(&script, "\n", zsh_function_name(*command),
                     "() {\n"
                     "  local context curcontext=\"$curcontext\" state state_descr line\n"
                     "  local -a commands\n"
                     "  typeset -A opt_args\n"
                     "  _arguments -C -s");
-    for (const Parameter& flag : flags_at(*command, program)) script += zsh_flag(flag);
-    for (std::size_t i = 0; i < command->arguments.size(); ++i) {
-      const Parameter& argument = command->arguments[i];
-      absl::StrAppend(
-          &script, " \\\n    ",
-          shell_quoted(argument.repeats() ? absl::StrCat("*", zsh_value(argument))
-                                          : absl::StrCat(i + 1, argument.is_required ? "" : ":",
-                                                         zsh_value(argument))));
+    for (const FlagSpec& flag : flags_at(*command, program)) script += zsh_flag(flag);
+    for (std::size_t place = 1; const FlagSpec& argument : command->arguments()) {
+      const std::string once = absl::StrCat(place++, argument.is_required ? "" : ":");
+      script += " \\\n    " + shell_quoted((argument.repeats() ? "*" : once) + zsh_value(argument));
     }
-    script += command->commands.empty() ? "\n" : zsh_commands(*command);
+    script += command->commands().empty() ? "\n" : zsh_commands(*command);
     script += "}\n";
   }
   return script + kZshTail;
@@ -270,58 +253,58 @@ end
 complete -c p2p -f
 )";
 
-std::string fish_value(const Parameter& parameter) {
-  if (!parameter.choice_names.empty())
-    return " -x -a " + fish_quoted(absl::StrJoin(parameter.choice_names, " "));
+std::string fish_value(const FlagSpec& parameter) {
+  if (!parameter.choices.empty())
+    return " -x -a " + fish_quoted(absl::StrJoin(parameter.choice_names(), " "));
   if (parameter.value_kind() == ValueKind::kFile) return " -r -F";
   if (parameter.value_kind() == ValueKind::kFolder) return " -x -a '(__fish_complete_directories)'";
   return " -x";
 }
 
-std::string fish_flag(const Parameter& flag, const std::string& condition) {
+std::string fish_flag(const FlagSpec& flag, const std::string& condition) {
   std::string line = "complete -c p2p" + condition;
-  for (const std::string& name : flag.names)
+  for (const std::string& name : flag.names())
     absl::StrAppend(&line, name[1] == '-' ? " -l " + name.substr(2) : " -s " + name.substr(1));
-  if (!flag.value.empty()) line += fish_value(flag);
+  if (flag.takes_value()) line += fish_value(flag);
   return absl::StrCat(line, " -d ", fish_quoted(flag.help), "\n");
 }
 
-std::string fish_command(const Command& command, const Command& program) {
-  const std::vector<std::string> below(command.words.begin() + 1, command.words.end());
-  const std::string words = absl::StrJoin(below, " ");
+std::string fish_command(const CommandSpec& command, const CommandSpec& program) {
+  const std::string words = absl::StrJoin(command.words.begin() + 1, command.words.end(), " ");
   const auto at = [&](std::size_t place) {
     return absl::StrCat(" -n '__p2p_at ", place, words.empty() ? "" : " ", words, "'");
   };
-  std::string script = absl::StrCat("\n# ", command.name(), "\n");
-  const std::vector<Parameter> common = common_flags(program);
-  for (const Parameter& flag : command.flags) {
+  std::string script = absl::StrCat("\n# ", command.full_name(), "\n");
+  const std::vector<FlagSpec> common = program.common_flags();
+  for (const FlagSpec& flag : command.named_flags()) {
     const bool anywhere =
-        &command == &program && std::ranges::count(common, flag.names, &Parameter::names) > 0;
+        command.is_program() && std::ranges::count(common, flag.name, &FlagSpec::name) > 0;
     script += fish_flag(flag, anywhere        ? ""
                               : words.empty() ? at(1)
                                               : " -n '__p2p_in " + words + "'");
   }
-  for (const Command& one : command.commands)
-    absl::StrAppend(&script, "complete -c p2p", at(1), " -a ", one.words.back(), " -d ",
+  for (const CommandSpec& one : command.commands())
+    absl::StrAppend(&script, "complete -c p2p", at(1), " -a ", one.name, " -d ",
                     fish_quoted(one.help), "\n");
-  for (std::size_t i = 0; i < command.arguments.size(); ++i) {
-    const Parameter& argument = command.arguments[i];
-    if (!argument.choice_names.empty() || argument.value_kind() != ValueKind::kText)
-      absl::StrAppend(&script, "complete -c p2p", at(i + 1),
+  for (std::size_t place = 0; const FlagSpec& argument : command.arguments()) {
+    ++place;
+    if (!argument.choices.empty() || argument.value_kind() != ValueKind::kText)
+      absl::StrAppend(&script, "complete -c p2p", at(place),
                       argument.value_kind() == ValueKind::kFile ? " -F" : fish_value(argument),
                       "\n");
   }
   return script;
 }
 
-std::string fish_script(const Command& program) {
+std::string fish_script(const CommandSpec& program) {
   std::set<std::string> takes_value;
-  for (const Command* command : all_commands(program))
-    for (const Parameter& flag : command->flags)
-      if (!flag.value.empty())
-        for (const std::string& name : accepted_names(flag)) takes_value.insert(name);
+  for (const CommandSpec* command : program.all_commands())
+    for (const FlagSpec& flag : command->named_flags())
+      if (flag.takes_value())
+        for (const std::string& name : flag.accepted_names()) takes_value.insert(name);
   std::string script = absl::StrCat(kFishHead, absl::StrJoin(takes_value, " "), kFishTail);
-  for (const Command* command : all_commands(program)) script += fish_command(*command, program);
+  for (const CommandSpec* command : program.all_commands())
+    script += fish_command(*command, program);
   return script;
 }
 
@@ -341,11 +324,7 @@ void add_completion(CommandSpec& app, Run& run) {
       "The packages install all three.");
   command->callback([shell, &app, &run] {
     run = [shell, &app] {
-      const Command program = describe(app);
-      const std::string script = *shell == "bash"  ? bash_script(program)
-                                 : *shell == "zsh" ? zsh_script(program)
-                                                   : fish_script(program);
-      print(script);
+      print((*shell == "bash" ? bash_script : *shell == "zsh" ? zsh_script : fish_script)(app));
       return kOk;
     };
   });

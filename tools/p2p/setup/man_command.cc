@@ -9,9 +9,10 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "base/exit_code.h"
+#include "base/transformed.h"
 #include "base/version.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/parser/command_tree.h"
+#include "tools/p2p/parser/help_text.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -81,54 +82,54 @@ std::string entry(const std::string& head, const std::string& text) {
 
 // ---- sections ----
 
-std::string page_name(const Command& command) { return absl::StrJoin(command.words, "-"); }
+std::string page_name(const CommandSpec& command) { return absl::StrJoin(command.words, "-"); }
 
 std::string reference(const std::string& page) { return bold(page) + "(1)"; }
 
-std::string name_section(const Command& command) {
+std::string name_section(const CommandSpec& command) {
   std::string help = command.help;
   while (!help.empty() && std::strchr(".?", help.back()) != nullptr) help.pop_back();
   return absl::StrCat(section("NAME"), escaped(page_name(command)), " \\- ", prose(help), "\n");
 }
 
-std::string usage_line(const Command& command) {
-  std::string line = bold(command.name()) + " [" + italic("FLAG") + "]...";
-  if (!command.is_runnable) return line + " " + italic("COMMAND") + " ...";
-  for (const Parameter& argument : command.arguments)
-    absl::StrAppend(&line, argument.is_required ? " " : " [", italic(argument.value),
+std::string usage_line(const CommandSpec& command) {
+  std::string line = bold(command.full_name()) + " [" + italic("FLAG") + "]...";
+  if (!command.on_chosen) return line + " " + italic("COMMAND") + " ...";
+  for (const FlagSpec& argument : command.arguments())
+    absl::StrAppend(&line, argument.is_required ? " " : " [", italic(argument.name),
                     argument.is_required ? "" : "]", argument.repeats() ? "..." : "");
   return line;
 }
 
-std::string synopsis_section(const Command& command, bool is_program) {
+std::string synopsis_section(const CommandSpec& command) {
   std::vector<std::string> lines;
-  if (is_program || command.is_runnable) lines.push_back(usage_line(command));
-  if (!is_program)
-    for (const Command& below : command.commands) lines.push_back(usage_line(below));
+  if (command.is_program() || command.on_chosen) lines.push_back(usage_line(command));
+  if (!command.is_program())
+    for (const CommandSpec& below : command.commands()) lines.push_back(usage_line(below));
   return section("SYNOPSIS") + absl::StrJoin(lines, "\n.br\n") + "\n";
 }
 
-std::string description_section(const Command& command) {
+std::string description_section(const CommandSpec& command) {
   std::string text = section("DESCRIPTION") + sentence(command.help) + "\n";
-  for (const std::string& paragraph : parse_footer(command.footer).paragraphs)
+  for (const std::string& paragraph : parse_footer(command.footer_text).paragraphs)
     absl::StrAppend(&text, ".PP\n", prose(paragraph), "\n");
   return text;
 }
 
-std::string flag_head(const Parameter& flag) {
+std::string flag_head(const FlagSpec& flag) {
   std::vector<std::string> heads;
-  for (const std::string& name : flag.names) {
+  for (const std::string& name : flag.names()) {
     const char* joint = name[1] == '-' ? "=" : " ";
-    heads.push_back(bold(name) + (flag.value.empty() ? "" : joint + italic(flag.value)));
+    heads.push_back(bold(name) + (!flag.takes_value() ? "" : joint + italic(flag.value_name())));
   }
   return absl::StrJoin(heads, ", ");
 }
 
-std::string parameter_text(const Parameter& parameter) {
+std::string parameter_text(const FlagSpec& parameter) {
   std::string text = sentence(parameter.help);
-  if (!parameter.choice_names.empty() && parameter.value.find('|') == std::string::npos)
-    absl::StrAppend(&text, "\nOne of: ", bold(absl::StrJoin(parameter.choice_names, ", ")), ".");
-  if (parameter.repeats() && !parameter.names.empty()) text += "\nMay be repeated.";
+  if (!parameter.choices.empty() && parameter.value_name().find('|') == std::string::npos)
+    absl::StrAppend(&text, "\nOne of: ", bold(absl::StrJoin(parameter.choice_names(), ", ")), ".");
+  if (parameter.repeats() && !parameter.is_positional()) text += "\nMay be repeated.";
   if (!parameter.default_text.empty())
     absl::StrAppend(&text, "\nDefault: ", bold(parameter.default_text), ".");
   if (!parameter.old_name.empty())
@@ -136,40 +137,40 @@ std::string parameter_text(const Parameter& parameter) {
   return text;
 }
 
-std::string parameter_entries(const Command& command, bool with_titles) {
+std::string parameter_entries(const CommandSpec& command, bool with_titles) {
   std::string text;
-  for (const Parameter& argument : command.arguments)
-    text += entry(italic(argument.value), parameter_text(argument));
+  for (const FlagSpec& argument : command.arguments())
+    text += entry(italic(argument.name), parameter_text(argument));
   const std::vector<FlagSection> sections = flag_sections(command);
   for (const FlagSection& each : sections) {
     if (with_titles && sections.size() > 1) absl::StrAppend(&text, ".SS ", each.title, "\n");
-    for (const Parameter& flag : each.flags) text += entry(flag_head(flag), parameter_text(flag));
+    for (const FlagSpec& flag : each.flags) text += entry(flag_head(flag), parameter_text(flag));
   }
   return text;
 }
 
 // The program lists its commands, which have pages; a command describes those below it here.
-std::string commands_section(const Command& command, bool is_program) {
-  if (command.commands.empty()) return "";
+std::string commands_section(const CommandSpec& command) {
+  if (command.commands().empty()) return "";
   std::string text = section("COMMANDS"), title;
-  for (const Command& below : command.commands) {
-    if (is_program) {
+  for (const CommandSpec& below : command.commands()) {
+    if (command.is_program()) {
       if (std::exchange(title, below.group_title) != below.group_title)
         absl::StrAppend(&text, ".SS ", title, "\n");
       text += entry(reference(page_name(below)), sentence(below.help));
     } else {
-      absl::StrAppend(&text, ".SS ", escaped(below.words.back()), "\n", sentence(below.help), "\n",
+      absl::StrAppend(&text, ".SS ", escaped(below.name), "\n", sentence(below.help), "\n",
                       parameter_entries(below, false));
     }
   }
   return text;
 }
 
-std::string options_section(const Command& command, const Command& program) {
+std::string options_section(const CommandSpec& command, const CommandSpec& program) {
   std::string text = section("OPTIONS") + parameter_entries(command, true);
-  if (&command == &program) return text;
+  if (command.is_program()) return text;
   std::vector<std::string> common;
-  for (const Parameter& flag : common_flags(program)) common.push_back(bold(flag.names.back()));
+  for (const FlagSpec& flag : program.common_flags()) common.push_back(bold(flag.name));
   return absl::StrCat(text, ".PP\n", absl::StrJoin(common, ", "), " of ",
                       reference(page_name(program)), " are accepted here too.\n");
 }
@@ -181,65 +182,57 @@ std::string exit_section() {
   return text;
 }
 
-std::string environment_section(const Command& command, bool is_program) {
+std::string environment_section(const CommandSpec& command) {
   std::string entries;
-  if (is_program)
+  if (command.is_program())
     entries += entry(bold("P2P_CORE_DUMPS"),
                      "If set, allows core dumps, and debuggers of the same user. The memory of p2p "
                      "holds keys and links.");
-  for (const Command* one : all_commands(command)) {
+  for (const CommandSpec* one : command.all_commands()) {
     // The commands of the program have pages of their own.
-    if (command.words.size() == 1 && one != &command) continue;
-    for (const auto* parameters : {&one->arguments, &one->flags})
-      for (const Parameter& parameter : *parameters)
-        for (const std::string& variable : parameter.variables)
-          entries +=
-              entry(bold(variable),
-                    "Sets " +
-                        (parameter.names.empty() ? italic(parameter.value)
-                                                 : bold(parameter.names.back())) +
-                        (parameter.repeats() ? "; separate several values with commas." : "."));
+    if (command.is_program() && one != &command) continue;
+    for (const auto& parameters : {one->arguments(), one->named_flags()})
+      for (const FlagSpec& flag : parameters) {
+        const std::string text = "Sets " + (flag.is_positional() ? italic : bold)(flag.name) +
+                                 (flag.repeats() ? "; separate several values with commas." : ".");
+        for (const std::string& variable : flag.variables()) entries += entry(bold(variable), text);
+      }
   }
   return entries.empty() ? "" : section("ENVIRONMENT") + entries;
 }
 
-std::string files_section(const Command& command, bool is_program) {
+std::string files_section(const CommandSpec& command) {
   std::string entries;
   for (const File& file : files())
-    if (is_program || std::count(file.commands.begin(), file.commands.end(), command.words.back()))
+    if (command.is_program() || std::ranges::count(file.commands, command.name))
       entries += entry(italic(file.path), sentence(file.text));
   return entries.empty() ? "" : section("FILES") + entries;
 }
 
-std::string example_section(const Command& command) {
-  const std::vector<std::string> examples = parse_footer(command.footer).examples;
+std::string example_section(const CommandSpec& command) {
+  const std::vector<std::string> examples = parse_footer(command.footer_text).examples;
   if (examples.empty()) return "";
   std::string text = section("EXAMPLE") + ".EX\n";
   for (const std::string& line : examples) absl::StrAppend(&text, prose(line), "\n");
   return text + ".EE\n";
 }
 
-std::string see_also_section(const Command& command, const Command& program) {
+std::string see_also_section(const CommandSpec& command, const CommandSpec& program) {
   std::vector<std::string> pages;
-  if (&command != &program) pages.push_back(page_name(program));
-  for (const Command& other : program.commands)
+  if (!command.is_program()) pages.push_back(page_name(program));
+  for (const CommandSpec& other : program.commands())
     if (&other != &command) pages.push_back(page_name(other));
   std::sort(pages.begin(), pages.end());
-  return section("SEE ALSO") +
-         absl::StrJoin(pages, ",\n",
-                       [](std::string* text, const auto& page) { *text += reference(page); }) +
-         "\n";
+  return section("SEE ALSO") + absl::StrJoin(transformed(pages, reference), ",\n") + "\n";
 }
 
-std::string page(const Command& command, const Command& program) {
-  const bool is_program = &command == &program;
+std::string page(const CommandSpec& command, const CommandSpec& program) {
   return absl::StrCat(
       ".\\\" Made by `p2p man`.\n.TH ", absl::AsciiStrToUpper(escaped(page_name(command))), " 1 ",
       kReleaseDate, " \"p2p ", kProgramVersion, "\" \"p2p\"\n", name_section(command),
-      synopsis_section(command, is_program), description_section(command),
-      commands_section(command, is_program), options_section(command, program), exit_section(),
-      environment_section(command, is_program), files_section(command, is_program),
-      example_section(command), see_also_section(command, program));
+      synopsis_section(command), description_section(command), commands_section(command),
+      options_section(command, program), exit_section(), environment_section(command),
+      files_section(command), example_section(command), see_also_section(command, program));
 }
 
 struct ManOptions {
@@ -247,33 +240,32 @@ struct ManOptions {
   bool list = false;
 };
 
-int print_man(const ManOptions& options, const Command& program) {
-  std::vector<const Command*> commands = {&program};
-  for (const Command& command : program.commands) commands.push_back(&command);
-  for (const Command* command : commands) {
-    const std::string wanted = options.command.empty() ? program.words.back() : options.command;
+int print_man(const ManOptions& options, const CommandSpec& program) {
+  std::vector<const CommandSpec*> commands = {&program};
+  for (const CommandSpec& command : program.commands()) commands.push_back(&command);
+  const std::string wanted = options.command.empty() ? program.name : options.command;
+  for (const CommandSpec* command : commands) {
     if (options.list) {
       print(page_name(*command) + "\n");
-    } else if (wanted == command->words.back() || wanted == page_name(*command)) {
+    } else if (wanted == command->name || wanted == page_name(*command)) {
       print(page(*command, program));
       return kOk;
     }
   }
-  return options.list ? kOk
-                      : fail({ErrorCode::kUsage, "unknown command " + options.command +
-                                                     "; `p2p man --list` lists the pages"});
+  if (options.list) return kOk;
+  return fail(usage_error("unknown command ", wanted, "; `p2p man --list` lists the pages"));
 }
 
 }  // namespace
 
 void add_man(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ManOptions>();
-  CommandSpec* command = app.add_subcommand("man", "Print a manual page, for man -l")->hidden();
+  CommandSpec* command = app.add_subcommand("man", "Print a manual page, for man -l");
+  command->hidden();
   add_option(*command, "COMMAND", options->command, "The command; p2p itself by default");
   add_option(*command, "--list", options->list, "List the pages");
-  command->callback([options, &app, &run] {
-    run = [options, &app] { return print_man(*options, describe(app)); };
-  });
+  command->callback(
+      [options, &app, &run] { run = [options, &app] { return print_man(*options, app); }; });
 }
 
 }  // namespace p2p::cli

@@ -24,7 +24,6 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
-#include "tools/p2p/gossip_options.h"
 #include "tools/p2p/host_setup.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
