@@ -412,7 +412,7 @@ class Drain(Fleet):
         def retires():
             drain = self.ci("drain", self.hosts()[host.address]["name"])
             self.assert_refused(drain, (USAGE, "is up"))
-            return "retired the dead followers" in drain.stderr()
+            return "retired the dead followers" in drain.error_text()
         wait_until(retires, "the follower is retired")
         self.assertFalse(retires())
         self.assertEqual(self.hosts()[host.address]["state"], "up")
