@@ -197,6 +197,10 @@ class Clusters(Examples):
         self.shell("there", "p2p fetch LINK", MALFORMED)
         self.fetch_step(source, "there", "model")
 
+    def test_installation(self):
+        self.daemon("here", "p2p agent --store /srv/store --max-size 200GiB", "started an agent")
+        self.query_step()
+
     def test_agent(self):
         source = self.model()
         self.cluster("here")
