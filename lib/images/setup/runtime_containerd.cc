@@ -167,12 +167,11 @@ Status check_for_conflicts(const Config& config) {
     if (const nlohmann::json& each = file.toml.at(mirrors); each.is_object() && !each.empty())
       return conflict(file, file.toml.line_of(mirrors), "registry.mirrors");
     KeyPath configs = file.registry_key("configs");
-    if (file.toml.at(configs).is_object())
-      for (const auto& [registry, settings] : file.toml.at(configs).items())
-        if (settings.is_object() && settings.contains("tls")) {
-          configs.insert(configs.end(), {registry, "tls"});
-          return conflict(file, file.toml.line_of(configs), "registry.configs.*.tls");
-        }
+    for (const auto& [registry, settings] : file.toml.at(configs).items())
+      if (settings.contains("tls")) {
+        configs.insert(configs.end(), {registry, "tls"});
+        return conflict(file, file.toml.line_of(configs), "registry.configs.*.tls");
+      }
   }
   return {};
 }
@@ -256,17 +255,6 @@ bool reads_several_roots(const Config& config) {
          is_set_to("disable_snapshot_annotations", false);
 }
 
-// The folders that have a registry, or else the first one.
-Result<std::vector<fs::path>> used_roots(RuntimeFiles& files, const std::vector<fs::path>& roots) {
-  std::vector<fs::path> used;
-  for (const fs::path& root : roots) {
-    P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
-    if (!names.empty()) used.push_back(root);
-  }
-  if (used.empty()) used.push_back(roots.front());
-  return used;
-}
-
 // Without config_path, newer versions also read Docker's folders. Describes a restriction there
 // that config_path, or a new folder of ours, would hide.
 Result<std::string> restriction_of_docker(RuntimeFiles& files, const fs::path& root,
@@ -276,18 +264,6 @@ Result<std::string> restriction_of_docker(RuntimeFiles& files, const fs::path& r
     if (!hosts_folder_of(files, {root}, name).empty()) continue;
     P2P_ASSIGN(std::string found,
                restriction_in(files, fs::path(kDockerHostsRoot) / name, name, {setup.mirror, {}}));
-    if (!found.empty()) return found;
-  }
-  return std::string();
-}
-
-// Without config_path, older versions read no folder. Describes a TLS exception that it would
-// enable.
-Result<std::string> dormant_tls_exception(RuntimeFiles& files, const fs::path& root,
-                                          const MirrorSetup& setup) {
-  P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
-  for (const std::string& name : names) {
-    P2P_ASSIGN(std::string found, tls_exception_in(files, root / name, setup));
     if (!found.empty()) return found;
   }
   return std::string();
@@ -308,7 +284,7 @@ Result<std::string> without_ours(TomlText toml) {
         const bool is_alone = i > 0 && toml.line(i - 1).empty();
         text = toml.with(i - is_alone, i + 2, {});
       } else if (toml.at(section->path).size() == 1) {
-        text = toml.without_section(*section, kSetupMark);
+        text = toml.without_section(*section);
       } else {
         // People have added to our section: it is theirs now.
         std::size_t key =
@@ -381,9 +357,8 @@ Status add_endpoint(RuntimeFiles& files, const ConfigFile& file, const std::stri
   if (!endpoints.empty() && endpoints.front() == url) return {};
   endpoints.insert(endpoints.begin(), url);
   nlohmann::json expected = toml.tree();
-  expected.merge_patch(
-      {{"plugins",
-        {{file.plugin, {{"registry", {{"mirrors", {{registry, {{"endpoint", endpoints}}}}}}}}}}}});
+  nlohmann::json& mirrors = expected["plugins"][file.plugin]["registry"]["mirrors"];
+  mirrors.merge_patch({{registry, {{"endpoint", endpoints}}}});
   const std::string header = absl::StrCat("[plugins.", toml_quoted(file.plugin),
                                           ".registry.mirrors.", toml_quoted(registry), "]");
   const std::string line = "endpoint = " + json_line(endpoints);
@@ -449,7 +424,7 @@ Result<std::vector<fs::path>> enable_hosts(RuntimeFiles& files, const Config& co
   std::vector<fs::path> roots = {root};
   P2P_ASSIGN(std::string obstacle, restriction_of_docker(files, root, setup));
   if (obstacle.empty())
-    P2P_SET(obstacle, dormant_tls_exception(files, root, setup));
+    P2P_SET(obstacle, tls_exception_in(files, root, setup));
   else
     roots.emplace_back(kDockerHostsRoot);
   if (is_disabled(config)) return roots;
@@ -483,7 +458,7 @@ Result<std::vector<fs::path>> prepare_roots(RuntimeFiles& files, const Config& c
   if (config.decides().config_path().empty() && config.decides().plugin != plugin_of(3) &&
       config.running_major != 2 && !is_disabled(config) && !config.is_generated()) {
     P2P_TRY(check_for_conflicts({{config.decides()}, 0, config.config_path}));
-    P2P_ASSIGN(const std::string obstacle, dormant_tls_exception(files, roots[0], setup));
+    P2P_ASSIGN(const std::string obstacle, tls_exception_in(files, roots[0], setup));
     if (!obstacle.empty()) {
       note_unset_path(notes, config, obstacle);
       return roots;
@@ -494,7 +469,12 @@ Result<std::vector<fs::path>> prepare_roots(RuntimeFiles& files, const Config& c
     return roots;
   }
   if (roots.size() == 1 || is_disabled(config) || reads_several_roots(config)) return roots;
-  P2P_ASSIGN(const std::vector<fs::path> used, used_roots(files, roots));
+  std::vector<fs::path> used;  // the folders that have a registry, or else the first one
+  for (const fs::path& root : roots) {
+    P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
+    if (!names.empty()) used.push_back(root);
+  }
+  if (used.empty()) used.push_back(roots.front());
   if (used.size() == 1 && !config.is_generated() &&
       config.decides().toml.with(0, 0, {}).find(kSetupMark) == std::string::npos) {
     P2P_TRY(set_config_path(files, config, used[0].string()));
@@ -566,10 +546,7 @@ Status take_out_of_containerd_at(RuntimeFiles& files, const fs::path& main_file,
                                          roots[0].string(), " has settings for other registries"));
       continue;
     }
-    if (text.empty() && !files.has_backup(file.path))
-      files.remove(file.path);
-    else
-      files.replace(file.path, text);
+    files.restore(file.path, text);
     notes.command = kRestartContainerd;
   }
   return {};
@@ -582,11 +559,8 @@ void add_facts(const Config& config, ContainerdFacts& facts) {
     if (const std::string text = file.toml.with(0, 0, {});
         text.find(kSetupMark) != text.npos || text.find(kReplacedMark) != text.npos)
       facts.edited_files.push_back(file.path);
-    if (const nlohmann::json& configs = file.toml.at(file.registry_key("configs"));
-        configs.is_object())
-      for (const auto& [registry, settings] : configs.items())
-        if (settings.is_object() && settings.contains("auth"))
-          facts.credentials.push_back(registry);
+    for (const auto& [registry, settings] : file.toml.at(file.registry_key("configs")).items())
+      if (settings.contains("auth")) facts.credentials.push_back(registry);
     if (const nlohmann::json& auths = file.toml.at(file.registry_key("auths")); auths.is_object())
       for (const auto& [registry, settings] : auths.items()) facts.credentials.push_back(registry);
   }

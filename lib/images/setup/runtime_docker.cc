@@ -147,12 +147,12 @@ std::size_t line_at(std::string_view text, std::size_t at) {
   return 1 + static_cast<std::size_t>(std::count(text.begin(), text.begin() + at, '\n'));
 }
 
-bool is_blank(std::string_view text) {
-  return text.find_first_not_of(kJsonWhitespace) == text.npos;
-}
+bool is_blank(std::string_view text) { return skip_blanks(text, 0) == text.size(); }
 
-// What the text says; an empty one says nothing. kMalformed with the line.
-Result<nlohmann::json> read_object(const std::string& text, const std::string& shown) {
+// What the file says; an empty one says nothing. kMalformed with the line.
+Result<nlohmann::json> read_object(RuntimeFiles& files, const fs::path& path) {
+  P2P_ASSIGN(const std::optional<std::string> read, files.read(path));
+  const std::string text = read.value_or(""), shown = files.shown(path).string();
   if (is_blank(text)) return nlohmann::json::object();
   try {
     nlohmann::json json = parse_trusted_json(text);
@@ -166,9 +166,8 @@ Result<nlohmann::json> read_object(const std::string& text, const std::string& s
 
 const Member* mirrors_of(const std::vector<Member>& members) {
   // Of two with the same name the last counts.
-  for (auto member = members.rbegin(); member != members.rend(); ++member)
-    if (member->key == kKey) return &*member;
-  return nullptr;
+  const auto last = std::ranges::find(members.rbegin(), members.rend(), kKey, &Member::key);
+  return last == members.rend() ? nullptr : &*last;
 }
 
 std::string line_end_of(std::string_view text) {
@@ -251,19 +250,16 @@ Status take_out_of_config(RuntimeFiles& files, const MirrorSetup& setup, Runtime
   files.remove(kEntryRecord);
   P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
   if (!old || is_blank(*old)) return {};
-  const std::string shown = files.shown(place).string();
-  P2P_TRY(read_object(*old, shown));
+  P2P_TRY(read_object(files, place));
   // A reload keeps the value of a key that has left the file (daemon/reload.go), and a restart
   // would stop containers. So a running dockerd gets an empty list.
   P2P_ASSIGN(const std::optional<std::string> pid, files.read("/run/docker.pid"));
   std::string text = without_mirror(*old, "http://" + setup.mirror, pid.has_value());
   for (const std::string& url : earlier) text = without_mirror(text, url, pid.has_value());
   if (text == *old) return {};
-  P2P_ASSIGN(const nlohmann::json rest, read_object(text, shown));
-  if (rest.empty() && !files.has_backup(place))
-    files.remove(place);
-  else
-    files.replace(place, rest.empty() ? "{}" + line_end_of(text) : text);
+  files.replace(place, text);
+  P2P_ASSIGN(const nlohmann::json rest, read_object(files, place));
+  if (rest.empty()) files.restore(place, files.has_backup(place) ? "{}" + line_end_of(text) : "");
   note_change(notes);
   if (!rest.contains(kKey))
     notes.lines.emplace_back(
@@ -277,12 +273,12 @@ Status add_to_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes
   P2P_ASSIGN(const std::vector<std::string> earlier, earlier_mirrors(files));
   P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
   std::string text = old.value_or("");
-  P2P_ASSIGN(nlohmann::json expected, read_object(text, shown));
+  P2P_ASSIGN(nlohmann::json expected, read_object(files, place));
   nlohmann::json& mirrors = expected[kKey];
   if (mirrors.is_null()) mirrors = nlohmann::json::array();
   const auto is_url = [&](const nlohmann::json& each) { return each == url || each == url + "/"; };
   if (!mirrors.is_array() || std::ranges::none_of(mirrors, is_url)) {
-    const std::vector<Member> members = is_blank(text) ? std::vector<Member>() : members_of(text);
+    const std::vector<Member> members = members_of(text);
     const Member* there = mirrors_of(members);
     const auto unfit =
         malformed_error(shown, ":", there ? line_at(text, there->begin) : 1, ": ", kKey,
@@ -290,8 +286,8 @@ Status add_to_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes
     if (!mirrors.is_array() || (there && text[there->value] != '[')) return unfit;
     mirrors.insert(mirrors.begin(), url);
     text = with_mirror(text, url);
-    const auto now = read_object(text, shown);
-    if (!now || *now != expected) return unfit;
+    files.replace(place, text);
+    if (const auto now = read_object(files, place); !now || *now != expected) return unfit;
   }
   const std::string with_earlier = text;
   for (const std::string& each : earlier)
@@ -312,9 +308,7 @@ Result<bool> would_hide_other_mirrors(RuntimeFiles& files, const fs::path& hub_f
   if (are_hidden) return false;
   const auto place = config_place(files);
   if (!place) return true;  // they are given as flags
-  P2P_ASSIGN(const std::optional<std::string> text, files.read(*place));
-  P2P_ASSIGN(const nlohmann::json config,
-             read_object(text.value_or(""), files.shown(*place).string()));
+  P2P_ASSIGN(const nlohmann::json config, read_object(files, *place));
   const nlohmann::json& mirrors = setting_of(config, kKey);
   const std::string url = "http://" + setup.mirror;
   return std::ranges::any_of(mirrors, [&](const nlohmann::json& each) { return each != url; });
@@ -346,9 +340,7 @@ Result<std::string> insecure_setting_of(RuntimeFiles& files, const std::string& 
         return describe(line.shown, words[i]);
   }
   const fs::path place = config_place(files).value_or(fs::path(kDockerConfig));
-  P2P_ASSIGN(const std::optional<std::string> text, files.read(place));
-  P2P_ASSIGN(const nlohmann::json config,
-             read_object(text.value_or(""), files.shown(place).string()));
+  P2P_ASSIGN(const nlohmann::json config, read_object(files, place));
   for (const nlohmann::json& entry : setting_of(config, "insecure-registries"))
     if (entry.is_string() && applies(entry.get<std::string>()))
       return describe(files.shown(place).string(), entry.get<std::string>());

@@ -229,13 +229,9 @@ Result<std::vector<std::string>> RuntimeFiles::list(const fs::path& folder) {
 
 bool RuntimeFiles::has_folder(const fs::path& folder) {
   const auto place = place_of(folder);
-  if (!place) return false;
-  std::error_code failure;
-  if (fs::is_directory(*place, failure)) return true;
-  return std::ranges::any_of(files_, [&](const auto& each) {
-    const fs::path below = each.first.lexically_relative(*place);
-    return each.second.after && !below.empty() && *below.begin() != "..";
-  });
+  if (std::error_code failure; place && fs::is_directory(*place, failure)) return true;
+  const auto prepared = list(folder);
+  return prepared && !prepared->empty();
 }
 
 bool RuntimeFiles::is_mounted(const fs::path& path, const fs::path& visible) const {
@@ -294,6 +290,10 @@ Status RuntimeFiles::restore_backups() {
 
 void RuntimeFiles::replace(const fs::path& path, std::string text) {
   files_[place_of(path).value()].after = std::move(text);
+}
+
+void RuntimeFiles::restore(const fs::path& path, std::string text, Removal how) {
+  text.empty() && !has_backup(path) ? remove(path, how) : replace(path, std::move(text));
 }
 
 void RuntimeFiles::skip_backup(const fs::path& path) {

@@ -58,6 +58,8 @@ class RuntimeFiles {
   // kWithFolder its folder goes too where nothing else is in it.
   enum class Removal { kAlone, kWithFolder };
   void remove(const std::filesystem::path& path, Removal removal = Removal::kAlone);
+  // Replaces a file, but removes one that this program made if the text is empty.
+  void restore(const std::filesystem::path& path, std::string text, Removal how = Removal::kAlone);
   // Ends an undo. A file that was read, and now equals one of its backups but for the last line
   // end, gets that backup's bytes. Its backups are then removed.
   Status restore_backups();

@@ -62,9 +62,7 @@ bool is_host(const TomlSection& section) {
 // Ours, with whatever people have added to it.
 const TomlSection* our_host(const TomlText& toml) {
   for (const TomlSection& section : toml.sections())
-    if (section.path.size() == 2 && is_host(section) && section.header > 0 &&
-        toml.line(section.header - 1) == kSetupMark)
-      return &section;
+    if (section.path.size() == 2 && is_host(section) && section.is_ours) return &section;
   return nullptr;
 }
 
@@ -185,17 +183,21 @@ Result<std::string> restriction_in(RuntimeFiles& files, const std::filesystem::p
                       "=URL to the agent and to this command)");
 }
 
-Result<std::string> tls_exception_in(RuntimeFiles& files, const std::filesystem::path& folder,
+Result<std::string> tls_exception_in(RuntimeFiles& files, const fs::path& root,
                                      const MirrorSetup& setup) {
-  P2P_ASSIGN(const TomlText toml, read_toml(files, folder / kHostsFile));
   const auto is_exception = [&](const std::string& url, const nlohmann::json& host) {
     return endpoint_of(url) != setup.mirror &&
            (url.starts_with("http://") || setting_of(host, "skip_verify") == true);
   };
-  bool found = is_exception(server_of(toml), toml.tree());
-  for (const auto& host : setting_of(toml.tree(), "host").items())
-    found |= is_exception(host.key(), host.value());
-  return found ? toml.shown() + " allows plain HTTP or unverified TLS" : std::string();
+  P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
+  for (const std::string& name : names) {
+    P2P_ASSIGN(const TomlText toml, read_toml(files, root / name / kHostsFile));
+    bool found = is_exception(server_of(toml), toml.tree());
+    for (const auto& host : setting_of(toml.tree(), "host").items())
+      found |= is_exception(host.key(), host.value());
+    if (found) return toml.shown() + " allows plain HTTP or unverified TLS";
+  }
+  return std::string();
 }
 
 fs::path hosts_folder_of(RuntimeFiles& files, const std::vector<fs::path>& roots,
@@ -278,18 +280,14 @@ Status take_out_of_folder(RuntimeFiles& files, const fs::path& folder) {
     const KeyPath host = ours->path;
     for (std::size_t i = toml.sections().size(); i-- > 0;) {
       if (!toml.sections()[i].is_below(host)) continue;
-      const std::string text = toml.without_section(toml.sections()[i], kSetupMark);
+      const std::string text = toml.without_section(toml.sections()[i]);
       P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
     }
   }
-  const std::string rest = toml.with(0, 0, {});
   const bool is_ours =
       absl::StripAsciiWhitespace(toml.with(0, own_certificate_lines(toml), {})).empty();
   // An empty folder of a registry would hide what containerd reads for all others.
-  if (is_ours && !files.has_backup(path))
-    files.remove(path, RuntimeFiles::Removal::kWithFolder);
-  else
-    files.replace(path, is_ours ? "" : rest);
+  files.restore(path, is_ours ? "" : toml.with(0, 0, {}), RuntimeFiles::Removal::kWithFolder);
   return {};
 }
 

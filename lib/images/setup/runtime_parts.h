@@ -64,13 +64,14 @@ Status take_out_of_folder(RuntimeFiles& files, const std::filesystem::path& fold
 // Of all folders of a root.
 Status take_out_of_hosts(RuntimeFiles& files, const std::filesystem::path& root);
 
-// Both describe a setting of the folder's hosts.toml, or return an empty string if it has none.
+// Both describe a setting of a hosts.toml, or return an empty string if there is none.
 
 // A setting that the mirror would bypass for this registry.
 Result<std::string> restriction_in(RuntimeFiles& files, const std::filesystem::path& folder,
                                    const std::string& registry, const MirrorSetup& setup);
-// A setting that turns TLS or its verification off, other than for the mirror.
-Result<std::string> tls_exception_in(RuntimeFiles& files, const std::filesystem::path& folder,
+// A setting that turns TLS or its verification off, other than for the mirror. Without config_path,
+// older versions read no folder of the root, so setting that would enable it.
+Result<std::string> tls_exception_in(RuntimeFiles& files, const std::filesystem::path& root,
                                      const MirrorSetup& setup);
 
 inline void note_skipped(RuntimeNotes& notes, const std::string& images, const std::string& why) {

@@ -138,19 +138,6 @@ std::vector<TomlSection> sections_of(const TomlText& toml, std::size_t number) {
   return sections;
 }
 
-bool is_ours(const TomlText& toml, const TomlSection& section) {
-  return section.header > 0 && toml.line(section.header - 1) == kSetupMark;
-}
-
-std::vector<std::string> mirror_lines(const std::string& location) {
-  return {std::string(kSetupMark), "[[registry.mirror]]", "location = " + toml_quoted(location),
-          "insecure = true"};
-}
-
-nlohmann::json mirror_value(const std::string& location) {
-  return {{"location", location}, {"insecure", true}};
-}
-
 // Puts the mirror before the other mirrors of an entry.
 Status add_mirror(RuntimeFiles& files, const Entry& entry, const std::string& mirror) {
   P2P_ASSIGN(const TomlText toml, read_toml(files, entry.path));
@@ -159,7 +146,7 @@ Status add_mirror(RuntimeFiles& files, const Entry& entry, const std::string& mi
   nlohmann::json& registry = expected["registry"][entry.number];
   if (!registry.contains("mirror")) registry["mirror"] = nlohmann::json::array();
   for (const nlohmann::json& each : registry["mirror"])
-    if (each.is_object() && text_of(each, "location") == location) return {};
+    if (text_of(each, "location") == location) return {};
 
   const std::vector<TomlSection> sections = sections_of(toml, entry.number);
   const std::string by_hand = absl::StrCat(
@@ -169,7 +156,7 @@ Status add_mirror(RuntimeFiles& files, const Entry& entry, const std::string& mi
   std::size_t number = 0;
   for (const TomlSection& section : sections) {
     if (section.path != KeyPath{"registry", "mirror"}) continue;
-    if (is_ours(toml, section)) {
+    if (section.is_ours) {
       const std::size_t old = toml.line_of(
           {"registry", std::to_string(entry.number), "mirror", std::to_string(number), "location"});
       if (old == 0) break;
@@ -180,28 +167,27 @@ Status add_mirror(RuntimeFiles& files, const Entry& entry, const std::string& mi
     }
     ++number;
   }
-  registry["mirror"].insert(registry["mirror"].begin(), mirror_value(location));
+  registry["mirror"].insert(registry["mirror"].begin(),
+                            nlohmann::json{{"location", location}, {"insecure", true}});
   const std::size_t index = sections.size() > 1 ? sections[1].begin
                             : sections.empty()  ? toml.lines().size()
                                                 : sections[0].end;
-  return replace_toml(files, entry.path, toml, toml.with_section(index, mirror_lines(location)),
-                      expected, line, by_hand);
+  const std::string text =
+      toml.with_section(index, {std::string(kSetupMark), "[[registry.mirror]]",
+                                "location = " + toml_quoted(location), "insecure = true"});
+  return replace_toml(files, entry.path, toml, text, expected, line, by_hand);
 }
 
 // An entry of our own file, for a registry that has none.
 Status add_entry(RuntimeFiles& files, const std::string& registry, const std::string& mirror) {
   P2P_ASSIGN(const TomlText toml, read_toml(files, kOurFile));
-  const std::string location = place_at(mirror, registry);
+  const std::string line = "location = " + toml_quoted(registry);
   nlohmann::json expected = toml.tree();
-  nlohmann::json entry;
-  entry["location"] = registry;
-  entry["mirror"].push_back(mirror_value(location));
-  expected["registry"].push_back(entry);
-  std::vector<std::string> lines = {std::string(kSetupMark), "[[registry]]",
-                                    "location = " + toml_quoted(registry), ""};
-  for (std::string& line : mirror_lines(location)) lines.push_back(std::move(line));
-  return replace_toml(files, kOurFile, toml, toml.with_section(toml.lines().size(), lines),
-                      expected, 1, "[[registry]] with location = " + toml_quoted(registry));
+  expected["registry"].push_back({{"location", registry}});
+  const std::string text =
+      toml.with_section(toml.lines().size(), {std::string(kSetupMark), "[[registry]]", line});
+  P2P_TRY(replace_toml(files, kOurFile, toml, text, expected, 1, "[[registry]] with " + line));
+  return add_mirror(files, {kOurFile, expected["registry"].size() - 1, registry}, mirror);
 }
 
 // Whether an entry says more than its name and our mirror.
@@ -211,7 +197,7 @@ bool has_settings(const TomlText& toml, std::size_t number) {
   if (!prefix.empty() && !location.empty() && prefix != location) return true;
   std::size_t our_mirrors = 0;
   for (const TomlSection& section : sections_of(toml, number))
-    our_mirrors += section.path.size() > 1 && is_ours(toml, section);
+    our_mirrors += section.path.size() > 1 && section.is_ours;
   if (setting_of(entry, "mirror").size() > our_mirrors) return true;
   for (const char* key : {"prefix", "location", "mirror"}) entry.erase(key);
   return !entry.empty();
@@ -222,25 +208,13 @@ Status take_out_of_entry(RuntimeFiles& files, const fs::path& path, std::size_t 
   P2P_ASSIGN(TomlText toml, read_toml(files, path));
   for (std::size_t i = sections_of(toml, number).size(); i-- > 0;) {
     const TomlSection section = sections_of(toml, number)[i];
-    if (!is_ours(toml, section) || !section.is_list) continue;
+    if (!section.is_ours || !section.is_list) continue;
     const std::string text = i == 0 && has_settings(toml, number)
                                  ? toml.with(section.header - 1, section.header, {})
-                                 : toml.without_section(section, kSetupMark);
+                                 : toml.without_section(section);
     P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
-    if (text.empty() && !files.has_backup(path))
-      files.remove(path);
-    else
-      files.replace(path, text);
+    files.restore(path, text);
   }
-  return {};
-}
-
-Status take_out_of(RuntimeFiles& files, const fs::path& path) {
-  P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
-  if (!old || old->find(kSetupMark) == old->npos) return {};
-  P2P_ASSIGN(const TomlText toml, read_toml(files, path));
-  for (std::size_t number = toml.at({"registry"}).size(); number-- > 0;)
-    P2P_TRY(take_out_of_entry(files, path, number));
   return {};
 }
 
@@ -360,7 +334,13 @@ Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup
 
 Result<RuntimeNotes> take_out_of_podman(RuntimeFiles& files, const MirrorSetup&) {
   P2P_ASSIGN(const std::vector<fs::path> paths, all_files(files));
-  for (const fs::path& path : paths) P2P_TRY(take_out_of(files, path));
+  for (const fs::path& path : paths) {
+    P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
+    if (!old || old->find(kSetupMark) == old->npos) continue;
+    P2P_ASSIGN(const TomlText toml, read_toml(files, path));
+    for (std::size_t number = toml.at({"registry"}).size(); number-- > 0;)
+      P2P_TRY(take_out_of_entry(files, path, number));
+  }
   return RuntimeNotes();
 }
 

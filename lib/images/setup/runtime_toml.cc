@@ -102,6 +102,7 @@ Result<TomlText> TomlText::parse(std::string_view text, const std::string& shown
     std::optional<TomlSection> section = header_of(toml.lines_[number - 1]);
     if (!section) continue;
     section->header = section->begin = number - 1;
+    section->is_ours = number > 1 && toml.line(number - 2) == kSetupMark;
     const std::size_t least = toml.sections_.empty() ? 0 : toml.sections_.back().header + 1;
     while (section->begin > least && toml.line(section->begin - 1).starts_with('#'))
       --section->begin;
@@ -137,16 +138,13 @@ std::string TomlText::line(std::size_t index) const {
   return index < lines_.size() ? std::string(trimmed(lines_[index])) : std::string();
 }
 
-std::string TomlText::line_end() const {
-  return !lines_.empty() && lines_.front().ends_with("\r\n") ? "\r\n" : "\n";
-}
-
 std::string TomlText::with(std::size_t begin, std::size_t end,
                            const std::vector<std::string>& added) const {
+  const char* const line_end = !lines_.empty() && lines_.front().ends_with("\r\n") ? "\r\n" : "\n";
   std::string text = byte_order_mark_;
   for (std::size_t i = 0; i < begin; ++i) text += lines_[i];
-  if (!added.empty() && begin > 0 && !text.ends_with('\n')) text += line_end();
-  for (const std::string& line : added) text += line + line_end();
+  if (!added.empty() && begin > 0 && !text.ends_with('\n')) text += line_end;
+  for (const std::string& line : added) text += line + line_end;
   for (std::size_t i = end; i < lines_.size(); ++i) text += lines_[i];
   return text;
 }
@@ -160,9 +158,8 @@ std::string TomlText::with_section(std::size_t index, const std::vector<std::str
   return with(index, index, block);
 }
 
-std::string TomlText::without_section(const TomlSection& section, std::string_view mark) const {
-  std::size_t begin = section.header, end = section.end;
-  if (begin > 0 && line(begin - 1) == mark) --begin;
+std::string TomlText::without_section(const TomlSection& section) const {
+  std::size_t begin = section.header - (section.is_ours ? 1 : 0), end = section.end;
   while (end > section.header + 1 && (line(end - 1).empty() || line(end - 1).starts_with('#')))
     --end;
   if (end < lines_.size() && line(end).empty())

@@ -19,6 +19,7 @@ using KeyPath = std::vector<std::string>;
 struct TomlSection {
   KeyPath path;
   bool is_list = false;   // [[...]]: one of several
+  bool is_ours = false;   // kSetupMark stands above its header
   std::size_t begin = 0;  // the first of the comments that stand directly above it
   std::size_t header = 0;
   std::size_t end = 0;  // the next one's `begin`, or the number of lines
@@ -55,13 +56,11 @@ class TomlText {
   // The text with a section more, before the line `index`, and a blank line between it and what
   // follows; at the end of the text, what is above it.
   std::string with_section(std::size_t index, const std::vector<std::string>& added) const;
-  // The text without this section, its blank line and the comment `mark` directly above it. Other
+  // The text without this section, its blank line and the kSetupMark directly above it. Other
   // comments stay, also those behind its last key.
-  std::string without_section(const TomlSection& section, std::string_view mark) const;
+  std::string without_section(const TomlSection& section) const;
 
  private:
-  std::string line_end() const;
-
   std::string shown_;
   std::string byte_order_mark_;  // or nothing: it stays in front of all lines
   nlohmann::json tree_;
