@@ -43,12 +43,13 @@ class Buffer {
   const std::shared_ptr<Held> held_ = std::make_shared<Held>();
 };
 
-inline std::shared_ptr<const origin::LocalFile> local_file_of(const SharedText& text) {
+inline origin::Request memory_request(const SharedText& text) {
   const auto read = [text](std::uint64_t offset, MutableBytes out) {
     std::copy_n(bytes_of(*text).subspan(offset).begin(), out.size(), out.begin());
     return Status();
   };
-  return std::make_shared<origin::LocalFile>(origin::LocalFile{text->size(), read});
+  return {.url = "memory:",
+          .local_file = std::make_shared<origin::LocalFile>(origin::LocalFile{text->size(), read})};
 }
 
 // Null if the body breaks off or passes a limit.

@@ -9,11 +9,10 @@
 
 namespace p2p::images {
 
-ImageRequest Counter::last(const std::string& image) const {
-  const ImageRequest* known = images_.find(image);
-  ImageRequest request = known ? *known : ImageRequest();
-  request.image = image;
-  return request;
+ImageRequest& Counter::touch(const std::string& image) {
+  const auto* const known = images_.find(image);
+  images_.put(image, known ? *known : std::make_shared<ImageRequest>(ImageRequest{image}));
+  return **images_.find(image);
 }
 
 void Counter::add(std::uint64_t MirrorCounts::*count, std::uint64_t amount) {
@@ -24,9 +23,7 @@ void Counter::add(std::uint64_t MirrorCounts::*count, std::uint64_t amount) {
 void Counter::add_hit(const std::string& image) {
   const std::lock_guard lock(mutex_);
   ++counts_.hits;
-  ImageRequest request = last(image);
-  ++request.hits;
-  images_.put(image, std::move(request));
+  ++touch(image).hits;
 }
 
 void Counter::add_remembered(const std::string& name, std::int64_t told, const std::string& why) {
@@ -38,30 +35,28 @@ void Counter::add_remembered(const std::string& name, std::int64_t told, const s
 
 void Counter::answered(const std::string& image, const IpAddress& from, bool is_remembered) {
   const std::lock_guard lock(mutex_);
-  ImageRequest request = last(image);
+  ImageRequest& request = touch(image);
   request.from = from;
   ++request.answers;
   request.answered = engine::wall_clock_seconds();
   request.is_remembered = is_remembered;
-  images_.put(image, std::move(request));
 }
 
 void Counter::refused(const std::string& image, const IpAddress& from, const Refused& why) {
   const std::lock_guard lock(mutex_);
   ++counts_.refusals[static_cast<std::size_t>(why.reason)];
   if (image.empty()) return;
-  ImageRequest request = last(image);
+  ImageRequest& request = touch(image);
   request.from = from;
   request.refused = engine::wall_clock_seconds();
   request.refusal = why.reason;
   request.why = why.why.substr(0, net::ServiceHealth::kMaxReasonBytes);
-  images_.put(image, std::move(request));
 }
 
 MirrorCounts Counter::snapshot() const {
   const std::lock_guard lock(mutex_);
   MirrorCounts counts = counts_;
-  images_.for_each([&](const ImageRequest& request) { counts.images.push_back(request); });
+  images_.for_each([&](const auto& request) { counts.images.push_back(*request); });
   return counts;
 }
 

@@ -4,6 +4,7 @@
 #include <array>
 #include <cstdint>
 #include <iterator>
+#include <memory>
 #include <mutex>
 #include <string>
 #include <vector>
@@ -52,12 +53,12 @@ class Counter {
   MirrorCounts snapshot() const;
 
  private:
-  ImageRequest last(const std::string& image) const;
+  ImageRequest& touch(const std::string& image);
 
   mutable std::mutex mutex_;
   // Guarded by mutex_.
   MirrorCounts counts_;  // without images
-  Recent<std::string, ImageRequest> images_{kMaxShownImages};
+  Recent<std::string, std::shared_ptr<ImageRequest>> images_{kMaxShownImages};
 };
 
 }  // namespace p2p::images

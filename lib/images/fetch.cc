@@ -21,7 +21,7 @@ bool may_need_login(const Refused& refused) {
 class Job {
  public:
   Job(std::shared_ptr<Source> source, FetchOrder order, std::stop_token stop,
-      std::function<void(const FetchProgress&)> on_progress)
+      std::function<void(const ImageProgress&)> on_progress)
       : source_(std::move(source)),
         order_(std::move(order)),
         stop_(std::move(stop)),
@@ -43,7 +43,7 @@ class Job {
  private:
   struct Part {
     Sha256 digest;
-    std::optional<engine::BlobSource> manifest = std::nullopt;  // reads it from memory
+    std::optional<FoundManifest> manifest = std::nullopt;
   };
 
   ImageName name_of(const Sha256& digest) const {
@@ -90,13 +90,7 @@ class Job {
     if (manifest_bytes_ > kMaxKeptManifestBytes)
       return limit_error("the manifests of ", image_.name, " have more than ",
                          kMaxKeptManifestBytes, " bytes; select fewer with --platform");
-    if (digests_.insert(found.digest).second)
-      parts_.push_back({found.digest, engine::BlobSource{found.digest,
-                                                         found.text->size(),
-                                                         {.url = "memory:",
-                                                          .local_file = local_file_of(found.text)},
-                                                         found.image,
-                                                         found.is_closed}});
+    if (digests_.insert(found.digest).second) parts_.push_back({found.digest, found});
     const ImageManifest& listed = *found.manifest;
     if (listed.names_others && (!listed.is_index || platforms.empty()))
       return usage_error(Cause::kUnsupported, image_.name,
@@ -105,8 +99,8 @@ class Job {
     for (const BlobInfo& blob : listed.blobs)
       if (!blob.is_elsewhere && digests_.insert(blob.digest).second) {
         parts_.push_back({blob.digest});
-        progress_.total_bytes += blob.bytes;
-        ++progress_.total_blobs;
+        progress_.bytes_total += blob.bytes;
+        ++progress_.blobs_total;
       }
     return {};
   }
@@ -133,7 +127,9 @@ class Job {
   }
 
   Result<engine::BlobSource> source_of(const Part& part) {
-    if (part.manifest) return *part.manifest;
+    if (const auto& own = part.manifest)
+      return engine::BlobSource{own->digest, own->text->size(), memory_request(own->text),
+                                own->image, own->is_closed};
     P2P_ASSIGN(FoundBlob found, ask(&Source::blob, name_of(part.digest)));
     // A token may expire before a large layer is complete.
     if (found.order.is_closed) found.order.origin.authorizer = order_.login;
@@ -143,8 +139,8 @@ class Job {
   Status open(const Part& part) {
     P2P_ASSIGN(engine::BlobSource blob, source_of(part));
     image_.contents.push_back(blob_id(blob.digest, blob.kind()));
-    auto reader =
-        source_->waiting().open(std::move(blob), net::Loop::now() + kBlobRetries, nullptr, stop_);
+    auto reader = source_->parts().waiting->open(std::move(blob), net::Loop::now() + kBlobRetries,
+                                                 nullptr, stop_);
     if (!reader) return failed(part.digest, reader.error());
     image_.readers.push_back(*std::move(reader));
     return {};
@@ -202,13 +198,13 @@ class Job {
   const std::shared_ptr<Source> source_;
   const FetchOrder order_;
   const std::stop_token stop_;
-  const std::function<void(const FetchProgress&)> on_progress_;
+  const std::function<void(const ImageProgress&)> on_progress_;
   bool uses_login_ = false;
   std::vector<Part> parts_;
   std::set<Sha256> digests_;  // of parts_
   std::size_t manifest_bytes_ = 0;
   FetchedImage image_;
-  FetchProgress progress_;
+  ImageProgress progress_;
   Time told_{};
 };
 
@@ -220,28 +216,26 @@ Fetching::~Fetching() {
   thread_.end(std::chrono::steady_clock::now());  // it ends by itself, and the loop goes on
 }
 
-std::unique_ptr<Fetching> fetch(const std::shared_ptr<Source>& source, FetchOrder order,
-                                FetchHandlers handlers) {
-  auto fetching = std::make_unique<Fetching>(std::move(handlers));
-  const std::weak_ptr<FetchHandlers> weak = fetching->handlers_;
-  auto on_progress = [source, weak](const FetchProgress& progress) {
-    source->waiting().post([weak, progress] {
+Fetching::Fetching(const std::shared_ptr<Source>& source, FetchOrder order, FetchHandlers handlers)
+    : handlers_(std::make_shared<FetchHandlers>(std::move(handlers))) {
+  const std::weak_ptr<FetchHandlers> weak = handlers_;
+  auto on_progress = [source, weak](const ImageProgress& progress) {
+    source->parts().waiting->post([weak, progress] {
       const auto kept = weak.lock();
       if (kept && kept->on_progress) kept->on_progress(progress);
     });
   };
-  const auto job = std::make_shared<Job>(source, std::move(order), fetching->stop_.get_token(),
-                                         std::move(on_progress));
-  fetching->thread_.post(
+  const auto job =
+      std::make_shared<Job>(source, std::move(order), stop_.get_token(), std::move(on_progress));
+  thread_.post(
       [job, source, weak] {
         auto outcome = std::make_shared<Result<FetchedImage>>(job->run());
         // The open readers are released only after the handler has run.
-        source->waiting().post([weak, outcome, job] {
+        source->parts().waiting->post([weak, outcome, job] {
           if (const auto kept = weak.lock()) kept->on_done(std::move(*outcome));
         });
       },
       [] {});
-  return fetching;
 }
 
 }  // namespace p2p::images

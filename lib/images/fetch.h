@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "images/image_service.h"
 #include "images/logins.h"
 #include "images/source.h"
 #include "net/disk_thread.h"
@@ -26,11 +27,6 @@ struct FetchOrder {
   std::shared_ptr<LoginTokens> login = nullptr;  // used once an anonymous request is refused
 };
 
-struct FetchProgress {
-  std::uint64_t bytes = 0, total_bytes = 0;  // of the config and the layers
-  std::size_t blobs = 0, total_blobs = 0;    // that are whole
-};
-
 struct FetchedImage {
   std::string name;
   Sha256 digest;  // of what the name stands for
@@ -43,9 +39,9 @@ struct FetchedImage {
   std::vector<std::shared_ptr<engine::Reader>> readers = {};  // keep them in the store
 };
 
-// Called on the loop's thread, never within fetch(); on_done once, and last.
+// Called on the loop's thread, never within the constructor; on_done once, and last.
 struct FetchHandlers {
-  std::function<void(const FetchProgress&)> on_progress = nullptr;
+  std::function<void(const ImageProgress&)> on_progress = nullptr;
   std::function<void(Result<FetchedImage>)> on_done;
 };
 
@@ -53,19 +49,13 @@ struct FetchHandlers {
 // called any more then.
 class Fetching {
  public:
-  explicit Fetching(FetchHandlers handlers)
-      : handlers_(std::make_shared<FetchHandlers>(std::move(handlers))) {}
+  Fetching(const std::shared_ptr<Source>& source, FetchOrder order, FetchHandlers handlers);
   ~Fetching();
 
  private:
-  friend std::unique_ptr<Fetching> fetch(const std::shared_ptr<Source>& source, FetchOrder order,
-                                         FetchHandlers handlers);
   const std::shared_ptr<FetchHandlers> handlers_;
   std::stop_source stop_;
   net::DiskThread thread_;
 };
-
-std::unique_ptr<Fetching> fetch(const std::shared_ptr<Source>& source, FetchOrder order,
-                                FetchHandlers handlers);
 
 }  // namespace p2p::images

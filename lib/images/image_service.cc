@@ -44,11 +44,8 @@ Result<RegistryAddress> registry_to_read(const agent::ImageRequest& request, con
   return parse_registry_address(request.registry.empty() ? image.registry : request.registry);
 }
 
-std::function<void(const FetchProgress&)> image_progress_to(const agent::Tell& tell) {
-  return [tell](const FetchProgress& progress) {
-    tell(agent::event_of("progress", ImageProgress{progress.bytes, progress.total_bytes,
-                                                   progress.blobs, progress.total_blobs}));
-  };
+std::function<void(const ImageProgress&)> image_progress_to(const agent::Tell& tell) {
+  return [tell](const ImageProgress& progress) { tell(agent::event_of("progress", progress)); };
 }
 
 // It has a Source of its own, since the mirror may not list the registry or may remember the tag.
@@ -57,28 +54,21 @@ class HoldSession : public agent::Session {
   HoldSession(const engine::LocalEngine& engine, agent::Blobs& blobs,
               const RegistryAddress& registry, FetchOrder order, const agent::Tell& tell)
       : waiting_(std::make_shared<Waiting>(engine.loop(), blobs)) {
-    const auto counter = std::make_shared<Counter>();
-    const Forwarder forwarder(counter, {});
-    const MirrorParts parts{engine.config().origins,
-                            waiting_,
-                            counter,
-                            forwarder,
-                            std::make_shared<BlobSender>(waiting_, forwarder, counter),
-                            false};
+    const MirrorParts parts{engine.config().origins, waiting_, false};
     const auto on_done = [this, tell](Result<FetchedImage> image) {
       if (!image) return tell(image.error());
       readers_ = std::move(image->readers);
       tell(agent::event_of("ready", HeldImage{image->contents, image->resolved}));
     };
-    fetching_ = fetch(std::make_shared<Source>(parts, std::vector{registry}), std::move(order),
-                      {image_progress_to(tell), on_done});
+    fetching_.emplace(std::make_shared<Source>(parts, std::vector{registry}), std::move(order),
+                      FetchHandlers{image_progress_to(tell), on_done});
   }
   ~HoldSession() override { waiting_->end(); }
 
  private:
   const std::shared_ptr<Waiting> waiting_;
   std::vector<std::shared_ptr<engine::Reader>> readers_;
-  std::unique_ptr<Fetching> fetching_;
+  std::optional<Fetching> fetching_;
 };
 
 Error no_mirror_error() {
@@ -126,7 +116,8 @@ agent::Started ImageService::fetch_for_mirror(const agent::ImageRequest& request
     tell(nlohmann::json(PulledImage{fetched->name, "sha256:" + fetched->digest.hex(),
                                     fetched->bytes, fetched->blobs, fetched->is_remembered}));
   };
-  return agent::session_of(fetch(source, std::move(order), {image_progress_to(tell), on_done}));
+  return agent::session_of(std::make_unique<Fetching>(
+      source, std::move(order), FetchHandlers{image_progress_to(tell), on_done}));
 }
 
 void ImageService::remember_tag(const std::string& name, BlobKind kind,

@@ -87,7 +87,7 @@ struct ImagePull {
 using OnImageProgress = std::function<void(const nlohmann::json& event)>;
 
 struct ImageProgress {
-  std::uint64_t bytes = 0, bytes_total = 0, blobs = 0, blobs_total = 0;
+  std::uint64_t bytes = 0, bytes_total = 0, blobs = 0, blobs_total = 0;  // of configs and layers
   friend void json_fields(auto& f, ImageProgress& r) {
     P2P_KEYS(kRequired, bytes, bytes_total, blobs, blobs_total);
   }

@@ -66,11 +66,10 @@ FileAnswer answer_by_digest(const Sha256& digest, const std::string& type) {
 // answer() blocks until the response is sent.
 class RegistryCall {
  public:
-  RegistryCall(Call& call, const Route& route, Source& source, const MirrorParts& parts)
+  RegistryCall(Call& call, const Route& route, Source& source)
       : call_(call),
         route_(route),
         source_(source),
-        parts_(parts),
         registry_(source.registry(route.name.registry)),
         caller_{std::string(call.request.header("authorization")), accepted_types(call.request),
                 call.request.head, route.has_ns, call.stop},
@@ -183,7 +182,7 @@ class RegistryCall {
   Call& call_;
   const Route& route_;
   Source& source_;
-  const MirrorParts& parts_;
+  const MirrorParts& parts_ = source_.parts();
   Registry* const registry_;
   const Caller caller_;
   const bool falls_back_;  // after a 404, the client asks the registry itself
@@ -201,7 +200,7 @@ Mirror::Mirror(net::Loop& loop, MirrorParts parts, const MirrorConfig& config)
 }
 
 void Mirror::recheck() {
-  source_->recheck();
+  for (const auto& [name, registry] : source_->registries()) registry->recheck();
   if (hub_) hub_->recheck();
   recheck_timer_.arm(net::Loop::now() + kRecheckTick);
 }
@@ -209,27 +208,17 @@ void Mirror::recheck() {
 Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blobs,
                                               const std::shared_ptr<origin::Client>& client,
                                               MirrorConfig config) {
-  const auto waiting = std::make_shared<Waiting>(loop, blobs);
-  const auto counter = std::make_shared<Counter>();
-  const Forwarder forwarder(counter, config.limits);
-  std::unique_ptr<Mirror> made(new Mirror(
-      loop,
-      {client, waiting, counter, forwarder,
-       std::make_shared<BlobSender>(waiting, forwarder, counter), config.serves_remembered_tags},
-      config));
+  MirrorParts parts{client, std::make_shared<Waiting>(loop, blobs), config.serves_remembered_tags,
+                    config.limits};
+  std::unique_ptr<Mirror> made(new Mirror(loop, std::move(parts), config));
   http::HttpLimits limits{.queues_connections = true,
                           .body_bytes = kMaxMirrorBodyBytes,
                           .target_bytes = kMaxMirrorTargetBytes,
                           .header_bytes = kMaxMirrorHeaderBytes,
                           .stall_time = kMirrorStallTime,
                           .host_names = std::move(config.host_names)};
-  P2P_ASSIGN(made->server_,
-             http::HttpServer::start(
-                 loop, config.listen,
-                 [mirror = made.get()](const http::HttpRequest& request, http::HttpReply reply) {
-                   mirror->handle(request, std::move(reply));
-                 },
-                 std::move(limits)));
+  const auto handle = std::bind_front(&Mirror::handle, made.get());
+  P2P_SET(made->server_, http::HttpServer::start(loop, config.listen, handle, std::move(limits)));
   return made;
 }
 
@@ -239,7 +228,8 @@ Mirror::~Mirror() {
 }
 
 std::vector<UpstreamReport> Mirror::upstreams() const {
-  std::vector<UpstreamReport> reports = source_->health();
+  std::vector<UpstreamReport> reports;
+  for (const auto& [name, registry] : source_->registries()) reports.push_back(registry->report());
   if (hub_) reports.push_back(hub_->health());
   std::erase_if(reports, [](const UpstreamReport& each) {
     return each.health.state() == net::ServiceHealth::State::kUnknown;
@@ -268,8 +258,7 @@ void Mirror::handle(const http::HttpRequest& request, http::HttpReply reply) {
         "not found; available under /v2/NAME/: manifests, blobs, tags, referrers");
   }
   parts_.counter->add(&MirrorCounts::requests);
-  threads_.post([call, route = *route, source = source_,
-                 parts = parts_] { RegistryCall(*call, route, *source, parts).answer(); },
+  threads_.post([call, route, source = source_] { RegistryCall(*call, *route, *source).answer(); },
                 [] {});
 }
 

@@ -52,7 +52,7 @@ class Mirror {
   MirrorCounts counts() const { return parts_.counter->snapshot(); }
   // The registries and the hub, once they have had a request.
   std::vector<UpstreamReport> upstreams() const;
-  // For images::fetch().
+  // For Fetching.
   const std::shared_ptr<Source>& source() const { return source_; }
 
  private:

@@ -39,7 +39,7 @@ class SharedRead : public origin::Authorizer {
     std::unique_lock lock(mutex_);
     if (!provided_.wait(lock, stop, [this] { return is_provided_; }))
       return interrupted_error("interrupted");
-    if (text_) request.local_file = local_file_of(text_);
+    if (text_) request.local_file = memory_request(text_).local_file;
     lock.unlock();
     return own_ ? own_->authorize(request, stop) : Status();
   }
@@ -125,14 +125,6 @@ Source::Source(MirrorParts parts, const std::vector<RegistryAddress>& registries
 Registry* Source::registry(const std::string& name) const {
   const auto found = registries_.find(name);
   return found == registries_.end() ? nullptr : found->second.get();
-}
-
-std::vector<UpstreamReport> Source::health() const {
-  return transformed(registries_, [](const auto& each) { return each.second->report(); });
-}
-
-void Source::recheck() {
-  for (const auto& [name, registry] : registries_) registry->recheck();
 }
 
 std::string Source::key_of(const ImageName& name, const Sha256& digest) {
@@ -363,11 +355,9 @@ std::optional<FoundManifest> Source::read_from_cluster(const Sha256& digest, con
 // A question that has timed out may never have left the queue, so it is repeated if time allows.
 Waiting::Copies Source::find(const std::vector<Sha256>& digests, bool are_manifests,
                              const Search& search) {
-  std::vector<WantedBlob> wanted;
-  wanted.reserve(digests.size());
-  for (const Sha256& digest : digests)
-    wanted.push_back(
-        {digest, search.takes_private ? private_name({are_manifests, search.name}, digest) : ""});
+  const auto wanted = transformed(digests, [&](const Sha256& digest) -> WantedBlob {
+    return {digest, search.takes_private ? private_name({are_manifests, search.name}, digest) : ""};
+  });
   for (;;) {
     const Time began = net::Loop::now();
     auto copies = parts_.waiting->find(wanted, search.until);

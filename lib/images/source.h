@@ -59,22 +59,21 @@ struct FoundBlob {
 struct MirrorParts {
   std::shared_ptr<origin::Client> client;
   std::shared_ptr<Waiting> waiting;
-  std::shared_ptr<Counter> counter;
-  Forwarder forwarder;
-  std::shared_ptr<BlobSender> sender;
   bool serves_remembered_tags = true;
+  ForwardLimits limits = {};
+  std::shared_ptr<Counter> counter = std::make_shared<Counter>();
+  Forwarder forwarder{counter, limits};
+  std::shared_ptr<BlobSender> sender = std::make_shared<BlobSender>(waiting, forwarder, counter);
 };
 
 class Source {
  public:
   Source(MirrorParts parts, const std::vector<RegistryAddress>& registries);
-  Waiting& waiting() { return *parts_.waiting; }
+  const MirrorParts& parts() const { return parts_; }
 
   // Null if it is not listed.
   Registry* registry(const std::string& name) const;
-  std::vector<UpstreamReport> health() const;
-  // See Upstream::recheck().
-  void recheck();
+  const std::map<std::string, std::unique_ptr<Registry>>& registries() const { return registries_; }
 
   Outcome<FoundManifest> manifest(const ImageName& name, const Caller& caller, Wait wait);
   // What is needed to open the blob with the name's digest.

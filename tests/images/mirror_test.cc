@@ -650,10 +650,11 @@ TEST_CASE("an image is brought into the store before a runtime asks") {
   const auto fetched = [&](const std::string& name) {
     std::promise<Result<FetchedImage>> done;
     std::unique_ptr<Fetching> fetching;
-    FetchProgress last;
+    ImageProgress last;
     world.host.on_loop([&] {
-      fetching = fetch(world.host.mirror().source(), {*parse_image_name(name)},
-                       {[&](const FetchProgress& progress) { last = progress; },
+      fetching = std::make_unique<Fetching>(
+          world.host.mirror().source(), FetchOrder{*parse_image_name(name)},
+          FetchHandlers{[&](const ImageProgress& progress) { last = progress; },
                         [&](Result<FetchedImage> outcome) { done.set_value(std::move(outcome)); }});
     });
     auto outcome = done.get_future().get();
