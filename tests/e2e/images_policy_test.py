@@ -108,8 +108,19 @@ class HostsPolicy(Policy):
                 self.reset()
                 self.write("etc/containerd/certs.d/a.test/hosts.toml", f'[host."https://{host}"]\n')
                 for _ in range(2):
-                    self.assertEqual("bypasses the other hosts" in self.set_up("--containerd", "--registry", registry), is_bypassed)
+                    self.assertEqual("tags from the cache" in self.set_up("--containerd", "--registry", registry), is_bypassed)
                     self.assertTrue(self.has_mirror())
+
+    def test_a_cache_in_a_list_of_mirrors_gets_a_warning(self):
+        endpoints = 'version = 2\n[plugins."io.containerd.grpc.v1.cri".registry.mirrors."docker.io"]\nendpoint = ["https://cache.test"]\n'
+        for runtime, path, text in (("--docker", "etc/docker/daemon.json", '{"registry-mirrors": ["https://cache.test"]}'),
+                                    ("--podman", MAIN, '[[registry]]\nlocation = "docker.io"\n[[registry.mirror]]\nlocation = "cache.test"\n'),
+                                    ("--containerd", "etc/containerd/config.toml", endpoints)):
+            with self.subTest(runtime):
+                self.write(path, text)
+                for _ in range(2):
+                    self.assertIn("pulls bypass the cache", self.set_up(runtime))
+                self.assertNotIn("bypass", self.set_up(runtime, "--registry", "docker.io=https://cache.test"))
 
     def test_config_path_neither_hides_a_restriction_nor_enables_a_tls_exception(self):
         for runtime, text in (("docker", 'server = "https://approved.test"\n'), ("containerd", "skip_verify = true\n"),

@@ -345,7 +345,7 @@ class Setup(Kubernetes):
         self.CONFIG += '[plugins."io.containerd.grpc.v1.cri".registry]\nconfig_path = "/etc/containerd/certs.d"\n'
         self.write("node/etc/containerd/certs.d/docker.io/hosts.toml", '[host."https://cache.example"]\n')
         setup = self.start_setup("false")
-        setup.wait_line(setup.err, lambda line: "bypasses the other hosts" in line)
+        setup.wait_line(setup.err, lambda line: "tags from the cache" in line)
 
     def test_a_node_that_may_not_use_the_mirror_at_all_is_a_problem(self):
         self.write("node/etc/docker/certs.d/docker.io/hosts.toml", 'server = "https://cache.example"\n')

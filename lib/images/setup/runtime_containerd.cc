@@ -388,6 +388,9 @@ Status set_up_endpoints(RuntimeFiles& files, const ConfigFile& file, const Mirro
   for (const std::string& registry : registries)
     P2P_TRY(add_endpoint(files, file, registry, "http://" + setup.mirror));
   P2P_ASSIGN(const TomlText now, read_toml(files, file.path));
+  for (const std::string& each : setup.registries)
+    note_bypassed_cache(now.at({"plugins", file.plugin, "registry", "mirrors", each, "endpoint"}),
+                        each, now.shown(), setup, notes);
   if (now.tree() == file.toml.tree())
     files.replace(file.path, file.toml.with(0, 0, {}));
   else

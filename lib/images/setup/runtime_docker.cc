@@ -292,6 +292,7 @@ Status add_to_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes
   const std::string with_earlier = text;
   for (const std::string& each : earlier)
     if (each != url) text = without_mirror(text, each, true);
+  note_bypassed_cache(parse_trusted_json(text)[kKey], kHub, shown, setup, notes);
   if (text == old) return {};
   files.replace(place, text);
   if (text != with_earlier) files.skip_backup(place);

@@ -11,11 +11,27 @@
 namespace p2p::images::setup {
 namespace {
 
+constexpr const char* kServesAll = R"(capabilities = ["pull", "resolve"])";
+constexpr const char* kServesDigests = R"(capabilities = ["pull"])";
+// A table's name must be unique, so the mirror's second entry spells out the default path.
+constexpr const char* kFallbackSuffix = "/v2";
+
 // One spelling for all URLs of a registry's API.
 std::string endpoint_of(absl::string_view url) {
   for (const char* scheme : {"https://", "http://"}) absl::ConsumePrefix(&url, scheme);
   for (const char* suffix : {"/", "/v2", ":443"}) absl::ConsumeSuffix(&url, suffix);
   return std::string(url == "registry-1.docker.io" || url == "index.docker.io" ? "docker.io" : url);
+}
+
+// Whether the URL is neither the registry, nor the mirror, nor the agent's upstream.
+bool is_cache(const std::string& url, const std::string& registry, const MirrorSetup& setup) {
+  const std::string server = endpoint_of(url);
+  return !server.empty() && server != endpoint_of(registry) && server != setup.mirror &&
+         (!setup.urls.contains(registry) || server != endpoint_of(setup.urls.at(registry)));
+}
+
+std::string cache_advice(const std::string& registry) {
+  return " (to mirror it, pass --registry " + registry + "=URL to the agent and to this command)";
 }
 
 std::string server_of(const TomlText& toml) {
@@ -24,8 +40,8 @@ std::string server_of(const TomlText& toml) {
 }
 
 // An empty list allows everything.
-bool has_capability(const TomlText& toml, const char* name) {
-  const nlohmann::json& list = setting_of(toml.tree(), "capabilities");
+bool has_capability(const nlohmann::json& host, const char* name) {
+  const nlohmann::json& list = setting_of(host, "capabilities");
   return list.empty() || std::any_of(list.begin(), list.end(), [&](const nlohmann::json& each) {
            return each.is_string() && absl::EqualsIgnoreCase(each.get<std::string>(), name);
          });
@@ -60,9 +76,11 @@ bool is_host(const TomlSection& section) {
 }
 
 // Ours, with whatever people have added to it.
-const TomlSection* our_host(const TomlText& toml) {
+const TomlSection* our_host(const TomlText& toml, std::string_view suffix = "") {
   for (const TomlSection& section : toml.sections())
-    if (section.path.size() == 2 && is_host(section) && section.is_ours) return &section;
+    if (section.path.size() == 2 && is_host(section) && section.is_ours &&
+        section.path[1].ends_with(suffix))
+      return &section;
   return nullptr;
 }
 
@@ -122,6 +140,38 @@ Status rename_host(RuntimeFiles& files, const fs::path& path, const TomlText& to
                       absl::StrCat("[host.", toml_quoted(to), "]"));
 }
 
+// A host's subtables, such as its headers, are removed with it.
+Result<TomlText> without_our_hosts(TomlText toml, std::string_view suffix) {
+  while (const TomlSection* const ours = our_host(toml, suffix)) {
+    const KeyPath host = ours->path;
+    for (std::size_t i = toml.sections().size(); i-- > 0;)
+      if (toml.sections()[i].is_below(host))
+        P2P_SET(toml, TomlText::parse(toml.without_section(toml.sections()[i]), toml.shown()));
+  }
+  return toml;
+}
+
+// Returns false if an operator has written or edited the mirror's capabilities.
+bool replace_capabilities(RuntimeFiles& files, const fs::path& path, const TomlText& toml,
+                          const std::string& from, const std::string& to) {
+  const TomlSection* const ours = our_host(toml);
+  const std::size_t number = ours ? toml.line_of({"host", ours->path[1], "capabilities"}) : 0;
+  if (number == 0 || toml.line(number - 1) != from) return false;
+  files.replace(path, toml.with(number - 1, number, {"  " + to}));
+  return true;
+}
+
+Status insert_host(RuntimeFiles& files, const fs::path& path, const TomlText& toml,
+                   std::size_t index, const std::string& url) {
+  const std::string header = absl::StrCat("[host.", toml_quoted(url), "]");
+  nlohmann::json expected = toml.tree();
+  expected["host"][url]["capabilities"] = {"pull", "resolve"};
+  const std::string text =
+      toml.with_section(index, {std::string(kSetupMark), header, absl::StrCat("  ", kServesAll)});
+  return replace_toml(files, path, toml, text, expected, toml.line_of({"host"}),
+                      header + " with " + kServesAll);
+}
+
 Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::string& mirror) {
   const fs::path path = folder / kHostsFile;
   P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
@@ -129,6 +179,10 @@ Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::stri
   if (!old || old->empty() || is_generated(files, path, before)) {
     P2P_ASSIGN(const std::vector<std::string> lines, certificate_lines(files, folder));
     files.replace(path, before.with(0, own_certificate_lines(before), lines));
+  } else if (our_host(before, kFallbackSuffix) != nullptr) {  // the cache may be gone by now
+    P2P_ASSIGN(const TomlText rest, without_our_hosts(before, kFallbackSuffix));
+    files.replace(path, rest.with(0, 0, {}));
+    replace_capabilities(files, path, rest, kServesDigests, kServesAll);
   }
   P2P_ASSIGN(const TomlText toml, read_toml(files, path));
   const std::string url = "http://" + mirror;
@@ -138,29 +192,25 @@ Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::stri
 
   const auto first = std::ranges::find_if(toml.sections(), is_host);
   const std::size_t index = first == toml.sections().end() ? toml.lines().size() : first->begin;
-  const std::string header = absl::StrCat("[host.", toml_quoted(url), "]");
-  const std::string capabilities = R"(capabilities = ["pull", "resolve"])";
-  nlohmann::json expected = toml.tree();
-  expected["host"][url]["capabilities"] = {"pull", "resolve"};
-  return replace_toml(
-      files, path, toml,
-      toml.with_section(index, {std::string(kSetupMark), header, "  " + capabilities}), expected,
-      toml.line_of({"host"}), absl::StrCat(header, " with ", capabilities));
+  return insert_host(files, path, toml, index, url);
 }
 
-// The agent does not read hosts.toml, so it bypasses a cache that is not its own upstream.
-Status note_bypassed_host(RuntimeFiles& files, const fs::path& folder, const std::string& registry,
-                          const MirrorSetup& setup, RuntimeNotes& notes) {
-  P2P_ASSIGN(const TomlText toml, read_toml(files, folder / kHostsFile));
+// The agent does not read hosts.toml, and a cache may have other images under the same tags. So the
+// mirror serves only digests before such a cache, and tags after all other hosts.
+Status leave_tags_to_cache(RuntimeFiles& files, const fs::path& path, const std::string& registry,
+                           const MirrorSetup& setup, RuntimeNotes& notes) {
+  P2P_ASSIGN(TomlText toml, read_toml(files, path));
   const auto next = std::ranges::find_if(toml.sections(), [&](const TomlSection& section) {
-    return is_host(section) && endpoint_of(section.path[1]) != setup.mirror;
+    return is_host(section) && endpoint_of(section.path[1]) != setup.mirror &&
+           has_capability(toml.at({"host", section.path[1]}), "resolve");
   });
-  const std::string& url = setup.urls.contains(registry) ? setup.urls.at(registry) : registry;
-  if (next != toml.sections().end() && endpoint_of(next->path[1]) != endpoint_of(url))
-    notes.lines.push_back("the mirror bypasses the other hosts in " + toml.shown() +
-                          "; to use one, pass --registry " + registry +
-                          "=URL to the agent and to this command");
-  return {};
+  if (next == toml.sections().end() || !is_cache(next->path[1], registry, setup)) return {};
+  if (!replace_capabilities(files, path, toml, kServesAll, kServesDigests)) return {};
+  notes.lines.push_back("layers come from the mirror, but tags from the cache in " + toml.shown() +
+                        cache_advice(registry));
+  P2P_SET(toml, read_toml(files, path));
+  return insert_host(files, path, toml, toml.lines().size(),
+                     "http://" + setup.mirror + kFallbackSuffix);
 }
 
 }  // namespace
@@ -170,17 +220,22 @@ Result<std::string> restriction_in(RuntimeFiles& files, const std::filesystem::p
   if (folder.empty()) return std::string();
   P2P_ASSIGN(const TomlText toml, read_toml(files, folder / kHostsFile));
   for (const char* capability : {"pull", "resolve"})
-    if (!has_capability(toml, capability))
+    if (!has_capability(toml.tree(), capability))
       return absl::StrCat(toml.shown(), " denies the server the capability \"", capability, "\"");
   const std::string server = endpoint_of(server_of(toml));
-  const auto url = setup.urls.find(registry);
-  if (server.empty() || server == endpoint_of(registry) || server == setup.mirror ||
-      (url != setup.urls.end() && server == endpoint_of(url->second)))
-    return std::string();
+  if (!is_cache(server_of(toml), registry, setup)) return std::string();
   // Without the credentials that a URL may have.
   return absl::StrCat(toml.shown(), " names the server ", server.substr(server.rfind('@') + 1),
-                      " (to mirror it, pass --registry ", registry,
-                      "=URL to the agent and to this command)");
+                      cache_advice(registry));
+}
+
+void note_bypassed_cache(const nlohmann::json& mirrors, const std::string& registry,
+                         const std::string& file, const MirrorSetup& setup, RuntimeNotes& notes) {
+  const nlohmann::json& next = mirrors.is_array() && mirrors.size() > 1 ? mirrors[1] : mirrors;
+  const nlohmann::json& url = next.is_object() ? setting_of(next, "location") : next;
+  const std::string text = url.is_string() ? url.get<std::string>() : "";
+  if (is_cache(text, registry, setup) && !text.starts_with(setup.mirror))
+    notes.lines.push_back("warning: pulls bypass the cache in " + file + cache_advice(registry));
 }
 
 Result<std::string> tls_exception_in(RuntimeFiles& files, const fs::path& root,
@@ -235,7 +290,7 @@ Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
     if (restriction.empty()) {
       P2P_TRY(add_to_hosts(files, folder, setup.mirror));
       for (const std::string& registry : registries)
-        P2P_TRY(note_bypassed_host(files, folder, registry, setup, notes));
+        P2P_TRY(leave_tags_to_cache(files, folder / kHostsFile, registry, setup, notes));
     } else {
       P2P_TRY(take_out_of_folder(files, folder));
       note_skipped(notes, absl::StrJoin(registries, ", "), restriction);
@@ -275,15 +330,7 @@ Status take_out_of_folder(RuntimeFiles& files, const fs::path& folder) {
   P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
   if (!old || old->find(kSetupMark) == old->npos) return {};
   P2P_ASSIGN(TomlText toml, read_toml(files, path));
-  if (const TomlSection* ours = our_host(toml)) {
-    // The host's subtables, such as its headers, are removed with it.
-    const KeyPath host = ours->path;
-    for (std::size_t i = toml.sections().size(); i-- > 0;) {
-      if (!toml.sections()[i].is_below(host)) continue;
-      const std::string text = toml.without_section(toml.sections()[i]);
-      P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
-    }
-  }
+  P2P_SET(toml, without_our_hosts(toml, ""));
   const bool is_ours =
       absl::StripAsciiWhitespace(toml.with(0, own_certificate_lines(toml), {})).empty();
   // An empty folder of a registry would hide what containerd reads for all others.

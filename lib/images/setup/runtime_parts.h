@@ -74,6 +74,10 @@ Result<std::string> restriction_in(RuntimeFiles& files, const std::filesystem::p
 Result<std::string> tls_exception_in(RuntimeFiles& files, const std::filesystem::path& root,
                                      const MirrorSetup& setup);
 
+// For a list that has our mirror first, and cannot leave tags to the next one, unlike hosts.toml.
+void note_bypassed_cache(const nlohmann::json& mirrors, const std::string& registry,
+                         const std::string& file, const MirrorSetup& setup, RuntimeNotes& notes);
+
 inline void note_skipped(RuntimeNotes& notes, const std::string& images, const std::string& why) {
   notes.skipped.push_back("images of " + images + " do not use the mirror: " + why);
 }

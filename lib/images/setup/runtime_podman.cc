@@ -306,6 +306,10 @@ Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup
           absl::StrCat(files.shown(entry.path).string(), " redirects ", prefix, " to ",
                        entry.location.empty() ? "another registry" : entry.location,
                        ", which the mirror does not serve; these images bypass it"));
+    P2P_ASSIGN(const TomlText toml, read_toml(files, entry.path));
+    if (std::ranges::any_of(sections_of(toml, entry.number), &TomlSection::is_ours))
+      note_bypassed_cache(setting_of(toml.at({"registry"})[entry.number], "mirror"),
+                          registry_of(entry.location), toml.shown(), setup, notes);
   }
   for (const std::string& registry : setup.registries) {
     if (!fits_path(registry)) {

@@ -15,6 +15,8 @@ const std::string kMark =
     "# Added by `p2p images setup`; `p2p images setup --undo` takes it out.\n";
 const std::string kOurHost =
     kMark + "[host.\"http://127.0.0.1:7949\"]\n  capabilities = [\"pull\", \"resolve\"]\n";
+const std::string kDigestHost = absl::StrReplaceAll(kOurHost, {{", \"resolve\"", ""}});
+const std::string kFallbackHost = absl::StrReplaceAll(kOurHost, {{"7949", "7949/v2"}});
 
 // As Debian's package has it.
 const std::string kDebian =
@@ -104,6 +106,7 @@ TEST_CASE("a text without an end of its last line gets one") {
 
 TEST_CASE("other hosts of a registry stay as they are, behind the mirror") {
   RuntimeHost host;
+  host.setup.urls = {{"docker.io", "https://mirror.example"}};
   const std::string server = "server = \"https://registry-1.docker.io\" # the hub\n\n";
   const std::string other =
       "# ours\n[host.\"https://mirror.example\"]\n  ca = \"ca.crt\"\n"
@@ -121,6 +124,26 @@ TEST_CASE("other hosts of a registry stay as they are, behind the mirror") {
                                  "  dial_timeout = \"1s\"\n\n" + other);
   host.undo(Runtime::kContainerd);
   CHECK(host.read(kHosts) == server + other);
+}
+
+TEST_CASE("a cache resolves tags before the mirror, unless it is the agent's upstream") {
+  RuntimeHost host;
+  const std::string cache = "[host.\"https://cache.example\"]\n";
+  const std::string released = kOurHost + "\n" + cache;
+  const std::string wanted = kDigestHost + "\n" + cache + "\n" + kFallbackHost;
+  for (const std::string& before :
+       {cache, released, absl::StrReplaceAll(wanted, {{"7949", "80"}})}) {
+    host.write(kHosts, before);
+    host.change(Runtime::kContainerd);
+    CHECK(host.read(kHosts) == wanted);
+  }
+  host.setup.urls = {{"docker.io", "https://cache.example"}};
+  host.change(Runtime::kContainerd);
+  CHECK(host.read(kHosts) == released);
+
+  host.setup.urls.clear();
+  host.write(kHosts, released + "capabilities = [\"pull\"]\n");
+  CHECK(host.change(Runtime::kContainerd).empty());
 }
 
 TEST_CASE("the certificates of a folder still count once it has a hosts.toml") {
@@ -349,7 +372,9 @@ TEST_CASE("setting up twice is setting up once, and --undo gives back what was t
     ++tried;
     CAPTURE(before);
     host.change(Runtime::kContainerd);
-    REQUIRE(contains(host.read(kHosts), kOurHost));
+    const std::string after = host.read(kHosts);
+    REQUIRE((contains(after, kOurHost) ||
+             (contains(after, kDigestHost) && after.ends_with(kFallbackHost))));
     REQUIRE(host.change(Runtime::kContainerd).empty());
     host.undo(Runtime::kContainerd);
     REQUIRE(host.read(kHosts) == before);
