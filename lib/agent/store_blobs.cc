@@ -106,6 +106,12 @@ StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent,
   file_.load(std::bind_front(&StoreBlobs::restore, this), [this] { save(); });
 }
 
+bool StoreBlobs::serves_private(const std::string& name) const {
+  return std::ranges::any_of(private_registries_, [&](const std::string& registry) {
+    return name.starts_with(absl::StrCat(kPrivateNamePrefix, registry, "/"));
+  });
+}
+
 Status StoreBlobs::restore(std::string_view text) {
   for (const absl::string_view line : absl::StrSplit(std::string(text), '\n', absl::SkipEmpty())) {
     const auto json = parse_untrusted_json({line.data(), line.size()});
@@ -113,10 +119,7 @@ Status StoreBlobs::restore(std::string_view text) {
     const nlohmann::json& stated = json_member(json, is_private ? "private" : "name");
     if (!stated.is_string()) continue;
     const std::string name = stated;
-    const auto has_name = [&](const std::string& registry) {
-      return name.starts_with(absl::StrCat(kPrivateNamePrefix, registry, "/"));
-    };
-    if (is_private && std::ranges::none_of(private_registries_, has_name)) continue;
+    if (is_private && !serves_private(name)) continue;
     if (const auto record = decode_name_record(bytes_of({line.data(), line.size()}), name);
         record && !names_.contains(name))
       learn(name, *record);
@@ -150,7 +153,8 @@ void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
   if (learn(name, record)) save();
 }
 
-void StoreBlobs::remember_replica(const std::string& name, const NameRecord& record) {
+void StoreBlobs::remember_replica(const std::string& name, const NameRecord& record,
+                                  BlobKind kind) {
   const auto found = names_.find(name);
   const bool is_new = found == names_.end();
   if ((is_new || !is_newer(found->second.own, record)) && learn(name, record)) save();
@@ -164,7 +168,7 @@ void StoreBlobs::remember_replica(const std::string& name, const NameRecord& rec
     agent_.notes().ask_claim(note_id(name, true), name, lifetime_.guard(on_note),
                              engine::Notes::Wait::kOnlyForKnownPeers);
   Name& known = names_.at(name);
-  known.replica = blob_id(record.digest, BlobKind::kOpen);
+  known.replica = blob_id(record.digest, kind);
   offer(name, known);
 }
 
@@ -189,9 +193,9 @@ void StoreBlobs::evict() {
                                      [&](Kind kind) { return counts.at(kind); });
   const Kind evicted = 2 * counts[kHubResponse] >= names_.size() ? kHubResponse : most;
   const auto oldest = std::ranges::min_element(names_, {}, [&](const auto& each) {
-    const Name& known = each.second;
-    return std::tuple(agent_.notes().is_replica(known.replica),
-                      kind_of(each.first, known.own) != evicted, known.own.told);
+    const Kind kind = kind_of(each.first, each.second.own);
+    const bool is_kept = agent_.notes().is_replica(each.second.replica);
+    return std::tuple(is_kept && kind != kPrivate, kind != evicted, is_kept, each.second.own.told);
   });
   agent_.notes().withdraw(note_id(oldest->first, oldest->second.own.is_withdrawal()));
   names_.erase(oldest);

@@ -31,8 +31,9 @@ class StoreBlobs : public Blobs {
   void remember(const std::string& name, const NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;
   // For the record of a replicated image; a newer one stays. The name is evicted last while the
-  // manifest is a replica.
-  void remember_replica(const std::string& name, const NameRecord& record);
+  // record's blob is a replica.
+  void remember_replica(const std::string& name, const NameRecord& record, BlobKind kind);
+  bool serves_private(const std::string& name) const;
 
  private:
   struct Name {

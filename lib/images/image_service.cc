@@ -120,13 +120,23 @@ agent::Started ImageService::fetch_for_mirror(const agent::ImageRequest& request
       source, std::move(order), FetchHandlers{image_progress_to(tell), on_done}));
 }
 
-void ImageService::remember_tag(const std::string& name, BlobKind kind,
-                                agent::NameRecord manifest) {
+void ImageService::remember_part(const std::string& name, bool is_root, BlobKind kind,
+                                 agent::NameRecord part) {
   const auto image = parse_image_name(name.substr(0, name.find(' ')));
-  if (kind != BlobKind::kOpen || !image || image->digest) return;
+  if (!image) return;
   // The requester's clock may be ahead, and peers reject a record of the future.
-  manifest.told = std::min(manifest.told, engine::wall_clock_seconds());
-  blobs_.remember_replica(image->to_string(), manifest);
+  part.told = std::min(part.told, engine::wall_clock_seconds());
+  const bool is_tag = is_root && !image->digest;
+  if (kind == BlobKind::kOpen && is_tag) blobs_.remember_replica(image->to_string(), part, kind);
+  const std::string as_manifest = private_name({true, *image}, part.digest);
+  if (kind != BlobKind::kClosed || !blobs_.serves_private(as_manifest)) return;
+  if (is_tag) {
+    blobs_.remember_replica(private_name({true, *image}, std::nullopt), part, kind);
+    blobs_.remember_replica(image->to_string(), agent::NameRecord::withdrawal(part.told), kind);
+  }
+  // A request does not say which of its later blobs are manifests.
+  if (part.bytes <= kMaxImageManifestBytes) blobs_.remember_replica(as_manifest, part, kind);
+  if (!is_root) blobs_.remember_replica(private_name({false, *image}, part.digest), part, kind);
 }
 
 // ---- clients ----

@@ -34,9 +34,9 @@ class ImageService {
   agent::Blobs& blobs() { return blobs_; }
   void set_mirror(std::weak_ptr<Source> source) { mirror_ = std::move(source); }
 
-  // For a replica of an image, whose name may be followed by a space and its platforms. Ignores a
-  // private image, a name with a digest, and a record that is older than the known one.
-  void remember_tag(const std::string& name, BlobKind kind, agent::NameRecord manifest);
+  // For each blob of a replicated image, whose name may be followed by a space and its platforms.
+  // `is_root`: the name stands for this manifest. A newer record stays.
+  void remember_part(const std::string& name, bool is_root, BlobKind kind, agent::NameRecord part);
 
  private:
   agent::Started fetch_for_mirror(const agent::ImageRequest& request,

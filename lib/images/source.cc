@@ -79,13 +79,6 @@ constexpr Duration kPrivateSearchTime = 2 * kQueuedSearchTime;
 // Every start of a pod may resolve its tag, but its layers are recorded only this often.
 constexpr Duration kRecordInterval = std::chrono::minutes(10);
 
-// A registry may have a digest as a blob but not as a manifest, so each has its own record.
-std::string private_name(const Item& item, const std::optional<Sha256>& digest) {
-  return absl::StrCat(agent::kPrivateNamePrefix, item.name.registry, "/", item.name.repository,
-                      item.is_manifest ? "/manifests/" : "/blobs/",
-                      digest ? "sha256:" + digest->hex() : item.name.tag);
-}
-
 // Keeps the records of --serve-private in line with the registry's response.
 void record_private(Waiting& records, const Item& item, const Caller& caller,
                     const std::variant<Described, UpstreamReply>& told) {
@@ -110,6 +103,12 @@ Refused to_be_forwarded(const std::string& why) {
 }
 
 }  // namespace
+
+std::string private_name(const Item& item, const std::optional<Sha256>& digest) {
+  return absl::StrCat(agent::kPrivateNamePrefix, item.name.registry, "/", item.name.repository,
+                      item.is_manifest ? "/manifests/" : "/blobs/",
+                      digest ? "sha256:" + digest->hex() : item.name.tag);
+}
 
 Refused not_listed(const ImageName& name) {
   return {Refusal::kNotListed,

@@ -39,6 +39,8 @@ inline constexpr Duration kMissMemory = std::chrono::seconds(5);
 inline constexpr Duration kQueuedSearchTime = std::chrono::seconds(10);
 
 Refused not_listed(const ImageName& name);
+// A registry may have a digest as a blob but not as a manifest, so each has its own record.
+std::string private_name(const Item& item, const std::optional<Sha256>& digest);
 
 struct FoundManifest {
   Sha256 digest;

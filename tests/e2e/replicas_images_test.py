@@ -92,9 +92,9 @@ class Images(Cluster):
         self.env |= {"HOME": str(self.home), "XDG_RUNTIME_DIR": str(self.home / "run"), "XDG_CONFIG_HOME": str(self.home / ".config"),
                      "PATH": f"{self.home}:{os.environ['PATH']}"}
 
-    def mirror(self, space="20MiB"):
+    def mirror(self, *more, space="20MiB"):
         address = f"127.0.0.1:{free_port()}"
-        flags = ("--images", address, *self.registry_flags)
+        flags = ("--images", address, *self.registry_flags, *more)
         host = self.holder(*flags, space=space) if space else self.host().start_agent(*self.network_flags, *flags)
         host.mirror = address
         return host
@@ -362,6 +362,21 @@ class Private(Images):
         for path in ("manifests/v1", f"blobs/sha256:{sha256(self.layer)}"):
             self.assertEqual(self.get(host, path).status, 503)
         self.assert_no_secret(host, self.publisher)
+
+    def test_a_replica_brings_and_protects_the_records_of_serve_private(self):
+        opt_in = ("--serve-private", "r.test")
+        holder, strict = self.mirror(*opt_in), self.mirror()
+        self.write_logins(auths={"r.test": {"auth": AUTH}})
+        self.warm()
+        began = int(time.time())
+        wait_until(lambda: time.time() >= began + 1, "a record can be newer")
+        self.registry.quirk = lambda handler: handler.respond(200 if handler.headers["Authorization"] else 401, {}, b"x")
+        for number in range(1010):
+            self.assertEqual(request(holder.mirror, f"/v2/other/blobs/sha256:{number + 1:064}?ns=r.test", "HEAD", Authorization="Bearer x").status, 200)
+        self.registry.quirk = lambda handler: handler.respond(502)
+        for host in (holder, self.mirror(*opt_in, space=None)):
+            self.assertEqual(host.run("images", "fetch", APP, "--json").json_lines()[-1]["blobs"], 2)
+        self.assertEqual(self.get(strict, "manifests/v1").status, 502)
 
     def test_logins_of_docker_and_podman(self):
         host, helper = self.mirror(), self.home / "docker-credential-test"

@@ -289,9 +289,10 @@ Status AgentDaemon::start() {
 Status AgentDaemon::start_replicas(const engine::CacheLimits& limits) {
   replica::HolderConfig holder;
   holder.on_image = [this](const replica::Request& request) {
-    if (const replica::Item& first = request.items.front(); first.blob)
-      images_->remember_tag(request.name, first.blob->kind,
-                            {first.blob->digest, first.bytes, request.resolved});
+    for (const replica::Item& item : request.items)
+      if (item.blob)
+        images_->remember_part(request.name, &item == &request.items.front(), item.blob->kind,
+                               {item.blob->digest, item.bytes, request.resolved});
   };
   P2P_ASSIGN(holder.space, replica_space_of(options_, &*engine_, limits));
   P2P_ASSIGN(holder.operators, operators_of(options_.operators, !options_.cluster_key.empty()));
