@@ -177,7 +177,7 @@ std::variant<Described, UpstreamReply> Source::describe(Registry& registry, Item
 
 void Source::record_layers(ImageName name, FoundManifest found, Caller caller) {
   Registry& listed = *registry(name.registry);
-  if (!listed.address().serves_private || !found.is_closed || found.is_remembered) return;
+  if (!listed.address().serves_private || found.is_remembered) return;
   const std::string key = key_of(name, found.digest);
   std::unique_lock lock(mutex_);
   if (const Time* const due = next_records_.find(key); due && net::Loop::now() < *due) return;
@@ -196,7 +196,11 @@ void Source::record_layers(ImageName name, FoundManifest found, Caller caller) {
     if (blobs[i].is_elsewhere) continue;
     name.digest = blobs[i].digest;
     const auto told = describe(listed, {found.manifest->is_index, name}, caller, Wait::kUntilDown);
-    if (!std::holds_alternative<Described>(told)) return;
+    const auto* const layer = std::get_if<Described>(&told);
+    if (layer == nullptr) return;
+    if (caller.retries_upstream)  // containerd, and not a tool that only inspects images
+      parts_.waiting->keep({blobs[i].digest, layer->bytes.value_or(blobs[i].bytes), layer->request,
+                            found.image, layer->is_closed});
   }
   lock.lock();
   next_records_.put(key, net::Loop::now() + kRecordInterval);

@@ -80,8 +80,8 @@ class Source {
   Outcome<FoundManifest> manifest(const ImageName& name, const Caller& caller, Wait wait);
   // What is needed to open the blob with the name's digest.
   Outcome<FoundBlob> blob(const ImageName& name, const Caller& caller, Wait wait);
-  // For --serve-private, asks the registry for each layer of a private image. A runtime does not
-  // request those that it has from another image, so they would lack a record in this repository.
+  // For --serve-private, records and stores each layer of an image. A runtime does not request
+  // those that it has from another image, so an outage would lack them.
   void record_layers(ImageName name, FoundManifest found, Caller caller);
 
   // The name by which people know the image that this is a part of.

@@ -122,8 +122,8 @@ std::optional<agent::NameRecord> Waiting::look_up(const std::string& name, Time 
 }
 
 void Waiting::keep(engine::BlobSource blob, std::shared_ptr<const std::string> file) {
-  blob.bytes = file->size();
-  blob.origin = memory_request(file);
+  if (file) blob.bytes = file->size();
+  if (file) blob.origin = memory_request(file);
   post([this, blob = std::move(blob)] { blobs_->open(blob, [](const auto&) {}); });
 }
 

@@ -36,8 +36,8 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
   Result<std::shared_ptr<engine::Reader>> open(engine::BlobSource order, Time until,
                                                std::function<void()> on_found = nullptr,
                                                const std::stop_token& stop = {});
-  // Stores a file that is in memory as this blob, or marks the blob as used. Does not wait.
-  void keep(engine::BlobSource blob, std::shared_ptr<const std::string> file);
+  // Stores the blob, from `file` or else as open() does, or marks it as used. Does not wait.
+  void keep(engine::BlobSource blob, std::shared_ptr<const std::string> file = nullptr);
   // See Blobs::stored_bytes(). Nothing if the loop does not respond in time.
   std::optional<std::uint64_t> stored_bytes(const ContentId& blob, Time until);
   // For each blob, the first copy found here or at a peer. It has neither an origin nor a name.

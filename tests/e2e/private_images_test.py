@@ -106,6 +106,16 @@ class Outages(Private):
         self.fail_with(503)
         wait_until(lambda: request(host.mirror, f"/v2/prod/{self.layer}?ns=r.test").body == self.files[self.layer], "it is served")
 
+    def test_a_layer_that_containerd_skips_is_stored(self):
+        def stored():
+            return [each["bytes"] for each in host.run("list", "--json").json_lines() if each["state"] == "complete"]
+
+        host, (_, (_, layer)) = self.agent("a", *OPT_IN), self.upstream.push([5_000_000])
+        self.assertEqual(self.get(host, "manifests/v1", **LOGIN).status, 200)
+        wait_until(lambda: len(layer) in stored(), "the layer is stored")
+        self.fail_with(502)
+        self.assertEqual(sha256(self.get(host, f"blobs/sha256:{sha256(layer)}").body), sha256(layer))
+
     def test_the_404_of_an_ingress_is_no_deletion(self):
         host = self.holder(*OPT_IN)
         self.fail_with(404)
