@@ -35,6 +35,8 @@ class Job {
     image_.is_remembered = found.is_remembered;
     P2P_TRY(add_parts(found, order_.platforms, 0));
     P2P_TRY(read_parts());
+    // The tag may have moved meanwhile. If this fails, the holders still record it.
+    if (std::exchange(order_.records_tag_last, false)) (void)ask(&Source::manifest, order_.image);
     image_.bytes = progress_.bytes;
     image_.blobs = progress_.blobs;
     return std::move(image_);
@@ -74,7 +76,7 @@ class Job {
   Result<Found> ask(Outcome<Found> (Source::*find)(const ImageName&, const Caller&, Wait),
                     const ImageName& name) {
     for (bool is_last_try = !order_.login;; is_last_try = true) {
-      Caller caller{.stop = stop_};
+      Caller caller{.stop = stop_, .records_tag = !order_.records_tag_last};
       if (uses_login_) P2P_SET(caller.authorization, order_.login->authorization(stop_));
       auto outcome = (*source_.*find)(name, caller, Wait::kUntilDown);
       const auto* const refused = std::get_if<Refused>(&outcome);
@@ -196,7 +198,7 @@ class Job {
   }
 
   const std::shared_ptr<Source> source_;
-  const FetchOrder order_;
+  FetchOrder order_;
   const std::stop_token stop_;
   const std::function<void(const ImageProgress&)> on_progress_;
   bool uses_login_ = false;

@@ -101,6 +101,7 @@ agent::Started ImageService::hold(const agent::ImageRequest& request, const agen
   P2P_ASSIGN(auto order, fetch_order_of(request));
   P2P_ASSIGN(const auto registry, registry_to_read(request, order.image, mirror_.lock()));
   order.login = login_tokens_of(request, registry, order.image, engine_);
+  order.records_tag_last = !order.image.digest;
   return std::make_unique<HoldSession>(engine_, blobs_, registry, std::move(order), tell);
 }
 

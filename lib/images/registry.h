@@ -39,6 +39,7 @@ struct Caller {
   bool head = false;               // it needs no body of an error
   bool retries_upstream = false;   // see Route::has_ns
   std::stop_token stop = {};
+  bool records_tag = true;
 };
 
 struct Item {

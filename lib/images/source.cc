@@ -59,7 +59,8 @@ class SharedRead : public origin::Authorizer {
 };
 
 // For a client that takes no index, a registry may resolve a tag to one platform's manifest.
-bool accepts_index(const Caller& caller) {
+bool records_tag(const Caller& caller) {
+  if (!caller.records_tag) return false;
   return caller.accept.empty() || absl::StrContains(caller.accept, "image.index") ||
          absl::StrContains(caller.accept, "manifest.list");
 }
@@ -91,7 +92,7 @@ void record_private(Waiting& records, const Item& item, const Caller& caller,
   } else if (const auto& found = std::get<Described>(told); found.is_closed && found.digest) {
     const agent::NameRecord record{*found.digest, found.bytes.value_or(0), now};
     records.remember(private_name(item, found.digest), record);
-    if (item.name.digest || !accepts_index(caller)) return;
+    if (item.name.digest || !records_tag(caller)) return;
     records.remember(requested, record);
     // A public tag needs a login too under a rate limit, and its earlier image must not return.
     records.remember(item.name.to_string(), agent::NameRecord::withdrawal(now));
@@ -264,7 +265,7 @@ Outcome<FoundManifest> Source::read(Registry& registry, const ImageName& name, D
                                         kMaxImageManifestBytes, " bytes"));
   const engine::BlobSource blob{*described.digest, *described.bytes, described.request,
                                 image_of(name), described.is_closed};
-  if (!name.digest && !blob.is_closed && accepts_index(caller))
+  if (!name.digest && !blob.is_closed && records_tag(caller))
     parts_.waiting->remember(blob.name, {blob.digest, blob.bytes, engine::wall_clock_seconds()});
   if (auto found = cached(blob)) {
     if (!described.type.empty()) found->type = described.type;

@@ -313,6 +313,16 @@ class AirGap(Images):
         for layer in layers:
             self.assertIn(sha256(layer), pulled)
 
+    def test_a_failed_request_leaves_the_tag_with_its_replica(self):
+        holder = self.mirror()
+        index = self.registry.push_image()[0]
+        self.warm()
+        layer, = self.registry.push_image()[1][OWN]
+        del self.registry.resources[f"/v2/app/blobs/sha256:{sha256(layer)}"]
+        self.assert_refused(holder.start("replicate", APP, "--copies", 1), (UNREACHABLE, "404"))
+        self.registry.go_down()
+        self.assertEqual(self.get(holder, "manifests/v1").body, index)
+
     def test_a_replica_does_not_revive_a_withdrawn_tag(self):
         holder = self.mirror()
         index = self.registry.push_image()[0]
