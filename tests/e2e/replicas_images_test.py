@@ -382,7 +382,8 @@ class Private(Images):
         wait_until(lambda: time.time() >= began + 1, "a record can be newer")
         self.registry.quirk = lambda handler: handler.respond(200 if handler.headers["Authorization"] else 401, {}, b"x")
         for number in range(1010):
-            self.assertEqual(request(holder.mirror, f"/v2/other/blobs/sha256:{number + 1:064}?ns=r.test", "HEAD", Authorization="Bearer x").status, 200)
+            path = f"/v2/other/blobs/sha256:{number + 1:064}?ns=r.test"
+            self.assertEqual(request(holder.mirror, path, "HEAD", Authorization="Bearer x").status, 200)
         self.registry.quirk = lambda handler: handler.respond(502)
         for host in (holder, self.mirror(*opt_in, space=None)):
             self.assertEqual(host.run("images", "fetch", APP, "--json").json_lines()[-1]["blobs"], 2)
