@@ -84,8 +84,9 @@ Change remove_taint(const std::string& name, const Node& node, const std::string
           absl::StrCat("remove the taint ", key, " from the node ", name)};
 }
 
-bool predates_node(const Pod& pod, const std::map<std::string, Node>& nodes) {
-  return nodes.contains(pod.node) && pod.since < nodes.at(pod.node).created;
+bool may_be_stale(const Pod& pod, const std::map<std::string, Node>& nodes, absl::Time now) {
+  return nodes.contains(pod.node) &&
+         std::max(pod.since, now - kStalePodTime) < nodes.at(pod.node).created;
 }
 
 // Whether each workload on one node has a pod that is ready.
@@ -170,14 +171,15 @@ void set_owner(json& object, const json& owner) {
 }
 
 Plan plan_taints(const std::string& taint, absl::Time overdue,
-                 const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>* pods) {
+                 const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>* pods,
+                 absl::Time now) {
   // That pod's start-up probe passes once the node pulls through the mirror. It may not be Ready
   // until the taint is gone, since the trackers and the cluster's DNS may be waiting for a node.
   std::map<std::string, bool> has_started;
   if (pods != nullptr)
     for (const auto& [name, pod] : *pods)
       if (pod.workload == "p2p-containerd")
-        has_started[pod.node] |= pod.has_started && !predates_node(pod, nodes);
+        has_started[pod.node] |= pod.has_started && !may_be_stale(pod, nodes, now);
   Plan plan;
   for (const auto& [name, node] : nodes) {
     if (taint.empty() || std::ranges::count(node.taints, taint) == 0) continue;
@@ -199,10 +201,10 @@ Plan plan_taints(const std::string& taint, absl::Time overdue,
 }
 
 Plan plan_labels(const std::vector<ModelVolume>& models, const std::map<std::string, Node>& nodes,
-                 const std::map<std::string, Pod>& pods) {
+                 const std::map<std::string, Pod>& pods, absl::Time now) {
   std::map<std::string, NodePods> by_node;
   for (const auto& [name, pod] : pods)
-    by_node[pod.node][pod.workload] |= pod.is_ready && !predates_node(pod, nodes);
+    by_node[pod.node][pod.workload] |= pod.is_ready && !may_be_stale(pod, nodes, now);
   Plan plan;
   for (const auto& [name, node] : nodes)
     if (const json labels = label_changes(models, node, by_node[name]); !labels.empty())

@@ -59,13 +59,18 @@ Plan plan_claim(const ClaimPlace& place, const Observed& claim, const Observed& 
 // Call it on the body of a kCreate change.
 void set_owner(nlohmann::json& object, const nlohmann::json& owner);
 
+// A pod's status from before its Node may be that of another machine. By this time the kubelet has
+// replaced such a status. One that has only registered again may never change it.
+inline constexpr absl::Duration kStalePodTime = absl::Minutes(2);
+
 // Removes the start-up taint from the nodes that pull through the mirror, and from those that were
 // created before `overdue`. `pods` is null if they cannot be read.
 Plan plan_taints(const std::string& taint, absl::Time overdue,
-                 const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>* pods);
+                 const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>* pods,
+                 absl::Time now);
 // Labels each node with the state of the models.
 Plan plan_labels(const std::vector<ModelVolume>& models, const std::map<std::string, Node>& nodes,
-                 const std::map<std::string, Pod>& pods);
+                 const std::map<std::string, Pod>& pods, absl::Time now);
 
 struct ChartObject {
   std::string title, path;                            // the title is like "DaemonSet p2p-agent"

@@ -95,10 +95,10 @@ class Controller : public Role {
     const absl::Time overdue = settings_.taint_timeout > Duration::zero()
                                    ? absl::Now() - absl::FromChrono(settings_.taint_timeout)
                                    : absl::InfinitePast();
-    add(Priority::kTaint,
-        plan_taints(settings_.startup_taint, overdue, *nodes, pods ? pods->get() : nullptr));
+    add(Priority::kTaint, plan_taints(settings_.startup_taint, overdue, *nodes,
+                                      pods ? pods->get() : nullptr, absl::Now()));
     if (!pods) return pods.error();
-    add(Priority::kLabel, plan_labels(settings_.models, *nodes, **pods));
+    add(Priority::kLabel, plan_labels(settings_.models, *nodes, **pods, absl::Now()));
     return {};
   }
 

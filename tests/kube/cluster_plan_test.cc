@@ -118,20 +118,21 @@ TEST_CASE("labels follow the pods of the models, and go with their model") {
                                            {"b", {"p2p-model-b", "n", true, false}},
                                            {"c", {"p2p-model-c", "other", true, true}}};
   Node node{.labels = {{"pool", "x"}, {"p2p-model/b", "ready"}, {"p2p-model/gone", "ready"}}};
-  json labels = plan_labels(models, {{"n", node}}, pods).changes.at(0).body["metadata"]["labels"];
+  json labels =
+      plan_labels(models, {{"n", node}}, pods, {}).changes.at(0).body["metadata"]["labels"];
   CHECK(labels == json{{"p2p-model/a", "ready"},
                        {"p2p-model/b", "pending"},
                        {"p2p-model/c", "absent"},
                        {"p2p-model/gone", nullptr}});
   labels.erase("p2p-model/gone");
   node.labels = labels;
-  CHECK(plan_labels(models, {{"n", node}}, pods).changes.empty());
+  CHECK(plan_labels(models, {{"n", node}}, pods, {}).changes.empty());
 }
 
 TEST_CASE("the start-up taint goes once the node pulls through the mirror, and no other") {
   const std::map<std::string, Node> nodes = {{"n", {.taints = {"start", "gpu", "start"}}}};
   const auto plan = [&](const std::map<std::string, Pod>& pods) {
-    return plan_taints("start", absl::UnixEpoch(), nodes, &pods);
+    return plan_taints("start", absl::UnixEpoch(), nodes, &pods, {});
   };
   CHECK(plan({}).problems.size() == 1);
   const Plan waiting = plan({{"p", {"p2p-containerd", "n"}}});
@@ -149,9 +150,9 @@ TEST_CASE("the start-up taint goes at its time limit, with the reason") {
     "metadata": {"creationTimestamp": "1970-01-01T00:01:00Z"},
     "spec": {"taints": [{"key": "start"}]}})"))}};
   std::map<std::string, Pod> pods;
-  CHECK(plan_taints("start", absl::FromUnixSeconds(60), nodes, &pods).changes.empty());
+  CHECK(plan_taints("start", absl::FromUnixSeconds(60), nodes, &pods, {}).changes.empty());
   const auto warning = [&](const std::map<std::string, Pod>* known) {
-    return plan_taints("start", absl::FromUnixSeconds(61), nodes, known).changes.at(0).warning;
+    return plan_taints("start", absl::FromUnixSeconds(61), nodes, known, {}).changes.at(0).warning;
   };
   CHECK_THAT(warning(nullptr), Catch::Matchers::Contains("cannot be read"));
   CHECK_THAT(warning(&pods), Catch::Matchers::Contains("has no p2p-containerd pod"));
@@ -175,9 +176,14 @@ TEST_CASE("a pod's status counts only for a Node that existed by then") {
   std::map<std::string, Pod> pods;
   for (const char* name : {"p2p-containerd", "p2p-model-m"})
     (pods[name] = Pod::of(object)).workload = name;
-  CHECK(plan_taints("start", absl::UnixEpoch(), nodes, &pods).changes.empty() == field.empty());
-  const json patch = plan_labels({ModelVolume{"m", "", {}, {}}}, nodes, pods).changes.at(0).body;
+  CHECK(plan_taints("start", absl::UnixEpoch(), nodes, &pods, {}).changes.empty() == field.empty());
+  const json patch =
+      plan_labels({ModelVolume{"m", "", {}, {}}}, nodes, pods, {}).changes.at(0).body;
   CHECK(text_at(patch, "metadata.labels.p2p-model/m") == (field.empty() ? "pending" : "ready"));
+  const absl::Time later = nodes.at("n").created + kStalePodTime;
+  CHECK(plan_taints("start", absl::UnixEpoch(), nodes, &pods, later).changes.size() == 1);
+  CHECK(text_at(plan_labels({ModelVolume{"m", "", {}, {}}}, nodes, pods, later).changes.at(0).body,
+                "metadata.labels.p2p-model/m") == "ready");
 }
 
 TEST_CASE("the affinity of a volume in Helm's release is left to Helm") {
