@@ -408,7 +408,7 @@ void Hub::answer_api(Call& call, std::string_view path) {
   const auto on_whole = [&](SharedText body) {
     body = without_xet(std::move(body));
     if (!recall || !is_open(call, api->repository, api->revision).value_or(false)) return body;
-    if (!nlohmann::json::accept(*body)) return body;  // such as a proxy's maintenance page
+    if (!is_hub_response(*body)) return body;  // such as a proxy's maintenance page
     memory_.remember_api(key, whole_response(headers, body));
     if (!api->revision.empty())
       memory_.remember_revision(api->repository, api->revision,

@@ -32,6 +32,12 @@ SharedText without_xet(SharedText json) {
   return !parsed.is_discarded() && edited.append(bytes_of(parsed.dump())) ? edited.text() : json;
 }
 
+bool is_hub_response(std::string_view json) {
+  const std::lock_guard lock(parsing_hub_json);
+  const nlohmann::json parsed = parse_untrusted_json(json);
+  return parsed.is_array() || parsed.contains("sha") || parsed.contains("id");
+}
+
 RepositoryInfo parse_repository_info(std::string_view json) {
   const std::lock_guard lock(parsing_hub_json);
   const nlohmann::json parsed = parse_untrusted_json(json);

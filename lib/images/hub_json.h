@@ -19,4 +19,7 @@ struct RepositoryInfo {
 };
 RepositoryInfo parse_repository_info(std::string_view json);
 
+// Whether it is a list of files, or the description of a repository.
+bool is_hub_response(std::string_view json);
+
 }  // namespace p2p::images

@@ -314,6 +314,8 @@ class Hubs(Scenario):
         self.show_page()
         for path in ("api/models/org/model/revision/main", "org/model/resolve/main/config.json"):
             self.assertEqual(request(host.mirror, f"/hf/{path}").body, b"<html>")
+        self.show_page("application/json", b'{"status": "maintenance"}')
+        request(host.mirror, "/hf/api/models/org/model/revision/main")
         self.wait_stored(host)
         self.fail_with(503)
         self.assertTrue(snapshot(host.mirror, "/hf") == self.files)
