@@ -56,13 +56,12 @@ FileIds with_stated_checksums(origin::Client& client, const origin::Listing& lis
           return true;
         const auto stated =
             listing.checksums->find(client, listing.request_for(object), object, options);
-        if (stated && stated->checksum != Checksum()) {
+        const bool is_stated = stated && stated->checksum != Checksum();
+        const bool is_whole = ids[i].checksum.parts == 0;
+        // An encrypted object loses its ETag here.
+        if (is_stated || (is_whole && stated && stated->obstacle == nullptr))
           ids[i].checksum = stated->checksum;
-        } else if (ids[i].checksum.parts == 0) {
-          if (stated && stated->obstacle == nullptr)
-            ids[i].checksum = stated->unproven;  // none if it is encrypted
-          has_guess = true;
-        }
+        if (is_stated ? stated->may_be_random : is_whole) has_guess = true;
         return ids[i].checksum != Checksum() &&
                (stated || stated.error().cause == Cause::kSourceChanged);
       });
@@ -85,7 +84,8 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
     auto stated = best_checksum(client, listed->listing, *object->second);
     if (!stated && stated.error().code == ErrorCode::kUnreachable) return false;
     if (stated && trusts_etags && stated->unproven != Checksum()) *stated = {stated->unproven};
-    if (!stated || stated->checksum == Checksum() || stated->may_be_stale) return true;
+    if (!stated || stated->checksum == Checksum() || stated->may_be_stale || stated->may_be_random)
+      return true;
     std::vector<ChecksumHasher> hashers;
     hashers.emplace_back(stated->checksum.kind, entries[i].size_bytes, stated->part_bytes);
     if (!hash_file(try_open_beneath(plan.root().get(), plan.path_of(i), O_RDONLY, 0), hashers, {}))

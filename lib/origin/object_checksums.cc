@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <numeric>
+#include <set>
 #include <utility>
 
 #include "absl/strings/escaping.h"
@@ -89,22 +90,18 @@ Result<std::vector<std::uint64_t>> part_sizes(Client& client, const Request& req
   return sizes;
 }
 
-// Amazon keeps the MD5 under its default encryption, and MinIO only without any.
-bool has_md5_etag(const Answer& answer) {
-  const std::string_view server = answer.header("server"),
-                         encryption = answer.header("x-amz-server-side-encryption");
+bool is_amazon(const Answer& answer) { return answer.header("server") == "AmazonS3"; }
+
+// Amazon keeps the MD5 under its default encryption, and other servers only without any.
+bool may_have_md5_etag(const Answer& answer) {
+  const std::string_view encryption = answer.header("x-amz-server-side-encryption");
   return answer.header("x-amz-server-side-encryption-customer-algorithm").empty() &&
-         (server == "AmazonS3" ? encryption.empty() || encryption == "AES256"
-                               : server == "MinIO" && encryption.empty());
+         (encryption.empty() || (encryption == "AES256" && is_amazon(answer)));
 }
 
-// A server that encrypts objects makes their ETags itself.
 Checksum unproven_md5(const Answer& answer) {
   const Checksum md5 = md5_of_etag(normalize_etag(answer.header("etag")));
-  const bool is_encrypted =
-      !answer.header("x-amz-server-side-encryption").empty() ||
-      !answer.header("x-amz-server-side-encryption-customer-algorithm").empty();
-  return md5.parts == 0 && !is_encrypted ? md5 : Checksum();
+  return md5.parts == 0 && may_have_md5_etag(answer) ? md5 : Checksum();
 }
 
 ObjectChecksums::Expected expected_by(const Answer& answer, Checksum stated) {
@@ -147,7 +144,6 @@ Checksum md5_of_etag(std::string_view etag) {
 
 Checksum stated_checksum(const Answer& answer) {
   using enum Checksum::Kind;
-  Checksum md5 = md5_of_etag(normalize_etag(answer.header("etag")));
   for (const auto& [name, kind] : {std::pair("crc64nvme", kCrc64Nvme),
                                    {"crc32c", kCrc32c},
                                    {"crc32", kCrc32},
@@ -161,7 +157,8 @@ Checksum stated_checksum(const Answer& answer) {
       continue;
     return checksum;
   }
-  return has_md5_etag(answer) && md5.parts == 0 ? md5 : Checksum();
+  const bool is_known = is_amazon(answer) || answer.header("server") == "MinIO";
+  return is_known ? unproven_md5(answer) : Checksum();
 }
 
 Status ObjectChecksums::on_response(const Object& object, const Answer& answer) {
@@ -184,7 +181,8 @@ Status ObjectChecksums::on_response(const Object& object, const Answer& answer) 
   const std::string_view modified = answer.header("last-modified");
   const std::lock_guard lock(mutex_);
   Known& known = known_[object.path];
-  known.has_md5_etag |= has_md5_etag(answer);
+  known.may_have_md5_etag |= answer.status != 0 && may_have_md5_etag(answer);
+  known.is_amazon |= is_amazon(answer);
   if (known.last_modified.empty()) known.last_modified = modified;
   if (!has_checksum && !modified.empty() && modified != known.last_modified)
     return object_changed(object);
@@ -213,27 +211,30 @@ void ObjectChecksums::inherit(ObjectChecksums& earlier, const Object& object) {
 Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Request& request,
                                                         const Object& object,
                                                         const ListOptions& options) {
-  if (is_listed(object))
+  if (object.checksum != Checksum())
     return Expected{.checksum = object.checksum,
                     .may_be_stale = bucket_->url().store == Store::kAzure};
+  const bool is_plain = request.url.starts_with("http://");
+  const bool is_exposed = is_plain && !split_url(request.url).value_or(UrlParts()).is_loopback();
+  constexpr const char* kUnprotected = "it was uploaded without one, and the endpoint has no TLS";
+  if (is_listed(object)) return Expected{.obstacle = is_exposed ? kUnprotected : nullptr};
   if (!known(object)) {
     P2P_ASSIGN(const Answer answer, head_object(client, request, object, options));
     P2P_TRY(on_response(object, answer));
   }
   Expected expected =
       known(object).value_or(Expected{.obstacle = "the server refuses HEAD requests"});
-  // MD5 is slower than a fast link, so it is spent only where plain HTTP crosses a network.
-  if (const Checksum etag = md5_of_etag(object.state.etag); expected.checksum == Checksum() &&
-                                                            expected.obstacle == nullptr &&
-                                                            request.url.starts_with("http://")) {
+  if (expected.checksum == Checksum() && expected.obstacle == nullptr) {
     const std::lock_guard lock(mutex_);
-    const bool is_remote = !split_url(request.url).value_or(UrlParts()).is_loopback();
-    if (etag.parts > 0 && known_[object.path].has_md5_etag && is_remote)
-      expected = {etag};
-    else if (etag.parts > 0)
-      expected.obstacle = "it was uploaded in parts without one, and the endpoint has no TLS";
-    else if (is_remote && expected.unproven == Checksum())
-      expected.obstacle = "it was uploaded without one, and the endpoint has no TLS";
+    const Known& seen = known_[object.path];
+    const Checksum etag = md5_of_etag(object.state.etag);
+    // MD5 is slower than a fast link, so an upload in parts gets it only if nothing protects it.
+    if (etag != Checksum() && seen.may_have_md5_etag && (etag.parts == 0 || is_exposed)) {
+      expected.checksum = etag;
+      expected.may_be_random = !seen.is_amazon;
+    } else if (is_exposed || (is_plain && etag.parts > 0)) {
+      expected.obstacle = kUnprotected;
+    }
   }
   if (expected.checksum.parts == expected.part_bytes.size()) return expected;
   expected.has_guessed_parts = true;

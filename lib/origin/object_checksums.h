@@ -5,6 +5,7 @@
 // request. Thread-safe.
 #pragma once
 
+#include <atomic>
 #include <map>
 #include <mutex>
 #include <string>
@@ -37,6 +38,7 @@ class ObjectChecksums {
     bool may_be_whole = false;  // the server does not say whether the checksum is composite
     // A client may have set the checksum and changed the object since, as with Azure's Content-MD5.
     bool may_be_stale = false;
+    bool may_be_random = false;  // an ETag that the server may have made up
     // If set, the object counts as unverified for this reason, unless it matches `checksum`.
     const char* obstacle = nullptr;
 
@@ -56,10 +58,13 @@ class ObjectChecksums {
   Result<Expected> reconsider(Client& client, const Request& request, const Object& object,
                               Expected tried, const ListOptions& options);
 
+  std::atomic<unsigned> random_etags =
+      0;  // objects whose two reads agree, but not with their ETags
+
  private:
   struct Known {
     std::string last_modified;
-    bool has_md5_etag = false;
+    bool may_have_md5_etag = false, is_amazon = false;
     std::optional<Expected> expected;
   };
   bool is_listed(const Object& object) const;

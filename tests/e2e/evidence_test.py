@@ -145,6 +145,13 @@ class Checksums(Prefix):
         self.store.states_checksums = False
         self.assertIn("cannot verify the checksum of b", self.succeed(host, "--update").error_text())
 
+    def test_a_blob_without_an_md5_gets_a_warning_without_tls(self):
+        self.open_store("az")
+        self.env |= {name: value.replace("127.0.0.1", "0.0.0.0") for name, value in self.store.env.items()}  # the mock, by no loopback address
+        self.put("a", b"data")
+        self.store.md5s["data/a"] = ""
+        self.assertIn("the endpoint has no TLS", self.succeed(self.host()).error_text())
+
     @cases(("gs", {"edited": "replace", "same-crc": "replace"}),
            ("s3", {"edited": "replace", "equal": "unverified", "same-crc": "unverified"}),
            ("az", {"edited": "unverified", "equal": "unverified", "same-crc": "unverified"}))

@@ -55,8 +55,8 @@ class Live(Synced):
                 change()
         self.on_read[name] = once
 
-    def damage(self, name, times=1):
-        """The next responses for this object begin with a flipped bit. As on Amazon S3, its ETag is known to be the MD5."""
+    def damage(self, name, times=1, server=(("Server", "AmazonS3"),)):
+        """The next responses for this object begin with a flipped bit. By default, its ETag is known to be the MD5."""
         left = [None] * times
 
         def flip(request):
@@ -64,13 +64,13 @@ class Live(Synced):
                 return False
             left.pop()
             data, at = bytearray(self.files[name]), int(re.search(r"\d+", request.headers.get("Range", "0"))[0])
-            request.stated = {"Server": "AmazonS3", "ETag": etag_of(data),
+            request.stated = {**dict(server), "ETag": etag_of(data),
                               "Last-Modified": request.date_time_string(self.s3.times[f"data/{name}"])}
             data[at] ^= 1
             request.reply_file(data)
             return True
 
-        self.s3.headers_of = lambda _: {"Server": "AmazonS3"}
+        self.s3.headers_of = lambda _: dict(server)
         self.on_read[name] = flip
 
     def total(self):
@@ -344,6 +344,12 @@ class Damage(Live):
         self.assertNotIn("cannot verify", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
         (host.got / "d/2.json").unlink()
+        stated["ETag"] = etag_of(b"as with --no-compat")[:-1] + '-2"'
+        bodies.append(bytes(len(data)))
+        self.assertIn("d/2.json: its MD5 differs from its ETag", host.run(*fetch).error_text())
+        self.assert_has(host.got, self.files)
+        (host.got / "d/2.json").unlink()
+        stated["Server"] = "AmazonS3"
         stated["ETag"] = etag_of(b"of other bytes")[:-1] + '-2"'
         self.assert_refused(host.start(*fetch), (CORRUPT, "d/2.json has a checksum mismatch"))
         # Two requests give a guess of the parts. The mismatch stands if no more are allowed.
@@ -410,6 +416,17 @@ class Damage(Live):
         self.s3.headers_of = lambda key: {"Server": "nginx", **({"ETag": etag_of(b"other bytes")} if key == "data/d/2.json" else {})}
         self.assertIn("d/2.json: its MD5 differs from its ETag, so it may be damaged\n",
                       self.host().run("fetch", PREFIX, "-o", self.folder / "got").error_text())
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_a_damaged_object_of_an_unknown_server_is_read_again(self, agent, flags):
+        self.damage("d/2.json", server={"Server": "nginx"})
+        self.sync(self.host(agent), "--update", *flags)
+
+    def test_only_four_objects_with_made_up_etags_are_read_twice(self):
+        self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode())}
+        self.sync(host := self.host(), reads=self.total() + README + 3 * OBJECT)
+        with open(self.folder / "piped", "wb") as output:
+            self.assertEqual(host.start("fetch", PREFIX + "d/1.bin", "-o", "-", stdout=output).wait(), OK)
 
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")

@@ -24,6 +24,8 @@ constexpr std::uint64_t kMinStepBytes = 4 * kMiB, kMaxStepBytes = 64 * kMiB;
 constexpr std::uint64_t kMinPrefetchStepBytes = 32 * kMiB;
 constexpr std::uint64_t kMaxRuns = 256;
 constexpr std::size_t kMaxNamedMismatches = 100;
+// A server with this many made-up ETags is not asked for further objects twice.
+constexpr unsigned kMaxRandomEtags = 4;
 // One thread of the disk is left for other contents.
 constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
@@ -78,7 +80,7 @@ class BlobCheck::Run {
       if (!object_end_) P2P_TRY(begin_object(stop));
       if (!hasher_ && !sha256_) position = *object_end_;
       if (position == object_end_) {
-        finish_object();
+        P2P_TRY(finish_object(stop));
         if (tried_) break;  // the next job hashes the object again
         continue;
       }
@@ -123,9 +125,6 @@ class BlobCheck::Run {
       has_skipped_ |= expected.unproven.kind != Checksum::Kind::kNone;
       if (doubts_etags_ && expected.unproven.kind != Checksum::Kind::kNone)
         expected = {expected.unproven};
-      else if (expected.checksum == Checksum() && !expected.obstacle && expected.unproven.is_hash())
-        expected = {.checksum = expected.unproven,
-                    .obstacle = "its MD5 differs from its ETag, so it may be damaged"};
     }
     object_end_ = position + object.bytes();
     expected_ = std::move(expected);
@@ -139,17 +138,42 @@ class BlobCheck::Run {
     return {};
   }
 
-  void finish_object() {
+  // Tells damage from an ETag that is no MD5: a second read has the same hash only for the latter.
+  Result<bool> is_etag_random(const origin::Object& object, const std::string& found,
+                              const std::stop_token& stop) const {
+    const origin::Listing& listing = *config_->listing;
+    if (listing.checksums->random_etags >= kMaxRandomEtags) return true;
+    ChecksumHasher again(expected_.checksum.kind, object.bytes(), expected_.part_bytes);
+    net::BlockingThrottle throttle(config_->bandwidth);
+    const auto hash = [&](ByteView bytes) {
+      again.update(bytes);
+      return throttle.receive(bytes.size(), stop) ? Status() : interrupted_error("interrupted");
+    };
+    origin::FileState state = object.state;
+    const Status read =
+        read_file(*config_->client, listing.request_for(object), state, 0, hash, stop);
+    if (!read) return listing.on_failed(object, read.error());
+    if (again.finish() != found) return false;
+    ++listing.checksums->random_etags;
+    return true;
+  }
+
+  Status finish_object(const std::stop_token& stop) {
     const origin::Object& object = config_->listing->objects[object_];
     const Checksum& stated = expected_.checksum;
     const std::string found = hasher_ ? hasher_->finish() : "";
     object_end_.reset();
+    position -= object.bytes();  // after an early return, the object is hashed again
     const bool lacks_advice = expected_.may_be_stale && !sha256_ && outcome;
     if (found != stated.value && (expected_.is_tentative() || lacks_advice)) {
       tried_ = expected_;
-      position -= object.bytes();
-      return;
+      return {};
     }
+    if (found != stated.value && expected_.may_be_random) {
+      P2P_ASSIGN(const bool is_random, is_etag_random(object, found, stop));
+      if (is_random) expected_.obstacle = "its MD5 differs from its ETag, so it may be damaged";
+    }
+    position += object.bytes();
     if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
     ++object_;
     const std::string name = object.path.empty() ? "the file" : object.path;
@@ -161,12 +185,11 @@ class BlobCheck::Run {
           name, " has a checksum mismatch: its ", stated.name(), " is ",
           absl::BytesToHexString(found), ", expected ", absl::BytesToHexString(stated.value),
           expected_.may_be_stale ? advice_on_stale_md5(*config_->listing, object, sha256_->finish())
-          : stated.kind == Checksum::Kind::kMd5 && stated.parts > 0
-              ? ". If MinIO runs with --no-compat, use TLS"
-              : "");
+                                 : "");
     }
     if (!config_->listing->is_folder && outcome)
       file_sha256 = sha256_ ? sha256_->finish() : object.sha256;
+    return {};
   }
 
   const std::shared_ptr<const Config> config_;

@@ -13,6 +13,7 @@
 
 #include "content/chunk_reader.h"
 #include "crypto/sha256.h"
+#include "net/bandwidth.h"
 #include "net/lifetime.h"
 #include "net/loop.h"
 #include "origin/client.h"
@@ -37,6 +38,7 @@ class BlobCheck {
     std::shared_ptr<origin::Client> client;  // asks S3 for checksums; may be null
     // Its files were checked when they were first stored. May be null.
     std::shared_ptr<const SharedFiles> shared;
+    std::shared_ptr<net::Bandwidth> bandwidth;  // for second reads
   };
 
   BlobCheck(net::Loop& loop, Config config);

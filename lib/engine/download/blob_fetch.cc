@@ -31,7 +31,8 @@ void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
                       std::shared_ptr<const SharedFiles> shared,
                       std::function<void(const Error&)> on_store_failed) {
   check_.emplace(loop_, BlobCheck::Config{config_.listing, layout_, io.reader, config_.awaits_check,
-                                          has_origin() ? config_.origin->client : nullptr, shared});
+                                          has_origin() ? config_.origin->client : nullptr, shared,
+                                          session.bandwidth()});
   if (shared && shared->is_exact) reuse_ = io.reuse;
   session_ = &session;
   writer_ = io.writer;
