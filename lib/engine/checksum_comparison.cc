@@ -69,6 +69,22 @@ FileIds with_stated_checksums(origin::Client& client, const origin::Listing& lis
   return std::make_shared<const std::vector<FileId>>(std::move(ids));
 }
 
+bool is_verifiable(const UrlSource& source, const PartPatterns& part) {
+  origin::Client client;
+  const auto listed = list_url(client, source, part, {.checks_access = false});
+  if (!listed) return false;
+  const origin::Listing& listing = listed->listing;
+  std::atomic<bool> has_all = true;
+  for_each_index(origin::kObjectStoreConnections, listing.objects.size(), [&](std::size_t i) {
+    if (listing.objects[i].bytes() == 0) return true;
+    const auto best = best_checksum(client, listing, listing.objects[i]);
+    if (!best || best->checksum == Checksum() || best->may_be_random || best->obstacle != nullptr)
+      has_all = false;
+    return has_all.load();
+  });
+  return has_all;
+}
+
 void compare_checksums(const UrlSource& source, const PartPatterns& part, UpdatePlan& plan) {
   origin::Client client;
   const auto listed = list_url(client, source, part, {.checks_access = false});

@@ -12,6 +12,9 @@ namespace p2p::engine {
 // fails. Blocks.
 void compare_checksums(const UrlSource& source, const PartPatterns& part, UpdatePlan& plan);
 
+// Whether each object has a checksum that a damaged download fails. False if unknown. Blocks.
+bool is_verifiable(const UrlSource& source, const PartPatterns& part);
+
 // Gives these ids the checksums that the store states, CRCs included. Those cannot identify a file,
 // but show that a file which is known to be that object is not damaged. It ends at an object that
 // has no checksum at all. `are_certain`: none is an ETag that only looks like an MD5. Blocks.

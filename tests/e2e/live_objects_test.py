@@ -428,6 +428,28 @@ class Damage(Live):
         with open(self.folder / "piped", "wb") as output:
             self.assertEqual(host.start("fetch", PREFIX + "d/1.bin", "-o", "-", stdout=output).wait(), OK)
 
+    @cases(AGENT, ONLY_COPY, (True, ("--pin",)))
+    def test_a_rehash_trusts_no_unverified_copy_of_an_agent_or_a_peer(self, agent, flags):
+        self.start_cluster(key=True)
+        self.damage("d/2.json", server={"x-amz-server-side-encryption": "aws:kms"})
+        host, other = self.host(agent), self.host()
+        host.run("fetch", PREFIX, "-o", host.got, *flags)
+        self.sync(other, "--update", "--rehash", *self.network_flags)
+        self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
+        self.assertIn("d/2.json", host.run("fetch", PREFIX, "-o", host.got, "--update", "--rehash", "--dry-run").first_line())
+        for replaced in (1, 0):
+            self.assertEqual(self.sync(host, "--update", "--rehash", *flags)["updated"]["replaced"], replaced)
+        self.put("a", b"new")
+        self.sync(host, "--update", *flags)
+        host.run("verify", PREFIX, host.got)
+
+    def test_a_rehash_still_pins_and_uses_verified_copies(self):
+        self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")
+        self.assertTrue(host.listed()[PREFIX]["pinned"])
+        self.s3.headers_of = lambda _: {"Server": "AmazonS3"}
+        flip_bytes(host.got / "d/1.bin", [5])
+        self.sync(host, "--update", "--rehash", reads=0)
+
     def test_a_single_object_is_read_again(self):
         self.damage("d/2.json")
         host = self.host()

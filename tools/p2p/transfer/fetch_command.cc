@@ -124,11 +124,13 @@ std::string granted_text(const engine::FetchProgress& done) {
                       " in ", format_duration(done.elapsed), " from the agent");
 }
 
+enum class Report { kResult, kNothing };
+
 // Shows a fetch, and ends when its output is complete.
 class FetchRun {
  public:
-  FetchRun(const FetchOptions& options, const Job& job, FetchTurn* turn)
-      : options_(options), job_(job), turn_(turn) {}
+  FetchRun(const FetchOptions& options, const Job& job, FetchTurn* turn, Report report)
+      : options_(options), job_(job), turn_(turn), report_(report) {}
 
   Status run() {
     P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
@@ -141,8 +143,6 @@ class FetchRun {
     loop_.run();
     return outcome_;
   }
-
-  void omit_result() { omits_result_ = true; }
 
   // Another attempt would repeat output, or fail in the same way.
   bool is_final() const { return is_final_; }
@@ -213,7 +213,7 @@ class FetchRun {
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
     if (turn_ != nullptr) turn_->hand_over(done.path, !missing.empty());
-    if (omits_result_) return end({});
+    if (report_ == Report::kNothing) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
       return end({});
@@ -269,8 +269,8 @@ class FetchRun {
 
   bool is_verbose() const { return !options_.json && net::logs(net::LogLevel::kInfo); }
 
-  static bool is_due(Time& next) {
-    if (net::Loop::now() < next) return false;
+  bool is_due(Time& next) const {
+    if (report_ == Report::kNothing || net::Loop::now() < next) return false;
     next = net::Loop::now() + kJsonInterval;
     return true;
   }
@@ -278,6 +278,7 @@ class FetchRun {
   const FetchOptions& options_;
   const Job& job_;
   FetchTurn* const turn_;  // null without a target
+  const Report report_;
   FetchLine line_;
   net::Loop loop_;
   std::unique_ptr<engine::Engine> engine_;
@@ -286,7 +287,7 @@ class FetchRun {
   net::Timer linger_timer_{loop_, [this] { end({}); }};
   Time next_progress_, next_waiting_;
   unsigned attempts_ = 1;
-  bool is_final_ = false, is_complete_ = false, is_interrupted_ = false, omits_result_ = false;
+  bool is_final_ = false, is_complete_ = false, is_interrupted_ = false;
   Status outcome_;
 };
 
@@ -301,8 +302,7 @@ Status adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& 
   if (options.on_open) options.on_open(manifest);
   job.request.target.reset();
   if (job.request.pin) {
-    FetchRun pinning(options, job, nullptr);
-    pinning.omit_result();
+    FetchRun pinning(options, job, nullptr, Report::kNothing);
     if (const Status pinned = pinning.run(); !pinned) return job.explain(pinned.error());
   }
   engine::FetchProgress done{manifest.name, manifest.root == Manifest::Root::kFolder};
@@ -343,6 +343,32 @@ Result<engine::Request> fetch_request(const FetchOptions& options) {
   request.pin = options.pin;
   request.detach = options.detach;
   return request;
+}
+
+Result<int> run_fetch(const FetchOptions& options, Job job, FetchTurn* turn,
+                      Report report = Report::kResult) {
+  track_objects(job.request);
+  const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
+  if (copy && options.needs_all) copy->require_all();
+  if (options.dry_run) {
+    P2P_TRY(preview_update(std::move(job), options, options.json));
+    return kOk;
+  }
+  for (;;) {
+    auto fetching = std::make_unique<FetchRun>(options, job, turn, report);
+    const Status fetched = fetching->run();
+    const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
+    fetching.reset();  // its loop would take the signals during a pause
+    if (fetched) return kOk;
+    if (const std::size_t gone = copy ? copy->deleted() : 0; gone > 0)
+      net::log_warn(gone, " of the files and folders that the source lacks are deleted already");
+    if (names_grant_port(options.agent) && !job.request.reads && !was_interrupted)
+      P2P_TRY(await_agent_restart(job, options.agent, fetched.error()));
+    else if (is_final || was_interrupted)
+      return job.explain(fetched.error());
+    else
+      P2P_TRY(job.retry(fetched.error()));
+  }
 }
 
 }  // namespace
@@ -388,28 +414,17 @@ Result<int> fetch(const FetchOptions& options) {
     }
   }
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
-  track_objects(job.request);
-  const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
-  if (copy && options.needs_all) copy->require_all();
-  if (options.dry_run) {
-    P2P_TRY(preview_update(std::move(job), options, options.json));
-    return kOk;
-  }
-  for (;;) {
-    auto fetching = std::make_unique<FetchRun>(options, job, turn.get());
-    const Status fetched = fetching->run();
-    const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
-    fetching.reset();  // its loop would take the signals during a pause
-    if (fetched) return kOk;
-    if (const std::size_t gone = copy ? copy->deleted() : 0; gone > 0)
-      net::log_warn(gone, " of the files and folders that the source lacks are deleted already");
-    if (names_grant_port(options.agent) && !request.reads && !was_interrupted)
-      P2P_TRY(await_agent_restart(job, options.agent, fetched.error()));
-    else if (is_final || was_interrupted)
-      return job.explain(fetched.error());
-    else
-      P2P_TRY(job.retry(fetched.error()));
-  }
+  FetchOptions direct = options;
+  Job own = job;
+  if (!options.placement.rehashes || !avoid_unverified_copies(own, direct))
+    return run_fetch(options, std::move(job), turn.get());
+  own.request.pin = false;
+  if (!job.agent || options.dry_run || !(options.pin || options.copy == CopyMode::kNone))
+    return run_fetch(direct, std::move(own), turn.get());
+  // The agent then pins the objects or serves the target, whose files are now on record.
+  P2P_TRY(run_fetch(direct, std::move(own), nullptr));
+  job.request.target->placement.rehashes = job.request.target->placement.deletes = false;
+  return run_fetch(options, std::move(job), turn.get(), Report::kNothing);
 }
 
 FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {

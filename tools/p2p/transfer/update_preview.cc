@@ -101,6 +101,17 @@ void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifes
                   " itself, pass its name to -o without a trailing '/' or '.'");
 }
 
+bool avoid_unverified_copies(Job& job, NetworkOptions& options) {
+  const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
+  const bool has_copies = job.agent || options.trusts_peers || !options.cluster_key.empty();
+  if (!has_copies || url == nullptr || origin::scheme_of(url->url) != origin::Scheme::kBucket ||
+      engine::is_verifiable(*url, job.request.part))
+    return false;
+  if (job.agent) job.bypass_agent("its copies may be unverified, so the origin is asked");
+  options = {.limits = options.limits, .origin_connections = options.origin_connections};
+  return true;
+}
+
 Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& options,
                                                 bool may_download) {
   const engine::Target target = *std::exchange(job.request.target, std::nullopt);

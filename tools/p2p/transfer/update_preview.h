@@ -14,6 +14,10 @@ std::vector<std::string> notes_of(const UpdatePlan& plan, std::uint64_t max_dele
 // Warns if an update would create a folder inside the one that -o names.
 void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifest);
 
+// For a rehash of a bucket: leaves out the agent and peers if their copies may be damaged
+// unnoticed. Returns whether it has. Blocks.
+bool avoid_unverified_copies(Job& job, NetworkOptions& options);
+
 // Writes nothing at the target. If it may download, it fetches the chunks that tell a changed file
 // from its unchanged neighbours; else such files may stay undecided. Blocks.
 Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& options,

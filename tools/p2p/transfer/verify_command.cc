@@ -191,12 +191,13 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
 }
 
 // Files that the origin's checksums do not confirm are downloaded and compared.
-Result<int> verify_url(Job job, const TreeOptions& tree, const VerifyOptions& options) {
+Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) {
   P2P_ASSIGN(const std::filesystem::path path, real_path(options.path()));
   job.request.demand = engine::Demand::kNow;
   job.request.part.except = tree.excludes;
   job.request.target = {.output = path,
                         .placement = {.updates = true, .deletes = true, .rehashes = true}};
+  avoid_unverified_copies(job, options);
   track_objects(job.request);
   P2P_ASSIGN(const auto plan, plan_update(std::move(job), options));
   std::vector<std::string> differences;
