@@ -118,7 +118,8 @@ Status Store::Impl::prepare() {
   P2P_TRY(probe_file_system(partial, *manifest,
                             update ? entries_to_stage(*update) : chosen_entries(),
                             restore_job.restore, target));
-  if (restores() && (update || !keeps_groups(options.placement))) remove_acls(partial.fd().get());
+  if (restores() && (update || !inherits_access(options.placement)))
+    remove_acls(partial.fd().get());
   // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
   if (!options.resumes || (options.proofs && partial.may_be_unsynced())) P2P_TRY(partial.clear());
   if (options.proofs) {
@@ -802,7 +803,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
     return usage_error("'", target.string(), "' is not a valid file or folder name");
   if (!options.overwrite) P2P_TRY(PartRecord::check_readable(target));
   impl->restore_job.restore = options.placement.restore;
-  impl->restore_job.keeps_setgid = keeps_groups(options.placement);
+  impl->restore_job.keeps_setgid = inherits_access(options.placement);
   impl->resumed = impl->zeros = zero_chunks(*impl->manifest);
   impl->synced = Bitfield(impl->zeros.size());
   impl->checksums = std::vector<std::atomic<std::size_t>>(impl->zeros.size());

@@ -81,20 +81,17 @@ class Mover {
     const auto shown = plan_.shown_root() / plan_.path_of(index);
     std::string acl;
     if (replaces) P2P_SET(acl, read_acl(folder, shown.filename(), shown));
-    const mode_t mode = plan_.metadata_of(index).mode, had = acl.empty() ? old.st_mode : 0;
-    // A fetch restores the mode exactly, so it gives up a group that would gain access.
-    const bool is_exact = !keeps_groups(plan_.placement());
-    if (replaces && is_exact && (mode & ~(mode << 3) & ~had & S_IRGRP) != 0) return {};
+    const mode_t mode = plan_.metadata_of(index).mode;
     // A user outside that group cannot keep it.
     if (has_group)
       std::ignore = fchownat(source, name.c_str(), uid_t(-1), old.st_gid, AT_SYMLINK_NOFOLLOW);
-    if (!is_exact && !replaces && plan_.manifest().entries[index].is_file()) {
+    if (inherits_access(plan_.placement()) && !replaces &&
+        plan_.manifest().entries[index].is_file()) {
       P2P_ASSIGN(const Metadata parent, read_metadata(folder, old, shown.parent_path()));
       for (const Xattr& each : parent.xattrs)
         if (each.name == "system.posix_acl_default") acl = each.value;
     }
-    if (is_exact || (acl.empty() && mode == plan_.manifest().archive->entries[index].mode))
-      return {};
+    if (acl.empty() && mode == plan_.manifest().archive->entries[index].mode) return {};
     const Opened file = try_open_beneath(source, name, O_RDONLY, 0);
     if (!file.fd) return open_error(shown, file.error_number);
     if ((!acl.empty() && fsetxattr(file.fd.get(), kAccessAcl, acl.data(), acl.size(), 0) != 0) ||

@@ -72,6 +72,9 @@ Metadata kept_top(Metadata archived, const Metadata& found, Restore restore) {
   return archived;
 }
 
+// Whether existing files and folders keep their groups and ACLs, which then gain no access.
+bool keeps_groups(const Placement& how) { return how.restore == Restore::kUnprivileged; }
+
 // The archive's group bits are meant for its group, or else for this user's. Any other group, and
 // an ACL, whose mask they are, keep at most what they had or what all users get.
 Metadata for_kept_group(Metadata archived, const struct stat& found, bool has_acl) {
@@ -173,9 +176,10 @@ std::vector<std::string> UpdatePlan::notes() const {
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     if (opens(i)) opened.push_back(shown_root_ / path_of(i));
     if (!keeps_groups(placement_) || !part_.chosen[i] || !S_ISREG(found(i).st_mode)) continue;
-    if (restores_ && metadata_of(i).mode != manifest_->archive->entries[i].mode)
+    if (restores_ && !placement_.only_adds &&
+        metadata_of(i).mode != manifest_->archive->entries[i].mode)
       withheld.push_back(shown_root_ / path_of(i));
-    if (!restores_ && manifest_->entries[i].kind == Entry::Kind::kFile &&
+    if (!restores_ && placement_.keeps_top && manifest_->entries[i].kind == Entry::Kind::kFile &&
         (found(i).st_mode & S_IXUSR) != 0)
       disabled.push_back(shown_root_ / path_of(i));
   }
@@ -263,7 +267,8 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
   if (folder < 0 || fstatat(folder, name.c_str(), &found.status, AT_SYMLINK_NOFOLLOW) != 0)
     return is_missing_or_other(errno) ? Status() : system_error("stat", shown_root_ / path, errno);
   found.change = Change::kReplace;
-  if (keeps_groups(placement_) && S_ISREG(found.status.st_mode)) {
+  if (keeps_groups(placement_) && (restores_ || placement_.keeps_top) &&
+      S_ISREG(found.status.st_mode)) {
     P2P_ASSIGN(const std::string acl, read_acl(folder, name, shown_root_ / path));
     found.has_acl = !acl.empty();
   }
@@ -318,7 +323,7 @@ Status UpdatePlan::look_at_folders() {
     } else if (keeps_groups(placement_)) {
       Metadata& kept = kept_.emplace_back(for_kept_group(*folder.metadata, status, has_acl));
       if (kept.mode != folder.metadata->mode) withheld_.push_back(target_ / folder.path);
-      kept.mode |= status.st_mode & S_ISGID;
+      if (inherits_access(placement_)) kept.mode |= status.st_mode & S_ISGID;
       folders_.back().metadata = &kept;
     }
     std::string difference =

@@ -23,8 +23,8 @@ namespace p2p {
 
 enum class Change : std::uint8_t { kNone, kUndecided, kAdd, kReplace, kMetadata, kDelete };
 
-// Whether existing files and folders keep their groups and ACLs, which then gain no access.
-inline bool keeps_groups(const Placement& placement) {
+// Whether new files and folders inherit default ACLs and the setgid bit, as with scp.
+inline bool inherits_access(const Placement& placement) {
   return placement.keeps_top && placement.restore == Restore::kUnprivileged;
 }
 

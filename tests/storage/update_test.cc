@@ -340,6 +340,29 @@ TEST_CASE("an archive is opened neither by a lost ACL nor by an inherited one") 
   CHECK(must_place(sample, target, updating()).counts == UpdateCounts());
 }
 
+TEST_CASE("an update of an archive opens no file to another group") {
+  if (geteuid() != 0) return skip("needs root");
+  const bool is_replaced = GENERATE(false, true), has_acl = GENERATE(false, true);
+  const TempFolder temp;
+  const fs::path source = make_tree(temp / "source"), target = temp / "target";
+  const fs::path file = target / "a/small";
+  REQUIRE(chmod((source / "a/small").c_str(), 0640) == 0);
+  must_place(archive_of(source), target, updating());
+  if (is_replaced) write_file(file, "other bytes");
+  if (has_acl && !set_acl(file, kAccessAclName)) return skip("needs ACLs");
+  const mode_t mode = has_acl ? 0640 : 0600;
+  REQUIRE(chown(file.c_str(), 0, 1234) == 0);
+  REQUIRE(chmod(file.c_str(), mode) == 0);
+
+  must_place(archive_of(source), target, updating());
+  struct stat status {};
+  REQUIRE(stat(file.c_str(), &status) == 0);
+  CHECK(status.st_gid == 1234);
+  CHECK(mode_of(file) == mode);
+  CHECK(has_xattr(file, kAccessAclName) == has_acl);
+  CHECK(must_place(archive_of(source), target, updating()).counts == UpdateCounts());
+}
+
 TEST_CASE("a folder that changes its group is closed before files arrive in it") {
   if (geteuid() != 0) return skip("needs root");
   const TempFolder temp;
