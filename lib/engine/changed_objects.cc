@@ -12,6 +12,8 @@
 #include "net/loop.h"
 #include "origin/document.h"
 #include "origin/object_checksums.h"
+#include "origin/retry.h"
+#include "os/disk_space.h"
 #include "os/on_threads.h"
 #include "os/rooted.h"
 
@@ -19,6 +21,9 @@ namespace p2p::engine {
 namespace {
 
 constexpr std::size_t kMaxProbes = 16;
+// An object is skipped only if it is still not found after this share of the timeout.
+constexpr int kNotFoundShare = 10;
+constexpr Duration kMaxNotFoundWait = std::chrono::minutes(1);
 
 // No listing confirms a spooled version, and a gateway may send its own page or an older version.
 bool is_version_of(const origin::Object& listed, const origin::Object& read,
@@ -40,15 +45,16 @@ bool is_version_of(const origin::Object& listed, const origin::Object& read,
 // Thread-safe.
 class ObjectSpool {
  public:
-  ObjectSpool(origin::Client& client, const origin::Listing& listing, const SpoolOptions& options)
-      : client_(client), listing_(listing), options_(options) {
+  ObjectSpool(origin::Client& client, const origin::Listing& listing, const SpoolOptions& options,
+              std::uint64_t room)
+      : client_(client), listing_(listing), options_(options), room_(room) {
     // Not every file system has O_TMPFILE.
     std::string name = options.folder / ".p2p-spool-XXXXXX";
     *file_ = Fd(mkostemp(name.data(), O_CLOEXEC));
     if (*file_) unlink(name.c_str());
   }
 
-  bool has_space(std::uint64_t bytes) const { return size_ + bytes <= kMaxSpooledBytes; }
+  bool has_space(std::uint64_t bytes) const { return size_ + bytes <= room_; }
   Status find(const origin::Object& object) const {
     P2P_ASSIGN(
         const origin::Document found,
@@ -60,7 +66,8 @@ class ObjectSpool {
   Result<ObjectPlace> add(origin::Object& object) {
     if (!has_space(object.bytes())) {
       P2P_TRY(find(object));  // it may have vanished
-      return Error{ErrorCode::kLimit};
+      if (size_ + object.bytes() > kMaxSpooledBytes) return Error{ErrorCode::kLimit};
+      return system_error("store a changing object in", options_.folder, ENOSPC);
     }
     std::optional<origin::Answer> first;
     std::uint64_t start = 0, bytes = 0;
@@ -72,17 +79,7 @@ class ObjectSpool {
       start = size_.fetch_add(*answer.file_bytes);
       return {};
     };
-    Time failing_since = kNever;
-    hooks.on_retry = [&](std::optional<Duration> pause) -> Status {
-      failing_since = std::min(failing_since, net::Loop::now());
-      if (pause || options_.timeout == Duration() ||
-          net::Loop::now() < failing_since + options_.timeout)
-        return {};
-      return unreachable_error("cannot read the changed object ", object.path,
-                               ": no data for --stall-timeout");
-    };
     const auto append = [&](ByteView more) -> Status {
-      failing_since = kNever;
       if (bytes + more.size() > *first->file_bytes) return Error{};
       P2P_TRY(options_.on_received(more.size()));
       const auto offset = static_cast<off_t>(start + std::exchange(bytes, bytes + more.size()));
@@ -90,12 +87,13 @@ class ObjectSpool {
     };
     origin::FileState state{.lacks_digest = true};
     P2P_TRY(origin::read_file(client_, listing_.request_for({object.path}), state, 0, append,
-                              options_.stop, {}, std::move(hooks)));
+                              options_.stop, {.timeout = options_.timeout}, std::move(hooks)));
     if (!first) return Error{};
     origin::Object read = origin::object_of(listing_, object.path, *first);
     if (read.state.bytes != bytes || read.path != object.path ||
         !is_version_of(object, read, *first))
-      return Error{};
+      return malformed_error("the response for ", listing_.request_for(object).key,
+                             " is not that object; check the server or its proxy");
     if (listing_.checksums) P2P_TRY(listing_.checksums->on_response(read, *first));
     object = std::move(read);
     return ObjectPlace{source_, start};
@@ -105,6 +103,7 @@ class ObjectSpool {
   origin::Client& client_;
   const origin::Listing& listing_;
   const SpoolOptions& options_;
+  const std::uint64_t room_;
   const std::shared_ptr<Fd> file_ = std::make_shared<Fd>();
   const std::shared_ptr<ObjectSource> source_ = std::make_shared<ObjectSource>(
       ObjectSource::Kind::kSpool,
@@ -181,11 +180,22 @@ bool count_failure(Attempts& attempts, Error& why) {
   // A download that several commands share reports to the listing of one.
   if (attempts.stale.empty()) attempts.stale.emplace();
   std::size_t count = 0;
-  for (const std::string& path : attempts.stale)
-    if (++attempts.failures[path] >= kMaxObjectAttempts && ++count <= kMaxNamedChanges &&
-        !path.empty())
-      absl::StrAppend(&why.message, count == 1 ? ". To leave out what keeps changing, pass" : "",
-                      " --except ", exclude_argument(local_path(path)));
+  for (const std::string& path : attempts.stale) {
+    if (++attempts.failures[path] < kMaxObjectAttempts) continue;
+    // The spool would have coped with a producer, so its failure is the reason.
+    if (const auto own = attempts.unspooled.find(path); own != attempts.unspooled.end()) {
+      why = own->second.code == ErrorCode::kDiskFull ? own->second
+                                                     : corrupt_error(own->second.message);
+      return false;
+    }
+    if (++count > kMaxNamedChanges || path.empty()) continue;
+    if (attempts.spooled.contains(path)) {
+      why.message = path + " did not pass its checksum test, and changed before another read";
+      return false;
+    }
+    absl::StrAppend(&why.message, count == 1 ? ". To leave out what keeps changing, pass" : "",
+                    " --except ", exclude_argument(local_path(path)));
+  }
   return count == 0;
 }
 
@@ -209,8 +219,14 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   }
   std::erase_if(all, [](const auto& each) { return each.first.ends_with('/'); });
 
-  attempts.missing.clear();
-  ObjectSpool spool(client, listing, options);
+  Time second_try = net::Loop::now();
+  if (std::exchange(attempts.missing, {}).empty())
+    second_try += std::min(options.timeout / kNotFoundShare, kMaxNotFoundWait);
+  attempts.unspooled.clear();
+  // The download may need the same space again, so objects that have changed only once leave it.
+  const auto disk = disk_space_at(options.folder);
+  const std::uint64_t room = disk ? disk->free_bytes / (attempts.count > 1 ? 1 : 2) : UINT64_MAX;
+  ObjectSpool spool(client, listing, options, std::min(room, kMaxSpooledBytes));
   std::mutex mutex;
   Status outcome, missing;
   // An object's first failure calls for another listing, which has whatever has replaced it.
@@ -227,13 +243,17 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
     one.is_read = true;
     if (!one.has_changed() && !spool.has_space(one.now->bytes())) return true;
     auto place = spool.add(*one.now);
-    // A single 404 may be a proxy's.
-    if (!place && place.error().cause == Cause::kNotFound) place = spool.add(*one.now);
+    if (!place && place.error().cause == Cause::kNotFound) {
+      if (may_drop(one)) origin::pause_for(second_try - net::Loop::now(), options.stop);
+      place = spool.add(*one.now);
+    }
     const std::lock_guard lock(mutex);
     if (place) {
       attempts.spooled[one.now->path] = *place;
-    } else if (place.error().cause == Cause::kNotFound &&
-               place.error().code != ErrorCode::kMalformed && listing.is_folder && may_drop(one)) {
+    } else if (place.error().code == ErrorCode::kMalformed ||
+               place.error().code == ErrorCode::kDiskFull) {
+      attempts.unspooled[one.now->path] = place.error();
+    } else if (place.error().cause == Cause::kNotFound && listing.is_folder && may_drop(one)) {
       missing = place.error();
       one.is_missing = true;
       attempts.missing.push_back(local_path(one.now->path));

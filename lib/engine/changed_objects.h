@@ -33,6 +33,7 @@ struct Attempts {
   std::vector<std::string> missing = {};  // see ObjectList
   std::vector<Digest> allowed = {};       // the sorted keys of objects that the caller may read
   std::set<std::string> damaged = {};     // objects whose files in the target fail their checksums
+  std::map<std::string, Error> unspooled = {};  // why the last attempt could not spool an object
   unsigned count = 0;
   FetchProgress progress = {};
 };
@@ -46,7 +47,7 @@ struct SpoolOptions {
   std::function<Status(std::size_t bytes)> on_received = [](std::size_t) { return Status(); };
   std::stop_token stop = {};
   bool drops_unchanged = true;  // false: an object that is listed as before does not vanish
-  Duration timeout{};           // for how long a failed request is retried; 0: no limit
+  Duration timeout{};           // for how long a failed request is retried
 };
 
 // Prepares the next attempt: puts the spooled versions into its `listing`, and removes objects

@@ -282,8 +282,9 @@ class UrlResolver::Resolution {
     activity_ = "reading the changed objects of ";
     run(
         [client = context_.origins, listing = listing_, attempts = attempts_,
-         options = SpoolOptions{spool_folder(context_, request_), connections(), throttle(),
-                                stop_.get_token(), source_.retry_key != 0, request_.timeout}] {
+         options =
+             SpoolOptions{spool_folder(context_, request_), connections(), throttle(),
+                          stop_.get_token(), source_.retry_key != 0, waiting_options().timeout}] {
           return spool_changes(*client, *listing, *attempts, options);
         },
         [this](const Result<std::string>& warning) {

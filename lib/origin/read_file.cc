@@ -92,18 +92,22 @@ Status Reading::run(Client& client, const RetryLimits& retries, const std::stop_
       static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
   Backoff backoff(retries.first_pause, retries.longest_pause);
   int fruitless = 0;
+  std::chrono::steady_clock::time_point failing_since;
   while (!is_done()) {
     const std::uint64_t before = position_;
     const bool had_range = needs_range_;
     P2P_TRY(try_once(client, stop));
     if (is_done()) break;
     if (needs_range_ != had_range) continue;
+    const auto now = std::chrono::steady_clock::now();
+    if (fruitless == 0 || position_ > before) failing_since = now;
+    const Duration left = retries.timeout.value_or(Duration::max()) - (now - failing_since);
     if (position_ > before) {
       fruitless = 0;
       backoff.reset();
       // Some servers and proxies cut after so many bytes, and answer the next request well.
       if (position_ - before >= kWorthwhile) continue;
-    } else if (++fruitless >= retries.tries) {
+    } else if (++fruitless; retries.timeout ? left <= Duration() : fruitless >= retries.tries) {
       return unreachable_error(cause_, trouble_, " (", fruitless,
                                " consecutive attempts made no progress)");
     }
@@ -115,7 +119,7 @@ Status Reading::run(Client& client, const RetryLimits& retries, const std::stop_
     if (fruitless > 0 && hooks_.on_retry) P2P_TRY(hooks_.on_retry(retry_after_));
     if (fruitless > 0 && !quota_pause_ && asked == Duration(0) && hooks_.on_failed_attempt)
       hooks_.on_failed_attempt({ErrorCode::kUnreachable, trouble_, cause_});
-    const Duration own = with_jitter(backoff.next(), random);
+    const Duration own = std::min(with_jitter(backoff.next(), random), left);
     if (!pause_for(std::max(own, asked), stop)) return interrupted_error("interrupted");
   }
   return {};

@@ -51,6 +51,8 @@ struct RetryLimits {
   Duration longest_pause = std::chrono::seconds(20);
   // What a busy server may ask for by Retry-After. If it wants more, that is an error.
   Duration longest_retry_after = std::chrono::minutes(2);
+  // If set, it replaces `tries`: for how long after the first fruitless try others follow.
+  std::optional<Duration> timeout = std::nullopt;
 };
 
 // Each may be null. An error of a function ends the reading.

@@ -12,7 +12,7 @@ import threading
 import time
 import unittest
 
-from harness import CORRUPT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
+from harness import CORRUPT, DISK_FULL, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
 from hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
 from object_stores import Hub, etag_of
 from released_test import NEW, OLD, Versions, for_each
@@ -292,6 +292,30 @@ class Changes(Live):
         self.sync(host)
         self.assertEqual(set(self.requests), {"log/5"})
 
+    def test_an_object_that_is_not_found_for_a_second_is_not_skipped(self):
+        times = []
+
+        def hide(request):
+            times.append(time.monotonic())
+            return times[-1] < times[0] + 1 and (request.reply(404) or True)
+
+        self.on_read["d/2.bin"] = hide
+        self.sync(self.host())
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can mount a tmpfs")
+    def test_a_changed_object_on_a_tight_disk(self):
+        (disk := self.folder / "disk").mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=5m", "none", disk], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", disk], check=True)
+        self.put("big/a", os.urandom(3 * MIB))
+        self.before_first_read("big/a", lambda: self.put("big/a", os.urandom(3 * MIB)))
+        self.host().run("fetch", PREFIX + "big/", "-o", disk / "got")
+        self.assertEqual((disk / "got/a").read_bytes(), self.files["big/a"])
+        host = self.host()
+        host.store = disk / "store"
+        self.on_read["big/a"] = lambda _: self.put("big/a", os.urandom(3 * MIB))
+        self.assert_refused(host.start_agent().start("fetch", PREFIX + "big/", "-o", host.got, "--copy", "none"), (DISK_FULL, "a changing object"))
+
     def test_a_later_command_is_no_further_attempt(self):
         host = self.host(agent=True)
         self.before_first_read("d/4.bin", lambda: self.put("d/4.bin"))
@@ -378,16 +402,17 @@ class Damage(Live):
         self.host().run("fetch", PREFIX + "d/2.json", "-o", self.folder / "got", "--stall-timeout", 5)
         self.assertEqual((self.on_read, (self.folder / "got").read_bytes()), ({}, self.files["d/2.json"]))
 
-    def test_the_stall_timeout_ends_the_retries_of_a_changed_object(self):
+    @cases(({},), ({"Retry-After": 1},))
+    def test_the_stall_timeout_ends_the_retries_of_a_changed_object(self, headers):
         def change(request):
             if self.listings < 2:
                 return self.put("d/2.json", b"changed")
-            request.reply(503)
+            request.reply(503, headers=headers)
             return True
 
         self.on_read["d/2.json"] = change
         fetch = self.host().start("fetch", PREFIX, "-o", self.folder / "got", "--stall-timeout", 5)
-        self.assert_refused(fetch, (UNREACHABLE, "changed object d/2.json"))
+        self.assert_refused(fetch, (UNREACHABLE, "d/2.json: .* status 503"))
 
     def test_an_object_that_nothing_protects_gets_a_warning(self):
         self.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("127.0.0.1", "0.0.0.0")  # the mock, by no loopback address
@@ -410,7 +435,7 @@ class Damage(Live):
     def test_a_404_that_is_not_about_the_object_fails_the_fetch(self, body, kind):
         self.s3.respond = lambda request: (request.reply(404, body, headers={"Content-Type": kind}) if request.decoded.endswith(".json")
                                            else self.respond(request))
-        self.assert_refused(self.host().start("fetch", PREFIX, "-o", self.folder / "got"), (CORRUPT, "d/2.json"))
+        self.assert_refused(self.host().start("fetch", PREFIX, "-o", self.folder / "got"), (CORRUPT, "d/2.json at .* status 404(?!.*--except)"))
 
     def test_a_mismatch_with_the_etag_of_an_unknown_server_is_named(self):
         self.s3.headers_of = lambda key: {"Server": "nginx", **({"ETag": etag_of(b"other bytes")} if key == "data/d/2.json" else {})}
@@ -541,7 +566,7 @@ class Damage(Live):
         old = dict(self.files)
         self.put("d/2.json", b"the next version")
         self.on_read["d/2.json"] = gateway
-        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update"), (CORRUPT, "d/2.json"))
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update"), (CORRUPT, "d/2.json is not that object"))
         self.assert_has(host.got, old)
 
     @cases(ALONE, AGENT)

@@ -83,4 +83,6 @@ TEST_CASE("attempts count for each object") {
   for (unsigned i = 1; i < kMaxObjectAttempts; ++i)
     for (const char* path : {"a", "b", "c"}) CHECK(fail(path) == "again");
   CHECK_THAT(fail("b"), Catch::EndsWith("pass --except '/b'"));
+  prefix.attempts.spooled["a"] = {};
+  CHECK_THAT(fail("a"), Catch::Contains("checksum") && !Catch::Contains("--except"));
 }
