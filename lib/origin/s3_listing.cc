@@ -54,12 +54,12 @@ Result<Page> parse_s3_page(std::string_view xml) {
   Page page;
   Object object;
   std::string modified, token, truncated;
-  bool has_root = false, is_encoded = false, is_complete = true;
+  bool has_root = false, is_encoded = false, is_complete = true, has_error = false;
   P2P_TRY(read_xml(xml, [&](const std::string& path, std::string text) {
     if (!path.starts_with(kRoot)) return;
     const std::string_view name = std::string_view(path).substr(kRoot.size());
     if (name != "/Contents/Key") absl::StripAsciiWhitespace(&text);
-    is_complete &= name != "/Error";
+    has_error |= name == "/Error";
     if (name.empty()) {
       has_root = true;
     } else if (name == "/IsTruncated") {
@@ -90,6 +90,7 @@ Result<Page> parse_s3_page(std::string_view xml) {
     }
   }));
   if (!has_root) return malformed_error("the response is not a bucket listing");
+  if (has_error) return malformed_error("the server reports an error within the listing");
   if (!is_complete) return malformed_error("an object in the listing lacks its key or size");
   // Some servers ignore encoding-type, so keys are decoded only if the response says so.
   if (is_encoded)

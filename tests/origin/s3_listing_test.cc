@@ -199,7 +199,7 @@ TEST_CASE("a faulty listing is an error") {
       {deep, "nested too deeply"},
       {page({"other"}), "outside the prefix"},
       {page({}, "<Contents><Key>p/a</Key><Size>-1</Size></Contents>"), "lacks its key or size"},
-      {page({}, "<Error><Code>InternalError</Code></Error>"), "lacks its key or size"},
+      {page({}, "<Error><Code>InternalError</Code></Error>"), "an error within the listing"},
       {page({}, "<IsTruncated>trud</IsTruncated>"), "does not advance"},
       {page({}, "<NextContinuationToken>a</NextContinuationToken>"), "does not advance"},
       {page({}, "<IsTruncated>true</IsTruncated>"), "does not advance"},
