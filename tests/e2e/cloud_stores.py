@@ -205,7 +205,7 @@ class Azure(Cloud):
         if refusal := self.refusal(request):
             return self.fail(request, *refusal)
         container, slash, name = request.decoded.removeprefix("/acct/").partition("/")
-        blobs = {key.removesuffix("/"): (data, f"0x{zlib.crc32(data):X}", self.md5s.get(key) or base64_of(hashlib.md5(data).digest()),
+        blobs = {key.removesuffix("/"): (data, f"0x{zlib.crc32(data):X}", self.md5s.get(key, base64_of(hashlib.md5(data).digest())),
                                          key.endswith("/"))
                  for key, data in self.files.items()}
         if container != "bucket":

@@ -206,6 +206,23 @@ TEST_CASE("a weak ETag may differ: bytes are the same by the file's time and len
   CHECK_FALSE(server.asked()[1].has("If-Range"));
 }
 
+TEST_CASE("a timeout replaces the limit on tries") {
+  const File file;
+  std::size_t requests = 0;
+  ScriptedServer server([&](const Asked& asked) {
+    return Reply{++requests <= 2 * kTries ? answer("wait", "", "503 x") : file.reply(asked)};
+  });
+  const bool is_long = GENERATE(false, true);
+  RetryLimits limits = kHasty;
+  limits.timeout = is_long ? 1h : 0h;
+  Client client;
+  FileState state;
+  const auto ignore = [](ByteView) { return Status(); };
+  CHECK(read_file(client, {.url = server.url("/file")}, state, 0, ignore, {}, limits).has_value() ==
+        is_long);
+  CHECK(server.asked().size() == (is_long ? 2 * kTries + 1 : 1));
+}
+
 TEST_CASE("a busy server is asked again, and a wrong request is not") {
   const File file;
   struct Case {
