@@ -554,7 +554,7 @@ Status Store::Impl::place_update() {
   // A staged file that has been moved could be created again, with holes where the journal has
   // data.
   P2P_TRY(partial.remove_journal());
-  const std::unique_lock lock(files_mutex);
+  std::unique_lock lock(files_mutex);
   const std::vector<bool> staged = entries_to_stage(*update);
   P2P_ASSIGN(auto verified, files->take_stamps(&staged));
   // libfuse deletes an open file even if the rename that was to replace it fails.
@@ -562,7 +562,6 @@ Status Store::Impl::place_update() {
   P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job));
   P2P_ASSIGN(auto stamps, present_files->take_stamps(&update->part().chosen));
   P2P_ASSIGN(verified, check_kept_files(*update, std::move(verified), stamps));
-  P2P_TRY(record_placed(verified, stamps));
   if (has_outdated_part_record()) {
     const bool is_inside = is_mount_point(AT_FDCWD, target);
     const fs::path folder = is_inside ? target : target.parent_path() / ".";
@@ -571,11 +570,12 @@ Status Store::Impl::place_update() {
   // The descriptors of `present_files` may be those of replaced files.
   P2P_ASSIGN(Fd root, duplicate(update->root(), target));
   files = FileSet::open_at(manifest, std::move(root), target_name, target, FileSet::Mode::kRead);
-  files->expect_stamps(std::move(stamps));
+  files->expect_stamps(stamps);
   present_files.reset();
   proof_journal.reset();
   placed = true;
-  return {};
+  lock.unlock();  // the record may wait for the file clock
+  return record_placed(verified, stamps);
 }
 
 // Leaves `parent` closed if there is nothing to do, so that the target may be read-only.
