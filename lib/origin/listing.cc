@@ -1,7 +1,6 @@
 #include "origin/listing.h"
 
 #include <algorithm>
-#include <system_error>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"

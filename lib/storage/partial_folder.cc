@@ -76,9 +76,8 @@ Result<PartialFolder> PartialFolder::open(const Fd& parent, const fs::path& pare
     if (partial.is_new_) P2P_TRY(sync_fd(parent.get(), parent_path));
     return partial;
   }
-  return Error{ErrorCode::kExists,
-               absl::StrCat(target.string(), " is repeatedly being locked by other fetches"),
-               Cause::kInUse};
+  return exists_error(Cause::kInUse, target.string(),
+                      " is repeatedly being locked by other fetches");
 }
 
 Status PartialFolder::lock(const fs::path& target) {
@@ -106,11 +105,9 @@ Status PartialFolder::refuse_foreign() const {
   const bool same = file && fstat(file.get(), &probe) == 0 && probe.st_uid == status.st_uid;
   if (file) unlinkat(folder_.get(), kProbe, 0);
   if (same) return {};
-  return Error{ErrorCode::kIo,
-               absl::StrCat(path_.string(),
-                            " belongs to another user, who could change what is fetched into it; "
-                            "remove it or choose another location"),
-               Cause::kPermissionDenied};
+  return io_error(Cause::kPermissionDenied, path_.string(),
+                  " belongs to another user, who could change what is fetched into it; "
+                  "remove it or choose another location");
 }
 
 // Between our open and our lock its holder may have finished and removed the folder, or the lock.

@@ -291,20 +291,43 @@ class FetchRun {
   Status outcome_;
 };
 
+Result<int> run_fetch(const FetchOptions& options, Job job, FetchTurn* turn,
+                      Report report = Report::kResult) {
+  track_objects(job.request);
+  const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
+  if (copy && options.needs_all) copy->require_all();
+  if (options.dry_run) {
+    P2P_TRY(preview_update(std::move(job), options, options.json));
+    return kOk;
+  }
+  for (;;) {
+    auto fetching = std::make_unique<FetchRun>(options, job, turn, report);
+    const Status fetched = fetching->run();
+    const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
+    fetching.reset();  // its loop would take the signals during a pause
+    if (fetched) return kOk;
+    if (const std::size_t gone = copy ? copy->deleted() : 0; gone > 0)
+      net::log_warn(gone, " of the files and folders that the source lacks are deleted already");
+    if (names_grant_port(options.agent) && !job.request.reads && !was_interrupted)
+      P2P_TRY(await_agent_restart(job, options.agent, fetched.error()));
+    else if (is_final || was_interrupted)
+      return job.explain(fetched.error());
+    else
+      P2P_TRY(job.retry(fetched.error()));
+  }
+}
+
 void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
   if (options.json) print_at_once(agent::event_of("waiting", wait));
   net::log_info(wait.what);
 }
 
 // Reports another process's result as that of this command, which still needs its own pin.
-Status adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& other) {
+Result<int> adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& other) {
   const Manifest& manifest = *other.found.manifest;
   if (options.on_open) options.on_open(manifest);
   job.request.target.reset();
-  if (job.request.pin) {
-    FetchRun pinning(options, job, nullptr, Report::kNothing);
-    if (const Status pinned = pinning.run(); !pinned) return job.explain(pinned.error());
-  }
+  if (job.request.pin) P2P_TRY(run_fetch(options, std::move(job), nullptr, Report::kNothing));
   engine::FetchProgress done{manifest.name, manifest.root == Manifest::Root::kFolder};
   done.bytes_verified = done.bytes_reused = done.bytes_total = manifest.layout().total_bytes;
   done.path = other.path;
@@ -315,7 +338,7 @@ Status adopt_result(const FetchOptions& options, Job job, const AlreadyFetched& 
     print_done(done, other.found.content, other.missing);
   else if (net::logs(net::LogLevel::kInfo))
     tell(other.path.string() + " was fetched by the other process");
-  return {};
+  return kOk;
 }
 
 Result<engine::Request> fetch_request(const FetchOptions& options) {
@@ -343,32 +366,6 @@ Result<engine::Request> fetch_request(const FetchOptions& options) {
   request.pin = options.pin;
   request.detach = options.detach;
   return request;
-}
-
-Result<int> run_fetch(const FetchOptions& options, Job job, FetchTurn* turn,
-                      Report report = Report::kResult) {
-  track_objects(job.request);
-  const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
-  if (copy && options.needs_all) copy->require_all();
-  if (options.dry_run) {
-    P2P_TRY(preview_update(std::move(job), options, options.json));
-    return kOk;
-  }
-  for (;;) {
-    auto fetching = std::make_unique<FetchRun>(options, job, turn, report);
-    const Status fetched = fetching->run();
-    const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
-    fetching.reset();  // its loop would take the signals during a pause
-    if (fetched) return kOk;
-    if (const std::size_t gone = copy ? copy->deleted() : 0; gone > 0)
-      net::log_warn(gone, " of the files and folders that the source lacks are deleted already");
-    if (names_grant_port(options.agent) && !job.request.reads && !was_interrupted)
-      P2P_TRY(await_agent_restart(job, options.agent, fetched.error()));
-    else if (is_final || was_interrupted)
-      return job.explain(fetched.error());
-    else
-      P2P_TRY(job.retry(fetched.error()));
-  }
 }
 
 }  // namespace
@@ -409,8 +406,7 @@ Result<int> fetch(const FetchOptions& options) {
                wait_for_turn(*turn, job, options, std::bind_front(show_wait, std::cref(options))));
     if (other) {
       turn->release();
-      P2P_TRY(adopt_result(options, job, *other));
-      return kOk;
+      return adopt_result(options, job, *other);
     }
   }
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
