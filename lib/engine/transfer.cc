@@ -117,6 +117,8 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   consumers_.add(consumer);
   if (!needs_work) return update();
 
+  if (entry_.is_complete() && !unverified_.empty())
+    consumer->warn(entry_.record.name + ": " + unverified_);
   consumer->has_pinned = edit_.on_request(request.pin);
   if (wants_data && context_.cache && !entry_.record.is_seeded()) edit_.set_transient(false);
   edit_.touch(context_.store_time());
@@ -501,6 +503,7 @@ void Transfer::on_downloaded(bool is_part) {
     stage_.begin(Step::kServingPart);
     return update();
   }
+  if (const BlobFetch* const blob = download_->blob()) unverified_ = blob->warning();
   if (download_->blob() && context_.cache)
     blob_attempts_.on_complete(*download_->blob(), edit_, *context_.cache);
   edit_.on_downloaded(download_->keeper() ? done.path : "");

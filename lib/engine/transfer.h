@@ -139,6 +139,7 @@ class Transfer final : private Steps {
   std::shared_ptr<SeededChunks> seeded_chunks_;  // null unless a seeded path is offered
   unsigned repairs_ = 0;                         // of the running download
   BlobAttempts blob_attempts_;
+  std::string unverified_;  // the download's warning, for later requests
 };
 
 }  // namespace p2p::engine

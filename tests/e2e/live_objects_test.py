@@ -439,8 +439,10 @@ class Damage(Live):
 
     def test_a_mismatch_with_the_etag_of_an_unknown_server_is_named(self):
         self.s3.headers_of = lambda key: {"Server": "nginx", **({"ETag": etag_of(b"other bytes")} if key == "data/d/2.json" else {})}
-        self.assertIn("d/2.json: its MD5 differs from its ETag, so it may be damaged\n",
-                      self.host().run("fetch", PREFIX, "-o", self.folder / "got").error_text())
+        host = self.host(agent=True)
+        for target in ("downloaded", "from-the-store"):
+            self.assertIn("d/2.json: its MD5 differs from its ETag, so it may be damaged\n",
+                          host.run("fetch", PREFIX, "-o", self.folder / target).error_text())
 
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_a_damaged_object_of_an_unknown_server_is_read_again(self, agent, flags):

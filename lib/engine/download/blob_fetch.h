@@ -66,7 +66,7 @@ class BlobFetch {
   const std::optional<Sha256>& digest() const { return digest_; }
 
   // After check(); see BlobCheck.
-  std::string warning() const { return check_->warning(); }
+  std::string warning() const { return check_ ? check_->warning() : ""; }
 
   // check() found another digest than the expected one.
   bool is_mismatch() const { return mismatch_.has_value(); }
