@@ -111,7 +111,7 @@ add_e2e_classes(orders Waves Numbers History Leases Visibility Beside95243c0 Bes
 add_e2e_classes(archive Privileges Releases Beside95243c0)
 add_e2e_classes(update RandomTrees Kills)
 add_e2e_classes(sync Prefixes RightBytes Store Beside724bd89 Beside6581126 Besidee5ca2ea)
-add_e2e_classes(live_objects Peers Changes Damage Producers Resume AccessChecks Beside6581126 Besidee5ca2ea)
+add_e2e_classes(live_objects Peers Changes Damage Missing Producers Resume AccessChecks Beside6581126 Besidee5ca2ea)
 add_e2e_classes(evidence Checksums Advice Refusals RememberedState Workers Besidee5ca2ea)
 add_e2e_classes(own_target OnlyCopy Confirmed Links Turns SmallDisks)
 add_e2e_classes(targets Deletes FileSystems)

@@ -500,6 +500,12 @@ class Damage(Live):
             self.assert_has(host.got, self.files)
         self.assertLess(self.s3.sent, self.total() + OBJECT + 2 * GAP)
 
+
+class Missing(Live):
+    def setUp(self):
+        super().setUp()
+        self.put("d/2.json", os.urandom(5000))
+
     @cases(ALONE, AGENT, (True, ("--store-only",)))
     def test_an_object_that_is_listed_but_not_found_has_vanished(self, agent, flags):
         host, gone = self.host(agent), ("README.md", "d/2.json")

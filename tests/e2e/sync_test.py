@@ -178,14 +178,14 @@ class Prefixes(Synced):
 class RightBytes(Synced):
     def test_an_object_with_the_same_etag_and_another_time_is_another_object(self):
         self.start_cluster(key=True)
-        for etag in ("0" * 32 + "-1", hashlib.md5(self.files["d/1.bin"]).hexdigest()):
+        for etag, reads in (("0" * 32 + "-1", 1), (hashlib.md5(self.files["d/1.bin"]).hexdigest(), 2)):  # a mismatch is read again
             self.s3.headers_of = lambda key: {"ETag": f'"{etag}"'}
             alone, first, second = self.host(), self.host(agent=True), self.host(agent=True)
             self.sync(alone)
             self.sync(first)
             self.put("d/1.bin")
             self.sync(second)  # its peer has the old bytes
-            self.sync(alone, reads=OBJECT)
+            self.sync(alone, reads=reads * OBJECT)
             self.sync(first, "--overwrite")
 
     def test_a_replica_does_not_serve_an_older_object_with_the_same_etag(self):
