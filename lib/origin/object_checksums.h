@@ -58,8 +58,8 @@ class ObjectChecksums {
   Result<Expected> reconsider(Client& client, const Request& request, const Object& object,
                               Expected tried, const ListOptions& options);
 
-  std::atomic<unsigned> random_etags =
-      0;  // objects whose two reads agree, but not with their ETags
+  // The objects whose two reads agree, but not with their ETags.
+  std::atomic<unsigned> random_etags = 0;
 
  private:
   struct Known {

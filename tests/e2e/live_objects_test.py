@@ -29,6 +29,7 @@ ALONE, AGENT, ONLY_COPY = (False, ()), (True, ()), (True, ("--copy", "none"))
 
 def cases(*each):
     return for_each(lambda: each)
+NO_SUCH_KEY = "<Error><Code>NoSuchKey</Code></Error>"
 
 
 class Live(Synced):
@@ -297,7 +298,7 @@ class Changes(Live):
 
         def hide(request):
             times.append(time.monotonic())
-            return times[-1] < times[0] + 1 and (request.reply(404) or True)
+            return times[-1] < times[0] + 1 and (request.reply(404, NO_SUCH_KEY) or True)
 
         self.on_read["d/2.bin"] = hide
         self.sync(self.host())
@@ -352,7 +353,7 @@ class Damage(Live):
         self.s3._page = lambda query: page(query).replace("<Size>5000<", "<Size>0<")
         self.sync(host, "--update", *flags)
         self.assertEqual((host.got / "d/2.json").read_bytes(), self.files["d/2.json"])
-        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(".json") else self.respond(request)
+        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".json") else self.respond(request)
         self.sync(host, "--update", *flags)
 
     @cases(ALONE, AGENT, ONLY_COPY)
@@ -431,7 +432,7 @@ class Damage(Live):
         self.sync(self.host())
         self.assertIn("d/renamed", self.files)
 
-    @cases(("<html>no route</html>", "text/html"), ("<Error><Code>NoSuchBucket</Code></Error>", "application/xml"))
+    @cases(("<html>no route</html>", "text/html"), ("", "text/plain"), ("<Error><Code>NoSuchBucket</Code></Error>", "application/xml"))
     def test_a_404_that_is_not_about_the_object_fails_the_fetch(self, body, kind):
         self.s3.respond = lambda request: (request.reply(404, body, headers={"Content-Type": kind}) if request.decoded.endswith(".json")
                                            else self.respond(request))
@@ -440,9 +441,12 @@ class Damage(Live):
     def test_a_mismatch_with_the_etag_of_an_unknown_server_is_named(self):
         self.s3.headers_of = lambda key: {"Server": "nginx", **({"ETag": etag_of(b"other bytes")} if key == "data/d/2.json" else {})}
         host = self.host(agent=True)
+        for _ in range(2):
+            self.assert_refused(host.start("fetch", PREFIX, "-o", host.got), (CORRUPT, "d/2.json has a checksum mismatch"))
+        # No other object shows here that the ETags are MD5s.
         for target in ("downloaded", "from-the-store"):
             self.assertIn("d/2.json: its MD5 differs from its ETag, so it may be damaged\n",
-                          host.run("fetch", PREFIX, "-o", self.folder / target).error_text())
+                          host.run("fetch", PREFIX, "--only", "*.json", "-o", self.folder / target).error_text())
 
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_a_damaged_object_of_an_unknown_server_is_read_again(self, agent, flags):
@@ -509,7 +513,7 @@ class Missing(Live):
     @cases(ALONE, AGENT, (True, ("--store-only",)))
     def test_an_object_that_is_listed_but_not_found_has_vanished(self, agent, flags):
         host, gone = self.host(agent), ("README.md", "d/2.json")
-        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(gone) else self.respond(request)
+        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(gone) else self.respond(request)
         if flags:  # a stored version would not say what it lacks
             return self.assert_refused(host.start("fetch", PREFIX, *flags), (CORRUPT, "is listed, but not found"))
         fetch = host.run("fetch", PREFIX, "--json", "-o", host.got)
@@ -525,7 +529,7 @@ class Missing(Live):
         self.put("d/2.json", b"not found")
         self.drop("d/4.bin")
         self.files = old
-        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(".json") else self.respond(request)
+        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".json") else self.respond(request)
         self.sync(host, "--update", "--delete", *flags)
 
     @cases(ALONE, AGENT, ONLY_COPY)
@@ -533,7 +537,7 @@ class Missing(Live):
         self.sync(host := self.host(agent), *flags)
         old = dict(self.files)
         self.put("d/2.json", b"not found")
-        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith("d/2.json") else self.respond(request)
+        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith("d/2.json") else self.respond(request)
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--overwrite", *flags), (CORRUPT, "d/2.json is listed"))
         self.assert_has(host.got, old)
 
@@ -544,7 +548,7 @@ class Missing(Live):
             self.put("d/new", b"new")
 
         self.before_first_read("d/2.json", produce)
-        self.on_read["d/new"] = lambda request: bool((self.on_read.pop("d/new"), request.reply(404)))
+        self.on_read["d/new"] = lambda request: bool((self.on_read.pop("d/new"), request.reply(404, NO_SUCH_KEY)))
         self.sync(self.host(agent))
 
     @cases(ALONE, AGENT, ONLY_COPY)
@@ -553,7 +557,7 @@ class Missing(Live):
         old = dict(self.files)
         self.put("d/compacted", old["d/2.json"])
         self.drop("d/2.json")
-        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith("compacted") else self.respond(request)
+        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith("compacted") else self.respond(request)
         command = ("fetch", PREFIX, "-o", host.got, *flags)
         self.assertRegex(host.run(*command, "--update", "--delete").error_text(), "(?s)deletes nothing.*is unchanged, and incomplete")
         self.assert_refused(host.start(*command, "--overwrite"), (CORRUPT, "d/compacted is listed"))
@@ -656,14 +660,14 @@ class Missing(Live):
     def test_many_objects_that_are_not_found_take_few_listings(self):
         for number in range(20):
             self.put(f"A{number}.gone", b"x")
-        self.s3.respond = lambda request: request.reply(404) if request.decoded.endswith(".gone") else self.respond(request)
+        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".gone") else self.respond(request)
         host = self.host()
         host.run("fetch", PREFIX, "-o", host.got)
         self.assertLessEqual(self.listings, MAX_LISTINGS)
 
     def test_cp_copies_nothing_if_an_object_is_not_found(self):
         self.env["TMPDIR"] = str(self.folder)
-        self.on_read["d/2.json"] = lambda request: bool((request.reply(404),))
+        self.on_read["d/2.json"] = lambda request: bool((request.reply(404, NO_SUCH_KEY),))
         for flags in ((), ("--update", "--delete")):
             self.assert_refused(cp := self.host().start("cp", PREFIX, "a:copy", "--rsh", "false", *flags), (CORRUPT, "d/2.json is listed"))
             self.assertNotRegex(cp.error_text(), "--except|--delete")
@@ -672,7 +676,7 @@ class Missing(Live):
     def test_a_waiting_fetch_names_the_object_that_the_writer_has_not_found(self, agent, _):
         host, arrived, gate = self.host(agent), threading.Event(), threading.Event()
         self.addCleanup(gate.set)
-        self.on_read["d/2.json"] = lambda request: bool((arrived.set(), gate.wait(), request.reply(404)))
+        self.on_read["d/2.json"] = lambda request: bool((arrived.set(), gate.wait(), request.reply(404, NO_SUCH_KEY)))
         first = host.start("fetch", PREFIX, "-o", host.got)
         wait_until(arrived.is_set, "the first fetch reads", first)
         second = host.start("fetch", PREFIX, "-o", host.got, "--json")
@@ -699,7 +703,7 @@ class Missing(Live):
         old = dict(self.files)
         for name in ("README.md", "d/1.bin"):
             self.put(name)
-        self.s3.respond = lambda request: self.respond(request) if "list-type" in request.query else request.reply(404)
+        self.s3.respond = lambda request: self.respond(request) if "list-type" in request.query else request.reply(404, NO_SUCH_KEY)
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete"), (USAGE, "status 404"))
         self.assert_has(host.got, old)
 

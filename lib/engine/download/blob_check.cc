@@ -67,7 +67,16 @@ class BlobCheck::Run {
     position = first_byte_;
     object_end_.reset();
     tried_.reset();
-    unverified = 0;
+    unverified = matched[0] = matched[1] = 0;
+  }
+
+  // The server's ETags of this kind have turned out to be MD5s.
+  void fail_doubted(bool has_parts) {
+    if (outcome && !doubted[has_parts].empty())
+      outcome = corrupt_error(config_->listing->objects[doubted[has_parts].begin()->first].path,
+                              " has a checksum mismatch: its MD5 differs from its ETag, unlike "
+                              "those of the other objects");
+    wrong.merge(doubted[has_parts]);
   }
 
   // Checks the bytes before `until`. After an error it may be called again.
@@ -100,6 +109,10 @@ class BlobCheck::Run {
   std::uint64_t end, position;
   Status outcome;
   std::map<std::size_t, std::uint64_t> wrong;  // the ends of the objects that differ
+  // For uploads in one part, and in several: the objects that match their ETags, and the ends of
+  // those whose ETags may be made up.
+  std::size_t matched[2] = {};
+  std::map<std::size_t, std::uint64_t> doubted[2];
   std::optional<Sha256> file_sha256;
   std::size_t unverified = 0;    // objects whose checksums could not be computed
   std::string first_unverified;  // the path of the first, and the reason
@@ -171,7 +184,14 @@ class BlobCheck::Run {
     }
     if (found != stated.value && expected_.may_be_random) {
       P2P_ASSIGN(const bool is_random, is_etag_random(object, found, stop));
+      // MinIO ends the ETags that it makes up with -1.
+      if (is_random && expected_.obstacle == nullptr && stated.parts != 1)
+        doubted[stated.parts > 0][object_] = position + object.bytes();
       if (is_random) expected_.obstacle = "its MD5 differs from its ETag, so it may be damaged";
+    }
+    if (found == stated.value && stated.kind == Checksum::Kind::kMd5) {
+      matched[0] += stated.parts == 0;
+      matched[1] += stated.parts > 0 || !expected_.may_be_random;
     }
     position += object.bytes();
     if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
@@ -254,7 +274,16 @@ void BlobCheck::step() {
           step();
         }));
   }
-  if (running_ == 0 && done_) std::exchange(done_, nullptr)(Status(failure_));
+  if (running_ > 0 || !done_) return;
+  for (const bool has_parts : {false, true}) {
+    std::ptrdiff_t majority = 0;
+    for (const auto& run : runs_)
+      majority += static_cast<std::ptrdiff_t>(run->matched[has_parts]) -
+                  std::ssize(run->doubted[has_parts]);
+    for (const auto& run : runs_)
+      if (majority > 0) run->fail_doubted(has_parts);
+  }
+  std::exchange(done_, nullptr)(Status(failure_));
 }
 
 Status BlobCheck::outcome() const {
