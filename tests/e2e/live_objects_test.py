@@ -25,11 +25,11 @@ SEEDS = int(os.environ.get("P2P_SYNC_SEEDS", "8"))
 GAP = 2 * CHUNK + OBJECT
 # Whether the host has an agent, and the flags of its command.
 ALONE, AGENT, ONLY_COPY = (False, ()), (True, ()), (True, ("--copy", "none"))
+NO_SUCH_KEY = "<Error><Code>NoSuchKey</Code></Error>"
 
 
 def cases(*each):
     return for_each(lambda: each)
-NO_SUCH_KEY = "<Error><Code>NoSuchKey</Code></Error>"
 
 
 class Live(Synced):
