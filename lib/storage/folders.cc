@@ -28,11 +28,14 @@ int rename_without_replacing(int from, const char* old_name, int to, const char*
 
 Result<std::vector<Listed>> list_folder(const Fd& folder, const std::filesystem::path& shown,
                                         std::size_t most) {
-  P2P_ASSIGN(Fd copy, duplicate(folder, shown));
+  // sshfs cannot rewind a listing, and would show an empty folder the second time.
+  Fd copy(openat(folder.get(), ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!copy && errno != EACCES) return system_error("list the folder", shown, errno);
+  if (!copy) P2P_SET(copy, duplicate(folder, shown));
   const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(copy.get()), closedir);
   if (!listing) return system_error("list the folder", shown, errno);
   copy.release();
-  rewinddir(listing.get());  // the descriptors share their position
+  rewinddir(listing.get());  // a duplicate shares its position
   std::vector<Listed> names;
   while (names.size() <= most) {
     errno = 0;

@@ -164,13 +164,33 @@ Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job, const
 }
 
 Status restore_symlink_metadata(int folder, const std::string& name, const Metadata& archived,
-                                Restore restore, const fs::path& shown) {
-  if (restore == Restore::kAll &&
+                                const RestoreJob& job, const fs::path& shown) {
+  if (job.follows_symlinks) return {};
+  if (job.restore == Restore::kAll &&
       fchownat(folder, name.c_str(), archived.uid, archived.gid, AT_SYMLINK_NOFOLLOW) != 0)
     return privilege_error("set the owner of", shown, errno);
   if (utimensat(folder, name.c_str(), times_of(archived).data(), AT_SYMLINK_NOFOLLOW) != 0)
     return system_error("set the modification time of", shown, errno);
   return {};
+}
+
+Status unless_foreign(Status restored, const struct stat& found, mode_t mode, RestoreJob& job) {
+  if (restored || restored.error().cause != Cause::kPermissionDenied || !job.keeps_setgid ||
+      found.st_uid == geteuid() || ((found.st_mode ^ mode) & 0557) != 0)
+    return restored;
+  job.lacks_ownership = true;
+  return {};
+}
+
+Result<Inheritance> inheritance_of(int folder, const fs::path& shown) {
+  struct stat status {};
+  if (fstat(folder, &status) != 0) return system_error("stat", shown, errno);
+  Inheritance inherited;
+  if ((status.st_mode & S_ISGID) != 0) inherited.first = status.st_gid;
+  P2P_ASSIGN(const auto xattrs, read_xattrs(folder, shown));
+  for (const Xattr& each : xattrs)
+    if (each.name == "system.posix_acl_default") inherited.second = each.value;
+  return inherited;
 }
 
 mode_t finished_mode(const Entry& entry, mode_t found) {

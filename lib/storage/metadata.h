@@ -35,13 +35,22 @@ struct RestoreJob {
   Restore restore = Restore::kUnprivileged;
   bool keeps_access = false;
   bool lacks_xattrs = false;
-  bool lacks_modes = false;   // see finish_mode()
-  bool keeps_setgid = false;  // of folders
+  bool lacks_modes = false;       // see finish_mode()
+  bool keeps_setgid = false;      // of folders
+  bool follows_symlinks = false;  // the file system would change their targets' metadata
+  bool lacks_acls = false, lacks_ownership = false;
 };
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,
                         const std::filesystem::path& shown);
 Status restore_symlink_metadata(int folder, const std::string& name, const Metadata& archived,
-                                Restore restore, const std::filesystem::path& shown);
+                                const RestoreJob& job, const std::filesystem::path& shown);
+// Only an owner can set times and modes. `cp` notes such a failure in `job` and continues, unless
+// `found` differs from `mode` in more than the write bits of owner and group.
+Status unless_foreign(Status restored, const struct stat& found, mode_t mode, RestoreJob& job);
+
+// The setgid group and the default ACL that a folder gives to new files.
+using Inheritance = std::pair<std::optional<gid_t>, std::string>;
+Result<Inheritance> inheritance_of(int folder, const std::filesystem::path& shown);
 
 // The permissions of staged files that have no archived metadata. The kernel gives such a file the
 // group and the ACL of the partial folder, and not those of the folder that it is moved to.

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <thread>
 
 #include "absl/strings/str_cat.h"
 #include "base/limits.h"
@@ -28,6 +29,7 @@ constexpr std::size_t kMaxNoteBytes = 1024;
 
 // How often the folder may be removed by another process just as we open it.
 constexpr int kAttempts = 100;
+constexpr auto kRemovalPause = std::chrono::milliseconds(3);
 
 bool names(int folder, const char* name, const Fd& fd) {
   struct stat named {
@@ -248,9 +250,14 @@ Status PartialFolder::remove() {
     for (const char* suffix : {"", ".new"})
       P2P_TRY(remove_tree_at(folder_.get(), name + suffix, path_));
   P2P_TRY(remove_tree_at(folder_.get(), kLock, path_));
-  if (unlinkat(parent_, name_.c_str(), AT_REMOVEDIR) != 0 && errno != ENOENT &&
-      errno != ENOTEMPTY && errno != EEXIST)
-    return system_error("remove", path_, errno);
+  // FUSE and NFS keep a removed file under a hidden name, until shortly after it is closed.
+  lock_ = Fd();
+  for (int attempt = 0; attempt < kAttempts; ++attempt) {
+    if (unlinkat(parent_, name_.c_str(), AT_REMOVEDIR) == 0 || errno == ENOENT) break;
+    if (errno != ENOTEMPTY && errno != EEXIST) return system_error("remove", path_, errno);
+    if (faccessat(folder_.get(), kLock, F_OK, 0) == 0) break;
+    std::this_thread::sleep_for(kRemovalPause);
+  }
   return {};
 }
 

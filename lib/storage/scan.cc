@@ -154,10 +154,12 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   // second look.
   files->expect_stamps(stamps, FileSet::OnChange::kFail);
   const Layout layout = manifest->layout();
-  const Bitfield unknown =
-      options.known && !options.rehashes
-          ? take_known(*manifest, *options.known, trusted_stamps(stamps, walked.root))
-          : Bitfield(layout.chunk_count(), true);
+  auto trusted = options.known ? stamps : std::vector<FileStamp>();
+  for (const auto& [device, file] : walked.devices)
+    trusted = trusted_stamps(std::move(trusted), file);
+  const Bitfield unknown = options.known && !options.rehashes
+                               ? take_known(*manifest, *options.known, trusted)
+                               : Bitfield(layout.chunk_count(), true);
   P2P_TRY(hash_readable_chunks(
       layout, *files, unknown, options.job,
       [&](ChunkIndex chunk, const Digest& digest) { manifest->chunk_hashes[chunk] = digest; }));

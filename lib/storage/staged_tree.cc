@@ -40,7 +40,7 @@ Status StagedTree::restore(std::size_t entry) {
   const int folder = cursor_.open(folder_part(path));
   if (folder < 0) return open_error(shown_ / path, errno);
   if (manifest_.entries[entry].kind == Entry::Kind::kSymlink)
-    return restore_symlink_metadata(folder, name_part(path), metadata, job_.restore, shown_ / path);
+    return restore_symlink_metadata(folder, name_part(path), metadata, job_, shown_ / path);
   const Opened file = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
   if (!file.fd) return open_error(shown_ / path, file.error_number);
   job_.keeps_access = false;

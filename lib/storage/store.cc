@@ -81,6 +81,15 @@ void rename_staged(const Manifest& manifest, const Manifest& staged, const Fd& d
                staged.entries[i].path.c_str());
 }
 
+// Since the plan was made. The update would then change a backup, or open the folder again.
+bool is_moved_or_closed(const UpdatePlan& plan) {
+  struct stat named = {}, opened = {};
+  const Metadata* const top = plan.folders().front().metadata;
+  return stat(plan.target().c_str(), &named) != 0 || fstat(plan.root().get(), &opened) != 0 ||
+         named.st_ino != opened.st_ino ||
+         (top != nullptr && (top->mode & ~opened.st_mode & (S_IRWXG | S_IRWXO)) != 0);
+}
+
 // Of a target to which nothing is added.
 Status check_new_place(const fs::path& target, Manifest::Root root, bool overwrite) {
   P2P_ASSIGN(const Standing standing,
@@ -116,8 +125,8 @@ Status Store::Impl::prepare() {
   if (options.edition != 0) P2P_TRY(partial.claim_edition(options.edition));
   P2P_TRY(check_names());
   P2P_TRY(probe_file_system(partial, *manifest,
-                            update ? entries_to_stage(*update) : chosen_entries(),
-                            restore_job.restore, target));
+                            update ? entries_to_stage(*update) : chosen_entries(), restore_job,
+                            target));
   if (restores() && (update || !inherits_access(options.placement)))
     remove_acls(partial.fd().get());
   // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
@@ -550,6 +559,8 @@ Status Store::Impl::record_placed(const std::vector<FileStamp>& verified,
 }
 
 Status Store::Impl::place_update() {
+  if (options.placement.keeps_top && is_folder() && is_moved_or_closed(*update))
+    return changed_during_update(target);
   P2P_TRY(update->review_surplus());
   // A staged file that has been moved could be created again, with holes where the journal has
   // data.
@@ -824,6 +835,16 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (updates && (locked || locked.error().code == ErrorCode::kDiskFull))
     P2P_TRY(impl->free_space_for_update());
   if (!locked) P2P_TRY(locked.error().code == ErrorCode::kDiskFull ? lock() : locked);
+  if (!updates && !impl->partial.is_new() && inherits_access(options.placement)) {
+    // The staged files must not keep access that the folder has withdrawn since.
+    P2P_ASSIGN(const Inheritance then, inheritance_of(impl->partial.fd().get(), parent));
+    P2P_ASSIGN(const Inheritance now, inheritance_of(impl->parent.get(), parent));
+    if (then != now) {
+      P2P_TRY(impl->partial.remove());
+      impl->partial = PartialFolder();
+      P2P_TRY(lock());
+    }
+  }
   if (Status ready = impl->prepare(); !ready) {
     // Nothing is left of a fetch that never began; what went wrong is said already.
     if (impl->partial.is_new()) (void)impl->partial.remove();
@@ -863,6 +884,12 @@ std::vector<std::string> Store::notes() const {
   if (impl_->restore_job.lacks_xattrs)
     notes.push_back("the file system of " + impl_->target.string() +
                     " cannot store the content's extended attributes; skipping them");
+  if (impl_->restore_job.lacks_acls)
+    notes.push_back("an ACL in " + impl_->target.string() +
+                    " has ids that are unknown here, so stricter modes replace it in new files");
+  if (impl_->restore_job.lacks_ownership)
+    notes.push_back("other users' files and folders in " + impl_->target.string() +
+                    " keep their times and modes");
   return notes;
 }
 

@@ -147,6 +147,7 @@ class SurplusSearch {
   }
 
   NamePatterns spared;
+  bool has_spared = false;
   Surplus found;
   UnmatchedPatterns unmatched;
 
@@ -168,7 +169,7 @@ class SurplusSearch {
       return false;
     if (excepted_.match(path, leads_to_folder)) return false;
     if (spared.match_itself(path, leads_to_folder)) {
-      if (!std::exchange(has_spared_, true))
+      if (!std::exchange(has_spared, true))
         found.notes.push_back("not deleting " + (shown_ / path).string() +
                               " and the like, which rsync would exclude; start a pattern with '/' "
                               "to match only at the top");
@@ -235,7 +236,6 @@ class SurplusSearch {
   std::filesystem::path shown_;
   struct stat state_ {};  // of this user's state folder
   std::vector<Spelling> spellings_;
-  bool has_spared_ = false;
 };
 
 }  // namespace
@@ -263,7 +263,7 @@ Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patte
   for (const std::string& pattern : search.unmatched.left().except)
     P2P_TRY(check_not_list(pattern, search.found));
   for (const std::string& warning : search.unmatched.warnings("the source or in " + shown.string()))
-    if (spared.empty())
+    if (!search.has_spared && std::ranges::find_first_of(spared, unmatched) == spared.end())
       search.found.notes.push_back(warning + ", so it protects nothing from --delete");
   return std::move(search.found);
 }

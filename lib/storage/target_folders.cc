@@ -91,7 +91,8 @@ Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
   if (!is_left_to_its_owner(folder.path, status))
     return surplus == 0 || fchmod(fd, status.st_mode & ~surplus) == 0
                ? Status()
-               : system_error("set the mode of", shown_ / folder.path, errno);
+               : unless_foreign(system_error("set the mode of", shown_ / folder.path, errno),
+                                status, folder.metadata->mode, job_);
   if ((surplus & S_IXOTH) == 0) return {};
   return exists_error(
       "the content is private, but ", shown_.string(),
@@ -123,10 +124,10 @@ Status TargetFolders::finish(bool keeps_access) {
     const auto fd = open(folder->path);
     if (!fd && folder->path == kLostAndFound) continue;
     if (!fd) return fd.error();
-    if (struct stat status{};
-        fstat(*fd, &status) == 0 && is_left_to_its_owner(folder->path, status))
-      continue;
-    P2P_TRY(restore_metadata(*fd, *folder->metadata, job_, shown_ / folder->path));
+    struct stat status {};
+    if (fstat(*fd, &status) == 0 && is_left_to_its_owner(folder->path, status)) continue;
+    P2P_TRY(unless_foreign(restore_metadata(*fd, *folder->metadata, job_, shown_ / folder->path),
+                           status, folder->metadata->mode, job_));
   }
   return {};
 }

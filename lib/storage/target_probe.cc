@@ -9,9 +9,9 @@
 namespace p2p {
 
 Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
-                         const std::vector<bool>& entries, Restore restore,
+                         const std::vector<bool>& entries, RestoreJob& job,
                          const std::filesystem::path& target) {
-  const bool restores = manifest.archive && restore != Restore::kNothing;
+  const bool restores = manifest.archive && job.restore != Restore::kNothing;
   bool has_symlink = false, has_hard_link = false;
   for (std::size_t i = 0; i < entries.size(); ++i) {
     has_symlink |= entries[i] && manifest.entries[i].kind == Entry::Kind::kSymlink;
@@ -31,11 +31,15 @@ Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
   if (restores) {
     const Fd file(openat(folder, one, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
     const timespec times[] = {{0, UTIME_OMIT}, {1'000'000'000, 0}};
+    if (symlinkat("missing", folder, other) == 0)
+      job.follows_symlinks =
+          utimensat(folder, other, times, AT_SYMLINK_NOFOLLOW) != 0 && errno == ENOENT;
+    unlinkat(folder, other, 0);
     if (has_hard_link) attempt(linkat(folder, one, folder, other, 0), "hard links");
     attempt(futimens(file.get(), times), "modification times");
     attempt(fchmod(file.get(), 0640), "file modes");
     const auto& all = manifest.archive->entries;
-    if (restore == Restore::kAll && !all.empty())
+    if (job.restore == Restore::kAll && !all.empty())
       attempt(fchown(file.get(), all[0].uid, static_cast<gid_t>(-1)), "owners (--same-owner)");
     unlinkat(folder, one, 0);
   }

@@ -5,13 +5,14 @@
 #include <vector>
 
 #include "content/manifest.h"
+#include "storage/metadata.h"
 #include "storage/partial_folder.h"
 
 namespace p2p {
 
 // Fails if the file system cannot hold the symlinks of these entries, or their archive's metadata.
 Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
-                         const std::vector<bool>& entries, Restore restore,
+                         const std::vector<bool>& entries, RestoreJob& job,
                          const std::filesystem::path& target);
 
 // Fails for a folder from a lower layer of overlayfs, which cannot be renamed.

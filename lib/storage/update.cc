@@ -48,8 +48,8 @@ Status sync_paths(int root, const std::set<std::string>& paths,
 // Moves staged entries into the target.
 class Mover {
  public:
-  Mover(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders, bool restores)
-      : plan_(plan), staged_(staged), folders_(folders), restores_(restores) {}
+  Mover(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders, RestoreJob& job)
+      : plan_(plan), staged_(staged), folders_(folders), job_(job) {}
 
   Status move(std::size_t entry) {
     const std::string &path = plan_.path_of(entry), name = name_part(path);
@@ -59,11 +59,13 @@ class Mover {
     P2P_ASSIGN(const int folder, folders_.open_for_change(folder_part(path)));
     const int source = staging_.open(folder_part(from));
     if (source < 0) return system_error("move into place", plan_.shown_root() / path, errno);
+    const bool keeps =
+        restores_ && job_.restore != Restore::kAll && plan_.first_name(entry) == entry;
+    if (keeps || !restores_) set_group(entry, folder, source, name_part(from));
+    if (keeps) P2P_TRY(keep_acl(entry, folder, source, name_part(from)));
     if (!restores_ && plan_.manifest().entries[entry].is_file())
       P2P_TRY(
           set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
-    if (restores_ && plan_.placement().restore != Restore::kAll && plan_.first_name(entry) == entry)
-      P2P_TRY(keep_group(entry, folder, source, name_part(from)));
     if (is_folder) unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
     const bool replaces = !plan_.placement().only_adds;
     const auto rename = replaces ? renameat : rename_without_replacing;
@@ -73,31 +75,42 @@ class Mover {
   }
 
  private:
-  // Another group, or a lost ACL, would change who may read the staged file `name` in `source`.
-  Status keep_group(std::size_t index, int folder, int source, const std::string& name) const {
-    struct stat old = plan_.found(index);
-    const bool replaces = S_ISREG(old.st_mode) && plan_.manifest().entries[index].is_file();
-    const bool has_group = replaces || (fstat(folder, &old) == 0 && (old.st_mode & S_ISGID) != 0);
+  // The staged file `name` has the group that `source` gives, but needs that of the file which it
+  // replaces, or else the one that `folder` gives. A user outside a group cannot set it.
+  void set_group(std::size_t index, int folder, int source, const std::string& name) const {
+    const bool is_file = plan_.manifest().entries[index].is_file();
+    if (!is_file && (!restores_ || job_.follows_symlinks)) return;
+    const auto set = [&](gid_t group) {
+      return fchownat(source, name.c_str(), uid_t(-1), group, AT_SYMLINK_NOFOLLOW) == 0;
+    };
+    struct stat at = plan_.found(index);
+    if (is_file && S_ISREG(at.st_mode) && set(at.st_gid)) return;
+    if (fstat(folder, &at) == 0 && (at.st_mode & S_ISGID) != 0 && set(at.st_gid)) return;
+    if (fstat(source, &at) == 0 && (at.st_mode & S_ISGID) != 0) set(getegid());
+  }
+
+  // A lost ACL would change who may read the staged file.
+  Status keep_acl(std::size_t index, int folder, int source, const std::string& name) const {
+    if (!plan_.manifest().entries[index].is_file()) return {};
     const auto shown = plan_.shown_root() / plan_.path_of(index);
     std::string acl;
-    if (replaces) P2P_SET(acl, read_acl(folder, shown.filename(), shown));
-    const mode_t mode = plan_.metadata_of(index).mode;
-    // A user outside that group cannot keep it.
-    if (has_group)
-      std::ignore = fchownat(source, name.c_str(), uid_t(-1), old.st_gid, AT_SYMLINK_NOFOLLOW);
-    if (inherits_access(plan_.placement()) && !replaces &&
-        plan_.manifest().entries[index].is_file()) {
-      P2P_ASSIGN(const Metadata parent, read_metadata(folder, old, shown.parent_path()));
-      for (const Xattr& each : parent.xattrs)
-        if (each.name == "system.posix_acl_default") acl = each.value;
-    }
-    if (acl.empty() && mode == plan_.manifest().archive->entries[index].mode) return {};
+    if (S_ISREG(plan_.found(index).st_mode))
+      P2P_SET(acl, read_acl(folder, shown.filename(), shown));
+    else if (inherits_access(plan_.placement()))
+      P2P_SET(std::tie(std::ignore, acl), inheritance_of(folder, shown.parent_path()));
+    Metadata wanted = plan_.metadata_of(index);
+    if (acl.empty() && wanted.mode == plan_.manifest().archive->entries[index].mode) return {};
     const Opened file = try_open_beneath(source, name, O_RDONLY, 0);
     if (!file.fd) return open_error(shown, file.error_number);
-    if ((!acl.empty() && fsetxattr(file.fd.get(), kAccessAcl, acl.data(), acl.size(), 0) != 0) ||
-        fchmod(file.fd.get(), file.status.st_mode & mode) != 0)
-      return system_error("keep the permissions of", shown, errno);
-    return {};
+    if (!acl.empty() && fsetxattr(file.fd.get(), kAccessAcl, acl.data(), acl.size(), 0) != 0) {
+      if (errno != EINVAL) return system_error("keep the ACL of", shown, errno);
+      // A user namespace can read an ACL with ids that it does not map, but cannot write it.
+      wanted.xattrs = {{kAccessAcl, acl}};
+      wanted.mode &= restorable(wanted, false, Restore::kUnprivileged).mode;
+      job_.lacks_acls = true;
+    }
+    if (fchmod(file.fd.get(), file.status.st_mode & wanted.mode) == 0) return {};
+    return system_error("keep the permissions of", shown, errno);
   }
 
   Status set_permissions(std::size_t index, int folder, const Opened& file) {
@@ -119,7 +132,8 @@ class Mover {
   const UpdatePlan& plan_;
   const StagedTree& staged_;
   TargetFolders& folders_;
-  const bool restores_;
+  RestoreJob& job_;
+  const bool restores_ = plan_.manifest().archive && job_.restore != Restore::kNothing;
   FolderCursor staging_{staged_.root()};
   std::string_view probed_folder_ = "/";  // no folder has this path
   std::optional<Metadata> new_file_;      // in that folder
@@ -134,15 +148,17 @@ Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t
   const int folder = cursor.open(folder_part(path));
   if (folder < 0) return open_error(shown, errno);
   if (!entry.is_file())
-    return restore_symlink_metadata(folder, name_part(path), archive->entries[index], job.restore,
-                                    shown);
+    return unless_foreign(
+        restore_symlink_metadata(folder, name_part(path), archive->entries[index], job, shown),
+        plan.found(index), ACCESSPERMS, job);
   const Opened file = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
   if (!file.fd) return open_error(shown, file.error_number);
   // Somebody who can write to the target may have put another file there, to have it chowned.
   if (stamp_of(file.status) != stamp_of(plan.found(index))) return changed_during_update(shown);
   job.keeps_access = false;
   if (archive && job.restore != Restore::kNothing)
-    return restore_metadata(file.fd.get(), plan.metadata_of(index), job, shown);
+    return unless_foreign(restore_metadata(file.fd.get(), plan.metadata_of(index), job, shown),
+                          file.status, plan.metadata_of(index).mode, job);
   return finish_mode(file, entry, job, shown);
 }
 
@@ -219,7 +235,7 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
   const std::vector<Entry>& entries = plan.manifest().entries;
   std::set<std::string> changed{""};
   P2P_TRY(folders.prepare(!plan.placement().only_adds));
-  Mover mover(plan, staged, folders, plan.manifest().archive && job.restore != Restore::kNothing);
+  Mover mover(plan, staged, folders, job);
   FolderCursor target(plan.root().get());
   for (std::size_t i = 0; i < entries.size(); ++i) {
     const Change change = plan.change_of(i);

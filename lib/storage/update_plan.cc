@@ -42,6 +42,13 @@ bool links_to(int folder, const std::string& name, const std::string& target) {
   return length == static_cast<ssize_t>(target.size()) && text.starts_with(target);
 }
 
+bool leads_to_itself(const fs::path& link, const fs::path& target) {
+  std::error_code ignored;
+  const fs::path end = link.parent_path() / (target.has_filename() ? target : target.parent_path());
+  return end.filename() == link.filename() &&
+         fs::equivalent(end.parent_path(), link.parent_path(), ignored);
+}
+
 bool is_own_and_readable(const struct stat& status) {
   static const uid_t user = geteuid();
   return status.st_uid == user && (status.st_mode & S_IRUSR) != 0;
@@ -360,7 +367,9 @@ Status UpdatePlan::hash_files(const HashJob& job) {
     const Entry& entry = manifest_->entries[i];
     if (!entry.is_file()) continue;
     const FileStamp stamp = stamps.emplace_back(stamp_of(entries_[i].status));
-    const bool is_reliable = has_size(entries_[i].status, entry) && is_settled(i);
+    const bool is_reliable =
+        has_size(entries_[i].status, entry) && is_settled(i) &&
+        (!is_mounted_over(path_of(i)) || !is_on_unknown_file_system(shown_root_ / path_of(i)));
     record.stamps.push_back(is_reliable ? stamp : FileStamp{entry.size_bytes});
   }
   // The hashes of a new blob are not known yet.
@@ -478,12 +487,20 @@ void UpdatePlan::settle_links() {
     nlink_t names = 0;  // that stay with it
   };
   std::map<std::pair<dev_t, ino_t>, Inode> shared;
+  // sshfs gives each name its own inode, and even a folder only one link.
+  std::error_code ignored;
+  const bool is_cp = restores_ && inherits_access(placement_),
+             is_unknown = is_cp && is_on_unknown_file_system(target_),
+             hides_links = is_unknown && fs::hard_link_count(target_, ignored) == 1;
   for (std::size_t i = 0; restores_ && i < entries_.size(); ++i) {
     Found& found = entries_[i];
     if (!part_.chosen[i] || !manifest_->entries[i].is_file() || found.change != Change::kNone)
       continue;
     const Found& first = entries_[first_names_[i]];
-    if (first.change != Change::kNone || inode_of(first.status) != inode_of(found.status)) {
+    const bool may_be_linked =
+        inode_of(first.status) == inode_of(found.status) ||
+        (hides_links && (found.status.st_mode & 07777) == metadata_of(i).mode);
+    if (first.change != Change::kNone || !may_be_linked) {
       found.change = Change::kReplace;
     } else if (found.status.st_nlink > 1) {
       Inode& inode = shared.try_emplace(inode_of(found.status), Inode{i}).first->second;
@@ -499,7 +516,11 @@ void UpdatePlan::settle_links() {
     if (!part_.chosen[i] || found.change != Change::kNone || found.difference.empty()) continue;
     const auto inode = shared.find(inode_of(found.status));
     const nlink_t names = inode == shared.end() ? 1 : inode->second.names;
-    found.change = found.status.st_nlink > names ? Change::kReplace : Change::kMetadata;
+    // Only its owner can change a file's mode, but a colleague may replace the file.
+    const bool replaces = is_cp && !is_unknown && placement_.deletes &&
+                          is_left_to_its_owner("", found.status) &&
+                          ((found.status.st_mode ^ metadata_of(i).mode) & 0557) != 0;
+    found.change = found.status.st_nlink > names || replaces ? Change::kReplace : Change::kMetadata;
   }
 }
 
@@ -513,6 +534,10 @@ Status UpdatePlan::check_obstacles() const {
       return exists_error((shown_root_ / path).string(),
                           " must change, but another file system is mounted there; unmount it",
                           name_.empty() ? ", or exclude it with --except" : "");
+    if (placement_.keeps_top && found.change == Change::kReplace &&
+        leads_to_itself(shown_root_ / path, manifest_->entries[i].target))
+      return usage_error((shown_root_ / path).string(),
+                         " would be replaced by a symlink to itself; exclude it, or pass -L");
     if (!S_ISDIR(found.status.st_mode)) continue;
     if (std::error_code failure; fs::is_empty(shown_root_ / path, failure) ||
                                  failure == std::errc::no_such_file_or_directory)

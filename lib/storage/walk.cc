@@ -232,6 +232,7 @@ class Walk {
     else
       note_newer_paths(manifest);
     walked.notes = report_.notes();
+    walked.devices = std::move(devices_);
     return {};
   }
 
@@ -308,6 +309,7 @@ class Walk {
       return refuse(io_error(shown.string(), " has data but no size; save it with cat first"),
                     path);
     note_lost_mode(path, status, shown);
+    devices_.try_emplace(status.st_dev, shown);
     entries_.push_back({(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
                         path, static_cast<std::uint64_t>(status.st_size), ""});
     return {};
@@ -393,6 +395,7 @@ class Walk {
   WalkReport report_;
   std::vector<Entry> entries_;
   std::vector<FileId> ancestors_;
+  std::map<dev_t, fs::path> devices_;
   std::unordered_map<std::string, Archived> archived_;  // by path, of entries and folders
 };
 

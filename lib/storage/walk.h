@@ -30,6 +30,7 @@ struct Walked {
   FileSet::Parts parts;        // for FileSet, too; one for each of several paths
   // What the person should know, a sentence each: what was left out, and who cannot fetch it.
   std::vector<std::string> notes;
+  std::map<dev_t, std::filesystem::path> devices;  // a file on each of its file systems
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,
