@@ -1,6 +1,7 @@
 #include "copy/jump_host.h"
 
 #include <fcntl.h>
+#include <pwd.h>
 #include <termios.h>
 #include <unistd.h>
 
@@ -11,6 +12,7 @@
 #include <thread>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "base/text.h"
@@ -42,10 +44,27 @@ std::string setting(const std::string& settings, const std::string& key) {
 
 // Including a file would subject it to ssh's check of its mode, which -F does not.
 std::string usual_configuration(const std::string& file) {
-  if (file.empty()) return "Include ~/.ssh/config\nInclude /etc/ssh/ssh_config\n";
+  // ssh finds its file by the user database, but would expand a "~" here by HOME.
+  if (const passwd* const user = getpwuid(getuid()); file.empty() && user != nullptr)
+    return absl::StrCat("Include \"", user->pw_dir,
+                        "/.ssh/config\"\nInclude /etc/ssh/ssh_config\n");
   std::ostringstream text;
   if (file != "none") text << std::ifstream(file).rdbuf();
   return text.str();
+}
+
+// The host's settings, and the files that ssh reads apart from `own`, which cover the other hosts.
+std::string evaluate(const SshCommand& ssh, const std::string& host, const std::string& own) {
+  std::vector<std::string> words = ssh.shell_on(host);
+  words.front() = "-v";
+  words.insert(words.begin(), {"sh", "-c", R"(exec ssh -G "$@" 2>&1)", "sh"});
+  std::string output = output_of(std::move(words)).value_or(""), kept;
+  for (std::string_view rest = output; !rest.empty();)
+    if (const std::string line(take_until(rest, '\n'));
+        !absl::StrContains(line, own) &&
+        (!line.starts_with("debug") || absl::StrContains(line, "Reading configuration")))
+      kept += line;
+  return kept;
 }
 
 }  // namespace
@@ -67,13 +86,13 @@ Result<std::unique_ptr<JumpHost>> JumpHost::open(SshCommand& ssh,
                                     {"%n", host.substr(host.rfind('@') + 1)},
                                     {"%p", setting(settings, "port")},
                                     {"%r", setting(settings, "user")}});
-    if (!chain.empty()) P2P_TRY(jump->prepare(ssh, expanded));
+    if (!chain.empty()) P2P_TRY(jump->prepare(ssh, host, expanded));
     return jump;
   }
   return std::unique_ptr<JumpHost>();
 }
 
-Status JumpHost::prepare(SshCommand& ssh, const std::string& chain) {
+Status JumpHost::prepare(SshCommand& ssh, const std::string& host, const std::string& chain) {
   const std::size_t comma = chain.rfind(',');
   const std::string last = chain.substr(comma + 1);
   if (!ssh.config.empty()) arguments_ = {"-F", ssh.config};
@@ -99,7 +118,13 @@ Status JumpHost::prepare(SshCommand& ssh, const std::string& chain) {
     ssh.config = file;
     return {};
   };
+  const SshCommand original = ssh;
   P2P_TRY(configure(""));
+  // With other settings, a host's name might lead to another machine.
+  if (original.config.empty() && evaluate(ssh, host, file) != evaluate(original, host, file)) {
+    ssh = original;
+    return {};
+  }
   socket_ = absl::StrCat("ControlPath \"", folder_->path().string(), "/%C\"");
   std::vector<std::string> master = kMaster;
   master.push_back("-o" + socket_);

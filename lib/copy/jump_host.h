@@ -26,7 +26,7 @@ class JumpHost {
   const std::string& failure() const { return failure_; }
 
  private:
-  Status prepare(SshCommand& ssh, const std::string& chain);
+  Status prepare(SshCommand& ssh, const std::string& host, const std::string& chain);
   bool run_ssh(std::vector<std::string> options, bool may_ask = false) const;
 
   std::unique_ptr<TemporaryFolder> folder_;

@@ -11,12 +11,14 @@
 namespace p2p::copy {
 namespace {
 
+constexpr std::size_t kKeyHeaderBytes = 4096;  // comments may precede the header
+
 // ssh also takes a public key, and then asks its agent.
 bool is_key_file(const std::string& path) {
-  std::string line;
-  std::getline(std::ifstream(path), line);
-  return absl::StrContains(line, "PRIVATE KEY") || line.starts_with("ssh-") ||
-         line.starts_with("ecdsa-") || line.starts_with("sk-");
+  std::string start(kKeyHeaderBytes, ' ');
+  std::ifstream(path).read(start.data(), std::ssize(start));
+  return absl::StrContains(start, "PRIVATE KEY") || start.starts_with("ssh-") ||
+         start.starts_with("ecdsa-") || start.starts_with("sk-");
 }
 
 bool ssh_accepts(const char* flag, const std::string& value) {
@@ -24,7 +26,7 @@ bool ssh_accepts(const char* flag, const std::string& value) {
 }
 
 Error not_for_ssh(const char* flag, const char* what) {
-  return usage_error(flag, " takes ", what, " as in scp, and its value is none; omit rsync's ",
+  return usage_error(flag, " takes ", what, " as in scp; correct its value, or omit rsync's ",
                      flag);
 }
 
@@ -53,7 +55,7 @@ Status SshCommand::check(const std::vector<std::string>& typed) const {
       !jump.empty() &&
       (std::filesystem::exists(jump, ignored) ||
        (absl::StrContains(jump, '/') && !jump.starts_with("ssh://")) || !ssh_accepts("-J", jump)))
-    return not_for_ssh("-J", "a jump host");
+    return not_for_ssh("-J", "a jump host (ssh://HOST if a file has its name)");
   if (std::error_code ignored; !config.empty() && (std::filesystem::is_directory(config, ignored) ||
                                                    !ssh_accepts("-F", config)))
     return not_for_ssh("-F", "a configuration file of ssh");
