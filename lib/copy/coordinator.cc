@@ -205,7 +205,7 @@ void Coordinator::on_message(std::size_t number, const PendingChange& change, Ti
 
 void Coordinator::on_message(std::size_t number, const Marker& marker, Time) {
   if (const std::size_t to = number == 0 ? marker.host : 0; to < members_.size())
-    send(to, frame_of(Marker{marker.id, marker.folder, number}));
+    send(to, frame_of(Marker{marker.id, marker.folder, number, marker.backing}));
 }
 
 void Coordinator::on_message(std::size_t number, const Done& done, Time now) {

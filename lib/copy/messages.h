@@ -50,9 +50,10 @@ struct Seeding {
   std::string disk = {};     // disk_id(); empty if the source knows no Marker
   std::string backing = {};  // backing_path()
   std::int64_t ctime_ns = 0;
+  bool hides_inode = false;  // its mount may invent inode numbers
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
-    P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns);
+    P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode);
   }
 };
 
@@ -111,14 +112,15 @@ struct Probed {
   friend void json_fields(auto& f, Probed& r) { P2P_KEYS(kRequired, is_reachable); }
 };
 
-// A host has put a marker into its target. The source looks for it in `folder` and above, and
-// responds with the folder that has it, or an empty one.
+// A host has put a marker into its target. The source looks for it in `folder`, above it, and
+// below it by `backing`. It responds with the folder that has it, or an empty one.
 struct Marker {
   static constexpr const char* kOp = "marker";
   std::uint64_t id = 0;
   std::string folder;
-  std::size_t host = 0;  // set by the coordinator
-  friend void json_fields(auto& f, Marker& r) { P2P_KEYS(kRequired, id, folder, host); }
+  std::size_t host = 0;      // set by the coordinator
+  std::string backing = {};  // of the target
+  friend void json_fields(auto& f, Marker& r) { P2P_KEYS(kRequired, id, folder, host, backing); }
 };
 
 // A line of a dry run, or of FetchJob::lists.

@@ -1,5 +1,6 @@
 #include "copy/target_choice.h"
 
+#include <fnmatch.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -8,10 +9,12 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "content/path_rules.h"
 #include "copy/rsync_patterns.h"
 #include "os/disk_space.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
+#include "storage/file_system_trust.h"
 #include "storage/folders.h"
 #include "storage/partial_folder.h"
 #include "storage/place.h"
@@ -44,6 +47,7 @@ Seeding locate(const fs::path& path, Seeding at = {}) {
   at.ctime_ns = stamp_of(status).ctime_ns;
   at.disk = disk_id(path);
   at.backing = backing_path(path);
+  at.hides_inode = is_on_unknown_file_system(path);
   return at;
 }
 
@@ -63,17 +67,51 @@ bool is_within(const fs::path& inner, const fs::path& outer) {
 }
 
 // A mount hides the parents of its folder, but they lead to it by some end of its backing path.
-bool is_backed_by(const Seeding& inner, const fs::path& outer) {
+// Returns the first such path below `outer` that `is_it` accepts, or an empty one.
+fs::path find_backing(std::string backing, const fs::path& outer, const auto& is_it) {
   std::error_code ignored;
-  for (std::size_t at = 0; (at = inner.backing.find('/', at) + 1) != 0;)
-    if (const fs::path path = outer / fs::path(inner.backing.substr(at)).relative_path();
-        may_be(path, inner.inode, inner.disk) && fs::canonical(path, ignored) == path)
-      return true;
-  return false;
+  backing.erase(backing.find_last_not_of('/') + 1);
+  for (std::size_t at = 0; (at = backing.find_first_of(":/", at) + 1) != 0;)
+    if (fs::path path = outer / fs::path(backing.substr(at)).relative_path();
+        fs::canonical(path, ignored) == path && is_it(path))
+      return path;
+  return {};
+}
+
+std::size_t count_in(const fs::path& folder, const std::vector<std::string>& paths) {
+  std::error_code ignored;
+  return std::size_t(std::ranges::count_if(paths, [&](const std::string& each) {
+    return fs::exists(fs::symlink_status(folder / each, ignored));
+  }));
+}
+
+// Without inode numbers, a folder with the same path and files must count as `inner`.
+bool is_backed_by(const Seeding& inner, const fs::path& outer) {
+  const auto is_it = [&](const fs::path& path) {
+    return may_be(path, inner.inode, inner.disk) ||
+           ((inner.hides_inode || is_on_unknown_file_system(path)) &&
+            count_in(path, inner.sample) == inner.sample.size() && !inner.sample.empty());
+  };
+  return !find_backing(inner.backing, outer, is_it).empty();
+}
+
+// Without inode numbers, only a marker tells the home from a backup of it.
+bool holds_mounted_home(const Seeding& target, const Seeding& home) {
+  if (!target.hides_inode && !home.hides_inode) return false;
+  const auto names = list_folder(open_folder(home.path), {});
+  const auto is_it = [&](const fs::path& path) {
+    if (!names || names->empty() || count_in(path, {names->back().name}) == 0) return false;
+    const std::uint64_t id = random_seed();
+    const bool is_seen =
+        !set_marker(path, id, true) || may_exist(fs::path(home.path) / marker_name(id));
+    (void)set_marker(path, id, false);
+    return is_seen;
+  };
+  return is_it(target.path) || !find_backing(home.backing, target.path, is_it).empty();
 }
 
 Status check_overlap(const FetchJob& job, const fs::path& place, const Seeding& target,
-                     const std::string& login_home, bool is_seen_above) {
+                     const std::string& login_home, const std::string& seen_in) {
   std::error_code failure;
   const Seeding& source = job.source;
   const auto refuse = [&](const char* why) { return usage_error(place.string() + why); };
@@ -85,7 +123,8 @@ Status check_overlap(const FetchJob& job, const fs::path& place, const Seeding& 
   const bool deletes = source.is_folder && (job.overwrite || job.placement.deletes);
   for (const fs::path home : {login_home, own_home()})
     if (const fs::path real = fs::canonical(home, failure);
-        deletes && home.is_absolute() && holds(failure ? home : real))
+        deletes && home.is_absolute() &&
+        (failure ? holds(home) : holds(real) || holds_mounted_home(target, locate(real))))
       return refuse(" contains the home folder, which this would delete; name another path");
   for (const auto& [path, inode] : job.namesakes)
     if (may_be(path, inode) && holds(path))
@@ -94,42 +133,47 @@ Status check_overlap(const FetchJob& job, const fs::path& place, const Seeding& 
                          !fs::equivalent(target.path, source.path, failure);
   fs::path existing = target.path;
   while (existing.has_relative_path() && !may_exist(existing)) existing = existing.parent_path();
-  if (is_beside &&
-      (is_within(target.path, source.path) || is_backed_by(locate(existing), source.path)))
+  if (is_below(seen_in, source.path) ||
+      (is_beside &&
+       (is_within(target.path, source.path) || is_backed_by(locate(existing), source.path))))
     return refuse(" is inside the source; name another path");
-  if (deletes && (is_seen_above || is_backed_by(source, target.path) ||
+  if (deletes && (!seen_in.empty() || is_backed_by(source, target.path) ||
                   (is_beside && is_within(source.path, target.path))))
     return refuse(" contains the source, which this would delete; name another path");
   return {};
 }
 
-// Patterns are relative to the source, so one that begins with its path would exclude nothing.
-Status check_not_absolute(const std::string& pattern, const fs::path& real,
-                          const Manifest& content) {
+// Patterns are relative, so one that begins with the path of `folder` matches nothing, unless
+// `tree` repeats that path. Returns the rest of such a pattern, or an empty string.
+std::string after_path(const std::string& pattern, const std::string& folder,
+                       const std::string& tree) {
   std::error_code ignored;
-  const std::string path = expand_home(pattern);
-  for (std::size_t at = 0; path.starts_with('/') && (at = path.find('/', at + 1)) != path.npos;) {
-    const std::string start = path.substr(0, at), rest = path.substr(at);
-    if (!fs::equivalent(start, real, ignored) || fs::exists(real.string() + start, ignored))
-      continue;
-    if (const Entry* const entry = first_match(rest, content))
-      return usage_error("the exclude '", pattern, "' does not exclude ", entry->path,
-                         ", because patterns are relative to the source; write '", rest, "'");
-  }
+  const std::string path = expand_home(pattern), first = path.substr(0, path.find('/', 1) + 1);
+  const bool may_be_glob = folder.starts_with(first) && !may_exist(tree + first);
+  for (std::size_t at = 0; path.starts_with('/') && (at = path.find('/', at + 1)) != path.npos;)
+    if (const std::string start = path.substr(0, at);
+        (fs::equivalent(start, folder, ignored) && !fs::exists(tree + start, ignored)) ||
+        (may_be_glob && fnmatch(start.c_str(), folder.c_str(), FNM_PATHNAME) == 0))
+      return path.substr(at);
+  return "";
+}
+
+Status check_protection(const FetchJob& job, const std::string& target) {
+  if (!job.placement.deletes || !may_exist(target)) return {};
+  for (const std::string& pattern : job.part.except)
+    for (const std::string& folder : {target, job.source.path})
+      if (const std::string rest = after_path(pattern, folder, target);
+          rest.size() > 1 && (rest.find_first_of("*?[") != rest.npos || may_exist(target + rest)))
+        return usage_error("the exclude '", pattern, "' would protect nothing; write '", rest, "'");
   return {};
 }
 
 // For rsync, "model/" means the files in that folder. Returns a warning, or an empty string.
 Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
   std::error_code ignored;
-  const auto count_at = [&](const fs::path& folder, bool of_nested = false) {
-    return std::ranges::count_if(of_nested ? job.source.nested : job.source.sample,
-                                 [&](const std::string& each) {
-                                   return fs::exists(fs::symlink_status(folder / each, ignored));
-                                 });
-  };
   const fs::path inner = path / job.source.name;
-  const auto at_path = count_at(path), at_inner = count_at(inner);
+  const auto at_path = count_in(path, job.source.sample),
+             at_inner = count_in(inner, job.source.sample);
   const auto refuse = [&](const fs::path& written, const fs::path& copy, const char* advice) {
     return usage_error("this would write ", written.string(), ", but the copy of ", job.source.name,
                        " seems to be ", copy.string(), "; this host was not changed. ", advice);
@@ -142,7 +186,8 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
       return refuse(path, inner, "Omit -T, or run the command once without deleting");
     return std::string();
   }
-  if (job.has_slash && (job.overwrite || job.placement.deletes) && count_at(path, true) > 0)
+  if (job.has_slash && (job.overwrite || job.placement.deletes) &&
+      count_in(path, job.source.nested) > 0)
     return refuse(inner, path, "Pass -T for that, or else omit the source's final slash");
   const bool has_same_name = typed_name(path) == job.source.name ||
                              fs::canonical(path, ignored).filename() == job.source.name;
@@ -150,7 +195,7 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
       !fs::is_empty(path, ignored) && job.placement.updates)
     return refuse(inner, path, "Pass -T for that, or else omit the source's final slash");
   if (at_path == 0 || (!has_same_name && !job.has_slash)) return std::string();
-  if (at_path > at_inner && (has_same_name || 2 * at_path >= std::ssize(job.source.sample)))
+  if (at_path > at_inner && (has_same_name || 2 * at_path >= job.source.sample.size()))
     return refuse(inner, path, "Pass -T, with the path that is to be the copy");
   return absl::StrCat("writing ", inner.string(), ", and not the files of the same names in ",
                       path.string(), "; pass -T to update those");
@@ -174,7 +219,10 @@ Result<std::string> check_closing(const FetchJob& job, const fs::path& place, bo
 Result<Seeding> describe_source(const SeedJob& job, const Manifest& content) {
   P2P_ASSIGN(const fs::path real, real_path(expand_home(job.path)));
   for (const std::string& each : job.tree.excludes)
-    P2P_TRY(check_not_absolute(each, real, content));
+    if (const std::string rest = after_path(each, real, real); !rest.empty())
+      if (const Entry* const entry = first_match(rest, content))
+        return usage_error("the exclude '", each, "' does not exclude ", entry->path,
+                           ", because patterns are relative to the source; write '", rest, "'");
   Seeding source{
       {}, content.name, content.root == Manifest::Root::kFolder, content.layout().total_bytes};
   const std::size_t all = source.is_folder ? content.entries.size() : 0;
@@ -206,10 +254,11 @@ Status set_marker(const fs::path& folder, std::uint64_t id, bool is_present) {
 }
 
 Marker find_marker(Marker marker) {
+  const std::string name = marker_name(marker.id);
   fs::path at = marker.folder;
-  while (!at.empty() && !may_exist(at / marker_name(marker.id)))
-    at = at.has_relative_path() ? at.parent_path() : "";
-  marker.folder = at;
+  while (!at.empty() && !may_exist(at / name)) at = at.has_relative_path() ? at.parent_path() : "";
+  const auto has_it = [&](const fs::path& path) { return count_in(path, {name}) > 0; };
+  marker.folder = at.empty() ? find_backing(marker.backing, marker.folder, has_it) : at;
   return marker;
 }
 
@@ -237,7 +286,8 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
   const bool is_seen =
       !seen_in.empty() &&
       job.source.path == (job.source.is_folder ? fs::path(seen_in) : seen_in / place.filename());
-  if (!failure) P2P_TRY(check_overlap(job, place, here, home, !seen_in.empty() && !is_seen));
+  if (!failure) P2P_TRY(check_overlap(job, place, here, home, is_seen ? "" : seen_in));
+  P2P_TRY(check_protection(job, here.path));
   P2P_ASSIGN(std::string warning, check_level(job, path));
   P2P_ASSIGN(const std::string closing, check_closing(job, place, home != own_home()));
   if (warning.empty() && (job.placement.updates || job.overwrite)) warning = closing;
@@ -280,6 +330,7 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
       (job.source.is_folder ? fs::is_directory(place, ignored) : fs::exists(found));
   if (is_shared && may_lose_data && !job.source.disk.empty())
     choice.to_mark = job.source.is_folder ? place : absolute.parent_path();
+  if (job.source.is_folder) choice.backing = here.backing;
   if (choice.is_source) {
     choice.only_compares = placement.updates = true;
     placement.deletes = false;
@@ -295,8 +346,11 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
 
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
   engine::Target target = choice.target;
-  if (plan != nullptr && !choice.replaces_link && plan->has_own_permissions()) return target;
-  struct stat top {};
+  struct stat parent = {}, top = {};
+  const bool changes_group = stat((target.output->parent_path() / ".").c_str(), &parent) == 0 &&
+                             (parent.st_mode & S_ISGID) != 0 && parent.st_gid != getegid();
+  if (plan != nullptr && !choice.replaces_link && (changes_group || plan->has_own_permissions()))
+    return target;
   if (plan != nullptr && plan->manifest().archive &&
       plan->manifest().root == Manifest::Root::kFolder &&
       lstat(target.output->c_str(), &top) == 0 && S_ISDIR(top.st_mode) &&

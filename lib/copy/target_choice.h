@@ -20,6 +20,7 @@ struct TargetChoice {
   bool is_source = false;      // it may have changed since the scan, so it is never written
   // If set, only a Marker in this folder can tell whether a write would reach the source.
   std::filesystem::path to_mark = {};
+  std::string backing = {};  // for that Marker
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without

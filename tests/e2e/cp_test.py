@@ -289,6 +289,58 @@ class Habits(Copies):
         self.assertEqual([each.stat().st_mode & 0o2000 for each in team.glob("**/")], [0o2000] * 4)
         self.assertIn("up to date", self.said("model", "a:team", "--update"))
 
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_only_its_own_folder_gives_a_file_a_setgid_group(self):
+        self.cp("model", "a:team")
+        copy = self.hosts / "a/team/model"
+        for shared, flag in ((copy.parent, "--overwrite"), (copy, "--update")):
+            os.chown(shared, -1, 3000)
+            shared.chmod(0o2755)
+            self.random_file(f"model/sub/new{flag}", 10)
+            self.cp("model", "a:team", flag)
+            self.assertEqual({each.stat().st_gid for each in copy.rglob("*")}, {os.getegid()})
+
+    def test_a_resumed_copy_inherits_no_withdrawn_acl(self):
+        (partial := self.hosts / "a/.weights.p2p-partial").mkdir(parents=True)
+        self.set_acl(partial, DEFAULT_ACL, acl(34, 7))
+        self.cp("model/weights", "a:")
+        self.assertNotIn(ACCESS_ACL, os.listxattr(self.hosts / "a/weights"))
+
+    @unittest.skipIf(subprocess.run(["unshare", "-Ur", "true"], capture_output=True).returncode, "needs user namespaces")
+    def test_an_acl_with_unmapped_ids_becomes_a_stricter_mode(self):
+        self.set_acl(copy := self.random_file("hosts/a/weights", 1), ACCESS_ACL, acl(34, 0))
+        self.login("a", "ENTER='unshare -Ur'")
+        self.assertIn("stricter modes", self.said("model/weights", "a:", "--update"))
+        self.assertEqual((copy.stat().st_size, copy.stat().st_mode & 0o77), (3 * MIB, 0))
+
+    def test_an_exclude_with_a_whole_path_deletes_nothing(self):
+        result = self.random_file("hosts/a/model/results/one", 10)
+        for start in ("~/model", self.source, self.hosts / "*/model"):
+            self.assertIn("would protect nothing", self.said("model", "a:", "--overwrite", f"--exclude={start}/results", code=USAGE))
+        self.assertTrue(result.exists())
+        self.assertIn("protects nothing", self.said("model", "a:", "--overwrite", "--exclude=other/results"))
+
+    def test_no_file_becomes_a_symlink_to_itself(self):
+        (self.source / "data").symlink_to(real := self.random_file("hosts/a/model/data", 10))
+        for flag in ("--update", "--overwrite"):
+            self.assertIn("symlink to itself", self.said("model", "a:", flag, code=USAGE))
+        self.assertEqual(real.stat().st_size, 10)
+
+    def test_a_copy_that_is_moved_or_closed_during_an_update_stays_as_it_is(self):
+        extras = [self.random_file(f"hosts/{host}/model/extra", 10) for host in "ab"]
+        process = self.start_cp("model", "a,b:", "--update", "--delete", "--up-limit", "600kB/s")
+        wait_until(lambda: len(list(self.hosts.glob("*/model/*.p2p-partial/data"))) == 2, "both have made their plans")
+        backup = extras[0].parent.rename(self.hosts / "backup")
+        extras[1].parent.chmod(0o700)
+        self.assertEqual(process.wait(), CORRUPT)
+        self.assertEqual(((backup / "extra").exists(), extras[1].parent.stat().st_mode & 0o777), (True, 0o700))
+
+    def test_a_home_is_copied_without_the_hash_cache(self):
+        self.env["XDG_STATE_HOME"] = str(self.source / "state")
+        for _ in range(2):
+            self.cp("model", "a:", "--update")
+        self.assertEqual([(each / "state/p2p/hashes").exists() for each in (self.source, self.hosts / "a/model")], [True, False])
+
     def test_a_url_opens_no_private_file(self):
         origin = Origin(self.source / "weights")
         self.addCleanup(origin.close)
@@ -301,7 +353,7 @@ class Habits(Copies):
 
     def test_an_absolute_exclude_lets_no_file_through(self):
         (self.folder / "link").symlink_to("model")
-        for source, start in (("model", self.source), (f"b:{self.source}/", self.folder / "link")):
+        for source, start in (("model", self.source), (f"b:{self.source}/", self.folder / "link"), ("model", self.folder / "m*")):
             (self.folder / "list").write_text(f"{start}/sub/to*\n")
             self.assertIn("write '/sub/to*'", self.said(source, "a:", "--exclude-from", "list", code=USAGE))
         self.assertFalse((self.hosts / "a/model").exists())
@@ -430,6 +482,7 @@ class Mounts(Copies):
                 self.assertEqual(sum(each["bytes_fetched"] > 0 for each in results.values()), 1)
             self.assert_same(self.source / "weights", export / "model/weights")
             self.assertEqual(list(export.glob(".p2p-turn-*")), [])
+            self.assertEqual(list(export.rglob("*.p2p-partial")), [])
 
     def test_no_cached_hash_is_trusted_without_a_ctime(self):
         self.mount_like_sshfs(self.source, view := self.folder / "view")
@@ -439,6 +492,46 @@ class Mounts(Copies):
             os.utime(changed, (1e9, 1e9))
             self.cp(source, f"a:{copy}", "--update")
             self.assert_same(source, copy)
+
+    def test_no_cached_hash_is_trusted_below_the_source(self):
+        self.mount_like_sshfs(self.folder / "export", view := self.source / "view")
+        for _ in range(2):
+            (view / "file").write_bytes(os.urandom(3 * MIB))
+            os.utime(view / "file", (1e9, 1e9))
+            self.cp("model", "a:", "--update")
+            self.assert_same(view / "file", self.hosts / "a/model/view/file")
+
+    def mount_by_sshfs(self, folder, view):
+        """It invents inode numbers, cannot rewind a listing, and sets times through symlinks."""
+        view.mkdir(parents=True)
+        (server := self.folder / "sftp").write_text("#!/bin/sh\nexec /usr/lib/openssh/sftp-server\n")
+        server.chmod(0o755)
+        if not shutil.which("sshfs") or subprocess.run(["sshfs", "-o", f"ssh_command={server}", f"server:{folder}", view]).returncode:
+            self.skipTest("needs sshfs")
+        self.addCleanup(subprocess.run, ["umount", "-l", view])
+
+    def test_an_update_on_sshfs_deletes_and_follows_no_symlink(self):
+        gone = self.random_file("export/model/gone", 10)
+        os.utime(outside := self.random_file("outside", 10), (1e9, 1e9))
+        for name in ("outside", "nowhere"):
+            (self.source / name).symlink_to(self.folder / name)
+        os.link(self.source / "weights", self.source / "twin")
+        self.mount_by_sshfs(self.folder / "export", self.hosts / "a/view")
+        self.cp("model", "a:view", "--update", "--delete")
+        self.assertEqual((gone.exists(), outside.stat().st_mtime), (False, 1e9))
+        for name in ("outside", "nowhere"):  # some versions refuse to read an absolute symlink
+            (self.source / name).unlink()
+        self.cp("model", "a:view")  # sshfs does not show the hard link
+
+    def test_sshfs_hides_no_overlap(self):
+        thesis = self.random_file("disk/al/work/thesis", 10)
+        self.mount_by_sshfs(home := thesis.parents[1], view := self.hosts / "al")
+        for source, target, why in ((view / "work", f"a:{home.parent}", "contains the source"), (view, f"a:{home.parent}", "contains the source"),
+                                    (home, f"a:{view}/work", "inside the source"), ("model", f"al:{home}", "contains the home"),
+                                    ("model", f"al:{home.parent}", "contains the home")):
+            self.assertIn(why, str(self.cp(source, target, "-T", "--update", "--delete", code=USAGE)))
+        self.assertTrue(thesis.exists())
+        self.cp(view, f"al:{shutil.copytree(home, self.folder / 'backup')}", "-T", "--update", "--delete")
 
     def test_a_marker_tells_the_source_from_a_copy_on_a_disk_without_an_id(self):
         source = self.random_file("export/job/file", 10).parent
@@ -587,6 +680,23 @@ class Sudo(Copies):
         for home in ("~", "/root"):
             self.cp("model", f"a:{home}", "-T", "--overwrite", "--sudo", code=USAGE)
 
+    def test_a_colleague_updates_a_group_writable_copy(self):
+        copy = shutil.copytree(self.source, self.home / "model")
+        for folder in (copy, copy / "sub"):
+            os.chown(folder, 0, 65534)
+            folder.chmod(0o2775)
+        for size, flag in enumerate(("--overwrite", "--update")):
+            new = self.random_file("model/sub/new", size)
+            (self.source / "weights").touch()
+            self.cp("model", "a:", flag)
+            self.assertIn("keep their times", self.process.error_text())
+            self.assert_same(new, copy / "sub/new")
+        (self.source / "weights").chmod(0o755)
+        self.cp("model", "a:", "--overwrite")
+        self.assertEqual((copy / "weights").stat().st_mode & 0o777, 0o755)
+        (self.source / "sub").chmod(0o700)
+        self.cp("model", "a:", "--update", code=FAILED)
+
     def test_root_runs_no_binary_below_a_folder_that_others_can_change(self):
         self.cp("model", "a:")
         cached, = self.hosts.glob("cache/p2p/bin/*")
@@ -626,6 +736,14 @@ class Ssh(Copies):
             (self.folder / "config").write_text(f"User me\nProxyJump {jump}\n")
             self.assertEqual(self.run_p2p("cp", "-F", "config", "key", "a:").wait(), OK)
             self.assertEqual((self.folder / "jumps").read_text().splitlines()[-1], f"-Ocheck -F config {words}")
+
+    def test_a_jump_host_gets_its_own_configuration_only_if_ssh_reads_the_same_files(self):
+        ssh = self.folder / "bin/ssh"
+        script = ssh.read_text().replace("case $1 in", "case $1 in -Ocheck) exit 1;; ")
+        for default, is_replaced in (("", True), ("-F config", False)):
+            ssh.write_text(script.replace(shutil.which("ssh"), f"{shutil.which('ssh')} {default}"))
+            self.assertEqual(self.run_p2p("cp", "-J", "gate", "key", "a:").wait(), OK)
+            self.assertEqual(" -F " in (self.folder / "logins").read_text().splitlines()[-1], is_replaced)
 
     def test_the_flags_of_rsync_are_refused(self):
         for flags in (["-ai", "key"], ["-avP", "22"], ["-i", "config"], ["-P", "model"], ["-o", "model"], ["-J", "model"], ["-F", "model"],

@@ -138,12 +138,18 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
              read_tree_flags(options.tree_flags, is_local ? paths : std::vector<std::string>()));
   P2P_ASSIGN(tree.excludes, copy::accept_rsync_spellings(tree.excludes));
   tree.archive = true;
+  const bool deletes = options.overwrite || options.placement.deletes;
+  // No shell expands the "~" of --exclude=~/logs.
+  for (const auto& patterns : {tree.excludes, options.part.except})
+    for (const std::string& each : patterns)
+      if (deletes && each.starts_with("~/") && each != "~/")
+        return usage_error("the exclude '", each, "' would protect nothing; make it relative");
   if (has_several) {
     for (std::string& pattern : std::exchange(plan.fetch.part.except, {}))
       tree.excludes.push_back(std::move(pattern));
     P2P_ASSIGN(const std::string warning,
                copy::check_pattern_starts(tree.excludes, paths, plan.fetch.path));
-    if (!warning.empty() && !options.dry_run && (options.overwrite || options.placement.deletes))
+    if (!warning.empty() && !options.dry_run && deletes)
       return usage_error(warning + ", and would protect no file there from deletion");
     if (!warning.empty()) net::log_warn(warning);
   }

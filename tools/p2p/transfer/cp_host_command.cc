@@ -23,6 +23,7 @@
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "node/node.h"
+#include "os/state_folder.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/cp_target.h"
@@ -156,7 +157,13 @@ class CopyHost {
 
   // ---- the source ----
 
-  void start(const copy::SeedJob& job) {
+  void start(copy::SeedJob job) {
+    // The copy itself changes the hash cache, which a home folder contains.
+    std::error_code ignored;
+    if (const auto state = state_folder())
+      if (const auto cache = relative(*state / "hashes", copy::expand_home(job.path), ignored);
+          cache.has_parent_path() && *cache.begin() != "..")
+        job.tree.excludes.push_back("/" + cache.string());
     seed_jobs_.push_back(job);
     if (seed_jobs_.size() == 1) scan(job);
   }

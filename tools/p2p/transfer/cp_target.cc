@@ -131,13 +131,14 @@ void CopyTarget::open_unless_source(const copy::TargetChoice& choice,
   pending_ = target;
   marked_ = choice.to_mark;
   const std::filesystem::path source = job_.source.path;
-  net::run_job(loop_, marked_, net::Loop::Job::kShort,
-               std::bind_front(copy::set_marker, marked_, marker_id_, true),
-               [=, this](const Status& marked) {
-                 if (!marked) return on_failed(marked.error());
-                 handlers_.send(copy::Marker{
-                     marker_id_, job_.source.is_folder ? source : source.parent_path()});
-               });
+  net::run_job(
+      loop_, marked_, net::Loop::Job::kShort,
+      std::bind_front(copy::set_marker, marked_, marker_id_, true),
+      [=, this](const Status& marked) {
+        if (!marked) return on_failed(marked.error());
+        handlers_.send(copy::Marker{
+            marker_id_, job_.source.is_folder ? source : source.parent_path(), 0, choice.backing});
+      });
 }
 
 void CopyTarget::on_marker(const copy::Marker& marker) {
@@ -176,8 +177,10 @@ void CopyTarget::on_failed(const Error& why) {
   handle_.reset();
   if (is_complete_) return;
   // Another host that shares the target over NFS may be writing it, or have just finished.
-  const bool may_be_shared = why.code == ErrorCode::kExists &&
-                             (why.cause == Cause::kInUse || !std::exchange(has_retried_, true));
+  // After another host's turn, the mount may at first show the old attributes.
+  const bool may_be_shared =
+      (why.code == ErrorCode::kExists || (why.code == ErrorCode::kCorrupt && !turn_.empty())) &&
+      (why.cause == Cause::kInUse || !std::exchange(has_retried_, true));
   const Result<HostPort> tunnel =
       why.code == ErrorCode::kUnreachable ? handlers_.find_tunnel() : why;
   if (is_interrupted_ || (!may_be_shared && !tunnel)) return handlers_.on_end(why);
