@@ -14,7 +14,6 @@
 #include "origin/environment.h"
 #include "origin/url.h"
 #include "os/disk_space.h"
-#include "os/key_file.h"
 #include "os/state_file.h"
 
 namespace p2p::doctor {
@@ -46,9 +45,8 @@ std::string unusable_state_file(const std::filesystem::path& store) {
 
 }  // namespace
 
-KeyFacts probe_key(const std::string& file) {
+KeyFacts probe_key(const std::string& file, const Result<Keyring>& keys) {
   KeyFacts facts{file};
-  const auto keys = read_cluster_keys(file);
   if (!keys) {
     facts.failure = keys.error().message;
     facts.is_forbidden = access(file.c_str(), R_OK) != 0 && errno == EACCES;

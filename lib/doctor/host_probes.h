@@ -5,11 +5,12 @@
 #include <stop_token>
 
 #include "base/time.h"
+#include "crypto/keyring.h"
 #include "doctor/host_verdicts.h"
 
 namespace p2p::doctor {
 
-KeyFacts probe_key(const std::string& file);
+KeyFacts probe_key(const std::string& file, const Result<Keyring>& keys);
 
 // Sets what the file system tells: `path`, `failure` and what is free. Returns the disk's size.
 std::uint64_t probe_disk(const std::filesystem::path& path, DiskFacts& facts);

@@ -353,7 +353,7 @@ void check_key(Checkup& checkup, DoctorContext& context, bool is_agents_file, bo
   using Read = std::pair<doctor::KeyFacts, Keyring>;
   const auto read = checkup.run<Read>(context.network.timeout, [file] {
     auto keys = read_cluster_keys(file);
-    return Read{doctor::probe_key(file), keys ? *keys : Keyring()};
+    return Read{doctor::probe_key(file, keys), keys ? *keys : Keyring()};
   });
   context.network.is_key_unavailable = may_be_closed || !file.empty();
   if (!read || !*read) return checkup.add_failure("key", std::nullopt);
