@@ -1,9 +1,10 @@
 // The messages between a planner and its clients. docs/protocol.md specifies their encoding.
 //
-//   holder -> planner     Hello, Report for each stored request, Synced; then Report, Hello,
-//   Health, Ping planner -> holder     Order at any time; Pong for Synced and Ping command ->
-//   planner    Submit at any time; Query, one at a time planner -> command    for a Query: each
-//   Tally followed by its Locations, HostRows, Overview
+// - holder -> planner: Hello, Report for each stored request, Synced; then Report, Hello, Health,
+//   Ping
+// - planner -> holder: Order at any time; Pong for Synced and Ping
+// - command -> planner: Submit at any time; Query, one at a time
+// - planner -> command: for a Query, each Tally followed by its Locations, HostRows, Overview
 //
 // Version 0.2 knows neither Health and HostRow, nor the fields below "Since 0.3", which then keep
 // their defaults.

@@ -193,8 +193,9 @@ std::string environment_section(const CommandSpec& command) {
     if (command.is_program() && one != &command) continue;
     for (const auto& parameters : {one->arguments(), one->named_flags()})
       for (const FlagSpec& flag : parameters) {
-        const std::string text = "Sets " + (flag.is_positional() ? italic : bold)(flag.name) +
-                                 (flag.repeats() ? "; separate several values with commas." : ".");
+        const std::string text =
+            "Sets " + (flag.is_positional() ? italic : bold)(flag.name) +
+            (flag.splits_at_commas ? "; separate several values with commas." : ".");
         for (const std::string& variable : flag.variables()) entries += entry(bold(variable), text);
       }
   }
