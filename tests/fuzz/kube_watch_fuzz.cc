@@ -14,8 +14,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   (void)pods.add_events(text);
   const std::vector<ModelVolume> models = {{"m", "/p", {"ns"}, {}}};
   std::vector<Plan> plans = {
-      plan_labels(models, nodes.objects(), pods.objects()),
-      plan_taints("start", absl::UnixEpoch(), nodes.objects(), &pods.objects())};
+      plan_labels(models, nodes.objects(), pods.objects(), {}),
+      plan_taints("start", absl::UnixEpoch(), nodes.objects(), &pods.objects(), {})};
   if (const auto event = parse_json(text.substr(0, text.find('\n')))) {
     const Observed object(std::in_place, field_at(*event, "object"));
     (void)nodes.add_page(*object);
