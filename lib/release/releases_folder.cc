@@ -204,7 +204,17 @@ Status ReleasesFolder::roll_back(bool has_command) {
 Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_command) {
   std::string text;
   for (const ContentId& id : history) absl::StrAppend(&text, id.hex(), "\n");
-  P2P_TRY(write_file_atomically(path_ / kHistory, text, {.mode = 0644, .single_writer = true}));
+  const Status saved =
+      write_file_atomically(path_ / kHistory, text, {.mode = 0644, .single_writer = true});
+  if (!saved) {
+    // The old history suffices for a rollback, which makes the current release obsolete. The new
+    // link may need the space of that release's stamps.
+    P2P_ASSIGN(const std::vector<ContentId> earlier, previous());
+    if (saved.error().code != ErrorCode::kDiskFull ||
+        std::ranges::count(earlier, history.back()) == 0)
+      return saved;
+    if (const auto id = current()) unlink(stamps_of(*id).c_str());
+  }
   if (has_command) P2P_TRY(touch(path_ / kCommandPending));
   const fs::path next = path_ / kNextCurrent;
   P2P_TRY(remove_file(next));
