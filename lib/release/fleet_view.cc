@@ -349,6 +349,8 @@ bool FleetView::may_skip_queue(const HostReport& own, const Release& release, Ti
     const HostReport& report = host.report;
     const HostStanding its = standing(host, release, now);
     if (its == HostStanding::kHealthy && !report.is_unsteady()) return true;
+    // One broken host must not keep a fleet that is down from its rollback.
+    if (release.restores != 0 && report.state == FollowerState::kFailed) continue;
     const bool is_down =
         (report.runs == release.number && !report.was_healthy) ||
         (its == HostStanding::kPending && report.runs == own.runs &&

@@ -101,6 +101,9 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
   if (is_first && config_.legacy_uptime &&
       !recover_memory(memory, releases, config_.host, config_.zone, orders_.current()))
     config_.legacy_uptime.reset();
+  // It has fallen back before the rollback, and has not recovered.
+  memory.is_newcomer |= is_new && !is_first && listed->restores != 0 && !listed->canary &&
+                        runs(listed) && !runs(orders_.newest()) && is_broken_ && memory.age == 0;
   const std::vector<ReleaseTag> struck = orders_.adopt(rank, releases);
   is_unsigned_ = listed->canary.has_value();
   if (is_first || watch_->outcome().attempt != listed->attempt()) {
@@ -421,6 +424,10 @@ bool HostRollout::has_control_group() const {
 void HostRollout::suspect() {
   HostMemory& memory = orders_.memory();
   if (!is_on_trial() || orders_.has_rejected(*target_) || suspected_at_ != kNever) return;
+  // After a reboot, no command waits for the program to start.
+  if (memory.age > 0 && healthy_until_ == Time::min() && failed_checks_ > 0 &&
+      failed_checks_ * *config_.check_interval < kHostSilence)
+    return;
   // Evidence needs a host that was healthy on an earlier release.
   memory.is_newcomer |= own_report().has_just_joined && orders_.releases().fallback() != nullptr;
   if (!memory.is_newcomer) {
@@ -448,13 +455,14 @@ void HostRollout::compare_with_control_group() {
     if (retry_at_ != kNever) retry_at_ = std::min(retry_at_, now_ + kHostSilence);
     undo_lone_rollback();
   }
-  // A host that alone fails on the fallback says nothing about the next release, unless an
-  // earlier one has left it so: then each bad release would take down another host.
-  const Release* const fallback = orders_.releases().fallback();
-  if (is_broken_ && !runs(orders_.newest()) && runs(fallback) &&
-      (memory.age > 0 || memory.rejected.empty() || orders_.has_rejected(*fallback)) &&
-      ((group.healthy > 0 && group.is_healthy()) ||
-       (group.unhealthy + group.undecided == 1 && group.healthy + group.ahead > 1))) {
+  // A host that fails while most are healthy says nothing about a rollback. Nor about the next
+  // release, unless an earlier one has left it so: each bad release would take down another host.
+  const Release *const newest = orders_.newest(), *const fallback = orders_.releases().fallback();
+  const bool is_excused = (newest->restores != 0 && !newest->canary) ||
+                          (runs(fallback) && (memory.age > 0 || memory.rejected.empty() ||
+                                              orders_.has_rejected(*fallback)));
+  if (is_broken_ && !runs(newest) && is_excused &&
+      group.healthy + group.ahead > group.unhealthy + group.undecided) {
     memory.is_newcomer = true;
     if (memory.turn != TurnState::kNone) memory.turn = TurnState::kFailed;
   }

@@ -206,7 +206,7 @@ class HostRollout {
   bool is_started_ = false;           // its command has succeeded
   bool is_broken_ = false;            // its command or check has failed the host
   std::optional<Time> healthy_from_;  // the first and the last passed check without interruption
-  Time healthy_until_{};
+  Time healthy_until_ = Time::min();
   std::optional<ContentId> seen_;
   int failed_checks_ = 0, failed_commands_ = 0;  // in a row
   int checks_to_pass_ = 0;                       // until the last kFailedChecks have passed

@@ -708,3 +708,53 @@ TEST_CASE("a host that leaves the queue has been healthy without interruption") 
   REQUIRE(host.take(list) == 1);
   CHECK(host.sent.report.healthy_seconds >= 50);
 }
+
+TEST_CASE("a host that was failing beside healthy ones holds no turn of a rollback") {
+  const bool has_fallen_back = GENERATE(false, true);
+  Host host("", content(1), {}, true);
+  host.take(list_of("pp"));
+  host.finish();
+  if (!has_fallen_back) host.wait(2 * kProbation);
+  host.check_result = Failure{"its check failed"};
+  REQUIRE(host.wait(30s) == (has_fallen_back ? 1 : 0));
+  if (has_fallen_back) host.finish();
+  host.wait(30s);
+  ReleaseList list = list_of("pfp");
+  list.releases[2].content = content(1);
+  list.releases[2].restores = list.releases[2].max_unavailable = 1;
+  host.gets_turns = true;
+  host.sample = {report_on(*list.newest(), 1, FollowerState::kWaiting)};
+  REQUIRE(host.take(list) == 3);
+  if (!has_fallen_back) host.core.on_staged(host.now);
+  host.wait(2s);
+  host.finish();
+  host.wait(30s);
+  CHECK(host.sent.mark.turn.release != list.newest()->nonce);
+  FleetView fleet;
+  fleet.add(host.sent.report, host.now);
+  fleet.add(host.sample->front(), host.now);
+  CHECK_FALSE(fleet.tally(list, host.now).has_failed);
+  CHECK(fleet.tally(list, host.now).may_go_on(true));
+}
+
+TEST_CASE("a program gets time to start after a reboot") {
+  Host host("", content(1), {}, true);
+  host.take(list_of("pp"));
+  host.finish();
+  Host rebooted("", content(2), host.memory, true);
+  rebooted.check_result = Failure{"its check failed"};
+  rebooted.take(list_of("pp"));
+  rebooted.finish();
+  CHECK(rebooted.wait(kHostSilence - 5s) == 0);
+  CHECK(rebooted.wait(2min) == 1);
+}
+
+TEST_CASE("hosts that are down wait for one that fails on a fix, but not on a rollback") {
+  Release release = *list_of("pfp").newest();
+  release.max_unavailable = 1;
+  release.restores = GENERATE(0, 1);
+  FleetView fleet;
+  fleet.add(report_on(release, 1, FollowerState::kFailed), {});
+  CHECK(fleet.may_skip_queue(report_on(release, 2, FollowerState::kWaiting), release, {}) ==
+        (release.restores != 0));
+}

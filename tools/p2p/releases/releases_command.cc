@@ -187,8 +187,8 @@ Result<int> list_releases(const ReleasesOptions& options) {
   else if (newest.state == ReleaseState::kFailed)
     print_line("release ", newest.number, " has failed: publish a fix, ",
                state.releases.advised_rollback() ? "roll back, " : "",
-               "or send it to all hosts with `p2p publish ", link.name, " --promote ",
-               newest.number, "`");
+               "or send it to all hosts with `p2p publish ", link.name, " --promote",
+               newest.promotions == 0 ? absl::StrCat(" ", newest.number) : "", "`");
   if (const auto left = probation_left(releases.back(), state);
       left > Duration::zero() && releases.back().state != ReleaseState::kFailed)
     print_line("release ", releases.back().number, ": its probation ends in ",
