@@ -369,7 +369,10 @@ class Damage(Live):
         self.assertNotIn("cannot verify", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
         (host.got / "d/2.json").unlink()
-        stated["ETag"] = etag_of(b"as with --no-compat")[:-1] + '-2"'
+        stated["ETag"] = etag_of(b"unlike the other objects")[:-1] + '-2"'
+        self.assert_refused(host.start(*fetch), (CORRUPT, "d/2.json has a checksum mismatch"))
+        self.s3.headers_of = lambda key: stated if key == "data/d/2.json" else {}
+        stated |= {"Server": "nginx", "ETag": etag_of(b"made up")[:-1] + '-2"'}
         bodies.append(bytes(len(data)))
         self.assertIn("d/2.json: its MD5 differs from its ETag", host.run(*fetch).error_text())
         self.assert_has(host.got, self.files)
@@ -443,7 +446,9 @@ class Damage(Live):
         host = self.host(agent=True)
         for _ in range(2):
             self.assert_refused(host.start("fetch", PREFIX, "-o", host.got), (CORRUPT, "d/2.json has a checksum mismatch"))
-        # No other object shows here that the ETags are MD5s.
+        self.assert_refused(host.start("fetch", PREFIX, "--only", "*.json", "-o", host.got), (CORRUPT, "d/2.json has a checksum mismatch"))
+        for number in range(6):  # too few objects are left to show that the ETags are MD5s
+            self.drop(f"d/{number}.bin")
         for target in ("downloaded", "from-the-store"):
             self.assertIn("d/2.json: its MD5 differs from its ETag, so it may be damaged\n",
                           host.run("fetch", PREFIX, "--only", "*.json", "-o", self.folder / target).error_text())
@@ -452,6 +457,16 @@ class Damage(Live):
     def test_a_damaged_object_of_an_unknown_server_is_read_again(self, agent, flags):
         self.damage("d/2.json", server={"Server": "nginx"})
         self.sync(self.host(agent), "--update", *flags)
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_an_update_refuses_the_damage_that_a_full_fetch_refuses(self, agent, flags):
+        self.sync(host := self.host(agent), "--update", *flags)
+        self.put("new")
+        self.damage("new", 99, {"Server": "nginx"})
+        self.on_read["README.md"] = lambda request: bool((request.reply(403),))
+        self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", *flags), (CORRUPT, "new has a checksum mismatch"))
+        self.on_read.clear()
+        self.sync(host, "--update", *flags)
 
     def test_only_four_objects_with_made_up_etags_are_read_twice(self):
         self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode())}

@@ -25,7 +25,7 @@ constexpr std::uint64_t kMinPrefetchStepBytes = 32 * kMiB;
 constexpr std::uint64_t kMaxRuns = 256;
 constexpr std::size_t kMaxNamedMismatches = 100;
 // A server with this many made-up ETags is not asked for further objects twice.
-constexpr unsigned kMaxRandomEtags = 4;
+constexpr unsigned kMaxRandomEtags = 2;
 // One thread of the disk is left for other contents.
 constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
@@ -67,16 +67,7 @@ class BlobCheck::Run {
     position = first_byte_;
     object_end_.reset();
     tried_.reset();
-    unverified = matched[0] = matched[1] = 0;
-  }
-
-  // The server's ETags of this kind have turned out to be MD5s.
-  void fail_doubted(bool has_parts) {
-    if (outcome && !doubted[has_parts].empty())
-      outcome = corrupt_error(config_->listing->objects[doubted[has_parts].begin()->first].path,
-                              " has a checksum mismatch: its MD5 differs from its ETag, unlike "
-                              "those of the other objects");
-    wrong.merge(doubted[has_parts]);
+    unverified = 0;
   }
 
   // Checks the bytes before `until`. After an error it may be called again.
@@ -109,10 +100,6 @@ class BlobCheck::Run {
   std::uint64_t end, position;
   Status outcome;
   std::map<std::size_t, std::uint64_t> wrong;  // the ends of the objects that differ
-  // For uploads in one part, and in several: the objects that match their ETags, and the ends of
-  // those whose ETags may be made up.
-  std::size_t matched[2] = {};
-  std::map<std::size_t, std::uint64_t> doubted[2];
   std::optional<Sha256> file_sha256;
   std::size_t unverified = 0;    // objects whose checksums could not be computed
   std::string first_unverified;  // the path of the first, and the reason
@@ -151,24 +138,55 @@ class BlobCheck::Run {
     return {};
   }
 
-  // Tells damage from an ETag that is no MD5: a second read has the same hash only for the latter.
-  Result<bool> is_etag_random(const origin::Object& object, const std::string& found,
-                              const std::stop_token& stop) const {
-    const origin::Listing& listing = *config_->listing;
-    if (listing.checksums->random_etags >= kMaxRandomEtags) return true;
-    ChecksumHasher again(expected_.checksum.kind, object.bytes(), expected_.part_bytes);
+  Result<std::string> hash_at_origin(const origin::Object& object,
+                                     const origin::ObjectChecksums::Expected& expected,
+                                     const std::stop_token& stop) const {
+    ChecksumHasher again(expected.checksum.kind, object.bytes(), expected.part_bytes);
     net::BlockingThrottle throttle(config_->bandwidth);
     const auto hash = [&](ByteView bytes) {
       again.update(bytes);
       return throttle.receive(bytes.size(), stop) ? Status() : interrupted_error("interrupted");
     };
     origin::FileState state = object.state;
-    const Status read =
-        read_file(*config_->client, listing.request_for(object), state, 0, hash, stop);
-    if (!read) return listing.on_failed(object, read.error());
-    if (again.finish() != found) return false;
-    ++listing.checksums->random_etags;
-    return true;
+    P2P_TRY(
+        read_file(*config_->client, config_->listing->request_for(object), state, 0, hash, stop));
+    return again.finish();
+  }
+
+  // See ObjectChecksums::has_md5_etags().
+  Result<int> vote_of(const origin::Object& sample, const std::stop_token& stop) const {
+    const origin::Listing& listing = *config_->listing;
+    if (sample.state.etag == listing.objects[object_].state.etag) return -1;
+    P2P_ASSIGN(auto expected, listing.checksums->find(*config_->client, listing.request_for(sample),
+                                                      sample, {kChecksumTimeout, stop}));
+    if (expected.unproven != Checksum()) expected = {expected.unproven};
+    if (expected.checksum.kind != Checksum::Kind::kMd5) return 0;
+    P2P_ASSIGN(const std::string found, hash_at_origin(sample, expected, stop));
+    return found == expected.checksum.value ? 1 : -1;
+  }
+
+  // Tells damage from an ETag that is no MD5. A second read shows damage in transit, and other
+  // objects show damage at the origin.
+  Result<bool> is_etag_random(const origin::Object& object, const std::string& found,
+                              const std::stop_token& stop) const {
+    origin::ObjectChecksums& checksums = *config_->listing->checksums;
+    if (checksums.random_etags < kMaxRandomEtags) {
+      const auto again = hash_at_origin(object, expected_, stop);
+      if (!again) return config_->listing->on_failed(object, again.error());
+      if (*again != found) return false;
+      ++checksums.random_etags;
+    }
+    // MinIO ends the ETags that it makes up with -1.
+    if (expected_.obstacle != nullptr || expected_.checksum.parts == 1) return true;
+    const auto vote = [&](const origin::Object& sample) -> Result<int> {
+      auto one = vote_of(sample, stop);
+      if (one || stop.stop_requested() || one.error().code == ErrorCode::kUnreachable) return one;
+      return 0;  // it has changed, or the caller may not read it
+    };
+    // MinIO has one setting for both kinds of upload.
+    P2P_ASSIGN(bool are_md5s, checksums.is_minio ? checksums.has_md5_etags(false, vote) : false);
+    if (!are_md5s) P2P_SET(are_md5s, checksums.has_md5_etags(expected_.checksum.parts > 0, vote));
+    return !are_md5s;
   }
 
   Status finish_object(const std::stop_token& stop) {
@@ -184,14 +202,7 @@ class BlobCheck::Run {
     }
     if (found != stated.value && expected_.may_be_random) {
       P2P_ASSIGN(const bool is_random, is_etag_random(object, found, stop));
-      // MinIO ends the ETags that it makes up with -1.
-      if (is_random && expected_.obstacle == nullptr && stated.parts != 1)
-        doubted[stated.parts > 0][object_] = position + object.bytes();
       if (is_random) expected_.obstacle = "its MD5 differs from its ETag, so it may be damaged";
-    }
-    if (found == stated.value && stated.kind == Checksum::Kind::kMd5) {
-      matched[0] += stated.parts == 0;
-      matched[1] += stated.parts > 0 || !expected_.may_be_random;
     }
     position += object.bytes();
     if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
@@ -275,14 +286,6 @@ void BlobCheck::step() {
         }));
   }
   if (running_ > 0 || !done_) return;
-  for (const bool has_parts : {false, true}) {
-    std::ptrdiff_t majority = 0;
-    for (const auto& run : runs_)
-      majority += static_cast<std::ptrdiff_t>(run->matched[has_parts]) -
-                  std::ssize(run->doubted[has_parts]);
-    for (const auto& run : runs_)
-      if (majority > 0) run->fail_doubted(has_parts);
-  }
   std::exchange(done_, nullptr)(Status(failure_));
 }
 
