@@ -24,6 +24,8 @@ constexpr std::size_t kMaxProbes = 16;
 // An object is skipped only if it is still not found after this share of the timeout.
 constexpr int kNotFoundShare = 10;
 constexpr Duration kMaxNotFoundWait = std::chrono::minutes(1);
+// If more objects stay listed but are not found, by both measures, the server is at fault.
+constexpr std::size_t kMaxSkippedObjects = 2, kMaxSkippedPercent = 10;
 
 // No listing confirms a spooled version, and a gateway may send its own page or an older version.
 bool is_version_of(const origin::Object& listed, const origin::Object& read,
@@ -229,6 +231,7 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   ObjectSpool spool(client, listing, options, std::min(room, kMaxSpooledBytes));
   std::mutex mutex;
   Status outcome, missing;
+  std::size_t skipped = 0;  // without short-lived objects, which only one listing has
   // An object's first failure calls for another listing, which has whatever has replaced it.
   const auto may_drop = [&](const Versions& one) {
     if (!options.drops_unchanged) return one.differs_from(one.last);
@@ -256,6 +259,7 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
     } else if (place.error().cause == Cause::kNotFound && listing.is_folder && may_drop(one)) {
       missing = place.error();
       one.is_missing = true;
+      skipped += !one.differs_from(one.first) || attempts.failures.contains(one.now->path);
       attempts.missing.push_back(local_path(one.now->path));
       std::exchange(one.now, nullptr)->state.bytes.reset();
     } else if (options.stop.stop_requested() || place.error().code == ErrorCode::kUnreachable) {
@@ -277,6 +281,9 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   for (std::size_t i = 0; !missing && i < others.size(); i += 1 + others.size() / kMaxProbes)
     if (spool.find(*others[i])) missing = {};
   P2P_TRY(missing);
+  if (skipped > std::max(kMaxSkippedObjects, (skipped + others.size()) * kMaxSkippedPercent / 100))
+    return corrupt_error(skipped, " objects are listed, but not found, such as ",
+                         attempts.missing.front(), "; try again once they can be read");
   for (const auto& [path, one] : all)
     if (listing.checksums && one.now != nullptr && !one.has_changed())
       listing.checksums->inherit(*attempts.last->checksums, *one.now);

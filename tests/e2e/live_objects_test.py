@@ -672,12 +672,15 @@ class Missing(Live):
         host.run("fetch", PREFIX, "-o", host.got)
         self.assertLess(self.listings, 15)
 
-    def test_many_objects_that_are_not_found_take_few_listings(self):
-        for number in range(20):
-            self.put(f"A{number}.gone", b"x")
+    @cases((False, 20, 0, CORRUPT), (True, 3, 18, CORRUPT), (False, 3, 19, OK))
+    def test_many_objects_that_are_not_found_take_few_listings_and_over_a_tenth_fail(self, agent, gone, further, code):
+        for number in range(gone + further):
+            self.put(f"A{number}.gone" if number < gone else f"B{number}", b"x")
         self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".gone") else self.respond(request)
-        host = self.host()
-        host.run("fetch", PREFIX, "-o", host.got)
+        host = self.host(agent)
+        fetch = host.start("fetch", PREFIX, "-o", host.got)
+        self.assertEqual((fetch.wait(), host.got.exists()), (code, code == OK), fetch.error_text())
+        self.assertIn("listed, but not found", fetch.error_text())
         self.assertLessEqual(self.listings, MAX_LISTINGS)
 
     def test_cp_copies_nothing_if_an_object_is_not_found(self):
