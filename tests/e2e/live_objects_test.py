@@ -12,7 +12,7 @@ import threading
 import time
 import unittest
 
-from harness import CORRUPT, DISK_FULL, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
+from harness import CORRUPT, DISK_FULL, EXISTS, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
 from hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
 from object_stores import Hub, etag_of
 from released_test import NEW, OLD, Versions, for_each
@@ -704,6 +704,20 @@ class Missing(Live):
         self.assertEqual(second.wait(), OK, second.error_text())
         self.assertEqual(second.json_lines()[-1]["not_found"], ["d/2.json"])
         self.assertIn("d/2.json is listed", second.error_text())
+
+    @cases(ALONE, AGENT)
+    def test_a_waiting_fetch_does_not_accept_the_outdated_file_that_an_update_has_kept(self, agent, _):
+        host, arrived, gate = self.host(agent), threading.Event(), threading.Event()
+        self.addCleanup(gate.set)
+        self.sync(host)
+        self.put("d/2.json", b"not found")
+        self.on_read["d/2.json"] = lambda request: bool((arrived.set(), gate.wait(), request.reply(404, NO_SUCH_KEY)))
+        first = host.start("fetch", PREFIX, "-o", host.got, "--update")
+        wait_until(arrived.is_set, "the first fetch reads", first)
+        second = host.start("fetch", PREFIX, "-o", host.got, "--json")
+        second.wait_line(second.out, lambda line: "waiting for another process" in line)
+        gate.set()
+        self.assertEqual((first.wait(), second.wait()), (OK, EXISTS), second.error_text())
 
     def test_all_objects_that_stay_wrong_are_named(self):
         for name in ("d/1.bin", "d/5.bin"):

@@ -212,7 +212,12 @@ class FetchRun {
     is_complete_ = true;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
-    if (turn_ != nullptr) turn_->hand_over(done.path, !missing.empty());
+    // An update keeps the old file of a missing object, which a waiting fetch would take as
+    // current.
+    if (turn_ != nullptr && options_.placement.updates && !missing.empty())
+      turn_->release();
+    else if (turn_ != nullptr)
+      turn_->hand_over(done.path, !missing.empty());
     if (report_ == Report::kNothing) return end({});
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
