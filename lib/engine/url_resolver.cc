@@ -270,6 +270,14 @@ class UrlResolver::Resolution {
       consumer_->warn(warning);
     listing_ = std::make_shared<origin::Listing>(std::move(found.listing));
     if (attempts_->first) return spool_changed_objects();
+    const auto hides_data = [](const origin::Object& each) {
+      return each.path.ends_with('/') && each.bytes() > 0;
+    };
+    if (const auto count = std::ranges::count_if(listing_->objects, hides_data); count > 0)
+      consumer_->warn(
+          absl::StrCat("a key that ends in '/' becomes a folder, so its data is skipped: ",
+                       std::ranges::find_if(listing_->objects, hides_data)->path,
+                       count > 1 ? absl::StrCat(" and ", count - 1, " more") : ""));
     if (listing_->is_folder || listing_->objects.front().state.bytes) return make_blob();
     if (!source_.sha256 || listing_->needs_credentials) return spool();
     ask_peers([this](std::optional<std::uint64_t> bytes) {
@@ -354,7 +362,9 @@ class UrlResolver::Resolution {
 
   void make_blob() {
     // A stored version may replace a replica or a model.
-    const auto is_marker = [](const origin::Object& each) { return each.path.ends_with('/'); };
+    const auto is_marker = [](const origin::Object& each) {
+      return each.path.ends_with('/') || is_emr_marker(each.path);
+    };
     if (!request_.compare && listing_->bucket && std::ranges::all_of(listing_->objects, is_marker))
       return end(usage_error(Cause::kNotFound, "there are no objects under the prefix"));
     run([source = source_, listing = listing_] { return blob_of(source, std::move(*listing)); },

@@ -98,8 +98,13 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
   // Only folder markers are left. A prefix without any is refused when it is listed.
-  const auto is_file = [&](const std::string& path) { return !open_folder(target_ / path); };
-  if (std::ranges::none_of(entries, &Entry::is_file) &&
+  const auto is_file = [&](const std::string& path) {
+    return !is_emr_marker(path) && !open_folder(target_ / path);
+  };
+  const auto is_data = [](const Entry& each) {
+    return each.is_file() && !is_emr_marker(each.path);
+  };
+  if (std::ranges::none_of(entries, is_data) &&
       (needs_all_ || overwrites_files() ||
        (deletable_ && std::ranges::any_of(*deletable_, is_file))))
     return usage_error(Cause::kNotFound, "there are no objects under the prefix");

@@ -17,6 +17,9 @@
 
 namespace p2p {
 
+// EMR marks a folder by such an object. It is copied as a file, but is no sign of data.
+inline bool is_emr_marker(std::string_view path) { return path.ends_with("_$folder$"); }
+
 class UrlCopy {
  public:
   // `doubts_old_index`: see kProvenStampBit.

@@ -635,7 +635,9 @@ class Missing(Live):
         for how in (("--update", "--delete"), ("--overwrite",)):
             self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, *how, *flags), (USAGE, "no objects"))
             host.run("fetch", PREFIX, "-o", host.folder / "empty", *how, *flags)
-        self.s3.files["data/sub/"] = b""
+        self.s3.files["data/sub/"] = self.s3.files["data/_temporary_$folder$"] = b""
+        for _ in range(2):
+            host.run("fetch", PREFIX, "-o", host.folder / "empty", "--update", "--delete", *flags)
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags), (USAGE, "no objects"))
         host.env["TMPDIR"] = str(self.folder)
         self.assert_refused(host.start("cp", PREFIX, "a:copy", "--rsh", "false", "--update", "--delete"), (USAGE, "no objects"))
@@ -652,6 +654,10 @@ class Missing(Live):
         done = self.sync(self.host(agent), "--update", *flags)
         self.assertAlmostEqual(done["bytes_origin"], self.total() + GAP, delta=GAP)
         self.assertEqual(done["bytes_reused"], 0)
+
+    def test_data_under_the_key_of_a_folder_gets_a_warning(self):
+        self.s3.files.update({"data/d/": b"", "data/export/": b"rows"})
+        self.assertIn("its data is skipped: export/\n", self.host().run("fetch", PREFIX, "-o", self.folder / "got").error_text())
 
     def test_the_spool_is_closed_after_a_sync(self):
         self.before_first_read("d/2.json", lambda: self.put("d/2.json", b"changed"))
