@@ -443,6 +443,9 @@ Status UpdatePlan::decide(const ChunkReader& content, const Bitfield& at_hand) {
   Bytes chunk;
   Status read, kept;
   std::vector<FileStamp> suspects;
+  const FileIds ids =
+      placement_.url_copy && !at_hand.none() ? placement_.url_copy->ids_in(*manifest_) : nullptr;
+  std::size_t proven = SIZE_MAX;  // the last entry that has matched the origin's checksum
   for (ChunkIndex i = chunks.next_set(0); read && i < chunks.size(); i = chunks.next_set(i + 1)) {
     chunk.clear();
     for_files_in(
@@ -455,13 +458,18 @@ Status UpdatePlan::decide(const ChunkReader& content, const Bitfield& at_hand) {
             read = content.read(i, 0, chunk);
           }
           if (!read || has_bytes(entry, offset, ByteView(chunk).subspan(at, bytes))) return;
+          const Opened file = try_open_beneath(root_.get(), path_of(entry), O_RDONLY, 0);
+          // The damage may be in an unverified copy of the agent.
+          if (is_kept && ids && (entry == proven || has_checksum(file, (*ids)[entry], {}))) {
+            proven = entry;
+            return;
+          }
           entries_[entry].change = Change::kReplace;
           if (is_kept)
             kept = corrupt_error((shown_root() / path_of(entry)).string(),
                                  " is corrupt; run the same command again to repair it");
           if (is_kept || (placement_.rehashes && !hashed_.test(i)))
-            suspects.push_back(
-                stamp_of(try_open_beneath(root_.get(), path_of(entry), O_RDONLY, 0).status));
+            suspects.push_back(stamp_of(file.status));
         });
   }
   report_suspects(suspects);

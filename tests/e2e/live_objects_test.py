@@ -485,8 +485,9 @@ class Damage(Live):
         self.assertIn("d/2.json", host.run("fetch", PREFIX, "-o", host.got, "--update", "--rehash", "--dry-run").first_line())
         for replaced in (1, 0):
             self.assertEqual(self.sync(host, "--update", "--rehash", *flags)["updated"]["replaced"], replaced)
-        self.put("a", b"new")
-        self.sync(host, "--update", *flags)
+        for name in ("a", "d/2.k"):  # the second shares a chunk with the repaired file
+            self.put(name, b"new")
+            self.sync(host, "--update", *flags)
         host.run("verify", PREFIX, host.got)
 
     def test_a_rehash_still_pins_and_uses_verified_copies(self):
