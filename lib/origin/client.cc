@@ -356,6 +356,7 @@ class Client::Exchange : public Response {
  private:
   // The state of one request to one host.
   struct Hop {
+    bool reports_proxy_refusal = false;
     curl_slist* headers = nullptr;
     HeaderReader reader;
     std::string body;  // that has arrived before read()
@@ -523,6 +524,7 @@ Status Client::Exchange::begin_hop(const Request& request, const Url& url, bool 
                                    const std::stop_token& stop) {
   end_hop();
   set_up(request, url, is_first_host);
+  hop_.reports_proxy_refusal = request.reports_proxy_refusal;
   if (request.end_byte || request.first_byte > 0) hop_.reader.expect_part();
   hop_.is_added = curl_.multi_add_handle(session_->multi, session_->easy) == CURLM_OK;
   if (!hop_.is_added) return with_url(io_error("libcurl rejected the request"));
@@ -569,6 +571,7 @@ Cause Client::Exchange::connection_cause(CURLcode code) const {
   curl_.easy_getinfo(session_->easy, CURLINFO_OS_ERRNO, &number);
   curl_.easy_getinfo(session_->easy, CURLINFO_NAMELOOKUP_TIME_T, &lookup_time);
   if (code == CURLE_COULDNT_RESOLVE_PROXY || proxy_status == 407) return Cause::kProxy;
+  if (hop_.reports_proxy_refusal && proxy_status / 100 == 4) return Cause::kProxy;
   // By other statuses, a working proxy reports that the server is down or blocked.
   if (proxy_status >= 300) return Cause::kUnknown;
   if (code == CURLE_COULDNT_RESOLVE_HOST) return Cause::kDns;

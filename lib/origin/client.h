@@ -70,6 +70,7 @@ struct Request {
   // the object must have, if that is known.
   std::string key = {}, version = {};
   bool is_listing = false;
+  bool reports_proxy_refusal = false;  // any 4xx to CONNECT has Cause::kProxy, not only 407
 
   // As in the Range header, without "bytes="; empty for the whole file.
   std::string range() const;

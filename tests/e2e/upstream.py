@@ -64,7 +64,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             first, last = int(wanted[1]), min(int(wanted[2] or len(data)), len(data) - 1)
             self.respond(206, {**headers, "Content-Range": f"bytes {first}-{last}/{len(data)}"}, data[first:last + 1])
 
-    do_HEAD = do_POST = do_GET
+    do_CONNECT = do_HEAD = do_POST = do_GET
 
     def respond(self, status, headers=(), body=b""):
         self.send_response(status)
