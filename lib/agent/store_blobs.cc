@@ -13,13 +13,14 @@
 #include "crypto/sha256.h"
 #include "engine/cache/cache.h"
 #include "engine/notes.h"
+#include "net/log.h"
 
 namespace p2p::agent {
 namespace {
 
 // A record may be of the future by what clocks are apart.
 constexpr std::int64_t kClockSeconds = 300;
-constexpr std::uint64_t kMaxNamesBytes = std::uint64_t{4} * 1024 * 1024;
+constexpr std::uint64_t kMaxNamesBytes = std::uint64_t{16} * 1024 * 1024;
 
 // A question takes the first peer's note. Withdrawals have a swarm of their own, so that the many
 // hosts with an outdated record cannot hide the one that has seen the withdrawal.
@@ -103,6 +104,7 @@ StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent,
       agent_(agent),
       private_registries_(std::move(private_registries)),
       file_(loop, agent.store_folder() / "names", kMaxNamesBytes) {
+  if (!private_registries_.empty()) agent_.notes().reserve_for_replicas();
   file_.load(std::bind_front(&StoreBlobs::restore, this), [this] { save(); });
 }
 
@@ -120,17 +122,21 @@ Status StoreBlobs::restore(std::string_view text) {
     if (!stated.is_string()) continue;
     const std::string name = stated;
     if (is_private && !serves_private(name)) continue;
-    if (const auto record = decode_name_record(bytes_of({line.data(), line.size()}), name);
-        record && !names_.contains(name))
-      learn(name, *record);
+    const auto record = decode_name_record(bytes_of({line.data(), line.size()}), name);
+    if (!record || names_.contains(name)) continue;
+    // The replicas are not known yet, so any private record may be that of one.
+    if (private_registries_.empty() ||
+        names_.size() >= engine::kMaxNotes + engine::kMaxReplicaNotes)
+      free_space_for(name);
+    learn(name, *record);
+    if (is_private) names_.at(name).replica = blob_id(record->digest, BlobKind::kClosed);
   }
   return {};
 }
 
 void StoreBlobs::save() const {
   std::string text;
-  for (const auto& [name, known] : names_)
-    text.append(text_of(encode_name_record(name, known.own))).push_back('\n');
+  for (const auto& [name, known] : names_) text.append(text_of(known.line)).push_back('\n');
   agent_.cache().write(file_, std::move(text));
 }
 
@@ -150,6 +156,7 @@ std::uint64_t StoreBlobs::stored_bytes(const ContentId& blob) const {
 
 void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
   if (heard_.find(name) != nullptr) heard_.put(name, {});  // the origin overrules peers
+  free_space_for(name);
   if (learn(name, record)) save();
 }
 
@@ -157,7 +164,9 @@ void StoreBlobs::remember_replica(const std::string& name, const NameRecord& rec
                                   BlobKind kind) {
   const auto found = names_.find(name);
   const bool is_new = found == names_.end();
-  if ((is_new || !is_newer(found->second.own, record)) && learn(name, record)) save();
+  free_space_for(name);
+  if ((is_new || !is_newer(found->second.own, record)) && learn(name, record))
+    save_timer_.arm(net::Loop::now());
   // A replica outlives its holders, so a withdrawal of its tag has to move with it.
   const auto on_note = [this, name](const std::optional<Bytes>& note) {
     const auto seen = note ? decode_name_record(*note, note_name(name, true)) : std::nullopt;
@@ -181,32 +190,46 @@ void StoreBlobs::offer(const std::string& name, const Name& known) {
 
 // A model has many records and a public image has one, so models may keep half of the space. Of the
 // other kinds the most numerous gives way, so that private pulls cannot displace all public tags.
-void StoreBlobs::evict() {
+void StoreBlobs::free_space_for(const std::string& new_name) {
+  if (names_.size() < engine::kMaxNotes || names_.contains(new_name)) return;
   enum Kind { kTag, kPrivate, kWithdrawal, kHubResponse };
   const auto kind_of = [](const std::string& name, const NameRecord& record) {
     if (is_private_record(name, record)) return kPrivate;
     return record.is_withdrawal() ? kWithdrawal : record.fields.empty() ? kTag : kHubResponse;
   };
   std::array<std::size_t, 4> counts{};
-  for (const auto& [name, known] : names_) ++counts.at(kind_of(name, known.own));
+  std::size_t exempt = 0;
+  for (const auto& [name, known] : names_) {
+    const Kind kind = kind_of(name, known.own);
+    if (kind == kPrivate && exempt < engine::kMaxReplicaNotes &&
+        agent_.notes().is_replica(known.replica))
+      ++exempt;
+    else
+      ++counts.at(kind);
+  }
+  const std::size_t counted = names_.size() - exempt;
+  if (counted < engine::kMaxNotes) return;
   const Kind most = std::ranges::max(std::array{kTag, kPrivate, kWithdrawal}, {},
                                      [&](Kind kind) { return counts.at(kind); });
-  const Kind evicted = 2 * counts[kHubResponse] >= names_.size() ? kHubResponse : most;
+  const Kind evicted = 2 * counts[kHubResponse] >= counted ? kHubResponse : most;
   const auto oldest = std::ranges::min_element(names_, {}, [&](const auto& each) {
     const Kind kind = kind_of(each.first, each.second.own);
     const bool is_kept = agent_.notes().is_replica(each.second.replica);
     return std::tuple(is_kept && kind != kPrivate, kind != evicted, is_kept, each.second.own.told);
   });
+  if (agent_.notes().is_replica(oldest->second.replica))
+    net::log_warn("too many replicated images: dropping the record ", oldest->first,
+                  ", which a pull in an outage may need; withdraw some replicas");
   agent_.notes().withdraw(note_id(oldest->first, oldest->second.own.is_withdrawal()));
   names_.erase(oldest);
 }
 
 // Returns whether the record is worth saving.
 bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
-  if (names_.size() == engine::kMaxNotes && !names_.contains(name)) evict();
   const auto [entry, is_new] = names_.try_emplace(name, Name{record});
   Name& known = entry->second;
   const NameRecord old = std::exchange(known.own, record);
+  known.line = encode_name_record(name, record);
   if (old.is_withdrawal() != record.is_withdrawal())
     agent_.notes().withdraw(note_id(name, old.is_withdrawal()));
   // Hosts compare times, so the latest one matters: it may be all that tells of a rollback.

@@ -39,6 +39,7 @@ class StoreBlobs : public Blobs {
   struct Name {
     NameRecord own;          // from the origin
     ContentId replica = {};  // the manifest, if an image of this name was replicated here
+    Bytes line = {};         // `own` as it is saved
   };
   // Peers respond in any order, so the newest record is kept: a name must not move back. It is
   // never saved or offered.
@@ -60,7 +61,7 @@ class StoreBlobs : public Blobs {
   void end_questions();
   void end_question(const std::string& name);
   void offer(const std::string& name, const Name& known);
-  void evict();
+  void free_space_for(const std::string& new_name);
   bool learn(const std::string& name, const NameRecord& record);
   Status restore(std::string_view text);
   void save() const;
@@ -73,6 +74,7 @@ class StoreBlobs : public Blobs {
   Recent<std::string, Heard> heard_{engine::kMaxNotes};
   std::map<std::string, Question> questions_;
   net::Timer timer_{loop_, [this] { end_questions(); }};
+  net::Timer save_timer_{loop_, [this] { save(); }};  // one write for all records of a replica
   net::Lifetime lifetime_;
 };
 

@@ -12,14 +12,14 @@
 namespace p2p::engine {
 
 static_assert(kMaxContents <= node::kMaxHostedSwarms &&
-              kMaxBlobs + kMaxNotes <= node::kMaxHostedBlobs);
+              kMaxBlobs + kMaxNotes + 2 * kMaxReplicaNotes <= node::kMaxHostedBlobs);
 
 void Notes::withdraw(const ContentId& id) {
   if (const auto note = notes_.extract(id)) context_.network.node().drop(note.mapped().swarm->id());
 }
 
 bool Notes::free_space() {
-  if (notes_.size() + questions_.size() < kMaxNotes) return true;
+  if (notes_.size() + questions_.size() < kMaxNotes + reserved_) return true;
   if (notes_.empty()) return false;
   const ContentId oldest = std::ranges::min_element(notes_, {}, [this](const auto& each) {
                              return std::pair(is_replica(each.second.content), each.second.number);

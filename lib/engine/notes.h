@@ -15,6 +15,8 @@ namespace p2p::engine {
 inline constexpr std::size_t kMaxClaimBytes =
     4096;  // the note of the longest image name has under 1,000
 inline constexpr Duration kQuestionTimeout = std::chrono::seconds(3);
+// In addition to kMaxNotes, for the replicas of --serve-private: an image has up to two per layer.
+inline constexpr std::size_t kMaxReplicaNotes = 8000;
 
 // Callbacks run on the loop, never within the call.
 class Notes {
@@ -24,7 +26,9 @@ class Notes {
 
   Notes(Context& context, const Contents& contents) : context_(context), contents_(contents) {}
 
-  // Replaces an earlier note of this id. Beyond kMaxNotes the oldest note is dropped, but last of
+  // Adds space for kMaxReplicaNotes, and for a question about each.
+  void reserve_for_replicas() { reserved_ = 2 * kMaxReplicaNotes; }
+  // Replaces an earlier note of this id. Beyond the limit the oldest note is dropped, but last of
   // all one whose `content` is a replica.
   void offer(const ContentId& id, Bytes note, const ContentId& content = {});
   bool is_replica(const ContentId& content) const { return context_.replicas.contains(content); }
@@ -77,6 +81,7 @@ class Notes {
   Context& context_;
   const Contents& contents_;
   std::map<ContentId, Note> notes_;
+  std::size_t reserved_ = 0;
   Time next_hint_ = Time::min();
   std::uint64_t next_number_ = 0;
   std::map<ContentId, Question> questions_;

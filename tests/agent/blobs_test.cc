@@ -1,6 +1,7 @@
 // Files that agents read from an HTTP server of the test, and share.
 #include <atomic>
 #include <deque>
+#include <fstream>
 
 #include "agent/store_blobs.h"
 #include "content/blob.h"
@@ -51,6 +52,13 @@ class Origin {
   std::string text_;
   p2p::test::HttpFixture server_;
 };
+
+bool has_record(Host& host, StoreBlobs& blobs, const std::string& name) {
+  std::optional<bool> is_found;
+  blobs.look_up(name, [&](const auto& record) { is_found = record.has_value(); });
+  host.run_until([&] { return is_found.has_value(); });
+  return *is_found;
+}
 
 engine::BlobSource order_of(const std::string& text, const std::string& url) {
   engine::BlobSource order;
@@ -253,15 +261,34 @@ TEST_CASE("private records do not displace a public tag") {
   blobs.remember("r.test/public:v1", {digest, 1, 1});
   for (std::size_t i = 0; i < engine::kMaxNotes; ++i)
     blobs.remember(layer(i), {digest, 1, static_cast<std::int64_t>(2 + i)});
-  const auto has = [&](const std::string& name) {
-    std::optional<bool> is_found;
-    blobs.look_up(name, [&](const auto& record) { is_found = record.has_value(); });
-    host.run_until([&] { return is_found.has_value(); });
-    return *is_found;
+  CHECK(has_record(host, blobs, "r.test/public:v1"));
+  CHECK(!has_record(host, blobs, layer(0)));
+  CHECK(has_record(host, blobs, layer(1)));
+}
+
+TEST_CASE("the records of private replicas have their own limit, also after a restart") {
+  const OnDisk disk;
+  Host host(disk);
+  const Sha256 digest = sha256_of(bytes_of("layer"));
+  const auto layer = [](std::size_t i) {
+    return kPrivateNamePrefix + ("r.test/" + std::to_string(i));
   };
-  CHECK(has("r.test/public:v1"));
-  CHECK(!has(layer(0)));
-  CHECK(has(layer(1)));
+  constexpr std::size_t kSaved = engine::kMaxNotes + engine::kMaxReplicaNotes - 2;
+  std::ofstream file(host.agent().store_folder() / "names");
+  for (std::size_t i = 0; i < kSaved; ++i)
+    file << R"({"private":")" << layer(i) << R"(","sha256":")" << digest.hex()
+         << R"(","bytes":1,"told":)" << 1 + i << "}\n";
+  file.close();
+  StoreBlobs blobs(host.loop(), host.agent(), {"r.test"});
+  const auto mark = host.agent().keep(blob_id(digest, BlobKind::kClosed), "operator");
+  blobs.remember("r.test/public:v1", {digest, 1, 1});
+  blobs.remember_replica(layer(kSaved), {digest, 1, kSaved}, BlobKind::kClosed);
+  CHECK(has_record(host, blobs, layer(0)));
+  for (const std::size_t i : {1, 2})
+    blobs.remember_replica(layer(kSaved + i), {digest, 1, kSaved}, BlobKind::kClosed);
+  CHECK(!has_record(host, blobs, layer(1)));
+  CHECK(has_record(host, blobs, layer(2)));
+  CHECK(has_record(host, blobs, "r.test/public:v1"));
 }
 
 TEST_CASE("a host answers with its note while it asks for those of others") {
