@@ -34,7 +34,9 @@ bool may_be_page(const UpstreamReply& reply, const Item& item) {
   if (!answer.header("docker-content-digest").empty()) return false;
   const std::string_view type = answer.header("content-type");
   if (item.is_manifest) return !type.starts_with("application/vnd.");
-  return type.starts_with("text/html") && (!item.bytes || answer.file_bytes != item.bytes);
+  if (item.bytes && answer.file_bytes == item.bytes) return false;
+  const bool has_wrong_length = item.bytes && answer.file_bytes.value_or(0) > 0;
+  return has_wrong_length || item.expects_refusal || type.starts_with("text/html");
 }
 
 Described described_by(const origin::Answer& answer, const Item& item) {
@@ -216,7 +218,9 @@ std::variant<Described, UpstreamReply> Registry::describe(
     const auto open = [&](origin::Request request) {
       return open_anonymously(std::move(request), repository, options, may_renew, caller.stop);
     };
-    auto outcome = describe_by(open, item, caller, !item.name.digest);
+    Item requested = item;
+    requested.expects_refusal = needs_login(repository);
+    auto outcome = describe_by(open, requested, caller, !item.name.digest);
     if (auto* described = std::get_if<Described>(&outcome)) {
       if (described->digest) set_public(repository, true);
       complete(*described, item, caller);
@@ -262,6 +266,7 @@ std::optional<Described> Registry::describe_public(const Item& item, const Calle
 bool Registry::is_down(const Item& item, const std::stop_token& stop) {
   bool have_all_failed = true;
   const auto open = [&](origin::Request request) {
+    request.reports_proxy_refusal = true;  // its policy says nothing about the registry
     UpstreamReply reply = upstream_.open(std::move(request), {Wait::kUntilDown}, stop);
     have_all_failed &= reply.is_down();
     return reply;

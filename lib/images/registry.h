@@ -46,6 +46,7 @@ struct Item {
   bool is_manifest = false;
   ImageName name;
   std::optional<std::uint64_t> bytes = std::nullopt;  // as a manifest states it
+  bool expects_refusal = false;  // so a success needs proof, whatever its Content-Type
 };
 
 // A registry's description of a manifest or blob.

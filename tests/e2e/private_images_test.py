@@ -116,6 +116,18 @@ class Outages(Private):
         self.fail_with(502)
         self.assertEqual(sha256(self.get(host, f"blobs/sha256:{sha256(layer)}").body), sha256(layer))
 
+    def test_a_proxy_that_refuses_the_tunnel_opens_nothing(self):
+        host = self.holder(*OPT_IN)
+        wait_until(lambda: self.layer in saved_names(host), "the records are saved")
+        host.agent.stop()
+        host.env.update(no_proxy="none.test", https_proxy=self.upstream.url)
+        host.start_agent("--images", host.mirror, "--registry", f"r.test=https://{self.upstream.address}", *self.network_flags, *OPT_IN)
+        self.fail_with(503)
+        self.assert_serves(host)
+        for status in (403, 429):
+            self.fail_with(status)
+            self.assertEqual(self.get(host, self.layer).status, 404)
+
     def test_the_404_of_an_ingress_is_no_deletion(self):
         host = self.holder(*OPT_IN)
         self.fail_with(404)

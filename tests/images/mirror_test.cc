@@ -310,6 +310,23 @@ TEST_CASE("a repository that has turned private is not served by digest in an ou
   }
 }
 
+TEST_CASE("a page of any type in place of a layer makes no repository public again") {
+  World world;
+  const auto image = image_of("one");
+  world.registry.push("app", "v1", image);
+  const std::string tag = "/v2/app/manifests/v1" + kNs, layer = blob_path(image.layers[0]);
+  const std::string unknown = blob_path("in no manifest");
+  for (const std::string& path : {tag, layer}) REQUIRE(world.host.ask(path).status == 200);
+  world.registry.set("app", Access::kLogin);
+  for (const auto& [refused, replaced] : {std::pair(unknown, layer), std::pair(tag, unknown)}) {
+    CHECK(world.host.ask(refused).status == 401);
+    world.registry.fail_with(200);
+    world.host.ask(replaced, "", "HEAD");
+    world.registry.fail_with(0);
+    CHECK(world.host.ask(layer).status == 401);
+  }
+}
+
 TEST_CASE_METHOD(PrivateWorld, "serve-private takes no failing token server for an outage") {
   registry.expire_tokens();
   registry.set_quirk([](const http::HttpRequest& request, http::HttpReply& reply) {
