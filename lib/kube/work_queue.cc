@@ -46,6 +46,7 @@ void WorkQueue::on_ended(const JobKey& key, JobResult result, Time now) {
   if (entry.last.has_failed && !result.has_failed) budget.spent_until -= kRetrySpacing;
   // An edit backs off after a success too: a mutating webhook may have dropped it.
   entry.attempts = key.first == Priority::kPoll && !result.has_failed ? 0 : entry.attempts + 1;
+  if (key.first != Priority::kPoll && !result.has_failed) ++entry.successes;
   entry.due = now + std::max(result.pause, kJobBackoff.after(entry.attempts));
   entry.last = std::move(result);
 }
@@ -55,7 +56,9 @@ std::vector<std::string> WorkQueue::problems(const Jobs& wanted) const {
   bool has_polled = true;
   for (const auto& [key, entry] : entries_) {
     has_polled &= key.first != Priority::kPoll || entry.last.pause > Duration::zero();
-    if (!entry.last.problem.empty() && (!entry.last.has_failed || wanted.contains(key)))
+    if (entry.successes >= kMaxFutileEdits && !entry.last.has_failed && wanted.contains(key))
+      found.push_back("another controller or a webhook keeps undoing the edit of " + key.second);
+    else if (!entry.last.problem.empty() && (!entry.last.has_failed || wanted.contains(key)))
       found.push_back(entry.last.problem);
   }
   if (found.empty() && !has_polled) found.emplace_back("starting");

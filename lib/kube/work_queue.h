@@ -17,6 +17,8 @@ inline constexpr std::size_t kMaxJobsPerPass = 16;
 // objects behind a slow webhook leave room for the others.
 inline constexpr int kMaxRunningJobs = 64, kRetryBurst = 16;
 inline constexpr Duration kRetrySpacing = std::chrono::milliseconds(200);
+// An edit that is still wanted after this many successes is reported.
+inline constexpr unsigned kMaxFutileEdits = 5;
 
 // The most urgent first. A poll is wanted for ever, and an edit until a watch shows its effect.
 enum class Priority { kTaint, kPoll, kLabel };
@@ -41,7 +43,7 @@ class WorkQueue {
  private:
   struct Entry {
     Time due;  // kNever while it runs
-    unsigned attempts = 0;
+    unsigned attempts = 0, successes = 0;
     JobResult last = {};
   };
   struct Budget {

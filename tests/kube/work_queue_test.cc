@@ -48,6 +48,16 @@ TEST_CASE("an edit that is refused or has no effect backs off, and delays no oth
   CHECK(rig.pass() == std::vector{other});
 }
 
+TEST_CASE("an edit that keeps succeeding without effect is reported") {
+  QueueRig rig;
+  rig.add(GENERATE(Priority::kTaint, Priority::kLabel));
+  CHECK(rig.run(10s, JobResult()) + 1U == kMaxFutileEdits);
+  CHECK(rig.queue.problems(rig.wanted).empty());
+  CHECK(rig.run(10s, JobResult()) == 1);
+  CHECK(rig.queue.problems(rig.wanted).size() == 1);
+  CHECK(rig.queue.problems({}).empty());
+}
+
 TEST_CASE("a job waits for its Retry-After, also if a broken watch hides it meanwhile") {
   QueueRig rig;
   const JobKey key = rig.add(Priority::kTaint);
