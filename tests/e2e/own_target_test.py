@@ -387,7 +387,7 @@ class SmallDisks(Sources):
         self.put("a-first")
         self.put("next", os.urandom(4 * MIB))
         self.damage("next", 999)
-        self.s3.respond = lambda request: self.respond(request) if is_found or not request.decoded.endswith("next") else request.reply(404)
+        self.s3.respond = lambda request: self.respond(request) if is_found or not request.decoded.endswith("next") else request.reply(404, "<Error><Code>NoSuchKey</Code></Error>")
         fetch = host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete")
         fetch.wait()
         self.assertIn("are deleted already" if is_found else "deletes nothing", fetch.error_text())
