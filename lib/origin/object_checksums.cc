@@ -1,6 +1,7 @@
 #include "origin/object_checksums.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <numeric>
 #include <set>
 #include <utility>
@@ -202,20 +203,18 @@ void ObjectChecksums::offer_sample(const Object& object) {
   if (samples.size() > kEtagSamples) samples.erase(std::prev(samples.end()));
 }
 
-Result<bool> ObjectChecksums::has_md5_etags(bool has_parts,
-                                            const std::function<Result<int>(const Object&)>& vote) {
+Result<int> ObjectChecksums::etag_votes(bool has_parts,
+                                        const std::function<Result<int>(const Object&)>& vote) {
   const std::lock_guard lock(verdicts_mutex_);
-  std::optional<bool>& verdict = verdicts_[has_parts];
+  std::optional<int>& verdict = verdicts_[has_parts];
   if (verdict) return *verdict;
   int lead = 0;
-  for (auto left = std::ssize(samples_[has_parts]);
-       const auto& [key, sample] : samples_[has_parts]) {
-    if (lead > left || lead + left <= 0) break;  // the others cannot change the result
+  for (const auto& [key, sample] : samples_[has_parts]) {
     P2P_ASSIGN(const int one, vote(sample));
     lead += one;
-    --left;
+    if (std::cmp_greater(std::abs(lead), kEtagSamples / 2)) break;
   }
-  return verdict.emplace(lead > 0);
+  return verdict.emplace(lead);
 }
 
 // A blob of Azure without a listed MD5 has none.

@@ -468,6 +468,17 @@ class Damage(Live):
         self.on_read.clear()
         self.sync(host, "--update", *flags)
 
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_only_several_objects_show_that_minio_makes_up_its_etags(self, agent, flags):
+        self.s3.headers_of = lambda key: {"Server": "MinIO", "ETag": etag_of(key.encode())}
+        host = self.host(agent)
+        self.put("lone/file")
+        self.assert_refused(host.start("fetch", PREFIX + "lone/", "-o", self.folder / "lone"), (CORRUPT, "checksum mismatch"))
+        self.assertIn("differs from its ETag", host.run("fetch", PREFIX, "-o", host.got, *flags).error_text())
+        self.put("new")
+        self.sync(host, "--update", *flags)
+        host.run("verify", PREFIX, host.got)
+
     def test_only_four_objects_with_made_up_etags_are_read_twice(self):
         self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode())}
         self.sync(host := self.host(), reads=self.total() + README + 3 * OBJECT)

@@ -26,6 +26,8 @@ constexpr std::uint64_t kMaxRuns = 256;
 constexpr std::size_t kMaxNamedMismatches = 100;
 // A server with this many made-up ETags is not asked for further objects twice.
 constexpr unsigned kMaxRandomEtags = 2;
+// MinIO's ETags are MD5s unless it runs with --no-compat, which one mismatch does not show.
+constexpr int kNoCompatVotes = -2;
 // One thread of the disk is left for other contents.
 constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
@@ -153,7 +155,7 @@ class BlobCheck::Run {
     return again.finish();
   }
 
-  // See ObjectChecksums::has_md5_etags().
+  // See ObjectChecksums::etag_votes().
   Result<int> vote_of(const origin::Object& sample, const std::stop_token& stop) const {
     const origin::Listing& listing = *config_->listing;
     if (sample.state.etag == listing.objects[object_].state.etag) return -1;
@@ -176,7 +178,7 @@ class BlobCheck::Run {
       if (*again != found) return false;
       ++checksums.random_etags;
     }
-    // MinIO ends the ETags that it makes up with -1.
+    // Older versions of MinIO end the ETags that they make up with -1.
     if (expected_.obstacle != nullptr || expected_.checksum.parts == 1) return true;
     const auto vote = [&](const origin::Object& sample) -> Result<int> {
       auto one = vote_of(sample, stop);
@@ -184,9 +186,9 @@ class BlobCheck::Run {
       return 0;  // it has changed, or the caller may not read it
     };
     // MinIO has one setting for both kinds of upload.
-    P2P_ASSIGN(bool are_md5s, checksums.is_minio ? checksums.has_md5_etags(false, vote) : false);
-    if (!are_md5s) P2P_SET(are_md5s, checksums.has_md5_etags(expected_.checksum.parts > 0, vote));
-    return !are_md5s;
+    P2P_ASSIGN(int votes, checksums.is_minio ? checksums.etag_votes(false, vote) : 0);
+    if (votes <= 0) P2P_SET(votes, checksums.etag_votes(expected_.checksum.parts > 0, vote));
+    return votes <= (expected_.may_be_random ? 0 : kNoCompatVotes);
   }
 
   Status finish_object(const std::stop_token& stop) {
@@ -200,7 +202,9 @@ class BlobCheck::Run {
       tried_ = expected_;
       return {};
     }
-    if (found != stated.value && expected_.may_be_random) {
+    const bool is_minio_etag =
+        stated.kind == Checksum::Kind::kMd5 && config_->listing->checksums->is_minio;
+    if (found != stated.value && (expected_.may_be_random || is_minio_etag)) {
       P2P_ASSIGN(const bool is_random, is_etag_random(object, found, stop));
       if (is_random) expected_.obstacle = "its MD5 differs from its ETag, so it may be damaged";
     }

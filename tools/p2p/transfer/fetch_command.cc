@@ -212,8 +212,7 @@ class FetchRun {
     is_complete_ = true;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
-    // An update keeps the old file of a missing object, which a waiting fetch would take as
-    // current.
+    // An update keeps the old file of a missing object, which a waiting fetch would accept.
     if (turn_ != nullptr && options_.placement.updates && !missing.empty())
       turn_->release();
     else if (turn_ != nullptr)
