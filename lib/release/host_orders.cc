@@ -116,7 +116,12 @@ std::optional<Release> HostOrders::choose(bool is_due) const {
     if (is_due && !avoids(*newest())) return *newest();
     // Deleted files are not restored for a release that the host would not install now.
     const bool must_leave = own && (avoids(*own) || current_ != own->content);
-    if (fallback != nullptr && (must_leave || (fallback->number >= *first && !avoids(*fallback))))
+    // An order that undoes a rollback need not take its hosts there and back.
+    const bool awaits_canaries = newest()->canary && memory_.outcome.needed == 0 &&
+                                 current_ == newest()->content && fallback &&
+                                 fallback->restores != 0;
+    if (fallback != nullptr &&
+        (must_leave || (fallback->number >= *first && !avoids(*fallback) && !awaits_canaries)))
       return *fallback;
   }
   return own && (current_ == own->content || own->state != ReleaseState::kFailed) ? own

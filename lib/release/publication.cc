@@ -306,6 +306,10 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
         "the rollback to release ", good->number,
         " has failed. To undo it, publish the later files again; to retry it, pass --rollback ",
         good->number);
+  if (change_.target == 0 && good && good->content == newest->content && list.advised_rollback())
+    return exists_error(
+        "the last good release has the same content as the newest. Pass --rollback ", good->number,
+        " to keep that content, or --rollback ", list.advised_rollback()->number, " to leave it");
   if (change_.target != 0 && newest != nullptr) {
     const bool has_failed = fleet_.tally(list, now_).has_failed;
     const bool is_there =

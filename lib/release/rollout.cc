@@ -108,8 +108,9 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
   is_unsigned_ = listed->canary.has_value();
   if (is_first || watch_->outcome().attempt != listed->attempt()) {
     watch_.emplace(config_.host, *listed, memory.outcome, memory.canary_number != 0, now);
-    // The same bytes get a new probation.
-    if (!is_first && runs(listed)) memory.age = std::min(memory.age, 1u);
+    // The same bytes get a new probation, but a promotion does not reopen one that has ended.
+    if (!is_first && runs(listed) && (is_new || memory.outcome.stage != kRolloutComplete))
+      memory.age = std::min(memory.age, 1u);
     polled_ = FleetView::Scope::kStatus;
     left_alone_at_ = kNever;
     prefetch_at_ = now;

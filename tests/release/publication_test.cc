@@ -385,3 +385,12 @@ TEST_CASE("a failed rollback is not repeated by accident") {
   REQUIRE_FALSE(again.next_write());
   CHECK(again.result->error().code == ErrorCode::kExists);
 }
+
+TEST_CASE("a rollback that would change no file needs a number") {
+  ReleaseList list = list_of("ppc");
+  list.releases[2].content = content(2);
+  Job job({ListChange::Kind::kRollBack});
+  job.core.on_record({0, 7}, list);
+  REQUIRE_FALSE(job.next_write());
+  CHECK(job.result->error().code == ErrorCode::kExists);
+}

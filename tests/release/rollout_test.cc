@@ -758,3 +758,27 @@ TEST_CASE("hosts that are down wait for one that fails on a fix, but not on a ro
   CHECK(fleet.may_skip_queue(report_on(release, 2, FollowerState::kWaiting), release, {}) ==
         (release.restores != 0));
 }
+
+TEST_CASE("a promotion does not reopen a probation that has ended") {
+  Host host("", content(1), {}, true);
+  ReleaseList list = list_of("pp");
+  host.take(list);
+  host.finish();
+  host.wait(2 * kProbation);
+  ++list.releases[1].promotions;
+  host.take(list);
+  host.check_result = Failure{"its check failed"};
+  CHECK(host.wait(5min) == 0);
+}
+
+TEST_CASE("a rollback pauses while canaries try the files that it leaves") {
+  Host host("", content(1));
+  host.take(list_of("pp"));
+  host.finish();
+  ReleaseList list = list_of("pfpc", 1);
+  list.releases[2].content = content(1);
+  list.releases[2].restores = 1;
+  list.releases[3].content = content(2);
+  CHECK(host.take(list) == 0);
+  CHECK(host.hear(report_on(*list.newest(), 1, FollowerState::kFailed)) == 3);
+}
