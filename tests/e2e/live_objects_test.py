@@ -481,7 +481,7 @@ class Damage(Live):
 
     def test_only_four_objects_with_made_up_etags_are_read_twice(self):
         self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode())}
-        self.sync(host := self.host(), reads=self.total() + README + 3 * OBJECT)
+        self.sync(host := self.host(), reads=self.total() + README + len(self.files["d/2.json"]) + 2 * OBJECT)
         with open(self.folder / "piped", "wb") as output:
             self.assertEqual(host.start("fetch", PREFIX + "d/1.bin", "-o", "-", stdout=output).wait(), OK)
 
