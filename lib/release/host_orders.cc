@@ -98,13 +98,8 @@ std::optional<std::uint64_t> HostOrders::first_allowed() const {
 
 std::optional<Release> HostOrders::choose(bool is_due) const {
   const Release* const fallback = releases_.fallback();
-  // A fallback to which a rollback has failed is worth the risk only to undo a switch from it.
-  const auto is_fallback = [&](const auto& own) {
-    return own && own->content == fallback->content;
-  };
-  const bool stays =
-      releases_.has_failed_rollback(fallback) &&
-      (memory_.age > 0 || !(is_fallback(memory_.previous) || is_fallback(memory_.installed)));
+  // A release that has worked here is a better risk than a fallback to which a rollback has failed.
+  const bool stays = memory_.age > 0 && releases_.has_failed_rollback(fallback);
   const auto avoids = [&](const Release& one) {
     return rolls_back_ && has_rejected(one) && one.restores == 0 &&
            !(stays && current_ == one.content);
@@ -116,10 +111,10 @@ std::optional<Release> HostOrders::choose(bool is_due) const {
     if (is_due && !avoids(*newest())) return *newest();
     // Deleted files are not restored for a release that the host would not install now.
     const bool must_leave = own && (avoids(*own) || current_ != own->content);
-    // An order that undoes a rollback need not take its hosts there and back.
+    // A host that has the files of the canaries need not go to the fallback and back.
     const bool awaits_canaries = newest()->canary && memory_.outcome.needed == 0 &&
                                  current_ == newest()->content && fallback &&
-                                 fallback->restores != 0;
+                                 current_ != fallback->content;
     if (fallback != nullptr &&
         (must_leave || (fallback->number >= *first && !avoids(*fallback) && !awaits_canaries)))
       return *fallback;

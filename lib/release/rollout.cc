@@ -425,8 +425,8 @@ bool HostRollout::has_control_group() const {
 void HostRollout::suspect() {
   HostMemory& memory = orders_.memory();
   if (!is_on_trial() || orders_.has_rejected(*target_) || suspected_at_ != kNever) return;
-  // After a reboot, no command waits for the program to start.
-  if (memory.age > 0 && healthy_until_ == Time::min() && failed_checks_ > 0 &&
+  // After a reboot, no command waits for the program to start. A canary may be in a crash loop.
+  if (memory.age > 0 && !is_baking() && healthy_until_ == Time::min() && failed_checks_ > 0 &&
       failed_checks_ * *config_.check_interval < kHostSilence)
     return;
   // Evidence needs a host that was healthy on an earlier release.

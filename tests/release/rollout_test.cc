@@ -632,7 +632,7 @@ TEST_CASE("a hotfix's canary is not the last healthy host") {
   CHECK_FALSE(stage.includes(host_id(healthy), content(3), ""));
 }
 
-TEST_CASE("a host does not fall back to the target of a failed rollback") {
+TEST_CASE("a host does not leave a release that has worked for the target of a failed rollback") {
   ReleaseList list = list_of("pffp");
   const bool has_failed = GENERATE(false, true);
   if (has_failed) {
@@ -642,10 +642,11 @@ TEST_CASE("a host does not fall back to the target of a failed rollback") {
   Host host("", content(2), {}, true);
   REQUIRE(host.take(list) == 4);
   CHECK((list.advised_rollback() == nullptr) == has_failed);
-  if (GENERATE(false, true)) host.check_result = Failure{"its check failed"};
+  const bool has_worked = GENERATE(false, true);
+  if (!has_worked) host.check_result = Failure{"its check failed"};
   host.finish();
   host.check_result = Failure{"its check failed"};
-  CHECK(host.wait(1min) == (has_failed ? 0 : 1));
+  CHECK(host.wait(1min) == (has_failed && has_worked ? 0 : 1));
 }
 
 TEST_CASE("a canary that was switched back by hand does not pass its stage") {
