@@ -1,7 +1,6 @@
 #include "origin/object_checksums.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <numeric>
 #include <set>
 #include <utility>
@@ -203,18 +202,20 @@ void ObjectChecksums::offer_sample(const Object& object) {
   if (samples.size() > kEtagSamples) samples.erase(std::prev(samples.end()));
 }
 
-Result<int> ObjectChecksums::etag_votes(bool has_parts,
-                                        const std::function<Result<int>(const Object&)>& vote) {
+Result<bool> ObjectChecksums::has_md5_etags(bool has_parts,
+                                            const std::function<Result<int>(const Object&)>& vote) {
   const std::lock_guard lock(verdicts_mutex_);
-  std::optional<int>& verdict = verdicts_[has_parts];
+  std::optional<bool>& verdict = verdicts_[has_parts];
   if (verdict) return *verdict;
   int lead = 0;
-  for (const auto& [key, sample] : samples_[has_parts]) {
+  for (auto left = std::ssize(samples_[has_parts]);
+       const auto& [key, sample] : samples_[has_parts]) {
+    if (lead > left || lead + left <= 0) break;  // the others cannot change the result
     P2P_ASSIGN(const int one, vote(sample));
     lead += one;
-    if (std::cmp_greater(std::abs(lead), kEtagSamples / 2)) break;
+    --left;
   }
-  return verdict.emplace(lead);
+  return verdict.emplace(lead > 0);
 }
 
 // A blob of Azure without a listed MD5 has none.

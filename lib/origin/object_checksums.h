@@ -63,9 +63,10 @@ class ObjectChecksums {
 
   // Call it for each listed object, also outside the selection, before any other thread uses this.
   void offer_sample(const Object& object);
-  // Adds up the votes of the smallest uploads in one part, or in several: 1 if an object matches
-  // its ETag, -1 if it does not, and 0 if that cannot be told. Counts once. Blocks.
-  Result<int> etag_votes(bool has_parts, const std::function<Result<int>(const Object&)>& vote);
+  // Whether most of the smallest uploads in one part, or in several, match their ETags. `vote`
+  // returns 1 for a match, -1 for a mismatch, and 0 if the object shows neither. Decides once.
+  // Blocks.
+  Result<bool> has_md5_etags(bool has_parts, const std::function<Result<int>(const Object&)>& vote);
 
   // The objects whose two reads agree, but not with their ETags.
   std::atomic<unsigned> random_etags = 0;
@@ -87,7 +88,7 @@ class ObjectChecksums {
   std::map<std::string, Known> known_;  // by path
   // These two are for uploads in one part, and in several. The samples are by size and ETag.
   std::array<std::map<std::pair<std::uint64_t, std::string>, Object>, 2> samples_;
-  std::array<std::optional<int>, 2> verdicts_;
+  std::array<std::optional<bool>, 2> verdicts_;
   std::mutex verdicts_mutex_;
 };
 

@@ -468,20 +468,9 @@ class Damage(Live):
         self.on_read.clear()
         self.sync(host, "--update", *flags)
 
-    @cases(ALONE, AGENT, ONLY_COPY)
-    def test_only_several_objects_show_that_minio_makes_up_its_etags(self, agent, flags):
-        self.s3.headers_of = lambda key: {"Server": "MinIO", "ETag": etag_of(key.encode())}
-        host = self.host(agent)
-        self.put("lone/file")
-        self.assert_refused(host.start("fetch", PREFIX + "lone/", "-o", self.folder / "lone"), (CORRUPT, "checksum mismatch"))
-        self.assertIn("differs from its ETag", host.run("fetch", PREFIX, "-o", host.got, *flags).error_text())
-        self.put("new")
-        self.sync(host, "--update", *flags)
-        host.run("verify", PREFIX, host.got)
-
     def test_only_four_objects_with_made_up_etags_are_read_twice(self):
         self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode())}
-        self.sync(host := self.host(), reads=self.total() + README + len(self.files["d/2.json"]) + 2 * OBJECT)
+        self.sync(host := self.host(), reads=self.total() + README + 3 * OBJECT)
         with open(self.folder / "piped", "wb") as output:
             self.assertEqual(host.start("fetch", PREFIX + "d/1.bin", "-o", "-", stdout=output).wait(), OK)
 
@@ -500,6 +489,11 @@ class Damage(Live):
             self.put(name, b"new")
             self.sync(host, "--update", *flags)
         host.run("verify", PREFIX, host.got)
+
+    def test_an_etag_without_its_number_of_parts_is_no_damage(self):
+        self.put("weights", os.urandom(5 * MIB))
+        self.s3.headers_of = lambda key: {"ETag": etag_of(b"of its parts")} if key == "data/weights" else {}
+        self.sync(self.host())
 
     def test_a_rehash_still_pins_and_uses_verified_copies(self):
         self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")

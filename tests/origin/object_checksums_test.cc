@@ -69,10 +69,10 @@ TEST_CASE("the smallest objects decide once whether ETags are MD5s") {
     asked += sample.path;
     return sample.bytes() > wrong ? 1 : -1;
   };
-  CHECK_FALSE(checksums.etag_votes(false, [](const Object&) -> Result<int> { return Error{}; })
+  CHECK_FALSE(checksums.has_md5_etags(false, [](const Object&) -> Result<int> { return Error{}; })
                   .has_value());
   for (int i = 0; i < 2; ++i)
-    CHECK((checksums.etag_votes(false, vote).value() > 0) == (wrong <= kEtagSamples / 2));
-  CHECK(checksums.etag_votes(true, vote).value() == 0);
+    CHECK(checksums.has_md5_etags(false, vote).value() == (wrong <= kEtagSamples / 2));
+  CHECK_FALSE(checksums.has_md5_etags(true, vote).value());
   CHECK(asked == (wrong == 2 ? "12345" : "123"));
 }

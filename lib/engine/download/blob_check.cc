@@ -26,8 +26,7 @@ constexpr std::uint64_t kMaxRuns = 256;
 constexpr std::size_t kMaxNamedMismatches = 100;
 // A server with this many made-up ETags is not asked for further objects twice.
 constexpr unsigned kMaxRandomEtags = 2;
-// MinIO's ETags are MD5s unless it runs with --no-compat, which one mismatch does not show.
-constexpr int kNoCompatVotes = -2;
+constexpr std::uint64_t kMinPartBytes = 5 * kMiB;  // of an upload to S3
 // One thread of the disk is left for other contents.
 constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
@@ -155,7 +154,7 @@ class BlobCheck::Run {
     return again.finish();
   }
 
-  // See ObjectChecksums::etag_votes().
+  // See ObjectChecksums::has_md5_etags().
   Result<int> vote_of(const origin::Object& sample, const std::stop_token& stop) const {
     const origin::Listing& listing = *config_->listing;
     if (sample.state.etag == listing.objects[object_].state.etag) return -1;
@@ -178,17 +177,19 @@ class BlobCheck::Run {
       if (*again != found) return false;
       ++checksums.random_etags;
     }
-    // Older versions of MinIO end the ETags that they make up with -1.
+    // MinIO ends the ETags that it makes up with -1.
     if (expected_.obstacle != nullptr || expected_.checksum.parts == 1) return true;
+    // lakeFS drops the number of parts from an ETag, so other objects say nothing about this one.
+    if (expected_.checksum.parts == 0 && object.bytes() >= kMinPartBytes) return true;
     const auto vote = [&](const origin::Object& sample) -> Result<int> {
       auto one = vote_of(sample, stop);
       if (one || stop.stop_requested() || one.error().code == ErrorCode::kUnreachable) return one;
       return 0;  // it has changed, or the caller may not read it
     };
     // MinIO has one setting for both kinds of upload.
-    P2P_ASSIGN(int votes, checksums.is_minio ? checksums.etag_votes(false, vote) : 0);
-    if (votes <= 0) P2P_SET(votes, checksums.etag_votes(expected_.checksum.parts > 0, vote));
-    return votes <= (expected_.may_be_random ? 0 : kNoCompatVotes);
+    P2P_ASSIGN(bool are_md5s, checksums.is_minio ? checksums.has_md5_etags(false, vote) : false);
+    if (!are_md5s) P2P_SET(are_md5s, checksums.has_md5_etags(expected_.checksum.parts > 0, vote));
+    return !are_md5s;
   }
 
   Status finish_object(const std::stop_token& stop) {
@@ -202,9 +203,7 @@ class BlobCheck::Run {
       tried_ = expected_;
       return {};
     }
-    const bool is_minio_etag =
-        stated.kind == Checksum::Kind::kMd5 && config_->listing->checksums->is_minio;
-    if (found != stated.value && (expected_.may_be_random || is_minio_etag)) {
+    if (found != stated.value && expected_.may_be_random) {
       P2P_ASSIGN(const bool is_random, is_etag_random(object, found, stop));
       if (is_random) expected_.obstacle = "its MD5 differs from its ETag, so it may be damaged";
     }
