@@ -39,6 +39,10 @@ class UrlCopy {
   // For a target that is passed on as the whole source. Before compare().
   void require_all() { needs_all_ = true; }
 
+  // The origin has just confirmed the target, so a copy that differs from it is the damaged one.
+  void set_confirmed() { is_confirmed_ = true; }
+  bool is_confirmed() const { return is_confirmed_; }
+
   const PartPatterns& patterns() const { return patterns_; }
   // Its manifest is null before compare().
   const ObjectList& objects() const { return objects_; }
@@ -72,7 +76,7 @@ class UrlCopy {
   const Placement placement_;
   const PartPatterns patterns_;
   const bool doubts_old_index_;
-  bool needs_all_ = false;
+  bool needs_all_ = false, is_confirmed_ = false;
   ObjectList objects_;
   std::filesystem::path target_;
   std::optional<std::vector<std::string>> deletable_;

@@ -485,6 +485,7 @@ class Damage(Live):
         self.assertIn("d/2.json", host.run("fetch", PREFIX, "-o", host.got, "--update", "--rehash", "--dry-run").first_line())
         for replaced in (1, 0):
             self.assertEqual(self.sync(host, "--update", "--rehash", *flags)["updated"]["replaced"], replaced)
+        self.sync(host, "--update", "--rehash", "--copy", "none")
         for name in ("a", "d/2.k"):  # the second shares a chunk with the repaired file
             self.put(name, b"new")
             self.sync(host, "--update", *flags)

@@ -300,6 +300,7 @@ Result<int> run_fetch(const FetchOptions& options, Job job, FetchTurn* turn,
   track_objects(job.request);
   const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
   if (copy && options.needs_all) copy->require_all();
+  if (copy && report == Report::kNothing) copy->set_confirmed();
   if (options.dry_run) {
     P2P_TRY(preview_update(std::move(job), options, options.json));
     return kOk;
