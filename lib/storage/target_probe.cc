@@ -29,11 +29,12 @@ Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
   };
   if (has_symlink) attempt(symlinkat(one, folder, other), "symlinks");
   if (restores) {
-    const Fd file(openat(folder, one, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
     const timespec times[] = {{0, UTIME_OMIT}, {1'000'000'000, 0}};
-    if (symlinkat("missing", folder, other) == 0)
+    if (symlinkat(one, folder, other) == 0)
       job.follows_symlinks =
           utimensat(folder, other, times, AT_SYMLINK_NOFOLLOW) != 0 && errno == ENOENT;
+    // A mount that resolves all links cannot remove a dangling one.
+    const Fd file(openat(folder, one, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
     unlinkat(folder, other, 0);
     if (has_hard_link) attempt(linkat(folder, one, folder, other, 0), "hard links");
     attempt(futimens(file.get(), times), "modification times");

@@ -85,8 +85,11 @@ class Mover {
     };
     struct stat at = plan_.found(index);
     if (is_file && S_ISREG(at.st_mode) && set(at.st_gid)) return;
-    if (fstat(folder, &at) == 0 && (at.st_mode & S_ISGID) != 0 && set(at.st_gid)) return;
-    if (fstat(source, &at) == 0 && (at.st_mode & S_ISGID) != 0) set(getegid());
+    const bool inherits = fstat(folder, &at) == 0 && (at.st_mode & S_ISGID) != 0;
+    if (inherits && set(at.st_gid)) return;
+    if (struct stat staged{}; fstat(source, &staged) == 0 && (staged.st_mode & S_ISGID) != 0 &&
+                              !(inherits && staged.st_gid == at.st_gid))
+      set(getegid());
   }
 
   // A lost ACL would change who may read the staged file.
