@@ -571,7 +571,9 @@ Cause Client::Exchange::connection_cause(CURLcode code) const {
   curl_.easy_getinfo(session_->easy, CURLINFO_OS_ERRNO, &number);
   curl_.easy_getinfo(session_->easy, CURLINFO_NAMELOOKUP_TIME_T, &lookup_time);
   if (code == CURLE_COULDNT_RESOLVE_PROXY || proxy_status == 407) return Cause::kProxy;
-  if (hop_.reports_proxy_refusal && proxy_status / 100 == 4) return Cause::kProxy;
+  if (hop_.reports_proxy_refusal && proxy_status >= 300 &&
+      (proxy_status < 500 || proxy_status == 511))
+    return Cause::kProxy;
   // By other statuses, a working proxy reports that the server is down or blocked.
   if (proxy_status >= 300) return Cause::kUnknown;
   if (code == CURLE_COULDNT_RESOLVE_HOST) return Cause::kDns;

@@ -124,7 +124,7 @@ class Outages(Private):
         host.start_agent("--images", host.mirror, "--registry", f"r.test=https://{self.upstream.address}", *self.network_flags, *OPT_IN)
         self.fail_with(503)
         self.assert_serves(host)
-        for status in (403, 429):
+        for status in (302, 403, 429, 511):
             self.fail_with(status)
             self.assertEqual(self.get(host, self.layer).status, 404)
 
