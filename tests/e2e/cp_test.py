@@ -300,6 +300,16 @@ class Habits(Copies):
             self.cp("model", "a:team", flag)
             self.assertEqual({each.stat().st_gid for each in copy.rglob("*")}, {os.getegid()})
 
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_an_update_keeps_a_setgid_group_that_it_cannot_set(self):
+        (team := self.hosts / "a/team").mkdir(parents=True)
+        os.chown(team, -1, 3000)
+        team.chmod(0o2755)
+        copy = self.random_file("hosts/a/team/weights", 1)
+        self.login("a", "ENTER='unshare -Ur'")
+        self.cp("model/weights", "a:team/", "--update")
+        self.assertEqual((copy.stat().st_size, copy.stat().st_gid), (3 * MIB, 3000))
+
     def test_a_resumed_copy_inherits_no_withdrawn_acl(self):
         (partial := self.hosts / "a/.weights.p2p-partial").mkdir(parents=True)
         self.set_acl(partial, DEFAULT_ACL, acl(34, 7))

@@ -444,14 +444,9 @@ class Damage(Live):
     def test_a_mismatch_with_the_etag_of_an_unknown_server_is_named(self):
         self.s3.headers_of = lambda key: {"Server": "nginx", **({"ETag": etag_of(b"other bytes")} if key == "data/d/2.json" else {})}
         host = self.host(agent=True)
-        for _ in range(2):
-            self.assert_refused(host.start("fetch", PREFIX, "-o", host.got), (CORRUPT, "d/2.json has a checksum mismatch"))
-        self.assert_refused(host.start("fetch", PREFIX, "--only", "*.json", "-o", host.got), (CORRUPT, "d/2.json has a checksum mismatch"))
-        for number in range(6):  # too few objects are left to show that the ETags are MD5s
-            self.drop(f"d/{number}.bin")
         for target in ("downloaded", "from-the-store"):
             self.assertIn("d/2.json: its MD5 differs from its ETag, so it may be damaged\n",
-                          host.run("fetch", PREFIX, "--only", "*.json", "-o", self.folder / target).error_text())
+                          host.run("fetch", PREFIX, "-o", self.folder / target).error_text())
 
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_a_damaged_object_of_an_unknown_server_is_read_again(self, agent, flags):
@@ -462,15 +457,15 @@ class Damage(Live):
     def test_an_update_refuses_the_damage_that_a_full_fetch_refuses(self, agent, flags):
         self.sync(host := self.host(agent), "--update", *flags)
         self.put("new")
-        self.damage("new", 99, {"Server": "nginx"})
+        self.damage("new", 99, {"Server": "MinIO"})
         self.on_read["README.md"] = lambda request: bool((request.reply(403),))
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update", *flags), (CORRUPT, "new has a checksum mismatch"))
         self.on_read.clear()
         self.sync(host, "--update", *flags)
 
-    def test_only_four_objects_with_made_up_etags_are_read_twice(self):
+    def test_only_two_objects_with_made_up_etags_are_read_twice(self):
         self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode())}
-        self.sync(host := self.host(), reads=self.total() + README + 3 * OBJECT)
+        self.sync(host := self.host(), reads=self.total() + README + OBJECT)
         with open(self.folder / "piped", "wb") as output:
             self.assertEqual(host.start("fetch", PREFIX + "d/1.bin", "-o", "-", stdout=output).wait(), OK)
 
@@ -490,11 +485,6 @@ class Damage(Live):
             self.put(name, b"new")
             self.sync(host, "--update", *flags)
         host.run("verify", PREFIX, host.got)
-
-    def test_an_etag_without_its_number_of_parts_is_no_damage(self):
-        self.put("weights", os.urandom(5 * MIB))
-        self.s3.headers_of = lambda key: {"ETag": etag_of(b"of its parts")} if key == "data/weights" else {}
-        self.sync(self.host())
 
     def test_a_rehash_still_pins_and_uses_verified_copies(self):
         self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")

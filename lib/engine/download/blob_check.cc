@@ -26,7 +26,6 @@ constexpr std::uint64_t kMaxRuns = 256;
 constexpr std::size_t kMaxNamedMismatches = 100;
 // A server with this many made-up ETags is not asked for further objects twice.
 constexpr unsigned kMaxRandomEtags = 2;
-constexpr std::uint64_t kMinPartBytes = 5 * kMiB;  // of an upload to S3
 // One thread of the disk is left for other contents.
 constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
@@ -179,16 +178,16 @@ class BlobCheck::Run {
     }
     // MinIO ends the ETags that it makes up with -1.
     if (expected_.obstacle != nullptr || expected_.checksum.parts == 1) return true;
-    // lakeFS drops the number of parts from an ETag, so other objects say nothing about this one.
-    if (expected_.checksum.parts == 0 && object.bytes() >= kMinPartBytes) return true;
+    // Other servers, such as lakeFS and SeaweedFS, mix MD5s with other ETags of the same form.
+    if (!checksums.is_minio) return true;
     const auto vote = [&](const origin::Object& sample) -> Result<int> {
       auto one = vote_of(sample, stop);
       if (one || stop.stop_requested() || one.error().code == ErrorCode::kUnreachable) return one;
       return 0;  // it has changed, or the caller may not read it
     };
     // MinIO has one setting for both kinds of upload.
-    P2P_ASSIGN(bool are_md5s, checksums.is_minio ? checksums.has_md5_etags(false, vote) : false);
-    if (!are_md5s) P2P_SET(are_md5s, checksums.has_md5_etags(expected_.checksum.parts > 0, vote));
+    P2P_ASSIGN(bool are_md5s, checksums.has_md5_etags(false, vote));
+    if (!are_md5s) P2P_SET(are_md5s, checksums.has_md5_etags(true, vote));
     return !are_md5s;
   }
 

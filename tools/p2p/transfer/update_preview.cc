@@ -107,7 +107,10 @@ bool avoid_unverified_copies(Job& job, NetworkOptions& options) {
   if (!has_copies || url == nullptr || origin::scheme_of(url->url) != origin::Scheme::kBucket ||
       engine::is_verifiable(*url, job.request.part))
     return false;
-  if (job.agent) job.bypass_agent("its copies may be unverified, so the origin is asked");
+  if (job.agent)
+    job.bypass_agent(
+        "its copies may be unverified, so the origin is asked. If a download was damaged, run `p2p "
+        "rm URL` on each host");
   options = {.limits = options.limits, .origin_connections = options.origin_connections};
   return true;
 }
