@@ -7,6 +7,7 @@
 #include <cstdlib>
 #include <optional>
 #include <string>
+#include <thread>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
@@ -19,6 +20,7 @@
 #include "net/inbox.h"
 #include "net/log.h"
 #include "origin/url.h"
+#include "storage/hash_record.h"
 #include "storage/place.h"
 #include "storage/seed_state.h"
 #include "storage/url_copy.h"
@@ -422,7 +424,8 @@ Result<int> fetch(const FetchOptions& options) {
   own.request.pin = false;
   if (!job.agent || options.dry_run || !(options.pin || options.copy == CopyMode::kNone))
     return run_fetch(direct, std::move(own), turn.get());
-  // The agent then pins the objects or serves the target, whose files are now on record.
+  // The agent then pins the objects or serves the target, whose files must be on record by then.
+  std::this_thread::sleep_for(std::chrono::nanoseconds(kUnsettledNs));
   P2P_TRY(run_fetch(direct, std::move(own), nullptr));
   job.request.target->placement.rehashes = job.request.target->placement.deletes = false;
   return run_fetch(options, std::move(job), turn.get(), Report::kNothing);
