@@ -95,10 +95,10 @@ Status Reading::run(Client& client, const RetryLimits& retries, const std::stop_
   std::chrono::steady_clock::time_point failing_since;
   while (!is_done()) {
     const std::uint64_t before = position_;
-    const bool had_range = needs_range_;
+    const std::pair form(needs_range_, knows_ranges_);
     P2P_TRY(try_once(client, stop));
     if (is_done()) break;
-    if (needs_range_ != had_range) continue;
+    if (form != std::pair(needs_range_, knows_ranges_)) continue;  // no failure of the server
     const auto now = std::chrono::steady_clock::now();
     if (fruitless == 0 || position_ > before) failing_since = now;
     const Duration left = retries.timeout.value_or(Duration::max()) - (now - failing_since);
