@@ -297,6 +297,10 @@ TEST_CASE("a server that refuses ranges it has is asked for the whole file") {
   const Read got = read(server, 100);
   CHECK(got.status);
   CHECK(got.bytes == file.bytes.substr(100));
+  Client client;
+  FileState state;
+  const auto drop = [](ByteView) { return Status(); };
+  CHECK(read_file(client, {.url = server.url("/file")}, state, 100, drop, {}, {.tries = 1}));
 }
 
 TEST_CASE("lengths that lie do not get past the reader") {
