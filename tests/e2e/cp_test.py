@@ -306,7 +306,7 @@ class Habits(Copies):
         os.chown(team, -1, 3000)
         team.chmod(0o2755)
         copy = self.random_file("hosts/a/team/weights", 1)
-        self.login("a", "ENTER='unshare -Ur'")
+        self.login("a", "ENTER='setpriv --groups 3000 unshare -Ur'")
         self.cp("model/weights", "a:team/", "--update")
         self.assertEqual((copy.stat().st_size, copy.stat().st_gid), (3 * MIB, 3000))
 
