@@ -28,7 +28,7 @@ Duration round_trip_of(uv_tcp_t& socket);
 // The socket polls as readable only once it holds this many bytes, or has ended (SO_RCVLOWAT).
 void set_read_threshold(uv_tcp_t& socket, std::size_t bytes);
 
-// What went wrong with a socket, in words: who it was with, and why.
+// The error of a failed socket operation, with the remote address and the reason.
 // `status` is libuv's. kUnreachable where nobody answers there, else kIo.
 Error socket_error(const char* what, const Endpoint& remote, int status);
 

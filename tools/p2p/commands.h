@@ -135,7 +135,7 @@ bool names_link_file(const std::string& argument);
 // A file of one short line (a password), without the blanks around it.
 Result<std::string> read_short_file(const std::string& flag, const std::string& path);
 
-// Where the daemons answer HTTP.
+// The addresses of a daemon's HTTP listeners.
 struct HttpAddresses {
   std::optional<Endpoint> all;      // --http
   std::optional<Endpoint> metrics;  // --metrics

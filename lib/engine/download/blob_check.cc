@@ -176,7 +176,7 @@ class BlobCheck::Run {
       if (*again != found) return false;
       ++checksums.random_etags;
     }
-    // MinIO ends the ETags that it makes up with -1.
+    // Older versions of MinIO end the ETags that they make up with -1.
     if (expected_.obstacle != nullptr || expected_.checksum.parts == 1) return true;
     // Other servers, such as lakeFS and SeaweedFS, mix MD5s with other ETags of the same form.
     if (!checksums.is_minio) return true;

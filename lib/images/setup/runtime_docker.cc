@@ -149,7 +149,7 @@ std::size_t line_at(std::string_view text, std::size_t at) {
 
 bool is_blank(std::string_view text) { return skip_blanks(text, 0) == text.size(); }
 
-// What the file says; an empty one says nothing. kMalformed with the line.
+// An empty file counts as an empty object. Invalid JSON gives kMalformed, with its line.
 Result<nlohmann::json> read_object(RuntimeFiles& files, const fs::path& path) {
   P2P_ASSIGN(const std::optional<std::string> read, files.read(path));
   const std::string text = read.value_or(""), shown = files.shown(path).string();
