@@ -112,7 +112,8 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   if (!placement_.updates) return held;
   earlier_ = std::move(index);
   std::erase(earlier_, mark_);
-  if (placement_.rehashes || !root) earlier_.clear();
+  if (!root) earlier_.clear();
+  doubted_.assign(placement_.rehashes ? entries.size() : 0, {});
   seen_.assign(entries.size(), 0);
   if (!root) return held;
 
@@ -130,7 +131,10 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
       seen_[i] = indexed_stamp(stamp);
       if (stamp.size_bytes != entries[i].size_bytes || id.key == Digest()) continue;
       const auto known = std::ranges::lower_bound(earlier_, seen_[i], {}, &IndexedFile::stamp);
-      if (known != earlier_.end() && known->stamp == seen_[i]
+      const bool is_known = known != earlier_.end() && known->stamp == seen_[i];
+      if (placement_.rehashes && (is_known ? known->key == id.key : suspects_.contains(stamp)))
+        doubted_[i] = stamp;
+      if (is_known && !placement_.rehashes
               ? known->key == id.key
               : has_checksum(try_open_beneath(root.get(), path_of(entries[i]), O_RDONLY, 0), id,
                              stop))
@@ -144,8 +148,8 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   std::erase_if(earlier_, [&](const IndexedFile& file) {
     return std::ranges::binary_search(seen_, file.stamp);
   });
-  const bool is_mirror = placement_.deletes && patterns_.empty();
-  earlier_.resize(is_mirror ? 0 : std::min(earlier_.size(), kMaxEarlierFiles));
+  const bool forgets = placement_.rehashes || (placement_.deletes && patterns_.empty());
+  earlier_.resize(forgets ? 0 : std::min(earlier_.size(), kMaxEarlierFiles));
   for (ChunkIndex i = 0; i < held.size(); ++i)
     if (found_[i].size_bytes > 0) held.set(i);
   return held;
@@ -154,6 +158,18 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
 std::size_t UrlCopy::deleted() const {
   const auto is_gone = [&](const std::string& path) { return !may_exist(target_ / path); };
   return deletable_ ? std::ranges::count_if(*deletable_, is_gone) : 0;
+}
+
+std::vector<std::string> UrlCopy::repaired() const {
+  std::vector<std::string> paths;
+  for (std::size_t i = 0; i < doubted_.size(); ++i) {
+    const Entry& entry = objects_.manifest->entries[i];
+    if (struct stat now{};
+        doubted_[i].size_bytes > 0 && lstat((root_path() / path_of(entry)).c_str(), &now) == 0 &&
+        (now.st_ino != doubted_[i].inode || stamp_of(now).mtime_ns != doubted_[i].mtime_ns))
+      paths.push_back(entry.path);
+  }
+  return paths;
 }
 
 Status UrlCopy::check_not_overtaken(bool overwrites) const {

@@ -486,6 +486,25 @@ class Damage(Live):
             self.sync(host, "--update", *flags)
         host.run("verify", PREFIX, host.got)
 
+    @cases((False,), (True,))
+    def test_a_repair_evicts_the_stored_prefixes_that_cover_the_object(self, verifies):
+        self.put("e/other", b"other")
+        self.damage("d/2.json", server={"x-amz-server-side-encryption": "aws:kms"})
+        host = self.host(agent=True)
+        host.run("fetch", PREFIX, "-o", host.got)
+        for key in ("d/", "d/2.json", "e/"):
+            host.run("fetch", PREFIX + key, "--store-only")
+        if verifies:
+            self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
+        self.sync(host, "--update", "--rehash")
+        self.assertEqual(list(host.listed()), [PREFIX + "e/"])
+        self.sync(host, "--overwrite")
+        # Neither an edit nor a new version is a reason.
+        flip_bytes(host.got / "d/1.bin", [5])
+        self.put("e/other", b"OTHER")
+        self.sync(host, "--update", "--rehash")
+        self.assertIn(PREFIX, host.listed())
+
     def test_a_rehash_still_pins_and_uses_verified_copies(self):
         self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")
         self.assertTrue(host.listed()[PREFIX]["pinned"])

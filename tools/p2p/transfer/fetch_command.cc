@@ -13,10 +13,12 @@
 #include "absl/strings/str_format.h"
 #include "agent/fetch_json.h"
 #include "agent/service.h"
+#include "agent/store_client.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "engine/durable_handle.h"
 #include "engine/stream.h"
+#include "engine/url_blob.h"
 #include "net/inbox.h"
 #include "net/log.h"
 #include "origin/url.h"
@@ -297,14 +299,14 @@ class FetchRun {
   Status outcome_;
 };
 
-Result<int> run_fetch(const FetchOptions& options, Job job, FetchTurn* turn,
+Result<int> run_fetch(const FetchOptions& options, Job& job, FetchTurn* turn,
                       Report report = Report::kResult) {
   track_objects(job.request);
   const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
   if (copy && options.needs_all) copy->require_all();
   if (copy && report == Report::kNothing) copy->set_confirmed();
   if (options.dry_run) {
-    P2P_TRY(preview_update(std::move(job), options, options.json));
+    P2P_TRY(preview_update(job, options, options.json));
     return kOk;
   }
   for (;;) {
@@ -324,6 +326,28 @@ Result<int> run_fetch(const FetchOptions& options, Job job, FetchTurn* turn,
   }
 }
 
+// The agent would pass a damaged download on, from any stored prefix that covers the object.
+Status evict_repaired(const agent::Client& agent, const engine::Request& rehash) {
+  const std::vector<std::string> paths = rehash.target->placement.url_copy->repaired();
+  if (paths.empty()) return {};
+  net::log_warn("a download may have been damaged; run this command on the other hosts too");
+  const std::string& url = std::get<engine::UrlSource>(rehash.source).url;
+  P2P_ASSIGN(const auto contents, agent::list_contents(agent));
+  for (const engine::ListedContent& each : contents) {
+    const auto covers = [&, prefix = engine::local_path(engine::url_of_name(each.name) + "/")](
+                            const std::string& path) {
+      return engine::local_path(absl::StrCat(url, "/", path, "/")).starts_with(prefix);
+    };
+    if (!std::ranges::any_of(paths, covers)) continue;
+    if (!each.pinned && agent::remove_content(agent, each.id))
+      net::log_info("evicted the agent's copy of ", each.name);
+    else
+      net::log_warn("the agent's copy of ", each.name, " may be damaged too, but is pinned or in ",
+                    "use. Remove it before the next fetch: p2p rm ", each.id);
+  }
+  return {};
+}
+
 void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
   if (options.json) print_at_once(agent::event_of("waiting", wait));
   net::log_info(wait.what);
@@ -334,7 +358,7 @@ Result<int> adopt_result(const FetchOptions& options, Job job, const AlreadyFetc
   const Manifest& manifest = *other.found.manifest;
   if (options.on_open) options.on_open(manifest);
   job.request.target.reset();
-  if (job.request.pin) P2P_TRY(run_fetch(options, std::move(job), nullptr, Report::kNothing));
+  if (job.request.pin) P2P_TRY(run_fetch(options, job, nullptr, Report::kNothing));
   engine::FetchProgress done{manifest.name, manifest.root == Manifest::Root::kFolder};
   done.bytes_verified = done.bytes_reused = done.bytes_total = manifest.layout().total_bytes;
   done.path = other.path;
@@ -420,15 +444,17 @@ Result<int> fetch(const FetchOptions& options) {
   FetchOptions direct = options;
   Job own = job;
   if (!options.placement.rehashes || !avoid_unverified_copies(own, direct))
-    return run_fetch(options, std::move(job), turn.get());
+    return run_fetch(options, job, turn.get());
   own.request.pin = false;
-  if (!job.agent || options.dry_run || !(options.pin || options.copy == CopyMode::kNone))
-    return run_fetch(direct, std::move(own), turn.get());
+  if (!job.agent || options.dry_run) return run_fetch(direct, own, turn.get());
   // The agent then pins the objects or serves the target, whose files must be on record by then.
-  std::this_thread::sleep_for(std::chrono::nanoseconds(kUnsettledNs));
-  P2P_TRY(run_fetch(direct, std::move(own), nullptr));
+  const bool involves_agent = options.pin || options.copy == CopyMode::kNone;
+  if (involves_agent) std::this_thread::sleep_for(std::chrono::nanoseconds(kUnsettledNs));
+  auto fetched = run_fetch(direct, own, involves_agent ? nullptr : turn.get());
+  P2P_TRY(evict_repaired(*job.agent, own.request));
+  if (!fetched || !involves_agent) return fetched;
   job.request.target->placement.rehashes = job.request.target->placement.deletes = false;
-  return run_fetch(options, std::move(job), turn.get(), Report::kNothing);
+  return run_fetch(options, job, turn.get(), Report::kNothing);
 }
 
 FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {

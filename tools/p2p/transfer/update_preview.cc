@@ -108,9 +108,7 @@ bool avoid_unverified_copies(Job& job, NetworkOptions& options) {
       engine::is_verifiable(*url, job.request.part))
     return false;
   if (job.agent)
-    job.bypass_agent(
-        "its copies may be unverified, so the origin is asked. If a download was damaged, run `p2p "
-        "rm URL` on each host");
+    job.bypass_agent("its copies may be unverified. Only `fetch --update --rehash` repairs those");
   options = {.limits = options.limits, .origin_connections = options.origin_connections};
   return true;
 }
