@@ -288,6 +288,17 @@ TEST_CASE("a request survives a wrong region, a wrong clock and an expired token
   check_error(list("s3://bucket/a", server), ErrorCode::kRefused, "renew the AWS credentials");
 }
 
+TEST_CASE("a temporary key that the server has forgotten is renewed") {
+  const ScriptedServer server([](const Asked& asked) {
+    return asked.header("x-amz-security-token").ends_with('1')
+               ? s3_error("403", "InvalidAccessKeyId")
+               : first_byte();
+  });
+  Client client;
+  CHECK(list_bucket(client, "s3://bucket/a", signing_caller(server.url(), 2), {}));
+  check_error(list("s3://bucket/a", server), ErrorCode::kRefused, "InvalidAccessKeyId");
+}
+
 TEST_CASE("the region is taken from HeadBucket if a redirect does not name it") {
   const ScriptedServer server([](const Asked& asked) -> Reply {
     if (asked.method() == "HEAD")
