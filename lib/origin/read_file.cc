@@ -117,7 +117,7 @@ Status Reading::run(Client& client, const RetryLimits& retries, const std::stop_
                                format_duration(asked), "; try again then");
     if (quota_pause_ && hooks_.on_quota) hooks_.on_quota(asked);
     if (fruitless > 0 && hooks_.on_retry) P2P_TRY(hooks_.on_retry(retry_after_));
-    if (fruitless > 0 && !quota_pause_ && asked == Duration(0) && hooks_.on_failed_attempt)
+    if (fruitless > 0 && !quota_pause_ && hooks_.on_failed_attempt)
       hooks_.on_failed_attempt({ErrorCode::kUnreachable, trouble_, cause_});
     const Duration own = std::min(with_jitter(backoff.next(), random), left);
     if (!pause_for(std::max(own, asked), stop)) return interrupted_error("interrupted");

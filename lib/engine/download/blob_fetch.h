@@ -82,6 +82,7 @@ class BlobFetch {
   std::optional<Error> failed_attempt() const {
     return reader_ ? reader_->failed_attempt() : std::nullopt;
   }
+  std::string last_error() const { return reader_ ? reader_->last_error() : ""; }
   // Of what was read so far.
   std::uint64_t origin_bytes() const {
     return read_bytes_ - std::min(read_bytes_, borrowed_bytes());

@@ -473,6 +473,7 @@ StallDetector::Observation Download::observe() const {
   if (!blob_) return seen;
   seen.received_bytes += blob_->received_bytes();
   seen.reads_origin = blob_->reading();
+  seen.last_error = blob_->last_error();
   seen.awaits_quota = blob_->awaits_quota();
   const std::optional<Error> failed_attempt = blob_->failed_attempt();
   seen.has_source |= seen.reads_origin && !failed_attempt;

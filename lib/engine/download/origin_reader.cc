@@ -125,6 +125,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   bool keeps_redirects = true;
   Time next_connection = Time::min(), next_request = Time::min(), next_quota = Time::min();
   std::optional<Error> failed_attempt;
+  std::string last_error;
   std::vector<ChunkIndex> stored;  // and not yet reported
   bool is_polled = false;          // report_stored() is due
 };
@@ -297,7 +298,9 @@ Status OriginReader::Connection::read_origin(const origin::Request& request) {
                           [this](Duration pause) { on_quota(pause); },
                           [this](Error why) {
                             const std::lock_guard lock(job_->mutex);
-                            job_->failed_attempt = std::move(why);
+                            job_->last_error = why.message;
+                            if (net::Loop::now() >= job_->next_request)
+                              job_->failed_attempt = std::move(why);
                           }};
   if (position_ > 0) hooks.started.reset();
   origin::FileState state = object().state;
@@ -352,6 +355,11 @@ bool OriginReader::awaits_quota() const {
 std::optional<Error> OriginReader::failed_attempt() const {
   const std::lock_guard lock(job_->mutex);
   return net::Loop::now() < job_->next_quota ? std::nullopt : job_->failed_attempt;
+}
+
+std::string OriginReader::last_error() const {
+  const std::lock_guard lock(job_->mutex);
+  return job_->last_error;
 }
 
 Status OriginReader::Connection::count(ByteView bytes) {

@@ -71,6 +71,8 @@ class OriginReader {
   bool awaits_quota() const;
   // Set while it retries a request, until data arrives again.
   std::optional<Error> failed_attempt() const;
+  // Also of a request whose retry the server has scheduled, which is no failed attempt.
+  std::string last_error() const;
 
  private:
   struct Job;

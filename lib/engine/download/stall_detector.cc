@@ -79,8 +79,9 @@ std::optional<Error> StallDetector::verdict(Duration timeout, Time since, bool i
             : "Seed an intact copy, and try again");
   if (!has_expired) return std::nullopt;
   if (seen_.reads_origin)
-    return unreachable_error(
-        Cause::kTimeout, "the origin has stalled for " + format_duration(now_ - last_progress_));
+    return unreachable_error(Cause::kTimeout, "the origin has stalled for ",
+                             format_duration(now_ - last_progress_),
+                             seen_.last_error.empty() ? "" : "; last error: ", seen_.last_error);
   return unreachable_error(
       Cause::kTimeout, "timed out after ", format_duration(timeout),
       " waiting for a peer with the missing data: ", search_.outcome(), ". ", search_.advice(),

@@ -44,6 +44,7 @@ class StallDetector {
     bool is_refused = false;     // a tracker, member or seeder has rejected the key
     bool awaits_origin = false;  // the origin has not been tried yet
     std::optional<Error> origin_failure = std::nullopt;
+    std::string last_error = {};  // of the origin; only for the message
     bool reads_origin = false;
     bool awaits_quota = false;  // the origin has said when it will serve again
   };
