@@ -49,6 +49,14 @@ Status remove_file(const fs::path& path) {
   return system_error("remove", path, errno);
 }
 
+Status point_at(const fs::path& link, const ContentId& id) {
+  const fs::path target = "releases/" + id.hex();
+  if (std::error_code ignored; fs::read_symlink(link, ignored) == target) return {};
+  P2P_TRY(remove_file(link));
+  if (symlink(target.c_str(), link.c_str()) != 0) return system_error("create", link, errno);
+  return {};
+}
+
 // The entries named ID, ID.* or .ID.*.
 using Entries = std::map<ContentId, std::vector<fs::path>>;
 Result<Entries> list_entries(const fs::path& releases) {
@@ -207,24 +215,25 @@ Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_co
   const Status saved =
       write_file_atomically(path_ / kHistory, text, {.mode = 0644, .single_writer = true});
   if (!saved) {
-    // The old history suffices for a rollback, which makes the current release obsolete. The new
-    // link may need the space of that release's stamps.
+    // The old history suffices for a rollback, which makes the later releases obsolete.
     P2P_ASSIGN(const std::vector<ContentId> earlier, previous());
     if (saved.error().code != ErrorCode::kDiskFull ||
         std::ranges::count(earlier, history.back()) == 0)
       return saved;
-    if (const auto id = current()) unlink(stamps_of(*id).c_str());
+    net::log_warn("the disk is full, so the releases after this one will not be kept");
   }
-  if (has_command) P2P_TRY(touch(path_ / kCommandPending));
+  // A full disk may have no inode for the marker or the link.
+  const Status marked = has_command ? touch(path_ / kCommandPending) : Status();
+  if (!marked && link((path_ / kLock).c_str(), (path_ / kCommandPending).c_str()) != 0)
+    return marked;
   const fs::path next = path_ / kNextCurrent;
-  P2P_TRY(remove_file(next));
-  if (symlink(("releases/" + history.back().hex()).c_str(), next.c_str()) != 0)
-    return system_error("create", next, errno);
+  P2P_TRY(point_at(next, history.back()));
   // The release, the marker and the new link must reach the disk before the switch does.
   P2P_TRY(sync_parent_folder(path_of(history.back())));
   P2P_TRY(sync_parent_folder(next));
   if (std::rename(next.c_str(), (path_ / kCurrent).c_str()) != 0)
     return system_error("replace", path_ / kCurrent, errno);
+  if (history.size() > 1) (void)point_at(next, history.end()[-2]);
   return sync_parent_folder(next);
 }
 

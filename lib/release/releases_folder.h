@@ -2,6 +2,7 @@
 //
 //   releases/ID     a complete release, named by its content id; releases/.ID.* belongs to it
 //   current         a symlink to one of them, replaced atomically
+//   .current.next   a spare symlink to the previous one, so that a rollback needs no space
 //   history         the ids that were current, one per line, newest last
 //   .records/       ID.manifest and ID.stamps verify a release; see also ReleaseSeeder
 //   .then-pending   exists while the command after a switch has yet to succeed
