@@ -108,8 +108,9 @@ class OnAHost(Releases):
 
     def test_a_full_disk_blocks_no_rollback(self):
         self.app.mkdir()
-        script = """mount -t tmpfs -o size=2m none app && p2p deploy app release "$1" && p2p deploy app release "$2" &&
-                    ! cat /dev/zero >app/log && p2p deploy app rollback "$2" && test "$(cat app/current/number)" = 0"""
+        script = """mount -t tmpfs -o size=2m,nr_inodes=99 none app && p2p deploy app release "$1" && p2p deploy app release "$2" &&
+                    rm app/.records/*.stamps && ! cat /dev/zero >app/log && ! touch $(seq -f app/%g 99) &&
+                    p2p deploy app rollback "$2" && test "$(cat app/current/number)" = 0"""
         done = subprocess.run(["unshare", "-rm", "sh", "-c", script, "sh", self.version(0)[1], self.version(1)[1]],
                               env=self.env, cwd=self.folder, capture_output=True, text=True, timeout=60)
         self.assertEqual(done.returncode, OK, done.stderr)
