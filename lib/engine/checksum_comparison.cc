@@ -59,8 +59,7 @@ FileIds with_stated_checksums(origin::Client& client, const origin::Listing& lis
         const bool is_stated = stated && stated->checksum != Checksum();
         const bool is_whole = ids[i].checksum.parts == 0;
         // An encrypted object loses its ETag here.
-        if (is_stated || (is_whole && stated && stated->obstacle == nullptr))
-          ids[i].checksum = stated->checksum;
+        if (is_stated || (is_whole && stated)) ids[i].checksum = stated->checksum;
         if (is_stated ? stated->may_be_random : is_whole) has_guess = true;
         return ids[i].checksum != Checksum() &&
                (stated || stated.error().cause == Cause::kSourceChanged);

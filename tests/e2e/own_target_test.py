@@ -273,7 +273,9 @@ class Confirmed(Sources):
         self.sync(host, *self.UPDATE, reads=0)
         self.assert_serves(PREFIX)
 
-    def test_the_etag_of_an_encrypted_object_shows_no_damage(self):
+    @cases(("127.0.0.1",), ("0.0.0.0",))
+    def test_the_etag_of_an_encrypted_object_shows_no_damage(self, address):
+        self.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("127.0.0.1", address)
         self.start_cluster(key=True)
         encrypted = {"ETag": f'"{os.urandom(16).hex()}"', "x-amz-server-side-encryption": "aws:kms"}
         self.s3.headers_of = lambda key: encrypted if key == "data/d/3.bin" else {}
