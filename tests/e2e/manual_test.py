@@ -198,7 +198,8 @@ class Clusters(Examples):
         self.fetch_step(source, "there", "model")
 
     def test_installation(self):
-        self.daemon("here", "p2p agent --store /srv/store --max-size 200GiB", "started an agent")
+        self.shell("here", "mount -t tmpfs -o size=500G tmpfs /var/lib")
+        self.daemon("here", "p2p agent --store /var/lib/p2p/store --max-size 200GiB", "started an agent")
         self.query_step()
 
     def test_agent(self):
@@ -251,6 +252,17 @@ class Clusters(Examples):
         self.origins()
         self.cluster("here", flags=f"--images 127.0.0.1:7949 --registry registry.example={self.registry}")
         self.step()
+        self.query_step()
+
+    def test_kubernetes(self):
+        self.origins()
+        registry = f"--registry registry.example={self.registry}"
+        self.cluster("here", flags=f"--images 127.0.0.1:7949 {registry}")
+        # The first node's agent runs here too, since the registry listens on loopback.
+        first = f"p2p agent {CLUSTER} --socket /run/first --store /srv/first --listen 0.0.0.0:7001 --images 127.0.0.1:7002 {registry}"
+        self.daemon("here", first, "started an agent")
+        for flags in ("--agent /run/first", ""):
+            self.shell("here", f"p2p images fetch registry.example/app:v1 {flags}")
         self.query_step()
 
     def test_monitoring(self):
