@@ -132,13 +132,13 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
       if (stamp.size_bytes != entries[i].size_bytes || id.key == Digest()) continue;
       const auto known = std::ranges::lower_bound(earlier_, seen_[i], {}, &IndexedFile::stamp);
       const bool is_known = known != earlier_.end() && known->stamp == seen_[i];
-      if (placement_.rehashes && (is_known ? known->key == id.key : suspects_.contains(stamp)))
-        doubted_[i] = stamp;
       if (is_known && !placement_.rehashes
               ? known->key == id.key
               : has_checksum(try_open_beneath(root.get(), path_of(entries[i]), O_RDONLY, 0), id,
                              stop))
         found_[i] = stamp;
+      else if (placement_.rehashes && (!is_known || known->key == id.key))
+        doubted_[i] = stamp;
     }
   });
   if (stop.stop_requested()) return interrupted_error("interrupted");
@@ -160,15 +160,11 @@ std::size_t UrlCopy::deleted() const {
   return deletable_ ? std::ranges::count_if(*deletable_, is_gone) : 0;
 }
 
-std::vector<std::string> UrlCopy::repaired() const {
+std::vector<std::string> UrlCopy::contradicted() const {
+  const Suspects suspects = load_user_suspects();
   std::vector<std::string> paths;
-  for (std::size_t i = 0; i < doubted_.size(); ++i) {
-    const Entry& entry = objects_.manifest->entries[i];
-    if (struct stat now{};
-        doubted_[i].size_bytes > 0 && lstat((root_path() / path_of(entry)).c_str(), &now) == 0 &&
-        (now.st_ino != doubted_[i].inode || stamp_of(now).mtime_ns != doubted_[i].mtime_ns))
-      paths.push_back(entry.path);
-  }
+  for (std::size_t i = 0; i < doubted_.size(); ++i)
+    if (suspects.contains(doubted_[i])) paths.push_back(objects_.manifest->entries[i].path);
   return paths;
 }
 

@@ -51,9 +51,9 @@ class UrlCopy {
   const std::optional<std::vector<std::string>>& deletable() const { return deletable_; }
   // How many of them are gone, as when an attempt has needed their space. Blocks.
   std::size_t deleted() const;
-  // After a rehash: the entries whose files it has replaced, though they were suspects or on record
-  // as the same version. Their earlier download may have been damaged. Blocks.
-  std::vector<std::string> repaired() const;
+  // After a rehash: the entries whose files have differed from the origin, although neither their
+  // size nor the index shows another version. Their download may have been damaged. Blocks.
+  std::vector<std::string> contradicted() const;
   // kExists if another fetch has put another version there since compare(), as it
   // may while this process is suspended.
   Status check_not_overtaken(bool overwrites) const;
@@ -87,7 +87,7 @@ class UrlCopy {
   IndexedFile mark_;                 // of the last fetch before compare()
   std::vector<std::uint64_t> seen_;  // the indexed stamps of the files at compare(), sorted
   std::vector<FileStamp> found_;     // by entry; of size 0 if the file is missing or different
-  std::vector<FileStamp> doubted_;   // likewise, the candidates for repaired()
+  std::vector<FileStamp> doubted_;   // likewise, the candidates for contradicted()
   FileIndex earlier_;  // files of other selections or URLs, as far as they still exist
 };
 

@@ -496,11 +496,12 @@ class Damage(Live):
             host.run("fetch", PREFIX + key, "--store-only")
         if verifies:
             self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
-        self.sync(host, "--update", "--rehash")
+        else:
+            host.got = host.got.rename(host.folder / "moved")
+        self.sync(host, "--update", *(() if verifies else ("--rehash",)))
         self.assertEqual(list(host.listed()), [PREFIX + "e/"])
         self.sync(host, "--overwrite")
-        # Neither an edit nor a new version is a reason.
-        flip_bytes(host.got / "d/1.bin", [5])
+        # A new version is no reason.
         self.put("e/other", b"OTHER")
         self.sync(host, "--update", "--rehash")
         self.assertIn(PREFIX, host.listed())

@@ -13,12 +13,10 @@
 #include "absl/strings/str_format.h"
 #include "agent/fetch_json.h"
 #include "agent/service.h"
-#include "agent/store_client.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "engine/durable_handle.h"
 #include "engine/stream.h"
-#include "engine/url_blob.h"
 #include "net/inbox.h"
 #include "net/log.h"
 #include "origin/url.h"
@@ -326,28 +324,6 @@ Result<int> run_fetch(const FetchOptions& options, Job& job, FetchTurn* turn,
   }
 }
 
-// The agent would pass a damaged download on, from any stored prefix that covers the object.
-Status evict_repaired(const agent::Client& agent, const engine::Request& rehash) {
-  const std::vector<std::string> paths = rehash.target->placement.url_copy->repaired();
-  if (paths.empty()) return {};
-  net::log_warn("a download may have been damaged; run this command on the other hosts too");
-  const std::string& url = std::get<engine::UrlSource>(rehash.source).url;
-  P2P_ASSIGN(const auto contents, agent::list_contents(agent));
-  for (const engine::ListedContent& each : contents) {
-    const auto covers = [&, prefix = engine::local_path(engine::url_of_name(each.name) + "/")](
-                            const std::string& path) {
-      return engine::local_path(absl::StrCat(url, "/", path, "/")).starts_with(prefix);
-    };
-    if (!std::ranges::any_of(paths, covers)) continue;
-    if (!each.pinned && agent::remove_content(agent, each.id))
-      net::log_info("evicted the agent's copy of ", each.name);
-    else
-      net::log_warn("the agent's copy of ", each.name, " may be damaged too, but is pinned or in ",
-                    "use. Remove it before the next fetch: p2p rm ", each.id);
-  }
-  return {};
-}
-
 void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
   if (options.json) print_at_once(agent::event_of("waiting", wait));
   net::log_info(wait.what);
@@ -451,7 +427,7 @@ Result<int> fetch(const FetchOptions& options) {
   const bool involves_agent = options.pin || options.copy == CopyMode::kNone;
   if (involves_agent) std::this_thread::sleep_for(std::chrono::nanoseconds(kUnsettledNs));
   auto fetched = run_fetch(direct, own, involves_agent ? nullptr : turn.get());
-  P2P_TRY(evict_repaired(*job.agent, own.request));
+  P2P_TRY(evict_contradicted(*job.agent, own.request));
   if (!fetched || !involves_agent) return fetched;
   job.request.target->placement.rehashes = job.request.target->placement.deletes = false;
   return run_fetch(options, job, turn.get(), Report::kNothing);

@@ -17,6 +17,8 @@ void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifes
 // For a rehash of a bucket: leaves out the agent and peers if their copies may be damaged
 // unnoticed. Returns whether it has. Blocks.
 bool avoid_unverified_copies(Job& job, NetworkOptions& options);
+// After that rehash: evicts each stored prefix that covers a file of UrlCopy::contradicted().
+Status evict_contradicted(const agent::Client& agent, const engine::Request& rehash);
 
 // Writes nothing at the target. If it may download, it fetches the chunks that tell a changed file
 // from its unchanged neighbours; else such files may stay undecided. Blocks.

@@ -197,9 +197,11 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
   job.request.part.except = tree.excludes;
   job.request.target = {.output = path,
                         .placement = {.updates = true, .deletes = true, .rehashes = true}};
+  const auto agent = job.agent;
   avoid_unverified_copies(job, options);
   track_objects(job.request);
-  P2P_ASSIGN(const auto plan, plan_update(std::move(job), options));
+  P2P_ASSIGN(const auto plan, plan_update(job, options));
+  if (agent && !job.agent) P2P_TRY(evict_contradicted(*agent, job.request));
   std::vector<std::string> differences;
   for (const UpdatePlan::Line& line : plan->lines())
     if (line.change != Change::kMetadata)
