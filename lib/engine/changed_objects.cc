@@ -57,11 +57,12 @@ class ObjectSpool {
   }
 
   bool has_space(std::uint64_t bytes) const { return size_ + bytes <= room_; }
-  Status find(const origin::Object& object) const {
+  Result<origin::Object> find(const origin::Object& object) const {
     P2P_ASSIGN(
         const origin::Document found,
         origin::get_first_byte(client_, listing_.request_for({object.path}), {}, options_.stop));
-    return found.answer.status / 100 == 2 ? Status() : Error{};
+    if (found.answer.status / 100 != 2) return Error{};
+    return origin::object_of(listing_, object.path, found.answer);
   }
 
   // Gives `object` the version that it has read.
@@ -92,6 +93,10 @@ class ObjectSpool {
                               options_.stop, {.timeout = options_.timeout}, std::move(hooks)));
     if (!first) return Error{};
     origin::Object read = origin::object_of(listing_, object.path, *first);
+    // A proxy may give a truncated body a matching length, so an unlisted size needs confirmation.
+    if (read.state.etag != object.state.etag)
+      if (const auto again = find(object); again && again->state.etag == read.state.etag)
+        read.state.bytes = again->state.bytes.value_or(bytes);
     if (read.state.bytes != bytes || read.path != object.path ||
         !is_version_of(object, read, *first))
       return malformed_error("the response for ", listing_.request_for(object).key,
@@ -281,7 +286,8 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   for (std::size_t i = 0; !missing && i < others.size(); i += 1 + others.size() / kMaxProbes)
     if (spool.find(*others[i])) missing = {};
   P2P_TRY(missing);
-  if (skipped > std::max(kMaxSkippedObjects, (skipped + others.size()) * kMaxSkippedPercent / 100))
+  if (skipped > others.size() ||
+      skipped > std::max(kMaxSkippedObjects, (skipped + others.size()) * kMaxSkippedPercent / 100))
     return corrupt_error(skipped, " objects are listed, but not found, such as ",
                          attempts.missing.front(), "; try again once they can be read");
   for (const auto& [path, one] : all)

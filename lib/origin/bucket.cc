@@ -96,11 +96,13 @@ class Lister {
     return bucket_.error_for(request, document.answer, document.body);
   }
 
-  Result<Page> get_page(const std::string& prefix, const std::string& position, bool is_probe) {
+  Result<Page> get_page(const std::string& prefix, const std::string& position, bool is_probe,
+                        bool is_retry = false) {
     P2P_ASSIGN(const Document document,
                get(bucket_.request(prefix, bucket_.page_query(prefix, is_probe) + position)));
     auto page = bucket_.parse_page(document.body);
     if (page) return page;
+    if (!is_retry) return get_page(prefix, position, is_probe, true);  // it may be truncated
     return malformed(page.error().message + "; check " +
                      (url_.store == Store::kS3 ? "AWS_ENDPOINT_URL" : "the endpoint"));
   }

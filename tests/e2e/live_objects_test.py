@@ -499,7 +499,7 @@ class Damage(Live):
         else:
             host.got = host.got.rename(host.folder / "moved")
         self.sync(host, "--update", *(() if verifies else ("--rehash",)))
-        self.assertEqual(list(host.listed()), [PREFIX + "e/"])
+        self.assertEqual(set(host.listed()) - {PREFIX + " (changed files)"}, {PREFIX + "e/"})
         self.sync(host, "--overwrite")
         # A new version is no reason.
         self.put("e/other", b"OTHER")
@@ -612,6 +612,33 @@ class Missing(Live):
         self.on_read["d/2.json"] = gateway
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update"), (CORRUPT, "d/2.json is not that object"))
         self.assert_has(host.got, old)
+
+    def test_a_shortened_response_is_no_new_version(self):
+        def change(request):
+            self.put("d/2.json", data := os.urandom(1000))
+            if self.listings > 1:
+                del self.on_read["d/2.json"]
+                request.reply(200, data[:500], {"ETag": etag_of(data), **self.s3.headers_of("")})
+                return True
+
+        self.s3.headers_of = lambda _: {"x-amz-server-side-encryption": "aws:kms"}
+        self.on_read["d/2.json"] = change
+        self.sync(self.host())
+        self.assertFalse(self.on_read)
+
+    def test_a_truncated_listing_is_requested_again(self):
+        def respond(request):
+            self.s3.respond = self.respond
+            request.reply(200, "<ListBucketResult><Contents><Key>data/")
+
+        self.s3.respond = respond
+        self.sync(self.host())
+
+    def test_a_small_prefix_fails_if_most_objects_are_not_found(self):
+        for name in ("1.shard", "2.shard", "config"):
+            self.put(f"m/{name}", b"data")
+        self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".shard") else self.respond(request)
+        self.assert_refused(self.host().start("fetch", PREFIX + "m/", "-o", self.folder / "got"), (CORRUPT, "2 objects are listed"))
 
     @cases(ALONE, AGENT)
     def test_a_part_that_is_compacted_again_and_again_is_followed(self, agent, _):
