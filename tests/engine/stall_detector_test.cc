@@ -123,7 +123,7 @@ TEST_CASE("each request and each read has its own timeout") {
 TEST_CASE("a timeout names the origin if that has stopped sending") {
   StallDetector detector(kStall, kStart);
   const Seen seen{
-      .phase = Phase::kTransfer, .has_source = true, .reads_origin = true, .last_error = "503"};
+      .phase = Phase::kTransfer, .has_source = true, .last_error = "503", .reads_origin = true};
   REQUIRE(ending_of(detector, seen, 30s).code == ErrorCode::kUnreachable);
   CHECK_THAT(detector.verdict(30s, kStart, false).value().message,
              Contains("origin has stalled") && Contains("last error: 503"));
