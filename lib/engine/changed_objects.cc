@@ -255,6 +255,12 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
       if (may_drop(one)) origin::pause_for(second_try - net::Loop::now(), options.stop);
       place = spool.add(*one.now);
     }
+    // Another read would be overtaken as the earlier ones were.
+    if (place && listing.checksums && attempts.count + 1 >= kMaxObjectAttempts)
+      if (const auto found = listing.checksums->find(client, listing.request_for(*one.now),
+                                                     *one.now, {options.timeout, options.stop});
+          !found && found.error().cause == Cause::kSourceChanged)
+        listing.checksums->waive(*one.now);
     const std::lock_guard lock(mutex);
     if (place) {
       attempts.spooled[one.now->path] = *place;

@@ -228,6 +228,11 @@ std::optional<ObjectChecksums::Expected> ObjectChecksums::known(const Object& ob
   return known_[object.path].expected;
 }
 
+void ObjectChecksums::waive(const Object& object) {
+  const std::lock_guard lock(mutex_);
+  known_[object.path].expected = {.obstacle = "it changes before its parts' sizes are known"};
+}
+
 void ObjectChecksums::inherit(ObjectChecksums& earlier, const Object& object) {
   const std::scoped_lock lock(mutex_, earlier.mutex_);
   if (const auto found = earlier.known_.find(object.path); found != earlier.known_.end())

@@ -55,6 +55,8 @@ class ObjectChecksums {
   // Blocks, unless a response has settled it. kCorrupt if the object was replaced or deleted.
   Result<Expected> find(Client& client, const Request& request, const Object& object,
                         const ListOptions& options);
+  // Makes an object unverified whose version was replaced before find() could ask for its parts.
+  void waive(const Object& object);
   // Takes over what `earlier` knows of this version of an object.
   void inherit(ObjectChecksums& earlier, const Object& object);
   // The next way to compute the checksum, after a mismatch with a tentative one. Blocks.

@@ -626,6 +626,19 @@ class Missing(Live):
         self.sync(self.host())
         self.assertFalse(self.on_read)
 
+    def test_an_upload_in_parts_that_is_replaced_after_each_read_ends_with_a_warning(self):
+        def respond(request):
+            if "partNumber" in request.query:
+                versions.append(self.files["d/2.json"])
+                self.put("d/2.json", os.urandom(1000))
+                return request.reply(412)
+            self.respond(request)
+
+        versions, self.s3.respond = [], respond
+        self.s3.headers_of = lambda key: {"x-amz-checksum-crc32": "AAAAAA==-2"} if key == "data/d/2.json" else {}
+        self.assertIn("cannot verify the checksum of d/2.json", self.host().run("fetch", PREFIX, "-o", self.folder / "got").error_text())
+        self.assertEqual((self.folder / "got/d/2.json").read_bytes(), versions[-1])
+
     def test_a_truncated_listing_is_requested_again(self):
         def respond(request):
             self.s3.respond = self.respond
