@@ -191,6 +191,10 @@ TEST_CASE("listings of Google and Azure mark folders, and reject other documents
               "lacks");
   check_error(parse_google_page("{}"), ErrorCode::kMalformed, "not a bucket listing");
   check_error(parse_google_page(google_page("")), ErrorCode::kMalformed, "lacks");
+  const std::string sizeless =
+      R"({"kind": "storage#objects", "items": [{"name": "a", "generation": "1")";
+  check_error(parse_google_page(sizeless + "}]}"), ErrorCode::kMalformed, "lacks");
+  CHECK(parse_google_page(sizeless + R"(, "md5Hash": "1B2M2Y8AsgTpgAmY7PhCfg=="}]})"));
   CHECK(std::size_t{kAzurePageBlobs} * 12 * 1024 < kMaxDocumentBytes);
 }
 
