@@ -182,6 +182,7 @@ Status ObjectChecksums::on_response(const Object& object, const Answer& answer) 
   const std::lock_guard lock(mutex_);
   Known& known = known_[object.path];
   known.may_have_md5_etag |= answer.status != 0 && may_have_md5_etag(answer);
+  known.is_sse_s3 |= answer.header("x-amz-server-side-encryption") == "AES256";
   known.is_amazon |= is_amazon(answer);
   if (answer.header("server") == "MinIO") is_minio = true;
   if (known.last_modified.empty()) known.last_modified = modified;
@@ -265,6 +266,9 @@ Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Re
       expected.may_be_random = !seen.is_amazon;
     } else if (is_exposed || (is_plain && etag.parts > 0)) {
       expected.obstacle = kUnprotected;
+      // MinIO keeps the MD5 under SSE-S3 too, but not every server does.
+      expected.may_be_random = seen.is_sse_s3 && etag != Checksum() && etag.parts == 0;
+      if (expected.may_be_random) expected.checksum = etag;
     }
   }
   if (expected.checksum.parts == expected.part_bytes.size()) return expected;

@@ -77,7 +77,7 @@ class ObjectChecksums {
  private:
   struct Known {
     std::string last_modified;
-    bool may_have_md5_etag = false, is_amazon = false;
+    bool may_have_md5_etag = false, is_sse_s3 = false, is_amazon = false;
     std::optional<Expected> expected;
   };
   bool is_listed(const Object& object) const;

@@ -506,6 +506,13 @@ class Damage(Live):
         self.sync(host, "--update", "--rehash")
         self.assertIn(PREFIX, host.listed())
 
+    def test_an_sse_s3_object_is_read_again_but_may_have_any_etag(self):
+        self.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("127.0.0.1", "0.0.0.0")  # the mock, by no loopback address
+        self.damage("d/2.json", server=(server := {"Server": "MinIO", "x-amz-server-side-encryption": "AES256"}))
+        self.sync(self.host())
+        self.s3.headers_of = lambda key: {**server, "ETag": etag_of(b"other")} if key == "data/d/2.json" else server
+        self.sync(self.host())
+
     def test_a_rehash_still_pins_and_uses_verified_copies(self):
         self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")
         self.assertTrue(host.listed()[PREFIX]["pinned"])

@@ -204,7 +204,8 @@ class BlobCheck::Run {
     }
     if (found != stated.value && expected_.may_be_random) {
       P2P_ASSIGN(const bool is_random, is_etag_random(object, found, stop));
-      if (is_random) expected_.obstacle = "its MD5 differs from its ETag, so it may be damaged";
+      expected_.obstacle =
+          is_random ? "its MD5 differs from its ETag, so it may be damaged" : nullptr;
     }
     position += object.bytes();
     if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
@@ -219,6 +220,10 @@ class BlobCheck::Run {
           absl::BytesToHexString(found), ", expected ", absl::BytesToHexString(stated.value),
           expected_.may_be_stale ? advice_on_stale_md5(*config_->listing, object, sha256_->finish())
                                  : "");
+      if (const auto& all = config_->listing->checksums;
+          all && all->is_minio && stated.kind == Checksum::Kind::kMd5)
+        outcome =
+            corrupt_error(outcome.error().message, ". With MinIO's --no-compat, upload a CRC");
     }
     if (!config_->listing->is_folder && outcome)
       file_sha256 = sha256_ ? sha256_->finish() : object.sha256;
