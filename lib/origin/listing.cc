@@ -16,6 +16,9 @@
 namespace p2p::origin {
 namespace {
 
+// A server that has just sent a listing is probably restarting if a connection fails.
+constexpr std::chrono::seconds kRestartPause{1}, kMaxRestartWait{30};
+
 // HEAD would not do: S3 allows it to a caller who lacks the object's KMS key.
 Status check_one_object(Client& client, const Listing& listing, const Object& object,
                         const ListOptions& options) {
@@ -94,7 +97,12 @@ Status check_object_access(Client& client, const Listing& listing,
   Status outcome;
   for_each_index(connections, objects.size(), [&](std::size_t i) {
     const Object& object = listing.objects[objects[i]];
-    const Status allowed = check_one_object(client, listing, object, options);
+    Status allowed = check_one_object(client, listing, object, options);
+    const auto deadline =
+        std::chrono::steady_clock::now() + std::min<Duration>(options.timeout, kMaxRestartWait);
+    while (!allowed && is_connection_failure(allowed.error()) &&
+           std::chrono::steady_clock::now() < deadline && pause_for(kRestartPause, options.stop))
+      allowed = check_one_object(client, listing, object, options);
     if (allowed) return true;
     const Error why = listing.on_failed(object, allowed.error());
     const std::lock_guard lock(mutex);

@@ -897,6 +897,17 @@ class Resume(Live):
 
 
 class AccessChecks(Live):
+    def test_an_agent_waits_for_a_server_that_drops_them(self):
+        def respond(request):
+            if request.decoded.endswith("2.json") and drops:
+                request.close_connection = drops.pop()
+            else:
+                self.respond(request)
+
+        drops, self.s3.respond = [True] * 12, respond
+        self.host(agent=True).run("fetch", PREFIX, "--store-only")
+        self.assertFalse(drops)
+
     def test_only_the_same_credentials_skip_them_and_only_after_a_listing(self):
         self.s3.is_public, self.s3.denied["eve"] = False, {"data/d/3.bin"}
         host = self.host(agent=True)
