@@ -513,6 +513,20 @@ class Damage(Live):
         self.s3.headers_of = lambda key: {**server, "ETag": etag_of(b"other")} if key == "data/d/2.json" else server
         self.sync(self.host())
 
+    @cases(ALONE, AGENT)
+    def test_a_rehash_ends_when_two_reads_agree(self, agent, _):
+        def respond(request):
+            request.stated = {**self.s3.headers_of("data/d/2.json"), "Last-Modified": request.date_time_string(self.s3.times["data/d/2.json"])}
+            request.reply_file(os.urandom(len(self.files["d/2.json"])))
+            return True
+
+        self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode()), "x-amz-server-side-encryption": "aws:kms"}
+        self.sync(host := self.host(agent))
+        self.on_read["d/2.json"] = lambda request: self.on_read.pop("d/2.json") and respond(request)
+        self.sync(host, "--update", "--rehash")
+        self.on_read["d/2.json"] = respond
+        self.assertEqual(host.start("fetch", PREFIX, "-o", host.got, "--update", "--rehash").wait(), CORRUPT)
+
     def test_a_rehash_still_pins_and_uses_verified_copies(self):
         self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")
         self.assertTrue(host.listed()[PREFIX]["pinned"])

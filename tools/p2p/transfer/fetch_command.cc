@@ -15,6 +15,7 @@
 #include "agent/service.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "engine/checksum_comparison.h"
 #include "engine/durable_handle.h"
 #include "engine/stream.h"
 #include "net/inbox.h"
@@ -44,6 +45,7 @@ constexpr Duration kJsonInterval = std::chrono::milliseconds(500);
 constexpr Duration kCourtesy = std::chrono::seconds(2);
 // Maximum number of selected files to list.
 constexpr std::size_t kShownFiles = 20;
+constexpr int kMaxRehashReads = 4;
 
 void print_at_once(const nlohmann::json& json) {
   print_json(json);
@@ -324,6 +326,22 @@ Result<int> run_fetch(const FetchOptions& options, Job& job, FetchTurn* turn,
   }
 }
 
+// Without a checksum, the new read may be the damaged one. So a rehash ends when two reads agree.
+Result<int> run_rehash(const FetchOptions& options, Job& job, FetchTurn* turn) {
+  P2P_TRY(run_fetch(options, job, turn));
+  const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
+  Job again = job;
+  again.request.target->placement.deletes = false;
+  for (int reads = 1; !options.dry_run && !job.agent; ++reads) {
+    const auto copy = again.request.target->placement.url_copy;
+    if (!copy || copy->contradicted().empty() || engine::is_verifiable(*url, job.request.part))
+      break;
+    if (reads == kMaxRehashReads) return corrupt_error("the origin sends other bytes each time");
+    P2P_TRY(run_fetch(options, again, nullptr, Report::kNothing));
+  }
+  return kOk;
+}
+
 void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
   if (options.json) print_at_once(agent::event_of("waiting", wait));
   net::log_info(wait.what);
@@ -419,14 +437,14 @@ Result<int> fetch(const FetchOptions& options) {
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
   FetchOptions direct = options;
   Job own = job;
-  if (!options.placement.rehashes || !avoid_unverified_copies(own, direct))
-    return run_fetch(options, job, turn.get());
+  if (!options.placement.rehashes) return run_fetch(options, job, turn.get());
+  if (!avoid_unverified_copies(own, direct)) return run_rehash(options, job, turn.get());
   own.request.pin = false;
-  if (!job.agent || options.dry_run) return run_fetch(direct, own, turn.get());
+  if (!job.agent || options.dry_run) return run_rehash(direct, own, turn.get());
   // The agent then pins the objects or serves the target, whose files must be on record by then.
   const bool involves_agent = options.pin || options.copy == CopyMode::kNone;
   if (involves_agent) std::this_thread::sleep_for(std::chrono::nanoseconds(kUnsettledNs));
-  auto fetched = run_fetch(direct, own, involves_agent ? nullptr : turn.get());
+  auto fetched = run_rehash(direct, own, involves_agent ? nullptr : turn.get());
   P2P_TRY(evict_contradicted(*job.agent, own.request));
   if (!fetched || !involves_agent) return fetched;
   job.request.target->placement.rehashes = job.request.target->placement.deletes = false;
