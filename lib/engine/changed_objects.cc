@@ -58,9 +58,8 @@ class ObjectSpool {
 
   bool has_space(std::uint64_t bytes) const { return size_ + bytes <= room_; }
   Result<origin::Object> find(const origin::Object& object) const {
-    P2P_ASSIGN(
-        const origin::Document found,
-        origin::get_first_byte(client_, listing_.request_for({object.path}), {}, options_.stop));
+    const origin::Request request = listing_.request_for({object.path});
+    P2P_ASSIGN(const auto found, get_first_byte(client_, request, {}, options_.stop));
     if (found.answer.status / 100 != 2) return Error{};
     return origin::object_of(listing_, object.path, found.answer);
   }

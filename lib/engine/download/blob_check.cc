@@ -122,9 +122,8 @@ class BlobCheck::Run {
                           : listing.checksums->find(client, request, object, options);
       if (!found) return listing.on_failed(object, found.error());
       expected = *std::move(found);
-      has_skipped_ |= expected.unproven.kind != Checksum::Kind::kNone;
-      if (doubts_etags_ && expected.unproven.kind != Checksum::Kind::kNone)
-        expected = {expected.unproven};
+      has_skipped_ |= expected.unproven != Checksum();
+      if (doubts_etags_ && expected.unproven != Checksum()) expected = {expected.unproven};
     }
     object_end_ = position + object.bytes();
     expected_ = std::move(expected);

@@ -78,11 +78,7 @@ class BlobFetch {
   bool has_origin() const { return config_.origin != nullptr; }
   bool is_origin_only() const { return config_.origin_only; }
   bool reading() const { return reader_ != nullptr; }
-  bool awaits_quota() const { return reader_ && reader_->awaits_quota(); }
-  std::optional<Error> failed_attempt() const {
-    return reader_ ? reader_->failed_attempt() : std::nullopt;
-  }
-  std::string last_error() const { return reader_ ? reader_->last_error() : ""; }
+  auto health() const { return reader_ ? reader_->health() : OriginReader::Health(); }
   // Of what was read so far.
   std::uint64_t origin_bytes() const {
     return read_bytes_ - std::min(read_bytes_, borrowed_bytes());

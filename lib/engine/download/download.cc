@@ -473,9 +473,9 @@ StallDetector::Observation Download::observe() const {
   if (!blob_) return seen;
   seen.received_bytes += blob_->received_bytes();
   seen.reads_origin = blob_->reading();
-  seen.last_error = blob_->last_error();
-  seen.awaits_quota = blob_->awaits_quota();
-  const std::optional<Error> failed_attempt = blob_->failed_attempt();
+  const auto [awaits_quota, failed_attempt, last_error] = blob_->health();
+  seen.last_error = last_error;
+  seen.awaits_quota = awaits_quota;
   seen.has_source |= seen.reads_origin && !failed_attempt;
   seen.awaits_origin = blob_->has_origin() && !blob_->failure() && !seen.reads_origin;
   seen.origin_failure = blob_->failure() ? blob_->failure() : failed_attempt;

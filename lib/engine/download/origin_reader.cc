@@ -347,19 +347,10 @@ void OriginReader::Connection::on_quota(Duration pause) {
     net::log_warn("the server's rate limit is used up; waiting " + format_duration(pause));
 }
 
-bool OriginReader::awaits_quota() const {
+OriginReader::Health OriginReader::health() const {
   const std::lock_guard lock(job_->mutex);
-  return net::Loop::now() < job_->next_quota;
-}
-
-std::optional<Error> OriginReader::failed_attempt() const {
-  const std::lock_guard lock(job_->mutex);
-  return net::Loop::now() < job_->next_quota ? std::nullopt : job_->failed_attempt;
-}
-
-std::string OriginReader::last_error() const {
-  const std::lock_guard lock(job_->mutex);
-  return job_->last_error;
+  const bool waits = net::Loop::now() < job_->next_quota;
+  return {waits, waits ? std::nullopt : job_->failed_attempt, job_->last_error};
 }
 
 Status OriginReader::Connection::count(ByteView bytes) {

@@ -67,12 +67,12 @@ class OriginReader {
   void set_urgent(std::vector<ChunkIndex> chunks);
   // Call it several times a second.
   void tick(Time now);
-  // See origin::rate_limit_pause().
-  bool awaits_quota() const;
-  // Set while it retries a request, until data arrives again.
-  std::optional<Error> failed_attempt() const;
-  // Also of a request whose retry the server has scheduled, which is no failed attempt.
-  std::string last_error() const;
+  struct Health {
+    bool awaits_quota = false;            // see origin::rate_limit_pause()
+    std::optional<Error> failed_attempt;  // while it retries a request, until data arrives again
+    std::string last_error;               // also with Retry-After, which is no failed attempt
+  };
+  Health health() const;
 
  private:
   struct Job;

@@ -103,11 +103,6 @@ std::shared_ptr<const Bytes> kept_manifest(const engine::Source& source) {
   return encoded ? std::make_shared<const Bytes>(*std::move(encoded)) : nullptr;
 }
 
-void keep_manifest(const engine::Handle& handle) {
-  if (const auto cache = open_hash_cache())
-    (void)cache->save_manifest(handle.content(), encode_manifest(*handle.manifest()));
-}
-
 // The engine may have fetched a content of the changed objects only.
 void count_unchanged(const Placement& placement, engine::FetchProgress& done) {
   if (!placement.url_copy || !placement.url_copy->objects().manifest) return;
@@ -176,7 +171,8 @@ class FetchRun {
       if (target->placement.updates) warn_of_new_subfolder(*target, *handle_->manifest());
       if (target->placement.updates && !job_.request.known_manifest &&
           std::holds_alternative<Link>(job_.request.source))
-        keep_manifest(*handle_);
+        if (const auto cache = open_hash_cache())
+          (void)cache->save_manifest(handle_->content(), encode_manifest(*handle_->manifest()));
     }
     if (!job_.request.reads) {
       if (options_.placement.updates || part == nullptr || part->entries == 0 || part->all() ||

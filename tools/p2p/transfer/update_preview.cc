@@ -166,25 +166,24 @@ Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
   const bool may_download = url == nullptr || origin::scheme_of(url->url) == origin::Scheme::kWeb ||
                             job.request.target->placement.rehashes;
   P2P_ASSIGN(const auto plan, plan_update(std::move(job), options, may_download));
-  const std::filesystem::path& path = plan->target();
+  const std::string path = plan->target();
   for (const std::string& note : notes_of(*plan, max_deletes)) net::log_warn(note);
   for (const UpdatePlan::Line& line : plan->lines()) print_change(line, as_json);
   const UpdateCounts counts = plan->counts();
   if (counts.unverified > 0)
-    net::log_warn(counted(counts.unverified, "file"), " in ", path.string(),
+    net::log_warn(counted(counts.unverified, "file"), " in ", path,
                   " could not be compared without a download, and may differ; "
                   "pass --rehash to download and compare");
   if (as_json) {
     nlohmann::json updated = counts;
     updated["unverified"] = counts.unverified;
-    print_json(
-        {{"event", "done"}, {"dry_run", true}, {"path", path.string()}, {"updated", updated}});
+    print_json({{"event", "done"}, {"dry_run", true}, {"path", path}, {"updated", updated}});
     return {};
   }
   P2P_TRY(flush_answer());
   if (net::logs(net::LogLevel::kInfo))
-    tell(counts == UpdateCounts() ? path.string() + " is up to date"
-                                  : absl::StrCat("dry run, nothing was changed in ", path.string(),
+    tell(counts == UpdateCounts() ? path + " is up to date"
+                                  : absl::StrCat("dry run, nothing was changed in ", path,
                                                  "; pending: ", update_text(counts)));
   return {};
 }
