@@ -161,10 +161,10 @@ std::size_t UrlCopy::deleted() const {
 }
 
 std::vector<std::string> UrlCopy::contradicted() const {
-  const Suspects suspects = load_user_suspects();
+  const Suspects added = Suspects(suspects_).merge(load_user_suspects());
   std::vector<std::string> paths;
   for (std::size_t i = 0; i < doubted_.size(); ++i)
-    if (suspects.contains(doubted_[i])) paths.push_back(objects_.manifest->entries[i].path);
+    if (added.contains(doubted_[i])) paths.push_back(objects_.manifest->entries[i].path);
   return paths;
 }
 

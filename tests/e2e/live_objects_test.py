@@ -522,8 +522,11 @@ class Damage(Live):
 
         self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode()), "x-amz-server-side-encryption": "aws:kms"}
         self.sync(host := self.host(agent))
-        self.on_read["d/2.json"] = lambda request: self.on_read.pop("d/2.json") and respond(request)
-        self.sync(host, "--update", "--rehash")
+        for verifies in (True, False):
+            self.on_read["d/2.json"] = lambda request: self.on_read.pop("d/2.json") and respond(request)
+            if verifies:  # a false alarm
+                self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
+            self.sync(host, "--update", "--rehash")
         self.on_read["d/2.json"] = respond
         self.assertEqual(host.start("fetch", PREFIX, "-o", host.got, "--update", "--rehash").wait(), CORRUPT)
 
@@ -913,7 +916,7 @@ class Resume(Live):
 class AccessChecks(Live):
     def test_an_agent_waits_for_a_server_that_drops_them(self):
         def respond(request):
-            if request.decoded.endswith("2.json") and drops:
+            if request.decoded.endswith("2.bin") and drops:
                 request.close_connection = drops.pop()
             else:
                 self.respond(request)

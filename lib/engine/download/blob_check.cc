@@ -30,8 +30,7 @@ constexpr unsigned kMaxRandomEtags = 2;
 constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
 
-// With --sha256 the stored MD5 is not checked. A second download with the same hash also shows that
-// the first was not damaged.
+// --sha256 skips the stored MD5, and a second download with that hash rules out damage in transit.
 std::string advice_on_stale_md5(const origin::Listing& listing, const origin::Object& object,
                                 const Sha256& downloaded) {
   const origin::BucketUrl& url = listing.bucket->url();
