@@ -16,8 +16,8 @@
 namespace p2p::origin {
 namespace {
 
-// A server that has just sent a listing is probably restarting if a connection fails.
-constexpr std::chrono::seconds kRestartPause{1}, kMaxRestartWait{30};
+// A connection that fails after a listing suggests a restart, in which MinIO also sends status 503.
+constexpr Duration kRestartPause = std::chrono::seconds(1), kMaxRestartWait = 30 * kRestartPause;
 
 // HEAD would not do: S3 allows it to a caller who lacks the object's KMS key.
 Status check_one_object(Client& client, const Listing& listing, const Object& object,
@@ -98,10 +98,10 @@ Status check_object_access(Client& client, const Listing& listing,
   for_each_index(connections, objects.size(), [&](std::size_t i) {
     const Object& object = listing.objects[objects[i]];
     Status allowed = check_one_object(client, listing, object, options);
-    const auto deadline =
-        std::chrono::steady_clock::now() + std::min<Duration>(options.timeout, kMaxRestartWait);
-    while (!allowed && is_connection_failure(allowed.error()) &&
-           std::chrono::steady_clock::now() < deadline && pause_for(kRestartPause, options.stop))
+    const bool restarts = !allowed && is_connection_failure(allowed.error());
+    const auto end = std::chrono::steady_clock::now() + std::min(options.timeout, kMaxRestartWait);
+    while (restarts && !allowed && allowed.error().code == ErrorCode::kUnreachable &&
+           std::chrono::steady_clock::now() < end && pause_for(kRestartPause, options.stop))
       allowed = check_one_object(client, listing, object, options);
     if (allowed) return true;
     const Error why = listing.on_failed(object, allowed.error());

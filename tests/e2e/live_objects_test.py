@@ -918,10 +918,12 @@ class AccessChecks(Live):
         def respond(request):
             if request.decoded.endswith("2.bin") and drops:
                 request.close_connection = drops.pop()
+                if not drops:
+                    request.reply(503, headers={"Retry-After": 60})
             else:
                 self.respond(request)
 
-        drops, self.s3.respond = [True] * 12, respond
+        drops, self.s3.respond = [True] * 20, respond
         self.host(agent=True).run("fetch", PREFIX, "--store-only")
         self.assertFalse(drops)
 
