@@ -527,6 +527,7 @@ class Damage(Live):
             if verifies:  # a false alarm
                 self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
             self.sync(host, "--update", "--rehash")
+        self.sync(host, "--update", reads=0)
         self.on_read["d/2.json"] = respond
         self.assertEqual(host.start("fetch", PREFIX, "-o", host.got, "--update", "--rehash").wait(), CORRUPT)
 

@@ -330,9 +330,9 @@ Result<int> run_rehash(const FetchOptions& options, Job& job, FetchTurn* turn) {
   again.request.target->placement.deletes = false;
   for (int reads = 1; !options.dry_run && !job.agent; ++reads) {
     const auto copy = again.request.target->placement.url_copy;
-    if (!copy || copy->contradicted().empty() || engine::is_verifiable(*url, job.request.part))
-      break;
+    if (!copy || copy->contradicted().empty() || is_verifiable(*url, job.request.part)) break;
     if (reads == kMaxRehashReads) return corrupt_error("the origin sends other bytes each time");
+    std::this_thread::sleep_for(std::chrono::nanoseconds(kUnsettledNs));  // to index the new files
     P2P_TRY(run_fetch(options, again, nullptr, Report::kNothing));
   }
   return kOk;
