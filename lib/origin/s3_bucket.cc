@@ -67,9 +67,9 @@ class S3Bucket : public Bucket {
     auto fields = xml_fields(body);
     const std::string code = fields["Code"];
     // MinIO forgets a temporary key when it expires.
+    const bool is_forgotten = code == "InvalidAccessKeyId" && !credentials.session_token.empty();
     return {code, fields["Message"], advice_for(code, answer.status, credentials),
-            is_expiry_code(code) ||
-                (code == "InvalidAccessKeyId" && !credentials.session_token.empty())};
+            is_expiry_code(code) || is_forgotten};
   }
   std::optional<bool> adapt(const Request& sent, const Answer& answer,
                             std::string_view body) override {

@@ -220,8 +220,7 @@ class BlobCheck::Run {
                                  : "");
       if (const auto& all = config_->listing->checksums;
           all && all->is_minio && stated.kind == Checksum::Kind::kMd5)
-        outcome =
-            corrupt_error(outcome.error().message, ". With MinIO's --no-compat, upload a CRC");
+        outcome = corrupt_error(outcome.error().message, ". With MinIO --no-compat, upload a CRC");
     }
     if (!config_->listing->is_folder && outcome)
       file_sha256 = sha256_ ? sha256_->finish() : object.sha256;

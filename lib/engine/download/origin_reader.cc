@@ -22,6 +22,8 @@
 namespace p2p::engine {
 namespace {
 
+// About 40 s. A longer pause could outlast the stall timeout while the origin is back.
+constexpr origin::RetryLimits kRangeRetries{.tries = 16, .longest_pause = std::chrono::seconds(4)};
 // A range lasts about this long: long against a round trip, and short against the whole.
 // The last ones are shorter, so that the connections end together.
 constexpr double kRangeSeconds = 1, kLastRangeSeconds = 0.25;
@@ -305,7 +307,7 @@ Status OriginReader::Connection::read_origin(const origin::Request& request) {
   if (position_ > 0) hooks.started.reset();
   origin::FileState state = object().state;
   return origin::read_file(*config_.host->client, request, state, position_ - start_, take, stop_,
-                           {}, std::move(hooks));
+                           kRangeRetries, std::move(hooks));
 }
 
 Status OriginReader::Connection::on_answer(const origin::Answer& answer) {
