@@ -541,7 +541,9 @@ class Mounts(Copies):
                                     ("model", f"al:{home.parent}", "contains the home")):
             self.assertIn(why, str(self.cp(source, target, "-T", "--update", "--delete", code=USAGE)))
         self.assertTrue(thesis.exists())
-        self.cp(view, f"al:{shutil.copytree(home, self.folder / 'backup')}", "-T", "--update", "--delete")
+        # The host's own temporary files come and go during the copy.
+        backup = shutil.copytree(home, self.folder / "backup", ignore=shutil.ignore_patterns("tmp"))
+        self.cp(view, f"al:{backup}", "-T", "--update", "--delete", "--exclude", "tmp")
 
     def test_a_marker_tells_the_source_from_a_copy_on_a_disk_without_an_id(self):
         source = self.random_file("export/job/file", 10).parent
