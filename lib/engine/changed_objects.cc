@@ -30,9 +30,7 @@ constexpr std::size_t kMaxSkippedObjects = 2, kMaxSkippedPercent = 10;
 // No listing confirms a spooled version, and a gateway may send its own page or an older version.
 bool is_version_of(const origin::Object& listed, const origin::Object& read,
                    const origin::Answer& answer) {
-  const auto has_md5 = [](const origin::Object& each) {
-    return origin::md5_of_etag(each.state.etag) != Checksum();
-  };
+  const auto has_md5 = [](auto& one) { return origin::md5_of_etag(one.state.etag) != Checksum(); };
   if (has_md5(listed) && read.state.etag == listed.state.etag)
     return read.bytes() == listed.bytes();
   if (read.state.etag.empty() && !listed.state.etag.empty()) return false;
@@ -208,7 +206,7 @@ bool count_failure(Attempts& attempts, Error& why) {
 Result<std::string> spool_changes(origin::Client& client, origin::Listing& listing,
                                   Attempts& attempts, const SpoolOptions& options) {
   VersionsByPath all;
-  std::uint64_t fetched_bytes = 0;
+  std::uint64_t fetched_bytes = 0, lost = 0, left = 0;
   for (const origin::Object& object : attempts.first->objects) all[object.path].first = &object;
   for (const origin::Object& object : attempts.last->objects) all[object.path].last = &object;
   for (ChunkIndex i = 0; const origin::Object& object : attempts.fetched->objects) {
@@ -270,6 +268,7 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
       missing = place.error();
       one.is_missing = true;
       skipped += !one.differs_from(one.first) || attempts.failures.contains(one.now->path);
+      lost += one.now->bytes();
       attempts.missing.push_back(local_path(one.now->path));
       std::exchange(one.now, nullptr)->state.bytes.reset();
     } else if (options.stop.stop_requested() || place.error().code == ErrorCode::kUnreachable) {
@@ -287,13 +286,13 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   // A server that finds none of its objects says nothing about any of them.
   std::vector<const origin::Object*> others;
   for (const auto& [path, one] : all)
-    if (one.now != nullptr && one.now->bytes() > 0) others.push_back(one.now);
+    if (one.now != nullptr && one.now->bytes() > 0) left += others.emplace_back(one.now)->bytes();
   for (std::size_t i = 0; !missing && i < others.size(); i += 1 + others.size() / kMaxProbes)
     if (spool.find(*others[i])) missing = {};
   P2P_TRY(missing);
-  if (skipped > others.size() ||
+  if ((skipped > 0 && lost > left) ||
       skipped > std::max(kMaxSkippedObjects, (skipped + others.size()) * kMaxSkippedPercent / 100))
-    return corrupt_error(skipped, " objects are listed, but not found, such as ",
+    return corrupt_error(skipped, " of the listed objects cannot be found, such as ",
                          attempts.missing.front(), "; try again once they can be read");
   for (const auto& [path, one] : all)
     if (listing.checksums && one.now != nullptr && !one.has_changed())

@@ -672,11 +672,11 @@ class Missing(Live):
         self.s3.respond = respond
         self.sync(self.host())
 
-    def test_a_small_prefix_fails_if_most_objects_are_not_found(self):
-        for name in ("1.shard", "2.shard", "config"):
-            self.put(f"m/{name}", b"data")
+    def test_a_small_prefix_fails_if_most_bytes_are_not_found(self):
+        for name in ("weights.shard", "config", "info"):
+            self.put(f"m/{name}", name.encode())
         self.s3.respond = lambda request: request.reply(404, NO_SUCH_KEY) if request.decoded.endswith(".shard") else self.respond(request)
-        self.assert_refused(self.host().start("fetch", PREFIX + "m/", "-o", self.folder / "got"), (CORRUPT, "2 objects are listed"))
+        self.assert_refused(self.host().start("fetch", PREFIX + "m/", "-o", self.folder / "got"), (CORRUPT, "cannot be found, such as weights.shard"))
 
     @cases(ALONE, AGENT)
     def test_a_part_that_is_compacted_again_and_again_is_followed(self, agent, _):
