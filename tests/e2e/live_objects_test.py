@@ -768,7 +768,7 @@ class Missing(Live):
         host = self.host(agent)
         fetch = host.start("fetch", PREFIX, "-o", host.got)
         self.assertEqual((fetch.wait(), host.got.exists()), (code, code == OK), fetch.error_text())
-        self.assertIn("listed, but not found", fetch.error_text())
+        self.assertIn("listed, but not found" if code == OK else "cannot be found", fetch.error_text())
         self.assertLessEqual(self.listings, MAX_LISTINGS)
 
     def test_cp_copies_nothing_if_an_object_is_not_found(self):

@@ -393,7 +393,7 @@ class SmallDisks(Sources):
                                            else request.reply(404, "<Error><Code>NoSuchKey</Code></Error>"))
         fetch = host.start("fetch", PREFIX, "-o", host.got, "--update", "--delete")
         fetch.wait()
-        self.assertIn("are deleted already" if is_found else "deletes nothing", fetch.error_text())
+        self.assertIn("are deleted already" if is_found else "cannot be found", fetch.error_text())
         self.assertEqual((host.got / "large").exists(), not is_found)
 
     def test_a_sync_beside_a_producer_ends_although_it_skips_the_store(self):
