@@ -460,9 +460,7 @@ Status UpdatePlan::decide(const ChunkReader& content, const Bitfield& at_hand) {
           if (!read || has_bytes(entry, offset, ByteView(chunk).subspan(at, bytes))) return;
           const Opened file = try_open_beneath(root_.get(), path_of(entry), O_RDONLY, 0);
           // The damage may be in an unverified copy of the agent.
-          if (is_kept && ids &&
-              (entry == proven || placement_.url_copy->is_confirmed() ||
-               has_checksum(file, (*ids)[entry], {}))) {
+          if (is_kept && ids && (entry == proven || has_checksum(file, (*ids)[entry], {}))) {
             proven = entry;
             return;
           }

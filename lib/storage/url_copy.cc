@@ -113,7 +113,6 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   earlier_ = std::move(index);
   std::erase(earlier_, mark_);
   if (!root) earlier_.clear();
-  doubted_.assign(placement_.rehashes ? entries.size() : 0, {});
   seen_.assign(entries.size(), 0);
   if (!root) return held;
 
@@ -137,8 +136,6 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
               : has_checksum(try_open_beneath(root.get(), path_of(entries[i]), O_RDONLY, 0), id,
                              stop))
         found_[i] = stamp;
-      else if (placement_.rehashes && (!is_known || known->key == id.key))
-        doubted_[i] = stamp;
     }
   });
   if (stop.stop_requested()) return interrupted_error("interrupted");
@@ -158,14 +155,6 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
 std::size_t UrlCopy::deleted() const {
   const auto is_gone = [&](const std::string& path) { return !may_exist(target_ / path); };
   return deletable_ ? std::ranges::count_if(*deletable_, is_gone) : 0;
-}
-
-std::vector<std::string> UrlCopy::contradicted() const {
-  const Suspects added = Suspects(suspects_).merge(load_user_suspects());
-  std::vector<std::string> paths;
-  for (std::size_t i = 0; i < doubted_.size(); ++i)
-    if (added.contains(doubted_[i])) paths.push_back(objects_.manifest->entries[i].path);
-  return paths;
 }
 
 Status UrlCopy::check_not_overtaken(bool overwrites) const {

@@ -39,10 +39,6 @@ class UrlCopy {
   // For a target that is passed on as the whole source. Before compare().
   void require_all() { needs_all_ = true; }
 
-  // The origin has just confirmed the target, so a copy that differs from it is the damaged one.
-  void set_confirmed() { is_confirmed_ = true; }
-  bool is_confirmed() const { return is_confirmed_; }
-
   const PartPatterns& patterns() const { return patterns_; }
   // Its manifest is null before compare().
   const ObjectList& objects() const { return objects_; }
@@ -51,9 +47,6 @@ class UrlCopy {
   const std::optional<std::vector<std::string>>& deletable() const { return deletable_; }
   // How many of them are gone, as when an attempt has needed their space. Blocks.
   std::size_t deleted() const;
-  // After a rehash: the entries whose files have differed from the origin, although neither their
-  // size nor the index shows another version. Their download may have been damaged. Blocks.
-  std::vector<std::string> contradicted() const;
   // kExists if another fetch has put another version there since compare(), as it
   // may while this process is suspended.
   Status check_not_overtaken(bool overwrites) const;
@@ -79,7 +72,7 @@ class UrlCopy {
   const Placement placement_;
   const PartPatterns patterns_;
   const bool doubts_old_index_;
-  bool needs_all_ = false, is_confirmed_ = false;
+  bool needs_all_ = false;
   ObjectList objects_;
   std::filesystem::path target_;
   std::optional<std::vector<std::string>> deletable_;
@@ -87,7 +80,6 @@ class UrlCopy {
   IndexedFile mark_;                 // of the last fetch before compare()
   std::vector<std::uint64_t> seen_;  // the indexed stamps of the files at compare(), sorted
   std::vector<FileStamp> found_;     // by entry; of size 0 if the file is missing or different
-  std::vector<FileStamp> doubted_;   // likewise, the candidates for contradicted()
   FileIndex earlier_;  // files of other selections or URLs, as far as they still exist
 };
 

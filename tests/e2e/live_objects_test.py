@@ -470,40 +470,31 @@ class Damage(Live):
             self.assertEqual(host.start("fetch", PREFIX + "d/1.bin", "-o", "-", stdout=output).wait(), OK)
 
     @cases(AGENT, ONLY_COPY, (True, ("--pin",)))
-    def test_a_rehash_trusts_no_unverified_copy_of_an_agent_or_a_peer(self, agent, flags):
+    def test_only_a_rehash_without_an_agent_vouches_for_an_object_without_a_checksum(self, agent, flags):
         self.start_cluster(key=True)
         self.damage("d/2.json", server={"x-amz-server-side-encryption": "aws:kms"})
         host, other = self.host(agent), self.host()
         host.run("fetch", PREFIX, "-o", host.got, *flags)
         self.sync(other, "--update", "--rehash", *self.network_flags)
-        self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
-        self.assertIn("d/2.json", host.run("fetch", PREFIX, "-o", host.got, "--update", "--rehash", "--dry-run").first_line())
-        for replaced in (1, 0):
-            self.assertEqual(self.sync(host, "--update", "--rehash", *flags)["updated"]["replaced"], replaced)
-        self.sync(host, "--update", "--rehash", "--copy", "none")
+        rehash = ("fetch", PREFIX, "-o", host.got, "--update", "--rehash")
+        for command in (("verify", PREFIX, host.got), (*rehash, "--dry-run"), rehash):
+            self.assertIn("unverified copy. Pass --no-agent", host.run(*command).error_text())
+        self.assertIn("as the agent has downloaded them", host.run("verify", PREFIX, host.got).first_line())
+        self.assertEqual(host.start("verify", PREFIX, host.got, "--no-agent").wait(), CORRUPT)
+        self.assertEqual(self.sync(host, "--update", "--rehash", "--no-agent")["updated"]["replaced"], 1)
+        self.sync(host, "--update", *flags)
+        host.run("rm", PREFIX)
         for name in ("a", "d/2.k"):  # the second shares a chunk with the repaired file
             self.put(name, b"new")
             self.sync(host, "--update", *flags)
-        host.run("verify", PREFIX, host.got)
+        host.run("verify", PREFIX, host.got, "--no-agent")
 
-    @cases((False,), (True,))
-    def test_a_repair_evicts_the_stored_prefixes_that_cover_the_object(self, verifies):
-        self.put("e/other", b"other")
-        self.damage("d/2.json", server={"x-amz-server-side-encryption": "aws:kms"})
-        host = self.host(agent=True)
-        host.run("fetch", PREFIX, "-o", host.got)
-        for key in ("d/", "d/2.json", "e/"):
-            host.run("fetch", PREFIX + key, "--store-only")
-        if verifies:
-            self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
-        else:
-            host.got = host.got.rename(host.folder / "moved")
-        self.sync(host, "--update", *(() if verifies else ("--rehash",)))
-        self.assertEqual(set(host.listed()) - {PREFIX + " (changed files)"}, {PREFIX + "e/"})
-        self.sync(host, "--overwrite")
-        # A new version is no reason.
-        self.put("e/other", b"OTHER")
-        self.sync(host, "--update", "--rehash")
+    def test_a_local_edit_is_found_and_repaired_by_the_agents_copy(self):
+        self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode()), "x-amz-server-side-encryption": "aws:kms"}
+        self.sync(host := self.host(agent=True))
+        flip_bytes(host.got / "d/1.bin", [5])
+        self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
+        self.sync(host, "--update", "--rehash", reads=0)
         self.assertIn(PREFIX, host.listed())
 
     def test_an_sse_s3_object_is_read_again_but_may_have_any_etag(self):
@@ -512,24 +503,6 @@ class Damage(Live):
         self.sync(self.host())
         self.s3.headers_of = lambda key: {**server, "ETag": etag_of(b"other")} if key == "data/d/2.json" else server
         self.sync(self.host())
-
-    @cases(ALONE, AGENT)
-    def test_a_rehash_ends_when_two_reads_agree(self, agent, _):
-        def respond(request):
-            request.stated = {**self.s3.headers_of("data/d/2.json"), "Last-Modified": request.date_time_string(self.s3.times["data/d/2.json"])}
-            request.reply_file(os.urandom(len(self.files["d/2.json"])))
-            return True
-
-        self.s3.headers_of = lambda key: {"ETag": etag_of(key.encode()), "x-amz-server-side-encryption": "aws:kms"}
-        self.sync(host := self.host(agent))
-        for verifies in (True, False):
-            self.on_read["d/2.json"] = lambda request: self.on_read.pop("d/2.json") and respond(request)
-            if verifies:  # a false alarm
-                self.assertEqual(host.start("verify", PREFIX, host.got).wait(), CORRUPT)
-            self.sync(host, "--update", "--rehash")
-        self.sync(host, "--update", reads=0)
-        self.on_read["d/2.json"] = respond
-        self.assertEqual(host.start("fetch", PREFIX, "-o", host.got, "--update", "--rehash").wait(), CORRUPT)
 
     def test_a_rehash_still_pins_and_uses_verified_copies(self):
         self.sync(host := self.host(agent=True), "--update", "--rehash", "--pin")

@@ -7,7 +7,6 @@
 #include <cstdlib>
 #include <optional>
 #include <string>
-#include <thread>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
@@ -15,7 +14,6 @@
 #include "agent/service.h"
 #include "base/exit_code.h"
 #include "base/units.h"
-#include "engine/checksum_comparison.h"
 #include "engine/durable_handle.h"
 #include "engine/stream.h"
 #include "net/inbox.h"
@@ -45,7 +43,6 @@ constexpr Duration kJsonInterval = std::chrono::milliseconds(500);
 constexpr Duration kCourtesy = std::chrono::seconds(2);
 // Maximum number of selected files to list.
 constexpr std::size_t kShownFiles = 20;
-constexpr int kMaxRehashReads = 4;
 
 void print_at_once(const nlohmann::json& json) {
   print_json(json);
@@ -101,6 +98,11 @@ std::shared_ptr<const Bytes> kept_manifest(const engine::Source& source) {
   const auto cache = open_hash_cache();
   auto encoded = link != nullptr && cache ? cache->load_manifest(link->content) : std::nullopt;
   return encoded ? std::make_shared<const Bytes>(*std::move(encoded)) : nullptr;
+}
+
+void keep_manifest(const engine::Handle& handle) {
+  if (const auto cache = open_hash_cache())
+    (void)cache->save_manifest(handle.content(), encode_manifest(*handle.manifest()));
 }
 
 // The engine may have fetched a content of the changed objects only.
@@ -171,8 +173,7 @@ class FetchRun {
       if (target->placement.updates) warn_of_new_subfolder(*target, *handle_->manifest());
       if (target->placement.updates && !job_.request.known_manifest &&
           std::holds_alternative<Link>(job_.request.source))
-        if (const auto cache = open_hash_cache())
-          (void)cache->save_manifest(handle_->content(), encode_manifest(*handle_->manifest()));
+        keep_manifest(*handle_);
     }
     if (!job_.request.reads) {
       if (options_.placement.updates || part == nullptr || part->entries == 0 || part->all() ||
@@ -300,7 +301,6 @@ Result<int> run_fetch(const FetchOptions& options, Job& job, FetchTurn* turn,
   track_objects(job.request);
   const auto copy = job.request.target ? job.request.target->placement.url_copy : nullptr;
   if (copy && options.needs_all) copy->require_all();
-  if (copy && report == Report::kNothing) copy->set_confirmed();
   if (options.dry_run) {
     P2P_TRY(preview_update(job, options, options.json));
     return kOk;
@@ -320,22 +320,6 @@ Result<int> run_fetch(const FetchOptions& options, Job& job, FetchTurn* turn,
     else
       P2P_TRY(job.retry(fetched.error()));
   }
-}
-
-// Without a checksum, the new read may be the damaged one. So a rehash ends when two reads agree.
-Result<int> run_rehash(const FetchOptions& options, Job& job, FetchTurn* turn) {
-  P2P_TRY(run_fetch(options, job, turn));
-  const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
-  Job again = job;
-  again.request.target->placement.deletes = false;
-  for (int reads = 1; !options.dry_run && !job.agent; ++reads) {
-    const auto copy = again.request.target->placement.url_copy;
-    if (!copy || copy->contradicted().empty() || is_verifiable(*url, job.request.part)) break;
-    if (reads == kMaxRehashReads) return corrupt_error("the origin sends other bytes each time");
-    std::this_thread::sleep_for(std::chrono::nanoseconds(kUnsettledNs));  // to index the new files
-    P2P_TRY(run_fetch(options, again, nullptr, Report::kNothing));
-  }
-  return kOk;
 }
 
 void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
@@ -431,20 +415,9 @@ Result<int> fetch(const FetchOptions& options) {
     }
   }
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
-  FetchOptions direct = options;
-  Job own = job;
-  if (!options.placement.rehashes) return run_fetch(options, job, turn.get());
-  if (!avoid_unverified_copies(own, direct)) return run_rehash(options, job, turn.get());
-  own.request.pin = false;
-  if (!job.agent || options.dry_run) return run_rehash(direct, own, turn.get());
-  // The agent then pins the objects or serves the target, whose files must be on record by then.
-  const bool involves_agent = options.pin || options.copy == CopyMode::kNone;
-  if (involves_agent) std::this_thread::sleep_for(std::chrono::nanoseconds(kUnsettledNs));
-  auto fetched = run_rehash(direct, own, involves_agent ? nullptr : turn.get());
-  P2P_TRY(evict_contradicted(*job.agent, own.request));
-  if (!fetched || !involves_agent) return fetched;
-  job.request.target->placement.rehashes = job.request.target->placement.deletes = false;
-  return run_fetch(options, job, turn.get(), Report::kNothing);
+  FetchOptions own = options;
+  if (options.placement.rehashes) rehash_against_origin(job, own);
+  return run_fetch(own, job, turn.get());
 }
 
 FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {

@@ -6,17 +6,14 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "agent/fetch_json.h"
-#include "agent/store_client.h"
 #include "base/counted.h"
 #include "engine/checksum_comparison.h"
-#include "engine/url_blob.h"
 #include "net/jobs.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "origin/url.h"
 #include "storage/place.h"
 #include "storage/store.h"
-#include "storage/url_copy.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/fetch_progress.h"
@@ -104,36 +101,19 @@ void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifes
                   " itself, pass its name to -o without a trailing '/' or '.'");
 }
 
-bool avoid_unverified_copies(Job& job, NetworkOptions& options) {
+bool rehash_against_origin(const Job& job, NetworkOptions& options) {
   const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
   const bool has_copies = job.agent || options.trusts_peers || !options.cluster_key.empty();
   if (!has_copies || url == nullptr || origin::scheme_of(url->url) != origin::Scheme::kBucket ||
       engine::is_verifiable(*url, job.request.part))
-    return false;
-  if (job.agent) job.bypass_agent("its copies may be unverified, so the origin is asked");
-  options = {.limits = options.limits, .origin_connections = options.origin_connections};
-  return true;
-}
-
-Status evict_contradicted(const agent::Client& agent, const engine::Request& rehash) {
-  const std::vector<std::string> paths = rehash.target->placement.url_copy->contradicted();
-  if (paths.empty()) return {};
-  net::log_warn("a download may have been damaged; run this command on the other hosts too");
-  const std::string& url = std::get<engine::UrlSource>(rehash.source).url;
-  P2P_ASSIGN(const auto contents, agent::list_contents(agent));
-  for (const engine::ListedContent& each : contents) {
-    const auto covers = [&, prefix = engine::local_path(engine::url_of_name(each.name) + "/")](
-                            const std::string& path) {
-      return engine::local_path(absl::StrCat(url, "/", path, "/")).starts_with(prefix);
-    };
-    if (!std::ranges::any_of(paths, covers)) continue;
-    if (!each.pinned && agent::remove_content(agent, each.id))
-      net::log_info("evicted the agent's copy of ", each.name);
-    else
-      net::log_warn("the agent's copy of ", each.name, " may be damaged too, but is pinned or in ",
-                    "use. Remove it before the next fetch: p2p rm ", each.id);
-  }
-  return {};
+    return true;
+  if (job.agent)
+    net::log_warn(
+        "found no checksum for some objects, so their files may be compared only with "
+        "the agent's unverified copy. Pass --no-agent to compare them with the origin");
+  else
+    options = {.limits = options.limits, .origin_connections = options.origin_connections};
+  return !job.agent;
 }
 
 Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& options,

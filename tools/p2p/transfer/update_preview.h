@@ -14,11 +14,10 @@ std::vector<std::string> notes_of(const UpdatePlan& plan, std::uint64_t max_dele
 // Warns if an update would create a folder inside the one that -o names.
 void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifest);
 
-// For a rehash of a bucket: leaves out the agent and peers if their copies may be damaged
-// unnoticed. Returns whether it has. Blocks.
-bool avoid_unverified_copies(Job& job, NetworkOptions& options);
-// After that rehash: evicts each stored prefix that covers a file of UrlCopy::contradicted().
-Status evict_contradicted(const agent::Client& agent, const engine::Request& rehash);
+// For a rehash of a bucket, whose objects may lack checksums: a copy of those is no evidence of the
+// origin's bytes. So this leaves out the peers or, if the job has an agent, warns and returns
+// false. The agent is still used, since only it may have a route to the origin. Blocks.
+bool rehash_against_origin(const Job& job, NetworkOptions& options);
 
 // Writes nothing at the target. If it may download, it fetches the chunks that tell a changed file
 // from its unchanged neighbours; else such files may stay undecided. Blocks.

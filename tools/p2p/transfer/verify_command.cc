@@ -197,11 +197,9 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
   job.request.part.except = tree.excludes;
   job.request.target = {.output = path,
                         .placement = {.updates = true, .deletes = true, .rehashes = true}};
-  const auto agent = job.agent;
-  avoid_unverified_copies(job, options);
+  const bool is_origin = rehash_against_origin(job, options);
   track_objects(job.request);
   P2P_ASSIGN(const auto plan, plan_update(job, options));
-  if (agent && !job.agent) P2P_TRY(evict_contradicted(*agent, job.request));
   std::vector<std::string> differences;
   for (const UpdatePlan::Line& line : plan->lines())
     if (line.change != Change::kMetadata)
@@ -210,8 +208,9 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
                                                               : "different: ") +
                             net::terminal_text(line.path));
   return tell_verdict(options, differences, {},
-                      (tree.excludes.empty() ? "all files of " : "the selected files of ") +
-                          origin::without_sas(options.subject));
+                      absl::StrCat(tree.excludes.empty() ? "all" : "the selected", " files of ",
+                                   origin::without_sas(options.subject),
+                                   is_origin ? "" : ", as the agent has downloaded them"));
 }
 
 Result<int> verify_in_store(const VerifyOptions& options) {
