@@ -128,7 +128,6 @@ class Lister {
       return malformed("the listing has a key outside the prefix");
     object.path.erase(0, url_.key.size());
     if (object.path.empty()) return {};  // the marker of the folder itself
-    listing_.checksums->offer_sample(object);
     P2P_ASSIGN(const bool is_kept, options_.keeps ? options_.keeps(object) : true);
     if (is_kept) objects.push_back(std::move(object));
     return {};

@@ -194,31 +194,6 @@ Status ObjectChecksums::on_response(const Object& object, const Answer& answer) 
   return {};
 }
 
-void ObjectChecksums::offer_sample(const Object& object) {
-  const Checksum md5 = md5_of_etag(object.state.etag);
-  if (md5 == Checksum() || object.bytes() == 0 || object.is_archived || object.path.ends_with('/'))
-    return;
-  auto& samples = samples_[md5.parts > 0];
-  samples.try_emplace({object.bytes(), object.state.etag}, object);
-  if (samples.size() > kEtagSamples) samples.erase(std::prev(samples.end()));
-}
-
-Result<bool> ObjectChecksums::has_md5_etags(bool has_parts,
-                                            const std::function<Result<int>(const Object&)>& vote) {
-  const std::lock_guard lock(verdicts_mutex_);
-  std::optional<bool>& verdict = verdicts_[has_parts];
-  if (verdict) return *verdict;
-  int lead = 0;
-  for (auto left = std::ssize(samples_[has_parts]);
-       const auto& [key, sample] : samples_[has_parts]) {
-    if (lead > left || lead + left <= 0) break;  // the others cannot change the result
-    P2P_ASSIGN(const int one, vote(sample));
-    lead += one;
-    --left;
-  }
-  return verdict.emplace(lead > 0);
-}
-
 // A blob of Azure without a listed MD5 has none.
 bool ObjectChecksums::is_listed(const Object& object) const {
   return object.checksum != Checksum() || bucket_->url().store == Store::kAzure;

@@ -5,7 +5,6 @@
 // request. Thread-safe.
 #pragma once
 
-#include <array>
 #include <atomic>
 #include <map>
 #include <mutex>
@@ -19,8 +18,6 @@ namespace p2p::origin {
 
 // S3's own limit.
 inline constexpr std::uint32_t kMaxUploadParts = 10'000;
-// This many objects show whether a server's ETags are MD5s.
-inline constexpr std::size_t kEtagSamples = 5;
 
 // The MD5 that a quoted ETag may be. kNone for another form, or a placeholder such as all zeros.
 Checksum md5_of_etag(std::string_view etag);
@@ -63,13 +60,6 @@ class ObjectChecksums {
   Result<Expected> reconsider(Client& client, const Request& request, const Object& object,
                               Expected tried, const ListOptions& options);
 
-  // Call it for each listed object, also outside the selection, before any other thread uses this.
-  void offer_sample(const Object& object);
-  // Whether most of the smallest uploads in one part, or in several, match their ETags. `vote`
-  // returns 1 for a match, -1 for a mismatch, and 0 if the object shows neither. Decides once.
-  // Blocks.
-  Result<bool> has_md5_etags(bool has_parts, const std::function<Result<int>(const Object&)>& vote);
-
   // The objects whose two reads agree, but not with their ETags.
   std::atomic<unsigned> random_etags = 0;
   std::atomic<bool> is_minio = false;
@@ -88,10 +78,6 @@ class ObjectChecksums {
   const std::shared_ptr<const Bucket> bucket_;
   std::mutex mutex_;
   std::map<std::string, Known> known_;  // by path
-  // These two are for uploads in one part, and in several. The samples are by size and ETag.
-  std::array<std::map<std::pair<std::uint64_t, std::string>, Object>, 2> samples_;
-  std::array<std::optional<bool>, 2> verdicts_;
-  std::mutex verdicts_mutex_;
 };
 
 }  // namespace p2p::origin

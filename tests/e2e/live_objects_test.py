@@ -370,7 +370,8 @@ class Damage(Live):
         self.assert_has(host.got, self.files)
         (host.got / "d/2.json").unlink()
         stated["ETag"] = etag_of(b"unlike the other objects")[:-1] + '-2"'
-        self.assert_refused(host.start(*fetch), (CORRUPT, "d/2.json has a checksum mismatch"))
+        self.assertIn("d/2.json: its MD5 differs from its ETag", host.run(*fetch).error_text())  # as with --no-compat
+        (host.got / "d/2.json").unlink()
         self.s3.headers_of = lambda key: stated if key == "data/d/2.json" else {}
         stated |= {"Server": "nginx", "ETag": etag_of(b"made up")[:-1] + '-2"'}
         bodies.append(bytes(len(data)))

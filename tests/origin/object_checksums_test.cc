@@ -57,22 +57,3 @@ TEST_CASE("a checksum of a range, or of too many parts, is ignored") {
   CHECK(stated(200, "YWJjZA==-10001") == Checksum());
   CHECK(stated(206, "YWJjZA==") == Checksum());
 }
-
-TEST_CASE("the smallest objects decide once whether ETags are MD5s") {
-  ObjectChecksums checksums(nullptr);
-  for (std::uint64_t bytes = 9; bytes > 0; --bytes)
-    checksums.offer_sample(
-        {std::to_string(bytes), {bytes, "\"0123456789abcdef0123456789abcdef\""}});
-  const std::uint64_t wrong = GENERATE(0, 2, 3);
-  std::string asked;
-  const auto vote = [&](const Object& sample) -> Result<int> {
-    asked += sample.path;
-    return sample.bytes() > wrong ? 1 : -1;
-  };
-  CHECK_FALSE(checksums.has_md5_etags(false, [](const Object&) -> Result<int> { return Error{}; })
-                  .has_value());
-  for (int i = 0; i < 2; ++i)
-    CHECK(checksums.has_md5_etags(false, vote).value() == (wrong <= kEtagSamples / 2));
-  CHECK_FALSE(checksums.has_md5_etags(true, vote).value());
-  CHECK(asked == (wrong == 2 ? "12345" : "123"));
-}

@@ -137,9 +137,8 @@ class BlobCheck::Run {
   }
 
   Result<std::string> hash_at_origin(const origin::Object& object,
-                                     const origin::ObjectChecksums::Expected& expected,
                                      const std::stop_token& stop) const {
-    ChecksumHasher again(expected.checksum.kind, object.bytes(), expected.part_bytes);
+    ChecksumHasher again(expected_.checksum.kind, object.bytes(), expected_.part_bytes);
     net::BlockingThrottle throttle(config_->bandwidth);
     const auto hash = [&](ByteView bytes) {
       again.update(bytes);
@@ -151,42 +150,18 @@ class BlobCheck::Run {
     return again.finish();
   }
 
-  // See ObjectChecksums::has_md5_etags().
-  Result<int> vote_of(const origin::Object& sample, const std::stop_token& stop) const {
-    const origin::Listing& listing = *config_->listing;
-    if (sample.state.etag == listing.objects[object_].state.etag) return -1;
-    P2P_ASSIGN(auto expected, listing.checksums->find(*config_->client, listing.request_for(sample),
-                                                      sample, {kChecksumTimeout, stop}));
-    if (expected.unproven != Checksum()) expected = {expected.unproven};
-    if (expected.checksum.kind != Checksum::Kind::kMd5) return 0;
-    P2P_ASSIGN(const std::string found, hash_at_origin(sample, expected, stop));
-    return found == expected.checksum.value ? 1 : -1;
-  }
-
-  // Tells damage from an ETag that is no MD5. A second read shows damage in transit, and other
-  // objects show damage at the origin.
+  // A second read tells damage in transit from an ETag that is no MD5. Other objects tell nothing:
+  // lakeFS, SeaweedFS and MinIO with --no-compat mix MD5s with other ETags of the same form.
   Result<bool> is_etag_random(const origin::Object& object, const std::string& found,
                               const std::stop_token& stop) const {
     origin::ObjectChecksums& checksums = *config_->listing->checksums;
     if (checksums.random_etags < kMaxRandomEtags) {
-      const auto again = hash_at_origin(object, expected_, stop);
+      const auto again = hash_at_origin(object, stop);
       if (!again) return config_->listing->on_failed(object, again.error());
       if (*again != found) return false;
       ++checksums.random_etags;
     }
-    // Older versions of MinIO end the ETags that they make up with -1.
-    if (expected_.obstacle != nullptr || expected_.checksum.parts == 1) return true;
-    // Other servers, such as lakeFS and SeaweedFS, mix MD5s with other ETags of the same form.
-    if (!checksums.is_minio) return true;
-    const auto vote = [&](const origin::Object& sample) -> Result<int> {
-      auto one = vote_of(sample, stop);
-      if (one || stop.stop_requested() || one.error().code == ErrorCode::kUnreachable) return one;
-      return 0;  // it has changed, or the caller may not read it
-    };
-    // MinIO has one setting for both kinds of upload.
-    P2P_ASSIGN(bool are_md5s, checksums.has_md5_etags(false, vote));
-    if (!are_md5s) P2P_SET(are_md5s, checksums.has_md5_etags(true, vote));
-    return !are_md5s;
+    return true;
   }
 
   Status finish_object(const std::stop_token& stop) {
