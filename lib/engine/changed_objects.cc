@@ -91,9 +91,12 @@ class ObjectSpool {
     if (!first) return Error{};
     origin::Object read = origin::object_of(listing_, object.path, *first);
     // A proxy may give a truncated body a matching length, so an unlisted size needs confirmation.
-    if (read.state.etag != object.state.etag)
-      if (const auto again = find(object); again && again->state.etag == read.state.etag)
+    if (read.state.etag != object.state.etag) {
+      const auto again = find(object);
+      if (!again && again.error().cause != Cause::kNotFound) return again.error();
+      if (again && again->state.etag == read.state.etag)
         read.state.bytes = again->state.bytes.value_or(bytes);
+    }
     if (read.state.bytes != bytes || read.path != object.path ||
         !is_version_of(object, read, *first))
       return malformed_error("the response for ", listing_.request_for(object).key,
@@ -234,13 +237,16 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
   std::mutex mutex;
   Status outcome, missing;
   std::size_t skipped = 0;  // without short-lived objects, which only one listing has
+  const auto is_last_attempt = [&](const std::string& path) {
+    const auto failed = attempts.failures.find(path);
+    return failed != attempts.failures.end() && failed->second + 1 >= kMaxObjectAttempts;
+  };
   // An object's first failure calls for another listing, which has whatever has replaced it.
   const auto may_drop = [&](const Versions& one) {
     if (!options.drops_unchanged) return one.differs_from(one.last);
-    const auto failed = attempts.failures.find(one.now->path);
     // The failure of an earlier version does not count, unless no attempt is left.
-    if (failed != attempts.failures.end() && (one.last == nullptr || !one.differs_from(one.last) ||
-                                              failed->second + 1 >= kMaxObjectAttempts))
+    if (attempts.failures.contains(one.now->path) &&
+        (one.last == nullptr || !one.differs_from(one.last) || is_last_attempt(one.now->path)))
       return true;
     return attempts.count >= kMaxObjectAttempts || attempts.failures.contains("");
   };
@@ -253,7 +259,7 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
       place = spool.add(*one.now);
     }
     // Another read would be overtaken as the earlier ones were.
-    if (place && listing.checksums && attempts.count + 1 >= kMaxObjectAttempts)
+    if (place && listing.checksums && (is_last_attempt(one.now->path) || is_last_attempt("")))
       if (const auto found = listing.checksums->find(client, listing.request_for(*one.now),
                                                      *one.now, {options.timeout, options.stop});
           !found && found.error().cause == Cause::kSourceChanged)

@@ -612,11 +612,20 @@ class Missing(Live):
         self.assert_refused(host.start("fetch", PREFIX, "-o", host.got, "--update"), (CORRUPT, "d/2.json is not that object"))
         self.assert_has(host.got, old)
 
-    def test_a_shortened_response_is_no_new_version(self):
+    @cases((False,), (True,))
+    def test_a_shortened_response_is_no_new_version(self, confirmation_fails):
+        def refuse(request):
+            if not request.decoded.endswith("2.json"):
+                return self.respond(request)
+            self.s3.respond = self.respond
+            request.reply(400)
+
         def change(request):
             self.put("d/2.json", data := os.urandom(1000))
             if self.listings > 1:
                 del self.on_read["d/2.json"]
+                if confirmation_fails:
+                    self.s3.respond = refuse
                 request.reply(200, data[:500], {"ETag": etag_of(data), **self.s3.headers_of("")})
                 return True
 
