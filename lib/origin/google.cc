@@ -106,9 +106,10 @@ Result<Page> parse_google_page(std::string_view text) {
     Object object{json_text(item, "name"),
                   {0, normalize_etag(json_text(item, "generation")), "", true}};
     // Google's storage-testbench omits a size of 0. This is the MD5 of no bytes.
-    const bool is_empty = json_text(item, "md5Hash") == "1B2M2Y8AsgTpgAmY7PhCfg==";
+    const bool is_empty =
+        !item.contains("size") && json_text(item, "md5Hash") == "1B2M2Y8AsgTpgAmY7PhCfg==";
     if (object.path.empty() || object.state.etag.empty() ||
-        !(absl::SimpleAtoi(json_text(item, "size"), &*object.state.bytes) || is_empty))
+        !(is_empty || absl::SimpleAtoi(json_text(item, "size"), &*object.state.bytes)))
       return malformed_error("an object in the listing lacks its name, generation or size");
     object.checksum = decode_checksum(Checksum::Kind::kCrc32c, json_text(item, "crc32c"));
     object.md5 = decode_checksum(Checksum::Kind::kMd5, json_text(item, "md5Hash"));
