@@ -172,8 +172,7 @@ class UrlResolver::Resolution {
       if (source_.retry_key != 0) resolver_.outdated_.insert(std::move(earlier));
     }
     // Credentials must not fill a public entry until the server has said that the file is public.
-    const auto caller = source_.caller ? *source_.caller : origin::Caller();
-    const bool is_public = has_digest_on_web() && !may_have_credentials(source_.url, caller);
+    const bool is_public = has_digest_on_web() && !has_credentials();
     if (const auto bytes =
             is_public ? resolver_.contents_.bytes_of_file(*source_.sha256) : std::nullopt)
       return end(public_blob(source_, source_.url, *bytes));
@@ -190,6 +189,9 @@ class UrlResolver::Resolution {
   }
   bool has_digest_on_web() const {
     return source_.sha256 && origin::scheme_of(source_.url) == origin::Scheme::kWeb;
+  }
+  bool has_credentials() const {
+    return may_have_credentials(source_.url, source_.caller ? *source_.caller : origin::Caller());
   }
   bool can_find_peers() const {
     return context_.network.can_find_peers({.trackers = request_.trackers});
@@ -552,7 +554,8 @@ class UrlResolver::Resolution {
         [this](const Result<BlobSource>& allowed) {
           // Without a download, the next attempt has no chunks to complete, and may ask peers.
           if (!allowed) attempts_->held = Bitfield(attempts_->held.size(), true);
-          !allowed&& may_reconnect(allowed.error()) ? list_later(allowed.error()) : end(allowed);
+          if (!allowed && may_reconnect(allowed.error())) return list_later(allowed.error());
+          end(allowed);
         });
   }
 
