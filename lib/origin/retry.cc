@@ -15,8 +15,9 @@ namespace p2p::origin {
 
 bool is_transient(int status) {
   constexpr int kTimeout = 408, kTooEarly = 425, kTooMany = 429;
+  constexpr int kCancelled = 499;  // MinIO sends it for the open requests when it stops
   constexpr int kNotImplemented = 501, kHttpVersion = 505;
-  return status == kTimeout || status == kTooEarly || status == kTooMany ||
+  return status == kTimeout || status == kTooEarly || status == kTooMany || status == kCancelled ||
          (status >= 500 && status != kNotImplemented && status != kHttpVersion);
 }
 
@@ -57,8 +58,11 @@ Result<std::unique_ptr<Response>> open_with_retries(Client& client, const Reques
   for (Backoff backoff(limits.first_pause, limits.longest_pause);;) {
     P2P_ASSIGN(auto response, client.open(request, stop));
     if (!is_transient(response->answer().status)) return response;
-    const Duration pause = std::max(retry_after(response->answer()).value_or(Duration::zero()),
-                                    with_jitter(backoff.next(), random));
+    // MinIO always asks for a minute or two, also while it starts, which would end the retries.
+    const bool is_minio = response->answer().header("server") == "MinIO";
+    const auto asked = is_minio ? std::nullopt : retry_after(response->answer());
+    const Duration pause =
+        std::max(asked.value_or(Duration::zero()), with_jitter(backoff.next(), random));
     if (const auto quota = rate_limit_pause(response->answer()); quota && windows-- > 0)
       timeout += std::min(*quota, Duration::max() - timeout);
     if (std::chrono::steady_clock::now() - began + pause > timeout) return response;

@@ -911,6 +911,18 @@ class AccessChecks(Live):
         self.host(agent=True).run("fetch", PREFIX, "--store-only")
         self.assertFalse(drops)
 
+    @cases(("list-type",), ("2.bin",))
+    def test_minio_may_restart_before_the_download(self, at):
+        def respond(request):
+            if at in request.path + str(request.query) and statuses:
+                request.reply(statuses.pop(), headers={"Server": "MinIO", "Retry-After": 60})
+            else:
+                self.respond(request)
+
+        statuses, self.s3.respond = [503, 499], respond
+        self.host(agent=True).run("fetch", PREFIX, "--store-only")
+        self.assertFalse(statuses)
+
     def test_only_the_same_credentials_skip_them_and_only_after_a_listing(self):
         self.s3.is_public, self.s3.denied["eve"] = False, {"data/d/3.bin"}
         host = self.host(agent=True)
