@@ -484,7 +484,8 @@ class Damage(Live):
         self.assertEqual(host.start("verify", PREFIX, host.got, "--no-agent").wait(), CORRUPT)
         self.assertEqual(self.sync(host, "--update", "--rehash", "--no-agent")["updated"]["replaced"], 1)
         self.sync(host, "--update", *flags)
-        host.run("rm", PREFIX)
+        if PREFIX in host.listed():
+            host.run("rm", PREFIX)
         for name in ("a", "d/2.k"):  # the second shares a chunk with the repaired file
             self.put(name, b"new")
             self.sync(host, "--update", *flags)
@@ -621,12 +622,12 @@ class Missing(Live):
             request.reply(400)
 
         def change(request):
-            self.put("d/2.json", data := os.urandom(1000))
+            self.put("d/2.json", data := os.urandom(500).hex().encode())
             if self.listings > 1:
                 del self.on_read["d/2.json"]
                 if confirmation_fails:
                     self.s3.respond = refuse
-                request.reply(200, data[:500], {"ETag": etag_of(data), **self.s3.headers_of("")})
+                request.reply(200, data[:500].decode(), {"ETag": etag_of(data), **self.s3.headers_of("")})
                 return True
 
         self.s3.headers_of = lambda _: {"x-amz-server-side-encryption": "aws:kms"}

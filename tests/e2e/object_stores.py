@@ -7,6 +7,7 @@ import hmac
 import http.server
 import json
 import re
+import sys
 import threading
 import time
 from urllib.parse import parse_qsl, quote, quote_plus, unquote
@@ -87,6 +88,7 @@ class Mock(http.server.ThreadingHTTPServer):
         self.ranges = []  # the path and first byte of each GET of a file, but for probes
         self.starts = {}  # those first bytes, by the caller's S3 token
         self.holding = threading.Event()
+        self._error = None
         self._limit, self._lock, self._released = None, threading.Lock(), threading.Event()
         threading.Thread(target=self.serve_forever, args=(poll,), daemon=True).start()
 
@@ -107,10 +109,16 @@ class Mock(http.server.ThreadingHTTPServer):
         self._released.wait(DEADLINE)
         return False
 
+    def handle_error(self, *_):
+        self._error = self._error or sys.exception()
+
     def close(self):
+        """Raises a handler's exception. To p2p it was a dropped connection, which a retry hides."""
         self.release()
         self.shutdown()
         self.server_close()
+        if self._error:
+            raise self._error
 
 
 class S3(Mock):
