@@ -276,7 +276,7 @@ class SharedStore(EndToEnd):
             redis.ask("HSET", name, b"large%d" % number, b"x" * 4_000_000)
         second, b = self.sharing_tracker()
         self.shared(second)
-        self.fetch(self.link_to(link, b), "copy.bin")
+        self.fetch(self.link_to(link, b), "copy.bin", "--stall-timeout", "0")  # a busy Redis may need several tries
         self.said(second, name.decode() + ": the reply exceeds the size limit")
         with open(f"/proc/{second.process.pid}/status", encoding="ascii") as status:
             most = int(re.search(r"VmHWM:\s+(\d+) kB", status.read())[1])
