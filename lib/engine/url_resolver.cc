@@ -235,9 +235,12 @@ class UrlResolver::Resolution {
         });
   }
 
-  // An agent fails at once, since the command may have another way to the server.
+  // An agent fails at once, since the command may have another way to the server, unless it is
+  // repeating a listing that has worked.
   bool may_reconnect(const Error& why) const {
-    return !context_.is_daemon && origin::scheme_of(source_.url) != origin::Scheme::kWeb &&
+    const bool lists_again = attempts_->first && !listing_;
+    return (!context_.is_daemon || lists_again) &&
+           origin::scheme_of(source_.url) != origin::Scheme::kWeb &&
            origin::is_connection_failure(why) &&
            net::Loop::now() + kListingRetryPause - began_ < waiting_options().timeout;
   }

@@ -648,6 +648,18 @@ class Missing(Live):
         self.assertIn("cannot verify the checksum of d/2.json", self.host().run("fetch", PREFIX, "-o", self.folder / "got").error_text())
         self.assertEqual((self.folder / "got/d/2.json").read_bytes(), versions[-1])
 
+    def test_an_agent_waits_for_a_server_that_drops_the_second_listing(self):
+        def respond(request):
+            if "list-type" in request.query and not self.on_read and drops:
+                request.close_connection = drops.pop()
+            else:
+                self.respond(request)
+
+        drops, self.s3.respond = [True] * 12, respond
+        self.before_first_read("d/2.bin", lambda: self.put("d/2.bin"))
+        self.host(agent=True).run("fetch", PREFIX, "--store-only")
+        self.assertFalse(drops)
+
     def test_a_truncated_listing_is_requested_again(self):
         def respond(request):
             self.s3.respond = self.respond
