@@ -396,6 +396,14 @@ class SmallDisks(Sources):
         self.assertIn("are deleted already" if is_found else "cannot be found", fetch.error_text())
         self.assertEqual((host.got / "large").exists(), not is_found)
 
+    def test_the_deletions_of_an_earlier_attempt_are_counted(self):
+        self.put("large", os.urandom(4 * MIB))
+        self.sync(host := self.host_on_disk(7 * MIB))
+        self.drop("large")
+        self.put("next", os.urandom(4 * MIB))
+        self.before_first_read("next", lambda: self.put("next", b"small"))
+        self.assertEqual(self.sync(host)["updated"]["deleted"], 1)
+
     def test_a_sync_beside_a_producer_ends_although_it_skips_the_store(self):
         host = self.host_on_disk(7 * MIB)
         self.put("large", os.urandom(2 * MIB))

@@ -225,6 +225,9 @@ class FetchRun {
     }
     line_.wipe();
     if (attempts_ > 1) done.elapsed = net::Loop::now() - job_.planned;
+    // An earlier attempt may have deleted files for their space.
+    if (attempts_ > 1 && copy && done.updated)
+      done.updated->deleted = std::max<std::uint64_t>(done.updated->deleted, copy->deleted());
     if (job_.request.target) count_unchanged(job_.request.target->placement, done);
     if (options_.json) {
       print_done(done, handle_->content(), missing);
