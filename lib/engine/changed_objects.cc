@@ -300,6 +300,11 @@ Result<std::string> spool_changes(origin::Client& client, origin::Listing& listi
       skipped > std::max(kMaxSkippedObjects, (skipped + others.size()) * kMaxSkippedPercent / 100))
     return corrupt_error(skipped, " of the listed objects cannot be found, such as ",
                          attempts.missing.front(), "; try again once they can be read");
+  // Each listing has had other short-lived objects, so the next run would have them too. They must
+  // not block --delete for ever, unless they are large enough to have replaced much of the data.
+  if (skipped == 0 && attempts.count >= kMaxObjectAttempts &&
+      lost < left * kMaxSkippedPercent / 100)
+    attempts.missing.clear();
   for (const auto& [path, one] : all)
     if (listing.checksums && one.now != nullptr && !one.has_changed())
       listing.checksums->inherit(*attempts.last->checksums, *one.now);

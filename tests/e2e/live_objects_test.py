@@ -686,24 +686,26 @@ class Missing(Live):
         self.assertIn("d/5.json", self.files)
 
     @cases(ALONE, AGENT)
-    def test_nothing_is_deleted_while_short_lived_objects_escape_the_sync(self, agent, _):
+    def test_short_lived_objects_that_escape_the_sync_stop_deletions_only_if_they_are_large(self, agent, _):
         def respond(request):
             if "list-type" in request.query and "continuation-token" not in request.query:
-                self.put(f"tmp-{self.listings}", b"soon renamed")
+                self.put(f"tmp-{self.listings}", bytes(size))
             elif (name := request.decoded.removeprefix("/bucket/data/")).startswith("tmp-") and name in self.files:
                 self.drop(name)
             self.respond(request)
 
         self.sync(host := self.host(agent))
         self.drop("d/4.bin")
-        self.s3.respond = respond
+        size, self.s3.respond = OBJECT, respond
         self.assertIn("deletes nothing", host.run("fetch", PREFIX, "-o", host.got, "--update", "--delete").error_text())
         self.assertTrue((host.got / "d/4.bin").exists())
         if agent:
             self.assert_refused(stored := host.start("fetch", PREFIX, "--store-only"), (CORRUPT, "is listed, but not found"))
             self.assertNotIn("--except", stored.error_text())
-        self.s3.respond = self.respond
+        size = 100
         self.sync(host, "--update", "--delete")
+        if agent:
+            host.run("fetch", PREFIX, "--store-only")
 
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_a_prefix_with_only_its_marker_empties_no_copy(self, agent, flags):
