@@ -63,6 +63,7 @@ struct Comparison {
   bool is_cached = false;  // the cache has all of those too, or `held_files` has the others
   std::shared_ptr<const FileSource> held_files = nullptr;
   std::vector<ChunkIndex> damaged = {};
+  bool is_unchecked = false;  // the target's files were to be served, but cannot be
 };
 
 // Those of `which` that no source has.
@@ -445,7 +446,7 @@ class UrlResolver::Resolution {
                 lstat((path.empty() ? target : target / path).c_str(), &file) == 0)
               report({stamp_of(file)});
           }
-          return Comparison{held, files != nullptr, files, damaged};
+          return Comparison{held, files != nullptr, files, damaged, files == nullptr};
         },
         [this, blob, find_sources, count = sources.size()](Result<Comparison> found) {
           if (!found) return end(found.error());
@@ -458,6 +459,11 @@ class UrlResolver::Resolution {
           if (!found->damaged.empty())
             return end(corrupt_error(Cause::kSourceChanged,
                                      "the target has damaged files; update again to repair them"));
+          if (found->is_unchecked)
+            consumer_->warn(
+                "the agent does not serve the target's existing files, since it cannot "
+                "read one or confirm its checksum; --rehash --no-agent compares them with the "
+                "origin");
           // The command may have had entries evicted for its target.
           found->is_cached &= found->held.none() || find_sources().size() >= count;
           on_compared(blob, *found);

@@ -248,7 +248,7 @@ class Confirmed(Sources):
             corrupt(self, host.got / name)
         wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
         said = host.run("fetch", PREFIX, "-o", host.got, *self.UPDATE).error_text()
-        self.assertEqual(PREFIX in host.listed(), has_crcs)
+        self.assertEqual((PREFIX in host.listed(), "does not serve the target's existing files" in said), (has_crcs, not has_crcs))
         self.sync(self.host(agent=True))
         if has_crcs:
             self.assertIn("3.bin fails its checksum", said)
