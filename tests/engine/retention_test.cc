@@ -151,3 +151,16 @@ TEST_CASE(
   all[2].disk_bytes = 0;
   CHECK(to_restore_reserve(all, 1000, 0) == std::vector{id(5), id(4)});
 }
+
+TEST_CASE("a lack of memory evicts only earlier versions of a prefix") {
+  std::vector<Kept> all;
+  for (std::uint8_t number = 0; number < 6; ++number) {
+    all.push_back(kept(number, 10, 100 - number));
+    all.back().series = std::min<std::uint64_t>(number, 2);
+    all.back().memory_bytes = number == 0 ? 0 : 10;
+  }
+  all[2].pinned = true;
+  CHECK(to_free_memory(all, 50).empty());
+  CHECK(to_free_memory(all, 49) == std::vector{id(3)});
+  CHECK(to_free_memory(all, 0) == std::vector{id(3), id(4)});
+}

@@ -10,6 +10,7 @@
 #include "engine/contents.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
+#include "os/memory_limit.h"
 
 namespace p2p::engine {
 namespace {
@@ -20,6 +21,10 @@ constexpr std::uint64_t kGrowthBytes = 64 * 1024 * 1024;
 constexpr std::uint64_t kMaxDiskMargin = 256 * 1024 * 1024;
 // Recently used entries may take a fifth of the reserve. Of the default, that leaves 16 % free.
 constexpr std::uint64_t kReserveToSparedRatio = 5;
+// The measured memory for an object with a key of 70 bytes. An entry keeps its finished download
+// until the agent restarts.
+constexpr std::uint64_t kObjectMemory = 640, kDownloadedObjectMemory = 2048;
+constexpr std::uint64_t kMaxListingMemoryPercent = 60;
 
 std::uint64_t minus(std::uint64_t a, std::uint64_t b) { return a - std::min(a, b); }
 
@@ -84,6 +89,7 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
       cache_(cache),
       limits_(limits),
       reclaim_(std::move(reclaim)),
+      max_listing_memory_(memory_limit() / 100 * kMaxListingMemoryPercent),
       measured_{disk_space_at(cache.catalog()->folder())},
       thread_(loop, 1) {}
 
@@ -249,6 +255,13 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
     one.in_use = is_in_use(*transfer) || is_growing(*transfer) || lent.contains(id);
     one.growing = view != View::kSizes && is_growing(*transfer);
     one.is_blob = entry.record.is_blob();
+    if (one.is_blob && entry.record.blob()->selection != 0 && entry.manifest) {
+      // The name sets the changed files of an update apart from whole versions.
+      one.series = entry.record.blob()->selection ^ std::hash<std::string>()(entry.record.name);
+      one.memory_bytes =
+          entry.manifest->entries.size() *
+          (transfer->last_download() != nullptr ? kDownloadedObjectMemory : kObjectMemory);
+    }
     all.push_back(one);
   }
   count_shared_once(all, cache_.files().groups());
@@ -408,6 +421,7 @@ Status Evictor::admit(bool is_blob) {
 
 void Evictor::enforce_limits() {
   evict(to_remove(kept(View::kSizes), retention()), "");
+  evict(to_free_memory(kept(View::kSizes), max_listing_memory_), " to free memory");
   if (limits_.max_bytes > 0 && contents_.stored_bytes() > limits_.max_bytes) evict_chunks();
   if (!std::exchange(is_checking_reserve_, true)) measure(0, [this] { check_reserve(); });
 }

@@ -114,6 +114,22 @@ std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
   return removed;
 }
 
+std::vector<ContentId> to_free_memory(const std::vector<Kept>& kept, std::uint64_t memory_bytes) {
+  std::uint64_t used = 0;
+  for (const Kept& one : kept) used += one.memory_bytes;
+  if (used <= memory_bytes) return {};
+  const std::vector<Kept> candidates = candidates_of(kept);
+  std::map<std::uint64_t, ContentId> last;
+  for (const Kept& one : candidates) last[one.series] = one.content;
+  std::vector<ContentId> removed;
+  for (const Kept& one : candidates) {
+    if (used <= memory_bytes || one.memory_bytes == 0 || last[one.series] == one.content) continue;
+    removed.push_back(one.content);
+    used -= one.memory_bytes;
+  }
+  return removed;
+}
+
 std::vector<ContentId> to_restore_reserve(const std::vector<Kept>& kept, std::uint64_t bytes,
                                           std::uint64_t spared_bytes) {
   std::vector<Kept> candidates = candidates_of(kept);

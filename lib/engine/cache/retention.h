@@ -24,6 +24,8 @@ struct Kept {
   bool growing = false;  // being fetched: it is going to take all of its bytes
   bool is_blob = false;  // its number has a limit of its own
   Time touched = {};     // orders the uses within one second
+  // Only for a listing of a URL: what all its versions share, and an estimate of its memory.
+  std::uint64_t series = 0, memory_bytes = 0;
 };
 
 // The bytes of the files that exactly these entries have.
@@ -56,6 +58,11 @@ std::vector<ContentId> to_remove(const std::vector<Kept>& kept, const RetentionL
 std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
                                                  const RetentionLimits& limits,
                                                  const SpaceNeed& need);
+
+// Versions of a prefix share their files, so no limit on the disk bounds their number. Returns
+// those to evict until the listings fit into `memory_bytes`. The last one used of each series
+// stays.
+std::vector<ContentId> to_free_memory(const std::vector<Kept>& kept, std::uint64_t memory_bytes);
 
 // An entry counts as recently used for this long.
 inline constexpr std::int64_t kRecentSeconds = 600;
