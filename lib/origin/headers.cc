@@ -162,6 +162,8 @@ Status HeaderReader::finish() {
       body = bytes;
     }
   }
+  // MinIO sends 499 for its open requests when it stops. From other servers it is no outage.
+  if (answer_.status == 499 && answer_.header("server") == "MinIO") answer_.status = 503;
   // Azurite's response to a range of an empty blob.
   if (answer_.status == 206 && answer_.header("content-range") == "bytes 0--1/0")
     answer_.status = 416;

@@ -15,9 +15,8 @@ namespace p2p::origin {
 
 bool is_transient(int status) {
   constexpr int kTimeout = 408, kTooEarly = 425, kTooMany = 429;
-  constexpr int kCancelled = 499;  // MinIO sends it for the open requests when it stops
   constexpr int kNotImplemented = 501, kHttpVersion = 505;
-  return status == kTimeout || status == kTooEarly || status == kTooMany || status == kCancelled ||
+  return status == kTimeout || status == kTooEarly || status == kTooMany ||
          (status >= 500 && status != kNotImplemented && status != kHttpVersion);
 }
 

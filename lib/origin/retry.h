@@ -9,7 +9,7 @@
 
 namespace p2p::origin {
 
-// Whether the same request may succeed later: 408, 425, 429, 499 and most of 5xx.
+// Whether the same request may succeed later: 408, 425, 429 and most of 5xx.
 bool is_transient(int status);
 
 // The pause that the response asks for.

@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/random.h"
+#include "origin/retry.h"
 #include "origin/url.h"
 
 using namespace p2p;
@@ -64,6 +65,15 @@ TEST_CASE("headers: the last answer counts, and trailers do not") {
   REQUIRE(reader.is_whole());
   CHECK(reader.answer().status == 200);
   CHECK(reader.answer().headers == Headers{{"a", "b c d"}, {"e", ""}, {"f", "a G: b"}});
+}
+
+TEST_CASE("status 499 is transient only from MinIO") {
+  const std::string server = GENERATE("MinIO", "nginx");
+  HeaderReader reader;
+  REQUIRE(reader.add("HTTP/1.1 499 \r\n"));
+  REQUIRE(reader.add("Server: " + server + "\r\n"));
+  REQUIRE(reader.add("\r\n"));
+  CHECK(is_transient(reader.answer().status) == (server == "MinIO"));
 }
 
 TEST_CASE("headers that contradict each other are refused") {
