@@ -700,7 +700,7 @@ class Commands(Agents):
                             f"127.0.0.1:{proxy.target_port}", "--advertise", f"127.0.0.1:{proxy.port}")
         seeder.wait_line(seeder.err, lambda line: "an agent with" in line)
         fetch = self.fetch(self.seeded(source), "got", "--linger", "0")
-        fetch.wait_line(fetch.out, lambda line: '"progress"' in line)
+        fetch.wait_line(fetch.out, lambda line: json.loads(line).get("bytes_verified"))
         self.assertEqual(seeder.stop(signal.SIGTERM), OK)
         self.assert_fetched(fetch, source, self.folder / "got")
 

@@ -137,13 +137,13 @@ class Contents(Cluster):
     def test_with_two_of_three_owners_killed_a_fetch_goes_on_and_newcomers_are_answered(self):
         places = self.start_nodes(6)
         source = self.random_file("source.bin", 8 * MIB)
-        seeder, _, link = self.seed_in_cluster(source, "--verbose", proxy=Proxy(bytes_per_second=4 * MIB))
         services = {f"127.0.0.1:{member['service_port']}": place for place, member in self.members().items()}
+        seeder, _, link = self.seed_in_cluster(source, "--verbose", proxy=Proxy(bytes_per_second=4 * MIB))
         owners = set()
 
         def is_announced(line):
-            if ": accepted" in line:
-                owners.add(services[line.split("announce to ")[1].split(": ")[0]])
+            # The seeder may be the third owner itself.
+            owners.update(place for service, place in services.items() if f"announce to {service}: accepted" in line)
             return len(owners) >= 2
 
         seeder.wait_line(seeder.err, is_announced)

@@ -875,8 +875,9 @@ class Resume(Live):
         self.put("large", os.urandom(2 * MIB))
         self.s3.hold_at(self.total() - MIB)
         fetch = host.start("fetch", PREFIX, "-o", host.got, "--origin-connections", 1, *flags)
-        last = self.files["large"][MIB - CHUNK - SAMPLE_STEP:][:SAMPLE_BYTES]
-        wait_until(lambda: self.s3.holding.is_set() and last in samples(host.folder), "half of the large object is on the disk", fetch)
+        # Chunks may be written in any order.
+        half = {self.files["large"][at:at + SAMPLE_BYTES] for at in range(0, MIB - CHUNK, SAMPLE_STEP)}
+        wait_until(lambda: self.s3.holding.is_set() and half <= samples(host.folder), "half of the large object is on the disk", fetch)
         restarts = host.agent and number == signal.SIGKILL
         if restarts:
             host.agent.process.send_signal(signal.SIGSTOP)  # so that it does not see the command end
