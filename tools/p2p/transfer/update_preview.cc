@@ -109,7 +109,7 @@ bool rehash_against_origin(const Job& job, NetworkOptions& options) {
     return true;
   if (job.agent)
     net::log_warn(
-        "found no checksum for some objects, so their files may be compared only with "
+        "could not get a checksum for all objects, so files may be compared only with "
         "the agent's unverified copy. Pass --no-agent to compare them with the origin");
   else
     options = {.limits = options.limits, .origin_connections = options.origin_connections};
