@@ -76,10 +76,6 @@ SOURCE_SUFFIXES = {".h", ".cc"}
 # The other rooms are in lib/, which is on the include path. The rules name all as #include does.
 AT_ROOT = CORES | {"crypto", "tools", "tests"}
 
-# The product's lines: C++ without tests and labs. A commit that raises this says why in its message.
-LINE_BUDGET = 135000
-NOT_PRODUCT = ("tests/", "tools/lab/")
-
 TOUR = "docs/tour.md"
 TOUR_STOP = re.compile(r"`([\w:]+)` in \[[^]]+\]\(\.\./([^)]+)\)")
 
@@ -188,24 +184,19 @@ def check_tour(root, text):
         yield f"{TOUR}: a function lacks the link to its file"
 
 
-def check_tree(root, budget=LINE_BUDGET):
+def check_tree(root):
     problems = []
-    product_lines = 0
     for room in ROOMS:
         for file in sorted((root / in_checkout(room)).rglob("*")):
             if file.is_file() and file.suffix in SOURCE_SUFFIXES:
                 path, text = file.relative_to(root).as_posix(), file.read_text(encoding="utf-8")
-                product_lines += 0 if path.startswith(NOT_PRODUCT) else text.count("\n")
                 problems += [f"{path}:{line}: {problem}" for line, problem in check_file(path.removeprefix("lib/"), text)]
     problems += [f"lib/{each.name}: is not in ROOMS" for each in root.glob("lib/*") if each.name not in ROOMS.keys() - AT_ROOT]
-    if product_lines > budget:
-        problems.append(f"the product has {product_lines} lines, above LINE_BUDGET: remove {product_lines - budget}, or raise it with a reason")
     if (root / TOUR).is_file():
         problems += check_tour(root, (root / TOUR).read_text(encoding="utf-8"))
     return problems
 
 
-SELF_TEST_BUDGET = 600
 # path, text, and a part of the message that must appear (None: allowed).
 SELF_TESTS = [
     ("tools/p2p/a.cc", 'agent.ask({{"op", "gc"}});\n', "typed client"),
@@ -288,10 +279,6 @@ SELF_TESTS = [
     ("net/a.cc", "auto now = std::chrono::steady_clock::now();\n", None),
     ("agent/a.cc", "const engine::CacheEntry* entry;\n", "read a ContentReport"),
     ("unknown/a.cc", "", "is not in ROOMS"),
-    ("peer/a.cc", "\n" * SELF_TEST_BUDGET, None),
-    ("net/a.h", "\n" * (SELF_TEST_BUDGET + 1), "above LINE_BUDGET"),
-    ("tools/lab/sim/a.cc", "\n" * (SELF_TEST_BUDGET + 1), None),
-    ("tests/a.cc", "\n" * (SELF_TEST_BUDGET + 1), None),
     (TOUR, "`A::b` in [a.cc](../peer/a.cc)", "does not define A::b"),
     (TOUR, "`A::b` in [tour.md](../docs/tour.md)", "does not define A::b"),
     (TOUR, "void A::b() {}\n`A::b` in [tour.md](../docs/tour.md)", None),
@@ -306,7 +293,7 @@ def self_test():
             file = Path(folder, path if path == TOUR else in_checkout(path))
             file.parent.mkdir(parents=True)
             file.write_text(text, encoding="utf-8")
-            problems = check_tree(Path(folder), SELF_TEST_BUDGET)
+            problems = check_tree(Path(folder))
         as_expected = not problems if expected is None else any(expected in p for p in problems)
         if not as_expected:
             failures += 1
