@@ -22,7 +22,7 @@ sys.path.append(str(ROOT / "tools/kubernetes"))
 from oci import Image, Layer, digest, tar_of  # noqa: E402
 
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
-IMAGE = "registry.example/p2p:0.5.0"
+IMAGE = "registry.example/p2p:0.6.0"
 NAMESPACE = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "p2p"}})
 RELEASED, LAST_RELEASE, LAST_IMAGE = "95243c0", "e5ca2ea", "p2p:0.4.0"
 DATA_BYTES = 16 << 20  # of each test image and model
@@ -48,7 +48,7 @@ class Lab:
 
     def boot(self) -> str:
         self.cluster.start_registries()
-        self.push(self.image, "p2p:0.5.0")
+        self.push(self.image, "p2p:0.6.0")
         for name in ("pause:1", "app:1", "model-server:1"):
             self.push(self.idle_image(), name)
         self.cluster.start_kubernetes()
@@ -580,7 +580,7 @@ def plain(lab: Lab) -> str:
     has_released = all(earlier) and not cluster.ipv6
     paths = [MANIFESTS / f"{name}.yaml" for name in ("tracker", "agent", "containerd")]
     for texts in ([earlier] if has_released else []) + [[path.read_text() for path in paths]]:
-        lab.apply("---\n".join(texts).replace("p2p:0.1.0", "p2p:0.5.0"))
+        lab.apply("---\n".join(texts).replace("p2p:0.1.0", "p2p:0.6.0"))
         lab.await_rollout()
     shared = lab.pull_shared()
     cluster.kubectl("delete", "--cascade=foreground", *(f"--filename={path}" for path in paths))
