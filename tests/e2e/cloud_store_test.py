@@ -240,5 +240,9 @@ class Besidee5ca2ea(Versions, Clouds):
                 self.assertEqual(len(host.listed()), 1)
 
 
+class Beside2c84110(Besidee5ca2ea):
+    commit = "2c84110"
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -214,5 +214,9 @@ class Besidee5ca2ea(Versions, Callers):
         self.assertEqual(len(host.listed()), 2)
 
 
+class Beside2c84110(Besidee5ca2ea):
+    commit = "2c84110"
+
+
 if __name__ == "__main__":
     unittest.main()

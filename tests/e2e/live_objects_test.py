@@ -991,5 +991,9 @@ class Besidee5ca2ea(Beside6581126):
             self.sync(host, "--update", "--copy", "none")
 
 
+class Beside2c84110(Besidee5ca2ea):
+    commit = "2c84110"
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -348,5 +348,9 @@ class Besidee5ca2ea(Beside6581126):
     commit = "e5ca2ea"
 
 
+class Beside2c84110(Besidee5ca2ea):
+    commit = "2c84110"
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -500,5 +500,9 @@ class Besidee5ca2ea(Beside724bd89):
     commit = "e5ca2ea"
 
 
+class Beside2c84110(Besidee5ca2ea):
+    commit = "2c84110"
+
+
 if __name__ == "__main__":
     unittest.main()
