@@ -33,6 +33,34 @@ Error refusal(const origin::Document& response, Attempt& attempt) {
           status == 410 ? Cause::kSourceChanged : Cause::kUnknown};
 }
 
+struct WireForm {
+  std::string method, path, content_type;
+};
+
+WireForm wire_form(const Change& change) {
+  const std::string& path = change.path;
+  switch (change.kind) {
+    case Change::Kind::kCreate:
+      return {"PATCH", path + "?fieldManager=p2p", "application/apply-patch+yaml"};
+    case Change::Kind::kPost:
+      return {"POST", path.substr(0, path.rfind('/')) + "?fieldManager=p2p", "application/json"};
+    case Change::Kind::kMergePatch:
+      return {"PATCH", path, "application/merge-patch+json"};
+    case Change::Kind::kJsonPatch:
+      return {"PATCH", path, "application/json-patch+json"};
+    case Change::Kind::kDelete:
+      break;
+  }
+  return {"DELETE", path, "application/json"};
+}
+
+// For a new object, 404 means that its namespace is missing.
+bool has_lost_race(Change::Kind kind, int status) {
+  if (kind == Change::Kind::kCreate) return false;
+  if (kind == Change::Kind::kPost) return status == 409;
+  return status == 404 || status == 409;
+}
+
 }  // namespace
 
 Api::Api(const std::filesystem::path& credentials)
@@ -69,22 +97,16 @@ Result<Observed> Api::get(const std::string& path, Attempt& attempt) {
 }
 
 Result<bool> Api::apply(const Change& change, Attempt& attempt) {
-  using enum Change::Kind;
-  // RBAC can limit a server-side apply to certain names, but not a POST.
-  P2P_ASSIGN(origin::Request request,
-             request_for(change.path + (change.kind == kCreate ? "?fieldManager=p2p" : "")));
-  request.method = change.kind == kDelete ? "DELETE" : "PATCH";
+  const WireForm form = wire_form(change);
+  P2P_ASSIGN(origin::Request request, request_for(form.path));
+  request.method = form.method;
   request.body = json_line(change.body);
-  request.headers.emplace_back("Content-Type",
-                               change.kind == kCreate       ? "application/apply-patch+yaml"
-                               : change.kind == kMergePatch ? "application/merge-patch+json"
-                               : change.kind == kJsonPatch  ? "application/json-patch+json"
-                                                            : "application/json");
+  request.headers.emplace_back("Content-Type", form.content_type);
+
   P2P_ASSIGN(const auto document, origin::get_document(slow_client_, request, {}, attempt.stop));
   const int status = document.answer.status;
   if (status / 100 == 2) return true;
-  // For kCreate, 404 means that the namespace is missing.
-  if (change.kind != kCreate && (status == 404 || status == 409)) return false;
+  if (has_lost_race(change.kind, status)) return false;
   return refusal(document, attempt);
 }
 

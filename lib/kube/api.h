@@ -27,7 +27,7 @@ class Api {
   explicit Api(const std::filesystem::path& credentials);
 
   Result<Observed> get(const std::string& path, Attempt& attempt);
-  // Returns false if the object has changed or gone since it was read.
+  // Returns false if the object has appeared, changed or gone since it was read.
   Result<bool> apply(const Change& change, Attempt& attempt);
   // Passes on the events of a watch until the server ends it.
   Status watch(const std::string& path, const std::function<Status(std::string_view)>& on_bytes,

@@ -15,7 +15,13 @@ namespace p2p::kube {
 inline constexpr std::string_view kModelLabelPrefix = "p2p-model/";
 
 struct Change {
-  enum class Kind { kCreate, kMergePatch, kJsonPatch, kDelete };
+  enum class Kind {
+    kCreate,  // a server-side apply: RBAC can limit it to a name, but it needs the right to patch
+    kPost,    // creates too, and needs the right to create objects of any name
+    kMergePatch,
+    kJsonPatch,
+    kDelete,
+  };
   Kind kind;
   std::string path;
   nlohmann::json body;

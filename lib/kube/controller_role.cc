@@ -117,18 +117,25 @@ class Controller : public Role {
     return JobResult{check_chart_object(wanted, *object), poll_interval_};
   }
 
+  // A namespace that is newer than the release lacks the chart's Role, so only a POST is allowed
+  // there. The POST comes second, since the charts before 0.6.0 do not allow it.
+  Result<JobResult> apply_to_claim(Change change, Attempt& attempt) {
+    Result<JobResult> result = apply(change, attempt);
+    if (result || result.error().code != ErrorCode::kRefused) return result;
+
+    if (change.kind != Change::Kind::kCreate)
+      return result.error().prefixed("stop the claim's pods, or run helm upgrade or a sync: ");
+    change.kind = Change::Kind::kPost;
+    return apply(change, attempt);
+  }
+
   // Takes all steps at once, so that the claim is unusable only briefly.
   Result<JobResult> reconcile_claim(const ClaimPlace& place, Attempt& attempt) {
     constexpr int kMostSteps = 8;  // five replace both objects; the rest allows for conflicts
     for (int step = 0; step < kMostSteps; ++step) {
-      const Result<Observed> claim = api_.get(place.claim_path(), attempt);
-      if (!claim && claim.error().code == ErrorCode::kRefused)
-        return claim.error().prefixed(
-            absl::StrCat("no access to the claim ", place.space, "/", place.model.name,
-                         "; once its namespace exists, run helm upgrade, or sync the chart: "));
-      if (!claim) return claim.error();
+      P2P_ASSIGN(const Observed claim, api_.get(place.claim_path(), attempt));
       P2P_ASSIGN(const Observed volume, api_.get(place.volume_path(), attempt));
-      Plan plan = plan_claim(place, *claim, volume);
+      Plan plan = plan_claim(place, claim, volume);
       if (plan.changes.empty())
         return JobResult{plan.problems.empty() ? "" : plan.problems.front(), poll_interval_};
       Change& change = plan.changes.front();
@@ -138,7 +145,8 @@ class Controller : public Role {
           return io_error(check_chart_object({"ClusterRole " + place.volume_name(), ""}, {}));
         set_owner(change.body, *owner);
       }
-      P2P_TRY(apply(change, attempt));
+      const bool is_claim = change.path == place.claim_path();
+      P2P_TRY(is_claim ? apply_to_claim(change, attempt) : apply(change, attempt));
     }
     return io_error("another controller or a webhook keeps changing " + place.volume_name());
   }

@@ -571,11 +571,14 @@ class Chart(Rendering):
         writes = {(users[each["metadata"]["name"]], *rule["resources"], *rule.get("resourceNames", [])) for each in documents
                   for rule in each.get("rules", []) if set(rule["verbs"]) - {"get", "list", "watch"}}
         self.assertEqual(writes, {("p2p-controller", *each) for each in (
-            ["nodes"], ["persistentvolumeclaims", "a"], ["persistentvolumes", "p2p-model-a.x"], ["persistentvolumes", "p2p-model-a.7"])})
+            ["nodes"], ["persistentvolumeclaims"], ["persistentvolumeclaims", "a"],
+            ["persistentvolumes", "p2p-model-a.x"], ["persistentvolumes", "p2p-model-a.7"])})
 
-    def test_rights_on_claims_are_only_in_the_listed_namespaces(self):
-        roles = [each for each in self.render({"models": EVERYTHING["models"]}) if "persistentvolumeclaims" in str(each.get("rules"))]
-        self.assertCountEqual([(each["kind"], each["metadata"].get("namespace")) for each in roles], [("Role", "x"), ("Role", "7")])
+    def test_claims_may_be_changed_only_in_the_listed_namespaces(self):
+        rights = {(each["metadata"].get("namespace", "everywhere"), verb, *rule.get("resourceNames", []))
+                  for each in self.render({"models": EVERYTHING["models"]}) for rule in each.get("rules", [])
+                  if "persistentvolumeclaims" in rule["resources"] for verb in rule["verbs"]}
+        self.assertEqual(rights, {("everywhere", "create"), ("everywhere", "get", "a"), ("x", "patch", "a"), ("7", "patch", "a")})
 
     def test_the_taint_has_ten_minutes_also_after_reuse_values(self):
         for flags, seconds in (([], 600), (["--set=startupTaintTimeoutSeconds=null"], 600), (["--set=startupTaintTimeoutSeconds=0"], 0)):

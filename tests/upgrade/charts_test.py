@@ -95,18 +95,28 @@ class Charts(unittest.TestCase):
             self.run_controller()
             self.assertIn("gpu", str(self.plane.get("persistentvolume/p2p-model-llama.default")["spec"]["nodeAffinity"]))
 
-    def test_an_upgrade_ends_the_rights_in_other_namespaces_and_tolerates_a_missing_one(self):
+    def test_an_upgrade_ends_the_rights_in_other_namespaces_and_a_later_one_gets_its_claim(self):
         def may_patch(namespace):
             return self.plane.run_on(CONTROL, "kubectl", "auth", "can-i", "patch", "persistentvolumeclaims/llama", f"--namespace={namespace}",
                                      "--as=system:serviceaccount:p2p:p2p-controller").returncode == 0
 
         with self.installed(self.charts[VERSION_0_4], {}, ("default", "later")):
             self.upgrade()
-            self.run_controller("later/llama; once its namespace exists, run helm upgrade")
+            self.run_controller('namespaces "later" not found')
             self.plane.kubectl("create", "namespace", "later")
+            self.run_controller()
+            self.assertEqual(self.plane.get("--namespace=later", "pvc/llama")["status"]["phase"], "Bound")
+            self.assertFalse(may_patch("later"))
+
+            # Only the repair of a claim that is deleted under a pod needs the upgrade.
+            pod = {"nodeName": "n1", "volumes": [{"name": "model", "persistentVolumeClaim": {"claimName": "llama"}}]}
+            self.plane.kubectl("--namespace=later", "run", "app", "--image=app", f"--overrides={json.dumps({'spec': pod})}")
+            self.plane.kubectl("--namespace=later", "delete", "pvc/llama", "--wait=false")
+            self.run_controller("stop the claim's pods, or run helm upgrade")
             self.upgrade()
             self.run_controller()
             self.assertEqual([may_patch(each) for each in ("default", "later", "kube-system")], [True, True, False])
+            self.plane.kubectl("--namespace=later", "delete", "pod/app", "--force", "--ignore-not-found")
 
     def test_renaming_a_model_keeps_another_claim_that_took_its_name(self):
         self.check_another_claim("--set=models[0].name=other,models[0].source=hf://org/model@v1")

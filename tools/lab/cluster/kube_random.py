@@ -234,7 +234,8 @@ class Driver:
             if self.random.random() < 0.5:
                 return f"{name} deleted"
         self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
-        self.must_upgrade()  # for the controller's rights there
+        self.settle()  # its claims need no upgrade
+        self.must_upgrade()  # later steps delete claims that are in use, and their repair needs the Role
         return f"{name} created"
 
     def start_app(self) -> str:

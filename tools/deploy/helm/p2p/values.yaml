@@ -54,7 +54,7 @@ grants:
 models: []
 #  - name: llama
 #    source: hf://org/model@REVISION # or s3://, gs://, az://, a link, or the link of a name
-#    namespaces: [default] # that get the claim; upgrade again after you create one
+#    namespaces: [default] # that get the claim, also if they are created later
 #    nodeSelector: {pool: gpu}
 #    secret: hub-token # in the chart's namespace. Its keys become variables: HF_TOKEN, AWS_..., AZURE_..., or P2P_LINK in place of source
 #    serviceAccount: "" # in the chart's namespace, for a cloud role or workload identity

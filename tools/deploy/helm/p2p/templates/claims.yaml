@@ -1,5 +1,5 @@
 {{- /*
-The controller creates the models' claims and volumes: their fields are immutable, and their namespaces may come and go. It may touch only
+The controller creates the models' claims and volumes: their fields are immutable, and their namespaces may come and go. It may change only
 those that a role here names. The ClusterRole also owns them, so Kubernetes deletes them with it.
 */}}
 {{- $hasLookups := and .Values.models (lookup "v1" "Namespace" "" "kube-system") }}
@@ -19,6 +19,9 @@ metadata:
   {{- end }}
   labels: {{- $labels | nindent 4 }}
 rules:
+  {{- /* These two serve a namespace that is created later. RBAC cannot limit a POST to a name. */}}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [create]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [{{ quote $model.name }}], verbs: [get]}
   - {apiGroups: [""], resources: [persistentvolumes], resourceNames: [{{ $name }}], verbs: [get, create, patch, delete]}
   - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], resourceNames: [{{ $name }}], verbs: [get]}
 ---
@@ -42,7 +45,7 @@ metadata:
   namespace: {{ quote $namespace }}
   labels: {{- $labels | nindent 4 }}
 rules:
-  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [{{ quote $model.name }}], verbs: [get, create, patch]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [{{ quote $model.name }}], verbs: [patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
