@@ -109,6 +109,22 @@ json label_changes(const std::vector<ModelVolume>& models, const Node& node, con
   return changes;
 }
 
+// Empty if the image names no registry, as in "org/app:1".
+std::string_view registry_of(std::string_view image) {
+  const std::string_view first = image.substr(0, image.find('/'));
+  const bool is_host = first == "localhost" || first.find_first_of(".:") != std::string_view::npos;
+  return is_host && first != image ? first : std::string_view();
+}
+
+// A policy may put a prefix before an image, or move it to any path at another registry. The last
+// part of its name, its tag and its digest stay.
+bool is_same_or_moved(const std::string& found, const std::string& wanted) {
+  if (found == wanted || found.ends_with("/" + wanted)) return true;
+
+  const auto last_part = [](std::string_view image) { return image.substr(image.rfind('/') + 1); };
+  return registry_of(found) != registry_of(wanted) && last_part(found) == last_part(wanted);
+}
+
 }  // namespace
 
 std::string ClaimPlace::claim_path() const {
@@ -224,11 +240,17 @@ std::string check_chart_object(const ChartObject& wanted, const Observed& object
         found != value && !(found.empty() && value.empty()))
       return absl::StrCat(title, " has the ", path, " ", json_line(found),
                           ", and not that of the values; delete it, and run helm upgrade");
+
   const json& pod = field_at(*object, "spec.template.spec");
+  const auto edited = [&](const std::string& path) {
+    return absl::StrCat(title, " differs from the values in ", path,
+                        "; undo the edit, or put it into the values");
+  };
+  for (const auto& [path, image] : wanted.images)
+    if (!is_same_or_moved(text_at(pod, path), image)) return edited(path);
   for (const auto& [path, hash] : wanted.hashes)
-    if (!sha256_of(bytes_of(text_at(pod, path))).hex().starts_with(hash))
-      return absl::StrCat(title, " differs from the values in ", path,
-                          "; undo the edit, or put it into the values");
+    if (!sha256_of(bytes_of(text_at(pod, path))).hex().starts_with(hash)) return edited(path);
+
   const auto count = [&](const char* path) {
     const json& number = field_at(*object, path);
     return number.is_number_unsigned() ? number.get<std::uint64_t>() : 0;

@@ -83,8 +83,9 @@ struct ChartObject {
   std::map<std::string, nlohmann::json> fields = {};  // that it must have, by their paths
   // The start of the SHA-256 of texts in its pod's spec. A model's source may hold a secret.
   std::map<std::string, std::string> hashes = {};
+  std::map<std::string, std::string> images = {};  // by their paths in its pod's spec
   friend void json_fields(auto& f, ChartObject& r) {
-    P2P_KEYS(kOptional, title, path, fields, hashes);
+    P2P_KEYS(kOptional, title, path, fields, hashes, images);
   }
 };
 

@@ -761,10 +761,12 @@ class Controller(Rendering):
         renewed.rename(self.trusted)
         self.await_report(controller, "^ok$", "pod/state")
 
-    def test_an_edited_image_or_source_is_reported_and_a_sidecar_is_not(self):
+    def test_an_edited_image_or_source_is_reported_and_a_sidecar_or_another_registry_is_not(self):
         controller = self.start_controller(models=[{"name": "m", "source": "hf://org/m"}])
         self.await_report(controller, "^the claim default/m is not p2p's", "pod/state")
-        pod_of(self.objects["deployments", "p2p-tracker"])["containers"].insert(0, {"name": "sidecar", "image": "other"})
+        containers = pod_of(self.objects["deployments", "p2p-tracker"])["containers"]
+        containers[0]["image"] = f"proxy.example/{containers[0]['image']}"
+        containers.insert(0, {"name": "sidecar", "image": "other"})
         pod_of(self.objects["daemonsets", "p2p-agent"])["containers"][0]["image"] = "edited"
         pod_of(self.objects["daemonsets", "p2p-model-m"])["containers"][0]["env"][0]["value"] = "hf://org/edited"
         self.await_report(controller, "DaemonSet p2p-agent differs .*agent.image.*DaemonSet p2p-model-m differs .*P2P_LINK", "pod/state")

@@ -208,3 +208,28 @@ TEST_CASE("an object of the chart is reported if it is gone, was edited or lacks
   CHECK_FALSE(is_fine(R"({"spec": {"selector": {"x": "y"}}})"));
   CHECK(is_fine(R"({"kind": "Service"})"));
 }
+
+TEST_CASE("an image that has only moved to another registry is no edit") {
+  const auto [image, found, is_fine] = GENERATE(table<std::string, std::string, bool>({
+      {"a.example/org/p2p:1", "a.example/org/p2p:1", true},
+      {"a.example/org/p2p:1", "b.example/a.example/org/p2p:1", true},
+      {"a.example/org/p2p:1", "a.example/cache/a.example/org/p2p:1", true},
+      {"a.example/org/p2p:1", "mirror:5000/org/p2p:1", true},
+      {"a.example/org/p2p@sha256:aa", "b.example/cache/p2p@sha256:aa", true},
+      {"org/p2p:1", "localhost/p2p:1", true},
+      {"p2p:1", "docker.io/library/p2p:1", true},
+      {"a.example/org/p2p:1", "a.example/fork/p2p:1", false},
+      {"a.example/org/p2p:1", "b.example/org/p2p:2", false},
+      {"a.example/org/p2p:1", "b.example/org/my-p2p:1", false},
+      {"a.example/org/p2p:1", "b.example/org/p2p:1@sha256:bb", false},
+      {"a.example/org/p2p@sha256:aa", "b.example/org/p2p@sha256:bb", false},
+      {"org/p2p:1", "fork/p2p:1", false},
+      {"p2p:1", "", false},
+  }));
+  CAPTURE(image, found);
+
+  const ChartObject wanted{.title = "it", .path = "", .images = {{"containers.a.image", image}}};
+  json object;
+  object["spec"]["template"]["spec"]["containers"][0] = {{"name", "a"}, {"image", found}};
+  CHECK(check_chart_object(wanted, Observed(std::in_place, object)).empty() == is_fine);
+}

@@ -23,9 +23,10 @@
 {{- if not .spec.template.spec.affinity }}{{ $_ := set $fields "spec.template.spec.affinity" dict }}{{ end }}
 {{- end }}
 {{- $hashes := dict }}
+{{- $images := dict }}
 {{- range $list, $containers := pick (dig "spec" "template" "spec" dict .) "containers" "initContainers" }}
 {{- range $containers }}
-{{- $_ := set $hashes (printf "%s.%s.image" $list .name) (sha256sum .image | trunc 16) }}
+{{- $_ := set $images (printf "%s.%s.image" $list .name) .image }}
 {{- if eq .name "model" }}
 {{- $source := "" }}
 {{- range .env }}{{ if eq .name "P2P_LINK" }}{{ $source = .value }}{{ end }}{{ end }}
@@ -34,7 +35,7 @@
 {{- end }}
 {{- end }}
 {{- $path := printf "/%s/%s/%s/%s" ($isCore | ternary "api" "apis") .apiVersion $resource .metadata.name }}
-{{- $objects = append $objects (dict "title" (print .kind " " .metadata.name) "path" $path "fields" $fields "hashes" $hashes) }}
+{{- $objects = append $objects (dict "title" (print .kind " " .metadata.name) "path" $path "fields" $fields "hashes" $hashes "images" $images) }}
 {{- end }}
 {{- end }}
 {{- $models := list }}
