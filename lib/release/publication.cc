@@ -306,14 +306,17 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
         "the rollback to release ", good->number,
         " has failed. To undo it, publish the later files again; to retry it, pass --rollback ",
         good->number);
-  if (change_.target == 0 && good && good->content == newest->content && list.advised_rollback())
-    return exists_error(
-        "the last good release has the same content as the newest. Pass --rollback ", good->number,
-        " to keep that content, or --rollback ", list.advised_rollback()->number, " to leave it");
+
+  const bool keeps_content = good != nullptr && good->content == newest->content;
+  if (keeps_content && good != newest && list.advised_rollback())
+    notify(
+        absl::StrCat("release ", good->number, " has the same content as release ", newest->number,
+                     ", so this rollback changes no file. To leave that content, pass --rollback ",
+                     list.advised_rollback()->number));
+
   if (change_.target != 0 && newest != nullptr) {
     const bool has_failed = fleet_.tally(list, now_).has_failed;
-    const bool is_there =
-        newest->restores == change_.target || (good != nullptr && good->content == newest->content);
+    const bool is_there = newest->restores == change_.target || keeps_content;
     is_repeated_ =
         is_there && (newest->state == ReleaseState::kPromoted ||
                      (newest->canary && change_.release.canary && newest->restores != 0));

@@ -153,6 +153,21 @@ class Numbers(Fleet):
         self.assert_ends(self.job(self.build("fix"), "--wait"), OK)
         self.assert_ends(self.job("--rollback", "2"), EXISTS, "pass --rollback 4")
 
+    def test_a_rollback_of_an_unchanged_build_ends_its_canary_stage(self):
+        self.begin("ab", agents=True)
+        build = self.build("two")
+        self.assert_ends(self.job(build, "--wait"), OK)
+        self.job(build, "--canary", "50%").first_line()
+        switches = self.log.read_text()
+
+        self.assert_ends(self.job("--rollback", "--wait"), OK, "changes no file. To leave that content, pass --rollback 1")
+        self.assertEqual([each["state"] for each in self.releases(self.link)], ["promoted", "promoted", "failed", "promoted"])
+        self.assertEqual(self.log.read_text(), switches)
+
+        self.assert_ends(self.job("--rollback", "1", "--wait"), OK)
+        releases = self.releases(self.link)
+        self.assertEqual(releases[-1]["content"], releases[0]["content"])
+
     def test_a_promotion_names_its_release_and_needs_its_content(self):
         self.begin("a")
         self.job(self.build("two"), "--canary", "nowhere").first_line()

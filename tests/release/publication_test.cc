@@ -31,6 +31,7 @@ struct Job {
       while (auto action = core.poll_action()) {
         if (auto* write = std::get_if<WriteRecord>(&*action)) return *write;
         if (auto* end = std::get_if<PublicationEnd>(&*action)) result = end->result;
+        if (auto* notice = std::get_if<PublicationNotice>(&*action)) notices += notice->text;
         if (std::holds_alternative<PollOwners>(*action))
           core.on_poll_end({reaches_all, uptime ? std::optional(*uptime + (now - Time())) : uptime,
                             tracker::RolloutStatus()},
@@ -44,6 +45,7 @@ struct Job {
   Publication core;
   Time now{};
   bool reaches_all = true;
+  std::string notices;
   std::optional<Result<Published>> result;
 };
 
@@ -386,11 +388,11 @@ TEST_CASE("a failed rollback is not repeated by accident") {
   CHECK(again.result->error().code == ErrorCode::kExists);
 }
 
-TEST_CASE("a rollback that would change no file needs a number") {
+TEST_CASE("a rollback that changes no file says how to leave that content") {
   ReleaseList list = list_of("ppc");
   list.releases[2].content = content(2);
   Job job({ListChange::Kind::kRollBack});
   job.core.on_record({0, 7}, list);
-  REQUIRE_FALSE(job.next_write());
-  CHECK(job.result->error().code == ErrorCode::kExists);
+  REQUIRE(job.next_write());
+  CHECK_THAT(job.notices, Catch::Contains("changes no file") && Catch::Contains("--rollback 1"));
 }

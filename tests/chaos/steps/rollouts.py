@@ -157,6 +157,25 @@ def ship_fix(world, machine, plan):
     service.await_build(build)
 
 
+@step(0.3)
+def ship_again_and_cancel(world):
+    service = service_of(world)
+    require(service.has_waves)
+    ship_fix(world, "first", "all")
+    (good,), host = service.orders.builds[-1], service.machine("first")
+    content, publish = service.releases()[-1]["content"], ["publish", "service", "--key", service.key, *service.flags]
+
+    rerun = host.start(*publish, host.folder / good, "--listen", "127.0.0.1:0", *PLANS["held"])
+    service.seeders.append(rerun)
+    check(eventually(lambda: rerun.out), LIVENESS, "an unchanged build cannot be published", rerun)
+
+    job = host.run(*publish, "--rollback")
+    check(job.code == OK, EXIT_CODE, "the rollback of an unchanged build is refused", job)
+    newest = service.releases()[-1]
+    check((newest["state"], newest["content"]) == ("promoted", content), ORDERS, "a cancelled rerun leaves the last good release", job)
+    service.await_build(good)
+
+
 @step(0.4)
 def ship_and_roll_back_twice(world):
     service = service_of(world)
