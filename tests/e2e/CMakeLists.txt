@@ -68,7 +68,7 @@ endif()
 # For `./dev test quick`: these start no daemon, or do the main job.
 set(quick docs help version content "manual Pages" "manual Files" "engine Commands" "state_files Table")
 # Of the released binaries, `./dev test` runs only the oldest and the newest as peers.
-set(extended "(Beside|Agents|Names)(95243c0|724bd89|6581126)$")
+set(extended "(Beside|Agents|Names)(95243c0|724bd89|6581126|e5ca2ea)$")
 
 # `tests` is a file or MODULE.CLASS. By their cost they start before the short tests.
 function(add_e2e_test name tests)
@@ -103,7 +103,7 @@ add_e2e_classes(cp Targets Habits Mounts Sources Sudo Failures Tunnels Ssh Besid
 add_e2e_classes(manual Pages Files Clusters Mounts)
 add_e2e_classes(cp_rsync BesideRsync)
 add_e2e_classes(credentials Sources Besidee5ca2ea Beside2c84110)
-add_e2e_classes(init Setup Invites Recovery Operators Besidee5ca2ea)
+add_e2e_classes(init Setup Invites Recovery Operators Besidee5ca2ea Beside2c84110)
 add_e2e_classes(kubernetes Manifests Models Setup Drain Chart Controller Volumes Image)
 add_e2e_classes(rollout Pipeline OpenCluster)
 add_e2e_classes(halts Outages Verdicts Fetches Canaries Trackers Publishers)
@@ -121,18 +121,19 @@ add_e2e_classes(suspects Links Urls)
 add_e2e_classes(web_origin Outages Ranges Requests)
 add_e2e_classes(replicas Commands Origins Faults Gossip Beside95243c0 Beside724bd89 Beside6581126 Besidee5ca2ea Beside2c84110)
 add_e2e_classes(retention References Folders Seeds Purges Drain Damage ControlState HostsAndDoctor Beside724bd89 Upgraded724bd89
-                Upgraded6581126 Upgradede5ca2ea)
+                Upgraded6581126 Upgradede5ca2ea Upgraded2c84110)
 add_e2e_classes(withdrawal Refusals Choices Failures)
 add_e2e_classes(state_files Table Store Cluster Tracker Member Follower Deployment Publisher Seed Update Part Resume ResumeUrl Doubts)
 add_e2e_classes(replicas_images Public AirGap Private)
-add_e2e_classes(private_images Scope Outages Containerd PlainStorage Besidee5ca2ea)
+add_e2e_classes(private_images Scope Outages Containerd PlainStorage Besidee5ca2ea Beside2c84110)
 add_e2e_classes(access Rotation KeyFile Closing Beside1cb07e5 Beside95243c0 Beside724bd89 Beside6581126 Besidee5ca2ea Beside2c84110)
 add_e2e_classes(matrix Path Stdout Store Detached Mount Http Follow Options)
 add_e2e_classes(engine Commands Limits LimitsWithASmallStore Parts Resume OriginDown Mounts AsRoot)
 add_e2e_classes(released Beside1cb07e5 Agents1cb07e5 Beside95243c0 Agents95243c0 Names95243c0 Stored Stored95243c0
                 Beside724bd89 Agents724bd89 Names724bd89 Stored724bd89
                 Beside6581126 Agents6581126 Names6581126 Stored6581126
-                Besidee5ca2ea Agentse5ca2ea Namese5ca2ea Storede5ca2ea)
+                Besidee5ca2ea Agentse5ca2ea Namese5ca2ea Storede5ca2ea
+                Beside2c84110 Agents2c84110 Names2c84110 Stored2c84110)
 
 # These start a browser, which times out beside the chaos test; see tests/chaos/CMakeLists.txt.
 set_tests_properties("e2e: page" "e2e: names_elsewhere" "e2e: orders Visibility" PROPERTIES RESOURCE_LOCK autogroups)

@@ -396,6 +396,10 @@ class Operators(Cluster):
 class Besidee5ca2ea(Versions, Cluster):
     commit = "e5ca2ea"
 
+    def check_expiring_invite(self):
+        """The tracker is of the released version."""
+        self.assertIn("older than", self.assert_exits(UNREACHABLE, self.new_host("late"), "join", self.expiring_invite(self.first)))
+
     def test_both_versions_accept_the_invites_and_signed_requests_of_the_other(self):
         self.run_agent(self.first)
         with self.by(OLD):
@@ -407,8 +411,22 @@ class Besidee5ca2ea(Versions, Cluster):
             self.start_tracker(self.first)
             invite = self.first.run("init", "--json").json_lines()[0]["invite"]
         self.assertEqual(invite, self.invite)
-        self.assertIn("older than", self.assert_exits(UNREACHABLE, self.new_host("late"), "join", self.expiring_invite(self.first)))
+        self.check_expiring_invite()
         wait_until(lambda: self.first.start("replicas").wait() == OK and self.copies() == [2], "the released tracker has the request")
         wait_until(lambda: maker.run("status", "--json").json_lines()[0]["replicas"]["planners"], "the agent reports again")
         maker.run("replicate", link, "--copies", 0)
         self.assertEqual(self.copies(), [])
+
+
+class Beside2c84110(Besidee5ca2ea):
+    commit = "2c84110"
+
+    def check_expiring_invite(self):
+        """The version that prints the invite also joins with it."""
+        late = self.new_host("late")
+        late.run("join", self.expiring_invite(self.first))
+        self.assertEqual(*(host.run("keys", "list", host.config / "cluster.key").out for host in (late, self.first)))
+
+    def test_a_new_tracker_accepts_a_released_expiring_invite(self):
+        with self.by(OLD):
+            self.check_expiring_invite()

@@ -11,7 +11,7 @@ from harness import DEADLINE, USAGE, free_port, make_certificate
 from hosts import wait_until
 from images_setup_test import needs
 from mirror_test import Scenario
-from released_test import OLD, Versions
+from released_test import OLD, Versions, both_ways
 from upstream import MANIFEST, Upstream, request, sha256, snapshot
 
 OPT_IN = ("--serve-private", "r.test")
@@ -170,6 +170,18 @@ class Besidee5ca2ea(Private, Versions):
             self.restart_without_opt_in(holder)
         self.assert_serves_nothing(holder)
         self.assertEqual(self.get(self.agent("new", *OPT_IN), self.layer).status, 503)
+
+
+class Beside2c84110(Besidee5ca2ea):
+    commit = "2c84110"
+
+    @both_ways
+    def test_an_agent_serves_the_private_image_of_a_peer_in_an_outage(self, first, second):
+        with self.by(first):
+            self.holder(*OPT_IN)
+        self.fail_with(503)
+        with self.by(second):
+            self.assert_serves(self.agent("peer", *OPT_IN))
 
 
 @needs("containerd", "ctr", "docker-registry")

@@ -10,6 +10,7 @@ import re
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 import tarfile
 import time
@@ -20,6 +21,7 @@ from hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, sam
 from object_stores import Hub
 from released_binaries import NoBinary, released_binary
 from store_test import Redis
+from upstream import Upstream, sha256
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/released"))
@@ -770,6 +772,18 @@ class Namese5ca2ea(Names, Versions):
     commit = "e5ca2ea"
 
 
+class Beside2c84110(Beside95243c0):
+    commit = "2c84110"
+
+
+class Agents2c84110(AgentsWithGrants, Versions):
+    commit = "2c84110"
+
+
+class Names2c84110(Names, Versions):
+    commit = "2c84110"
+
+
 class Archive(Versions):
     """Unpacks an archive of tests/released. Needs no released binary."""
 
@@ -1012,6 +1026,41 @@ class Storede5ca2ea(Stored6581126):
         self.host.run("join", re.sub(r"127\.0\.0\.1:\d+", self.tracker_flags[1], self.links["invite"]))
         keys = [self.host.run("keys", "list", f"{folder}/cluster.key").out for folder in ("operators", "config/p2p")]
         self.assertEqual(*keys)
+
+
+class Stored2c84110(Storede5ca2ea):
+    """It added suspects, the records of private images, and version 2 of the frames of `cp`."""
+
+    stored_by = "2c84110"
+
+    def test_a_users_suspects_reach_the_agent(self):
+        self.host.start_agent()
+        self.host.env["XDG_STATE_HOME"] = str(self.folder / "user-state")
+        shutil.copy(self.folder / "suspects", self.folder / "user-state/p2p")
+        self.host.run("seed", self.sources / contents.SMALL)
+        wait_until((self.host.store / "suspects").exists, "the agent has saved the list")
+        self.assertEqual((self.host.store / "suspects").read_bytes(), (self.folder / "suspects").read_bytes())
+
+    def test_a_private_layer_is_served_in_an_outage(self):
+        registry, mirror = Upstream(), f"127.0.0.1:{free_port()}"
+        self.addCleanup(registry.close)
+        registry.quirk = lambda handler: handler.respond(503, {})
+        self.start_keyed_tracker()
+        self.host.store = self.folder / "private-store"
+        self.host.start_agent(*self.network_flags, "--images", mirror, "--registry", f"r.test={registry.url}", "--hub", registry.url,
+                              "--serve-private", "r.test")
+
+        layer = (self.sources / contents.LAYER).read_bytes()
+        wait_until(lambda: http_get(mirror, f"/v2/app/blobs/sha256:{sha256(layer)}?ns=r.test") == (200, layer), "the layer is served")
+
+    def test_a_source_carries_out_the_job_of_cp(self):
+        output = self.folder / "responses"
+        with open(output, "wb") as file, subprocess.Popen([BINARY, "cp-host", "2", "60"], cwd=self.sources, env=self.env,
+                                                          stdin=subprocess.PIPE, stdout=file, bufsize=0) as source:
+            source.stdin.write((self.folder / "cp-frames").read_bytes())
+            wait_until(lambda: b'"op":"seeding"' in output.read_bytes(), "the source seeds")
+            self.host.run("fetch", re.search(rb'"link":"([^"]+)"', output.read_bytes())[1].decode(), "-o", self.got)
+        self.assertCountEqual(os.listdir(self.got), ["empty", "link", "notes.txt"], "the job excludes the file tool")
 
 
 if __name__ == "__main__":

@@ -746,5 +746,9 @@ class Upgradede5ca2ea(Upgraded6581126):
     commit = "e5ca2ea"
 
 
+class Upgraded2c84110(Upgraded6581126):
+    commit = "2c84110"
+
+
 if __name__ == "__main__":
     unittest.main()

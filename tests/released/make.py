@@ -18,9 +18,11 @@ sys.path.insert(0, str(HERE.parent / "e2e"))
 os.environ["P2P_BINARY"] = str(pathlib.Path(sys.argv[1]).resolve())
 
 import contents  # noqa: E402
-from harness import free_port  # noqa: E402
+from harness import BINARY, CORRUPT, flip_bytes, free_port  # noqa: E402
 from hosts import Host, Hosts, files_in, http_get, wait_release, wait_until  # noqa: E402
 from object_stores import Hub  # noqa: E402
+from private_images_test import LOGIN, OPT_IN, demand_login, saved_names  # noqa: E402
+from upstream import Upstream, request, sha256  # noqa: E402
 from wire import Relay  # noqa: E402
 
 UNFINISHED_SHARE = 0.45  # that an unfinished fetch has received
@@ -48,7 +50,13 @@ class Maker(Hosts):
             self.keep_cluster()
         if sys.argv[2] not in ("1cb07e5", "95243c0", "724bd89", "6581126"):
             self.keep_hub_commit()
-            self.keep_operators()
+            first = self.keep_operators()
+        if sys.argv[2] not in ("1cb07e5", "95243c0", "724bd89", "6581126", "e5ca2ea"):
+            self.keep_expiring_invite(first)
+            self.keep_suspects()
+            self.keep_unsigned_proofs()
+            self.keep_private_layer()
+            self.keep_copy_frames()
         for path in files_in(self.kept):
             self.assertFalse(self.folder.name.encode() in path.read_bytes(), f"{path} contains a path of this machine")
         with tarfile.open(HERE / f"{sys.argv[2]}.tar.xz", "w:xz", format=tarfile.PAX_FORMAT, preset=9) as archive:
@@ -244,6 +252,57 @@ class Maker(Hosts):
         shutil.copy(user.folder / "state/p2p/request.key", self.kept / "user-state/p2p")
         with open(self.kept / "links", "a") as file:
             print("invite", invite, file=file)
+        return first
+
+    def keep_expiring_invite(self, first):
+        (self.kept / "operators/expiring-invite").write_text(first.run("init", "--for", "1h", "--json").json_lines()[0]["invite"])
+
+    def keep_suspects(self):
+        """A user's list, after `verify` has found one corrupt file."""
+        host, copy = Host(self, "verifier"), self.folder / "corrupt"
+        with self.seeded_again(contents.SMALL) as link:
+            host.run("fetch", link, "-o", copy)
+            flip_bytes(copy, [0])
+            self.assertEqual(host.start("verify", link, copy).wait(), CORRUPT)
+        shutil.copy(host.folder / "state/p2p/suspects", self.kept)
+
+    def keep_unsigned_proofs(self):
+        """Two files of the entry of a `--copy none` target. Its record is left out, since that has the target's path."""
+        host, origin = Host(self, "only-copy").start_agent(), self.serve_url(self.sources / contents.BY_DIGEST)
+        host.run("fetch", origin.url, "--sha256", origin.sha256, "--copy", "none", "-o", host.folder / "got")
+        host.agent.stop()
+
+        entry, = (host.store / "contents").iterdir()
+        kept = self.kept / "unsigned" / entry.name
+        kept.mkdir(parents=True)
+        for name in ("manifest", "proofs"):
+            shutil.copy(entry / name, kept)
+
+    def keep_private_layer(self):
+        """A store with a layer that needs a login, and its record of --serve-private."""
+        registry, layer = Upstream(), (self.sources / contents.LAYER).read_bytes()
+        self.addCleanup(registry.close)
+        path = f"/v2/app/blobs/sha256:{sha256(layer)}"
+        registry.resources[path], registry.quirk = ({}, layer), demand_login
+
+        host, mirror = Host(self, "private"), f"127.0.0.1:{free_port()}"
+        host.store = self.kept / "private-store"
+        host.start_agent("--images", mirror, "--registry", f"r.test={registry.url}", "--hub", registry.url, *OPT_IN, *self.key_flags)
+        self.assertEqual(request(mirror, f"{path}?ns=r.test", **LOGIN).body, layer)
+        wait_until(lambda: sha256(layer) in saved_names(host), "the record is saved")
+        wait_until(lambda: [entry["state"] for entry in host.listed().values()] == ["complete"], "the layer is stored")
+        host.agent.stop()
+
+    def keep_copy_frames(self):
+        """The frames that `cp` sends to a remote source. Those for a receiver have the source's real path."""
+        programs = self.folder / "bin"
+        programs.mkdir()
+        scripts = {"rsh": f'cd {self.sources}; shift; HOME=$PWD XDG_CACHE_HOME=$PWD PATH={programs}:$PATH exec "$@"',
+                   "p2p": f'exec {BINARY} "$@" < <(tee -a {self.kept}/cp-frames 2>/dev/null)'}
+        for name, script in scripts.items():
+            (programs / name).write_text(f"#!/bin/bash\n{script}\n")
+            (programs / name).chmod(0o755)
+        Host(self, "copier").run("cp", f"localhost:{contents.PINNED}", "copied", "--exclude", "tool", "--rsh", programs / "rsh")
 
 
 if __name__ == "__main__":

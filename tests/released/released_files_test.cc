@@ -8,6 +8,7 @@
 #include <map>
 
 #include "absl/strings/escaping.h"
+#include "content/invite.h"
 #include "crypto/digest.h"
 #include "crypto/keyring.h"
 #include "engine/cache/catalog.h"
@@ -92,7 +93,7 @@ TEST_CASE("a store's records, manifests and hashes are read") {
 }
 
 TEST_CASE("the file indexes of stores since 0.3.0 are read") {
-  const std::string commit = GENERATE(as<std::string>{}, "6581126", "e5ca2ea");
+  const std::string commit = GENERATE(as<std::string>{}, "6581126", "e5ca2ea", "2c84110");
   CAPTURE(commit);
   const fs::path store = fs::path(P2P_STORED) / commit / "cluster-store";
   const TempFolder copy;
@@ -109,6 +110,21 @@ TEST_CASE("the file indexes of stores since 0.3.0 are read") {
     for (const IndexedFile& file : *index) bytes += file.bytes;
     CHECK(bytes == record.bytes);
   }
+}
+
+TEST_CASE("the unsigned proofs of 0.5.0 are read, and signed for a peer") {
+  const fs::path entry = fs::directory_iterator(fs::path(P2P_STORED) / "2c84110/unsigned")->path();
+  const auto content = id_of<ContentId>(entry.filename().string());
+  const auto manifest = decode_manifest(bytes_of(read_file(entry / "manifest")));
+  REQUIRE(manifest.has_value());
+  const std::vector<Digest>& hashes = manifest->chunk_hashes;
+
+  const auto proofs = ChunkProofs::decode(bytes_of(read_file(entry / "proofs")), content, hashes);
+  REQUIRE(proofs.has_value());
+  CHECK_FALSE((*proofs)->find(0)->proof.is_signed());
+
+  ChunkProofs peer(content, static_cast<ChunkIndex>(hashes.size()));
+  CHECK(peer.accept(0, hashes[0], *(*proofs)->proof_of(0)));
 }
 
 TEST_CASE("the journal of an unfinished fetch is read") {
@@ -146,6 +162,17 @@ TEST_CASE("a key file is read") {
     REQUIRE(keys.has_value());
     CHECK(keys->size() == 2);
   }
+}
+
+TEST_CASE("an expiring invite of 0.5.0 is read, and matches its cluster key") {
+  const fs::path folder = fs::path(P2P_STORED) / "2c84110/operators";
+  const auto keys = Keyring::parse(read_file(folder / "cluster.key"));
+  const auto invite = Invite::parse(read_file(folder / "expiring-invite"));
+  REQUIRE(keys.has_value());
+  REQUIRE(invite.has_value());
+
+  CHECK(invite->expires);
+  CHECK(invite->is_for((*keys)[0]));
 }
 
 TEST_CASE("a record that a tracker wrote into a shared store is read") {

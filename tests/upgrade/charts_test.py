@@ -16,7 +16,7 @@ from kube_control import CHART, CONTROL, CONTROL_PROGRAMS, ControlPlane, extract
 from testbed import Command, Failed  # noqa: E402
 
 PATH = os.pathsep.join([str(ROOT / "build/lab/kubernetes/bin"), os.environ["PATH"]])
-VERSION_0_3, VERSION_0_4 = "6581126", "e5ca2ea"
+VERSION_0_3, VERSION_0_4, VERSION_0_5 = "6581126", "e5ca2ea", "2c84110"
 AFFINITY = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "gpu", "operator": "Exists"}]}]}}
 PLACEMENTS = ({}, {"tolerations": [{"key": "gpu", "operator": "Exists"}]}, {"nodeAffinity": AFFINITY, "nodeSelector": {"pool": "a"}})
 
@@ -30,7 +30,7 @@ class Charts(unittest.TestCase):
             network.check_possible()
             cls.plane = cls.enterClassContext(ControlPlane(PATH, (), ROOT / "build/lab/kubernetes-logs/charts"))
             cls.charts = {}
-            for commit in (VERSION_0_3, VERSION_0_4):
+            for commit in (VERSION_0_3, VERSION_0_4, VERSION_0_5):
                 (cls.plane.folder / commit).mkdir()
                 cls.charts[commit] = extract_chart(commit, cls.plane.folder / commit)
         except network.CannotRun as reason:

@@ -23,7 +23,7 @@ PLANS = {"all": [], "held": ["--first", "25%", "--well-for", "1h"], "canary": ["
 class Service:
     def __init__(self, world):
         self.world, self.orders, self.link = world, Orders(), None
-        self.older = world.setup["released"] if world.setup["released"] in ("95243c0", "724bd89", "6581126") else "tested"
+        self.older = world.setup["released"] if world.setup["released"] not in ("none", "1cb07e5") else "tested"
         self.machines = {name: world.new_host() for name in MACHINES}
         self.machines["released"].version = self.older
         first = self.machines["first"]
