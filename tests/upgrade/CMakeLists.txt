@@ -10,7 +10,15 @@ if(NOT P2P_SANITIZE)
     set_tests_properties("upgrade: ${name}" PROPERTIES LABELS "upgrade;slow;${labels}" TIMEOUT 600 SKIP_RETURN_CODE 77
                          PROCESSORS ${P2P_CORE} COST 100)
   endfunction()
-  # Together these cover each commit and theme, and each regression of 0.3.0 and 0.4.0. Choose them again after a change to scripts.py.
-  add_upgrade_test("from the oldest and the newest release" "" 2 6 31 46 49 56 74 185 369)
-  add_upgrade_test("from the other releases" extended 55 456 36 1 3 40 112 144 168 196 711 4823)
+  # Together these cover each commit and theme, the regressions of 0.3.0 and 0.4.0, and those of 0.5.0 in copies and syncs.
+  # Choose a theme's seeds again after changing how its steps are drawn.
+  add_upgrade_test("from the oldest and the newest releases" ""
+                   31:1cb07e5:max-size 49:1cb07e5:reserve 9:e5ca2ea:cp 0:e5ca2ea:syncs
+                   2:2c84110:releases 6:2c84110:replicas 46:2c84110:copies 56:2c84110:grants 185:2c84110:deployments)
+  add_upgrade_test("from the other releases" extended
+                   55:95243c0:releases 1:95243c0:copies 3:95243c0:reserve
+                   36:724bd89:replicated-releases 40:724bd89:replicas 112:724bd89:deployments 144:724bd89:copies
+                   456:6581126:releases 168:6581126:dry-runs 196:6581126:deployments 711:6581126:copies 4823:6581126:grants
+                   2:e5ca2ea:releases 74:e5ca2ea:dry-runs 5:e5ca2ea:cp 2:e5ca2ea:syncs 5:e5ca2ea:syncs
+                   369:2c84110:replicated-releases 101:2c84110:cp 100:2c84110:syncs)
 endif()

@@ -1,22 +1,33 @@
 """The results of released versions that were wrong, and so may differ after an upgrade.
 
 Each function takes a Difference, and returns true only for the old, wrong result together with the right one.
+With `of`, it gets only the steps of that class of commands.py, as an instance.
+
+If a released version carried a command out and it is refused now, only a correction with a `loss` applies. Its function must check that
+this very command would cause that loss. That the user may have meant something else is no loss.
 """
 
 import collections
+import functools
+import posixpath
 import re
 
+from commands import Copy, CopyOfTwo, Sync
 from shared import EXISTS, LIMIT, OK, REFUSED, USAGE
 from sources import BYTES, DISK_BYTES
 
 # After a correction that is `final`, the two hosts differ in so much that the rest of the script is not compared.
-Correction = collections.namedtuple("Correction", "commits covers final")
+Correction = collections.namedtuple("Correction", "commits covers final loss")
 CORRECTIONS = []
 
 
-def correction(*commits, final=False):
+def correction(*commits, final=False, loss=None, of=None):
     def register(function):
-        CORRECTIONS.append(Correction(commits, function, final))
+        @functools.wraps(function)
+        def covers_command(difference):
+            return of.fits(difference.lines[-1]) and function(of(difference))
+
+        CORRECTIONS.append(Correction(commits, covers_command if of else function, final, loss))
     return register
 
 
@@ -107,11 +118,13 @@ def new_contents_restore_the_disk_reserve(difference):
             all(last_line(name, "") > last_line(difference.fact.split()[1], "fetch") for name in kept))
 
 
-@correction("724bd89")
+@correction("724bd89", loss="the host's own .env")
 def a_list_of_patterns_is_refused(difference):
     """`--except logs,.env` matched nothing, so `--delete` removed the files that it was meant to protect. Now nothing changes."""
-    unchanged = not difference.fact.startswith("file ") or difference.new == difference.new_steps[-2]["facts"].get(difference.fact)
-    return "--except logs,.env" in difference.lines[-1] and exits(difference) == (OK, USAGE) and is_result_of_fetch(difference) and unchanged
+    if "--except logs,.env" not in difference.lines[-1] or exits(difference) != (OK, USAGE):
+        return False
+    deleted = difference.old_steps[-2]["facts"].keys() - difference.old_steps[-1]["facts"].keys()
+    return any(fact.endswith("/.env") for fact in deleted) and is_result_of_fetch(difference)
 
 
 @correction("724bd89", "6581126", final=True)
@@ -174,13 +187,176 @@ def a_removed_deployment_is_freed(difference):
     return difference.fact.startswith("left ") and (difference.old, difference.new) == ("complete, pinned", None)
 
 
-@correction("e5ca2ea")
-def a_file_that_was_not_compared_is_not_replaced(difference):
-    """A dry run of 0.4.0 counted it as replaced, even with --rehash. Now it is unverified, or compared."""
-    if not (command := re.match(r"fetch s3://(\w+)/(\w+)/ .*--dry-run", difference.lines[-1])) or exits(difference) != (OK, OK):
+# `cp` of 0.4.0
+
+@correction("e5ca2ea", of=Copy, loss="the existing copy, which is one folder below the target, or the files beside it")
+def cp_does_not_delete_the_copy_from_above(cp):
+    """`cp app host:/srv -T --delete` removed /srv/app."""
+    return cp.exits == (OK, USAGE) and cp.is_above_the_copy() and cp.deleted(cp.old) and cp.is_about_result()
+
+
+@correction("e5ca2ea", of=Copy, loss="the files in NAME/NAME of the existing copy")
+def cp_does_not_delete_a_folder_of_the_copy(cp):
+    """`cp app/ host:/srv/app --delete`, as typed for rsync, replaced the package /srv/app/app by the whole project."""
+    return cp.exits == (OK, USAGE) and cp.deletes_own_package() and cp.deleted(cp.old) and cp.is_about_result()
+
+
+@correction("e5ca2ea", of=Copy, loss="the update: the existing copy keeps its old files, and gets a second copy inside it")
+def cp_does_not_nest_a_copy_in_the_copy(cp):
+    """`cp app/ host:/srv/app --update`, as typed for rsync, wrote /srv/app/app and reported success."""
+    return cp.exits == (OK, USAGE) and cp.is_below_the_copy() and cp.is_about_result()
+
+
+@correction("e5ca2ea", of=Copy, loss="a file or folder that an exclude names is sent to the hosts")
+def cp_sends_no_file_that_an_exclude_names(cp):
+    """Version 0.4.0 sent app/logs despite the pattern /app/logs, and a single file despite any --exclude."""
+    return cp.exits == (OK, USAGE) and cp.sends_excluded_file() and cp.is_about_result()
+
+
+@correction("e5ca2ea", of=Copy)
+def those_refusals_come_before_other_failures(cp):
+    """Version 0.4.0 failed too, but at a later check."""
+    is_refused = cp.is_above_the_copy() or cp.is_below_the_copy() or cp.deletes_own_package() or cp.sends_excluded_file()
+    return is_refused and cp.exits[1] == USAGE and (cp.is_about_output() or cp.is_about_new_parent())
+
+
+@correction("e5ca2ea", of=Copy)
+def cp_spares_what_rsync_would(cp):
+    """With the exclude tmp/cache, 0.4.0 deleted var/tmp/cache."""
+    if cp.exits == (LIMIT, OK):
+        return not cp.exceeds_max_delete() and cp.is_carried_out() and cp.is_about_result()
+    spared = cp.deleted(cp.old) - cp.deleted(cp.new)
+    return spared and cp.is_carried_out() and (cp.is_about(spared) or cp.is_count_of("deleted"))
+
+
+@correction("e5ca2ea", of=Copy)
+def cp_keeps_the_mode_of_an_existing_top_folder(cp):
+    """Version 0.4.0 gave it the source's mode. Now it gains no permission, and a warning says so. It loses only what a private source withholds."""
+    if cp.difference.fact != f"mode {cp.target}" or cp.difference.fact not in cp.before["facts"] or not cp.is_folder:
         return False
-    old, new = ({key: int(steps[-1]["facts"].get(f"value done.updated.{key}", 0)) for key in ("replaced", "unverified")}
-                for steps in (difference.old_steps, difference.new_steps))
-    changed = int(f"clone {command[2]} equal" not in difference.lines)
-    unverified = 0 if command[1] == "plain" or "--rehash" in difference.lines[-1] else old["replaced"] - changed
-    return new == {"replaced": changed, "unverified": unverified} and re.match(r"value done\.updated\.replaced$|key change\.", difference.fact)
+    found, wanted, now = (int(record["facts"][cp.difference.fact], 8) for record in (cp.before, cp.old, cp.new))
+    shut_out = sum(bits for bits in (0o070, 0o007) if not wanted & bits)
+    has_warned = any("more closed than its source" in line for line in cp.new["log"])
+    return now == found & ~shut_out and (has_warned or not wanted & ~now)
+
+
+@correction("e5ca2ea", "2c84110", of=Copy)
+def a_pattern_that_matches_nothing_is_not_refused(cp):
+    """Both refused --delete with the pattern app/logs for the target app, even if no such file was to be copied or deleted."""
+    start = posixpath.basename(cp.target)
+    rests = [pattern.removeprefix(start) for pattern in cp.patterns if pattern.rstrip("/").startswith(f"{start}/")]
+    is_idle = rests and not any(map(cp.would_matter, rests))
+    return cp.exits[0] == USAGE and cp.deletes and is_idle and cp.is_carried_out() and cp.is_about_result()
+
+
+# `cp` of 0.5.0
+
+@correction("2c84110", of=Copy)
+def cp_writes_where_the_manual_says(cp):
+    """Version 0.5.0 refused to add a folder beside files of the same names, and to update a copy that has a folder of its own name."""
+    is_new = not cp.has("--update", "--overwrite", "-T") and not cp.has_same_name
+    is_the_copy = not cp.has("-T") and len(cp.held_by(cp.inner)) > len(cp.held_by(cp.destination))
+    return cp.is_folder and cp.exits[0] == USAGE and (is_new or is_the_copy) and cp.is_carried_out() and cp.is_about_result()
+
+
+@correction("2c84110", of=Copy)
+def an_exclude_of_the_sources_name_does_not_stop_deletion(cp):
+    """With /app in the .gitignore of app, 0.5.0 deleted nothing."""
+    if not cp.deletes or cp.deleted(cp.old) or not cp.excludes_own_name():
+        return False
+    return cp.exits[0] == OK and cp.is_carried_out() and (cp.is_about(cp.deleted(cp.new)) or cp.is_count_of("deleted"))
+
+
+@correction("2c84110", of=Copy, loss="more files than --max-delete allows")
+def max_delete_limits_that_deletion(cp):
+    """Version 0.5.0 stayed below the limit only because it deleted nothing."""
+    return cp.exits == (OK, LIMIT) and cp.excludes_own_name() and cp.exceeds_max_delete() and cp.is_about_result()
+
+
+@correction("2c84110", of=CopyOfTwo)
+def an_idle_pattern_need_not_name_a_source(cp):
+    """With several sources, 0.5.0 refused a pattern like /coverage, even if it matched nothing."""
+    strays = [pattern for pattern in cp.patterns if pattern.startswith("/") and pattern.split("/")[1] != cp.name]
+    is_idle = strays and not any(map(cp.would_matter, strays))
+    return cp.exits[0] == USAGE and is_idle and cp.is_carried_out() and cp.is_about_result()
+
+
+@correction("e5ca2ea", "2c84110", of=Copy)
+def a_named_file_is_copied_despite_a_gitignore(cp):
+    """Version 0.5.0 refused it, and 0.4.0 did with --overwrite."""
+    if cp.is_folder or not cp.is_excluded(cp.name) or cp.sends_excluded_file():
+        return False
+    if cp.exits == (USAGE, EXISTS):
+        return cp.is_carried_out() and cp.is_about_output()
+    return cp.exits == (USAGE, OK) and cp.new["facts"].get(f"file {cp.target}") == cp.new["facts"][f"file {cp.source}"] and cp.is_about_result()
+
+
+@correction("2c84110", of=Copy)
+def same_owner_sets_the_group_of_the_top_folder(cp):
+    """Version 0.5.0 left that of an existing folder, which locked the source's group out."""
+    return cp.has("--same-owner") and cp.difference.fact == f"group {cp.target}" and cp.difference.new == cp.new["facts"][f"group {cp.source}"]
+
+
+# Syncs
+
+@correction("e5ca2ea", of=Sync, loss="all files of the copy")
+def a_folder_marker_alone_does_not_empty_a_copy(sync):
+    """A producer that rewrites a prefix leaves it so for a while. Now only --max-delete allows the deletion."""
+    return sync.exits == (OK, USAGE) and not sync.wanted and not sync.has("--max-delete") and sync.deleted(sync.old) and sync.is_about_result()
+
+
+@correction("2c84110", of=Sync)
+def max_delete_lets_a_folder_marker_empty_a_copy(sync):
+    """Version 0.5.0 refused that with any flags."""
+    if sync.wanted or not sync.has("--max-delete") or not sync.is_about_result():
+        return False
+    return sync.exits[0] == USAGE and sync.is_carried_out()
+
+
+@correction("724bd89", "6581126", of=Sync)
+def a_dry_run_downloads_nothing(sync):
+    """They downloaded each object whose ETag is no MD5. Now that needs --rehash, and otherwise its file is listed as unverified."""
+    cannot_tell = sync.object_kind == "encrypted" and not sync.has("--rehash")
+    return cannot_tell and sync.changes_plan(lambda _, old, new: (old, new) == (None, "unverified"))
+
+
+@correction("e5ca2ea", of=Sync)
+def a_file_that_was_not_compared_is_not_replaced(sync):
+    """A dry run of 0.4.0 counted it as replaced, even with --rehash, and trusted a CRC. Now it is compared, or unverified if nothing tells."""
+    def is_right(path, old, new):
+        if new is None:
+            return old == "replace" and sync.is_equal(path)
+        was_assumed = sync.has_only_a_crc(path) if old is None else sync.was_not_compared(path)
+        return was_assumed and not sync.has("--rehash") and new == ("replace" if sync.record_shows_other_version(path) else "unverified")
+
+    if sync.difference.fact == "key change.detail":
+        return any(map(sync.was_not_compared, sync.wanted))
+    return sync.changes_plan(is_right)
+
+
+@correction("e5ca2ea", of=Sync)
+def a_file_without_evidence_is_downloaded(sync):
+    """Version 0.4.0 trusted a CRC alone. With --rehash it also trusted Azure's Content-MD5, and in a dry run downloaded nothing."""
+    rehashes = sync.has("--rehash") and (sync.is_dry or sync.scheme == "az" or sync.object_kind == "composite")
+    return sync.kind == "downloads" and (rehashes or (not sync.is_dry and any(map(sync.has_only_a_crc, sync.selected()))))
+
+
+@correction("2c84110", of=Sync)
+def a_refused_quota_project_is_left_out(sync):
+    """Version 0.5.0 failed, although the login could read the bucket without it."""
+    projects = [line for line in sync.difference.lines if line.startswith("quota")]
+    if sync.scheme != "gs" or projects[-1:] != ["quota refused"] or sync.exits[0] != REFUSED:
+        return False
+    is_empty = sync.exits[1] == USAGE and not sync.selected()
+    return (is_empty and sync.is_about_output()) or (sync.is_carried_out() and sync.is_about_result())
+
+
+@correction("2c84110", of=Sync)
+def a_dry_run_uses_the_record_and_azures_md5(sync):
+    """Version 0.5.0 called a file unverified although its object had a new version, or a matching Content-MD5."""
+    def is_right(path, old, new):
+        if sync.record_shows_other_version(path):
+            return (old, new) == ("unverified", "replace")
+        return (old, new) == ("unverified", None) and (sync.scheme, sync.object_kind) == ("az", "plain") and sync.is_equal(path)
+
+    return sync.changes_plan(is_right)

@@ -19,20 +19,26 @@ import time
 import zlib
 
 import sources
-from scripts import CAPACITY, LISTED, REPLICAS, offers
+from clouds import Clouds
+from edits import Edits
+from scripts import CAPACITY, LISTED, REPLICAS, has_jobs, offers
 from shared import DEADLINE, UNREACHABLE, Process
 
 HOME = pathlib.Path("/run/p2p-upgrade")
 WORK, DISK = HOME / "work", HOME / "disk"
 TRACKER, GRANT_PORT, DOWN = "127.0.0.1:7000", "127.0.0.1:7003", "127.0.0.1:7009"
-S3 = {"AWS_ENDPOINT_URL": "http://%s:%d" % sources.WEB, "AWS_ACCESS_KEY_ID": sources.USER, "AWS_SECRET_ACCESS_KEY": sources.PASSWORD,
-      "AWS_EC2_METADATA_DISABLED": "true"}
+# Stands in for ssh. The hosts have the command's own p2p in their PATH, since sending it would cost more than all the copies.
+RSH = f"""#!/bin/sh
+home={WORK}/hosts/$1 state={HOME}/remote/$1
+shift
+cd "$home" && exec env -i HOME="$home" XDG_STATE_HOME="$state" XDG_CACHE_HOME="$state" PATH="{HOME}/remote:$PATH" "$@"
+"""
 # What a host may have set for other commands. Each value would change the result of a command that began to read it.
 EXPORTED = {"P2P_TRACKER": DOWN, "P2P_JOIN": DOWN, "P2P_LISTEN": TRACKER, "P2P_GOSSIP": TRACKER, "P2P_AGENT": "missing.sock",
             "P2P_CLUSTER_KEY": "missing.key", "P2P_KEY": "missing.key", "P2P_OUTPUT": "elsewhere", "P2P_STORE": "elsewhere", "P2P_FROM": "missing",
             "P2P_ONLY": "nothing", "P2P_EXCEPT": "*", "P2P_OVERWRITE": "true", "P2P_PIN": "true", "P2P_MAX_SIZE": "1", "P2P_THEN": "false"}
 MAX_SIZE = ("--max-size", int((CAPACITY + 0.5) * sources.BYTES))
-LIMITS = {"max-size": MAX_SIZE, "copies": MAX_SIZE, "deployments": MAX_SIZE, "releases": MAX_SIZE, "reserve": (),
+LIMITS = {"max-size": MAX_SIZE, "copies": MAX_SIZE, "deployments": MAX_SIZE, "releases": MAX_SIZE, "reserve": (), "cp": (), "syncs": (),
           "dry-runs": MAX_SIZE, "grants": (*MAX_SIZE, "--grants", GRANT_PORT),
           "replicas": ("--replica-space", int((REPLICAS + 0.5) * sources.BYTES)),
           "replicated-releases": ("--replica-space", int((LISTED + 1.5) * sources.BYTES))}
@@ -104,6 +110,7 @@ class Cluster:
         self.name_link, self.release, self.follow_flags = None, 0, None
         self.grants, self.has_exported = {}, False
         self.seen, self.log, self.printed, self.clock = {}, [], [], 0
+        self.clouds = Clouds(HOME, WORK) if self.theme in ("dry-runs", "syncs") else None
         self.has_replicas = "--replica-space" in LIMITS[self.theme]
         # With an agent, 0.1.0 publishes and follows only in a cluster without a key.
         self.key = () if (self.commit, self.theme) == ("95243c0", "releases") else ("--cluster-key", HOME / "cluster.key")
@@ -127,10 +134,14 @@ class Cluster:
     def start_tracker(self):
         self.start("tracker", "tracker", "tracker", "--listen", TRACKER, *self.key).first_line()
 
+    def fast_clock(self):
+        """Variables for a clock that gains a second in each step."""
+        return {"LD_PRELOAD": self.job["faketime"], "FAKETIME_TIMESTAMP_FILE": str(HOME / "clock"), "FAKETIME_NO_CACHE": "1",
+                "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+
     def start_agents(self, *names):
-        # A store orders its entries by whole seconds after a restart. The host's clock gains one in each step, so that none are equal.
-        clock = {"LD_PRELOAD": self.job["faketime"], "FAKETIME_TIMESTAMP_FILE": str(HOME / "clock"), "FAKETIME_NO_CACHE": "1",
-                 "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+        # A store orders its entries by whole seconds after a restart, so none may be equal.
+        clock = self.fast_clock()
         store = DISK if self.theme == "reserve" else HOME / "host"
         flags = {"build": ("--store", HOME / "build/store", "--listen", "127.0.0.1:7001"),
                  "host": ("--store", store / "store", "--listen", "127.0.0.1:7002", *LIMITS[self.theme])}
@@ -149,11 +160,16 @@ class Cluster:
         self.clock += 1
         (HOME / "clock.new").write_text(f"+{self.clock}\n")
         (HOME / "clock.new").rename(HOME / "clock")
+        if self.clouds:
+            self.clouds.begin(self.clock)
 
     # Commands
 
     def run(self, *arguments, host="host"):
-        env = (ignored_variables(self.job["released"], arguments[0]) if self.has_exported else {}) | S3 | self.environment(host)
+        env = (ignored_variables(self.job["released"], arguments[0]) if self.has_exported else {}) | self.environment(host)
+        if self.clouds:
+            # An update does not record a file that has changed in the last two seconds, so results would depend on the machine's speed.
+            env |= self.clouds.env | self.fast_clock()
         if host in ("host", "build") and "--no-agent" not in arguments:
             env["P2P_AGENT"] = str(HOME / f"{host}.sock")
         done = subprocess.run([self.binaries["commands"], *map(str, arguments)], env=env, cwd=WORK, stdin=subprocess.DEVNULL,
@@ -190,6 +206,7 @@ class Cluster:
         self.seen["exit"] = done.returncode
         if "--json" in words:
             self.printed = [json.loads(line) for line in done.stdout.splitlines()]
+            self.log += [each["message"] for each in self.printed if each.get("event") == "host" and "message" in each]
         return done
 
     def command_once_connected(self, *words):
@@ -232,11 +249,14 @@ class Cluster:
         (netrc := HOME / "host/.netrc").touch(0o600)
         netrc.write_text(f"{start} login {sources.USER} password {sources.PASSWORD}\n")
 
-    def do_clone(self, prefix, state):
-        """Copies a prefix as another tool would. Unless the copy is to be equal, one file is changed."""
-        (WORK / prefix).mkdir()
-        for key, data in sources.objects_of(prefix).items():
-            (WORK / key).write_bytes({"equal": data, "longer": data + b"more", "altered": data[::-1]}[state if key.endswith("/a") else "equal"])
+    def do_forget(self):
+        """The state folder is lost, as in a new container."""
+        shutil.rmtree(HOME / "host/state", ignore_errors=True)
+
+    def do_cp(self, *words):
+        (HOME / "remote/p2p").unlink(missing_ok=True)
+        (HOME / "remote/p2p").symlink_to(self.binaries["commands"])
+        self.command("cp", *words, "--rsh", str(HOME / "rsh"), "--json")
 
     def do_issue(self, name, host, *words):
         words = ("grant", *words, "--json")
@@ -307,6 +327,8 @@ class Cluster:
             return all(each["activity"] not in ("checking", "fetching") and (may_be_used or not each["in_use"]) for each in entries) and [entries]
 
         entries, = wait_for(at_rest, f"the agent of '{agent}' is at rest")
+        # The versions of a prefix share a name, and are stored only if a sync has needed their bytes.
+        entries = [entry for entry in entries if "://bucket/" not in entry["name"]]
         self.names |= {entry["id"]: entry["name"] for entry in entries}
         return entries
 
@@ -332,6 +354,8 @@ class Cluster:
             self.seen |= {f"key list.{key}": True for each in self.printed for key in each}
             return
         for each in self.printed:
+            if each.get("event") == "change" and each["change"] != "metadata":
+                self.seen[f"plan {each['path'].rstrip('/')}"] = each["change"]
             if each.get("event") not in PASSING_EVENTS:
                 self.record_json(str(each.get("event") or each.get("name") or each.get("number") or step), each)
 
@@ -347,10 +371,27 @@ class Cluster:
         """The ids of URLs and requests depend on keys, which each run makes anew."""
         return CONTENT_ID.sub(lambda match: self.names.get(match[0], "ID"), text)
 
+    def describe_bytes(self, data):
+        return self.with_names(data.decode(errors="replace")) if len(data) < 2000 else f"{len(data)} bytes, CRC {zlib.crc32(data):08x}"
+
+    def record_prefix(self, before, url, *flags):
+        """The fact `downloads` says that an update has read objects although it has written no new bytes."""
+        for name, (data, version) in self.clouds.objects(url).items():
+            self.seen |= {f"object {name}": self.describe_bytes(data), f"version {name}": version}
+        has_changed_files = any(before.get(fact) != state for fact, state in self.seen.items() if fact.startswith("file "))
+        self.seen["downloads"] = "--update" in flags and self.clouds.has_sent_objects() and not has_changed_files
+        self.seen.pop("key done.bytes_origin", None)  # omitted if 0
+
+    def record_metadata(self, name, entry):
+        status = entry.stat(follow_symlinks=False)
+        self.seen |= {f"mode {name}": f"{status.st_mode & 0o7777:o}", f"group {name}": status.st_gid}
+        if self.theme == "cp" and entry.is_file(follow_symlinks=False):
+            self.seen[f"time {name}"] = status.st_mtime
+
     def record_files(self, folder):
         for entry in os.scandir(folder):
             name = self.with_names(entry.path.removeprefix(f"{WORK}/"))
-            if name.startswith(("app/.", "shop/.", "followed/.")):  # p2p's own records
+            if name.startswith(("app/.", "shop/.", "followed/.")) or name.endswith(".p2p-part"):  # p2p's own records
                 continue
             if entry.is_symlink():
                 state = "link to " + self.with_names(os.readlink(entry))
@@ -359,24 +400,33 @@ class Cluster:
                 self.record_files(entry.path)
             else:
                 with open(entry, "rb", buffering=0) as file:
-                    data = file.read()
-                state = self.with_names(data.decode(errors="replace")) if len(data) < 2000 else f"{len(data)} bytes, CRC {zlib.crc32(data):08x}"
+                    state = self.describe_bytes(file.read())
                 state = "executable " * bool(entry.stat().st_mode & 0o100) + state
             self.seen[f"file {name}"] = state
+            if has_jobs(self.theme):
+                self.record_metadata(name, entry)
+
+    def action(self, name):
+        for actor in (self, Edits(WORK, self.clock), self.clouds):
+            if method := getattr(actor, f"do_{name}", None):
+                return method
+        return functools.partial(self.command, name)
 
     def step(self, line):
         """Returns the facts that are compared, and notes for rules and reports."""
-        self.seen, self.log, self.printed = {}, [], []
+        before, self.seen, self.log, self.printed = self.seen, {}, [], []
         name, *words = shlex.split(line)
         self.tick()
         try:
-            getattr(self, f"do_{name}", lambda *words: self.command(name, *words))(*words)
+            self.action(name)(*words)
             self.settle(name)
             # The build host of 0.1.0 seeds releases in place, and pins none.
             for agent in ("host", "build") if "releases" in self.theme and offers(self.commit, "724bd89") else ("host",):
                 self.seen |= {f"{agent} {content}": state for content, state in self.store(agent).items()}
             self.record_printed(name)
             self.record_files(WORK)
+            if name == "fetch" and "://bucket/" in words[0]:
+                self.record_prefix(before, *words)
         except (Stuck, AssertionError, OSError, subprocess.TimeoutExpired) as error:
             self.seen = {"stuck": str(error)[:200]}
             self.log += [f"{name}: {line}" for name, daemon in self.daemons.items() for line in daemon.err[-6:] if line]
@@ -386,6 +436,11 @@ class Cluster:
         self.require("keygen", "-o", HOME / "cluster.key")
         if "releases" in self.theme:
             self.require("keygen", "--publisher", "-o", HOME / "publisher.key")
+        if self.theme == "cp":
+            (HOME / "rsh").write_text(RSH)
+            (HOME / "rsh").chmod(0o755)
+            for folder in (HOME / "remote", WORK / "hosts/a", WORK / "hosts/b"):
+                folder.mkdir(parents=True)
         self.start_tracker()
         self.start_agents("build", "host")
 
@@ -417,6 +472,8 @@ def play(job):
         finally:
             for daemon in cluster.daemons.values():
                 daemon.close()
+            if cluster.clouds:
+                cluster.clouds.close()
     return steps
 
 

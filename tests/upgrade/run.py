@@ -25,6 +25,9 @@ HERE = pathlib.Path(__file__).resolve().parent
 JOBS_PER_CORE = 8  # scripts with names and replicas mostly wait
 SKIPPED = 77
 MAX_DETAILS = 12
+SETUPS = {f"setup {commit} {name}" for commit in scripts.COMMITS for name, theme in scripts.THEMES.items() if scripts.offers(commit, theme.first)}
+# A change to one of these outdates the results in --cache.
+RECORDER = ("player.py", "sources.py", "edits.py", "clouds.py", "../e2e/object_stores.py", "../e2e/cloud_stores.py")
 
 
 class CannotRun(Exception):
@@ -39,9 +42,17 @@ def positive(text):
 
 def script_of(text):
     lines = [line.strip() for line in text.replace("\n", ";").split(";") if line.strip()]
-    if not lines or lines[0] not in (f"setup {commit} {theme}" for commit in scripts.COMMITS for theme in scripts.THEMES):
+    if not lines or lines[0] not in SETUPS:
         raise argparse.ArgumentTypeError("a script starts with 'setup COMMIT THEME'")
     return lines
+
+
+def seed_of(text):
+    """Returns the script's name and its lines."""
+    seed, *setup = text.split(":")
+    if setup and " ".join(["setup", *setup]) not in SETUPS:
+        raise argparse.ArgumentTypeError("write SEED, or SEED:COMMIT:THEME with a theme that the commit has")
+    return f"seed {text}", scripts.draw(int(seed), *setup)
 
 
 def parse_options():
@@ -49,7 +60,7 @@ def parse_options():
     parser.add_argument("--binary", required=True, help="the p2p to upgrade to; 'same' restarts each released binary, which tests this test")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--seed", type=int, help="the first seed; further scripts count up from it (default: a random one)")
-    mode.add_argument("--seeds", type=int, nargs="+", metavar="SEED", help="run exactly these")
+    mode.add_argument("--seeds", type=seed_of, nargs="+", metavar="SEED[:COMMIT:THEME]", help="run exactly these")
     mode.add_argument("--replay", type=script_of, metavar="SCRIPT", help="run a script that a failure printed")
     parser.add_argument("--scripts", type=positive, default=100, help="how many to run (default: 100)")
     parser.add_argument("--released", nargs="+", choices=scripts.COMMITS, default=scripts.COMMITS, help="skip the seeds of other commits")
@@ -70,7 +81,7 @@ def chosen_scripts(options):
     if options.replay:
         return {"replay": options.replay}
     if options.seeds:
-        return {f"seed {seed}": scripts.draw(seed) for seed in options.seeds}
+        return dict(options.seeds)
     chosen, seed = {}, random.randrange(10 ** 9) if options.seed is None else options.seed
     if not any(scripts.offers(commit, scripts.THEMES[theme].first) for commit in options.released for theme in options.themes):
         sys.exit("these commits have none of these themes")
@@ -95,7 +106,7 @@ class Players:
         if not self._faketime:
             raise CannotRun("there is no libfaketime")
         self._released = {commit: str(released_binary(commit)) for commit in commits}
-        self._recorder = b"".join((HERE / name).read_bytes() for name in ("player.py", "sources.py"))
+        self._recorder = b"".join((HERE / name).read_bytes() for name in RECORDER)
 
     def _play(self, script, tested):
         released = self._released[script[0].split()[1]]
@@ -151,6 +162,7 @@ def print_trace(script, *runs):
                 before, facts = steps[step - 1]["facts"] if step else {}, steps[step]["facts"]
                 changes = [f"{fact}: {facts.get(fact, 'gone')}" for fact in before | facts
                            if (fact == "exit" and facts.get(fact)) or (fact.startswith(("host", "build")) and before.get(fact) != facts.get(fact))]
+                changes += [f"{fact}: {change}" for fact, change in facts.items() if fact.startswith("plan ")]
                 print(*(f"      {label}: {text}\n" for text in changes + steps[step]["log"]), sep="", end="")
 
 
@@ -212,14 +224,19 @@ def main():
     except (CannotRun, NoBinary) as reason:
         print(f"SKIPPED: {reason}")
         return SKIPPED
+    # A user namespace has only one group.
+    playable = {name: [line for line in script if os.geteuid() == 0 or not line.startswith("chgrp")] for name, script in chosen.items()}
     pool = futures.ThreadPoolExecutor(options.jobs)
     try:
-        code = test(pool, players, options, chosen)
+        code = test(pool, players, options, playable)
     finally:
         pool.shutdown(wait=False, cancel_futures=True)
         players.close(is_done=code is not None)
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     print(f"{time.monotonic() - started:.0f} s, {usage.ru_utime + usage.ru_stime:.0f} s of CPU")
+    if playable != chosen:
+        print("SKIPPED: the steps that change a group need root")
+        return code or SKIPPED
     return code
 
 

@@ -1,13 +1,15 @@
 """Draws a script from a seed. A script is a list of lines: `setup COMMIT THEME`, then steps.
 
-A step is a p2p command on the host, or one of the actions in player.py. In a command, @NAME is the link of a content, %NAME its id,
-$WEB the web server, $APP the link of the published name, and $grantN a grant.
+A step is a p2p command on the host, or one of the actions in player.py, edits.py and clouds.py.
+In a command, @NAME is the link of a content, %NAME its id, $WEB the web server, $APP the link of the published name, and $grantN a grant.
 """
 
 import collections
 import random
 
-VERSIONS = {"1cb07e5": "0.1.0", "95243c0": "0.1.0", "724bd89": "0.2.0", "6581126": "0.3.0", "e5ca2ea": "0.4.0"}  # oldest first
+import jobs
+
+VERSIONS = {"1cb07e5": "0.1.0", "95243c0": "0.1.0", "724bd89": "0.2.0", "6581126": "0.3.0", "e5ca2ea": "0.4.0", "2c84110": "0.5.0"}  # oldest first
 COMMITS = tuple(VERSIONS)
 # Contents that fit under --max-size and the disk reserve, replicas that fit the replica space, and releases that a name lists.
 CAPACITY, REPLICAS, LISTED = 4, 3, 8
@@ -170,10 +172,10 @@ class Author:
             name = self.new("prefix")
             self.clones[name] = self.rng.choice(("equal", "equal", "longer", "altered"))
             yield f"clone {name} {self.clones[name]}"
-        name, bucket = self.rng.choice(sorted(self.clones)), self.rng.choice(("plain", "encrypted", "encrypted"))
+        name, kind = self.rng.choice(sorted(self.clones)), self.rng.choice(("plain", "encrypted", "encrypted"))
         # Since 0.4.0, only --rehash downloads an object whose ETag is no MD5, and so finds a change that keeps the size.
-        rehash = self.maybe(1 if (bucket, self.clones[name]) == ("encrypted", "altered") else 0.25, " --rehash")
-        yield f"fetch s3://{bucket}/{name}/ -o {name} --update --dry-run{rehash} --no-agent --json"
+        rehash = self.maybe(1 if (kind, self.clones[name]) == ("encrypted", "altered") else 0.25, " --rehash")
+        yield f"fetch s3://bucket/{kind}/{name}/ -o {name} --update --dry-run{rehash} --no-agent --json"
 
     # Grants
 
@@ -280,6 +282,8 @@ class Author:
 
 # `fills` operations `fill` reach the limit. The others have weights; those of `freeing` come only after that.
 Theme = collections.namedtuple("Theme", "first weight fill fills others freeing")
+# These themes have no limit to reach.
+JobTheme = collections.namedtuple("JobTheme", "first weight job")
 STORE = {"again": 3, "pin": 2, "unpin": 2, "seed": 1, "look": 2, "restart": 1}, {"rm": 2, "gc": 1}
 THEMES = {
     "max-size": Theme("1cb07e5", 3, "store", CAPACITY + 1, *STORE),
@@ -294,16 +298,27 @@ THEMES = {
                       {"withdraw": 10, "rm": 1}),
     "releases": Theme("95243c0", 1, "publish", LISTED + 1, {"back": 3, "silence": 3, "latest": 1, "releases": 1, "gc": 1, "restart": 1}, {}),
     "replicated-releases": Theme("724bd89", 0.5, "publish", LISTED + 1, {"releases": 1, "replicas": 1, "gc": 1, "restart": 1}, {}),
+    "cp": JobTheme("e5ca2ea", 10, jobs.Copy),
+    "syncs": JobTheme("e5ca2ea", 7, jobs.Sync),
 }
 OTHERS_PER_HALF = 4
+JOBS_PER_SCRIPT = 5
 
 
-def draw(seed):
+def has_jobs(name):
+    return isinstance(THEMES[name], JobTheme)
+
+
+def draw_jobs(rng, commit, name):
+    """The jobs take turns at random, so the upgrade finds each at another point."""
+    pending = [THEMES[name].job(rng, f"job{number + 1}", lambda first: offers(commit, first)).lines() for number in range(JOBS_PER_SCRIPT)]
+    turns = [lines for lines in pending for _ in lines]
+    rng.shuffle(turns)
+    return [lines.pop(0) for lines in turns]
+
+
+def draw_halves(rng, commit, name):
     """The first half of a script reaches its theme's limit. The second does as much again."""
-    rng = random.Random(seed)
-    commit = rng.choices(COMMITS, (1, 2, 3, 3, 3))[0]
-    themes = [name for name, theme in THEMES.items() if offers(commit, theme.first)]
-    name = rng.choices(themes, [THEMES[each].weight for each in themes])[0]
     author, theme = Author(rng, commit, name), THEMES[name]
 
     def others(weights, count):
@@ -318,10 +333,22 @@ def draw(seed):
     rest += half([theme.fill])
     while len(rest) < len(steps):
         rest += half(others(theme.others | theme.freeing, 1))
-    steps += rest
+    return steps + rest
+
+
+def draw(seed, commit=None, name=None):
+    """With a given commit and theme, a seed keeps its script when others are added."""
+    rng = random.Random(seed)
+    drawn = rng.choices(COMMITS, (1, 2, 3, 3, 6, 6))[0]
+    commit = commit or drawn
+    themes = [name] if name else [each for each, theme in THEMES.items() if offers(commit, theme.first)]
+    name = rng.choices(themes, [THEMES[each].weight for each in themes])[0]
+
+    steps = (draw_jobs if has_jobs(name) else draw_halves)(rng, commit, name)
     stages = rng.choice(UPGRADES)
     # Any step may come first after the upgrade. Most often there is much old state, and much still to do.
-    places = sorted(int(rng.triangular(1, len(steps))) for _ in stages)
+    latest = len(steps) * 2 // 3 if has_jobs(name) else len(steps)
+    places = sorted(int(rng.triangular(1, latest)) for _ in stages)
     for place, parts in reversed(list(zip(places, stages))):
         # A restarted tracker of 0.1.0 has lost the name, unless a follower brings it back.
         place += commit == "95243c0" and steps[place:place + 1] != [] and steps[place].startswith("follow")

@@ -3,16 +3,14 @@
 import base64
 import hashlib
 import http.server
-import re
 import threading
-import urllib.parse
 
 # Large enough that the few pages of an entry's metadata, which differ by version, decide no eviction.
 BYTES = 256 * 1024
 # Less the default reserve of 20 %, the disk holds four contents and a half, with their metadata.
 # Without a reserve it holds one more and a half: 0.1.0 fails in arbitrary places if a content fills it to the last page.
 DISK_BYTES = 1560 * 1024
-OBJECT_BYTES = 4096
+WEIGHTS_BYTES = 80 * 1024  # more than a chunk
 WEB = ("127.0.0.1", 8000)
 USER, PASSWORD = "ann", "secret"
 
@@ -35,42 +33,21 @@ def make(path):
     (path / "run").symlink_to("bin/tool")
 
 
-def objects_of(prefix):
-    return {f"{prefix}/{name}": bytes_of(prefix + name, OBJECT_BYTES) for name in "abc"}
+def bytes_at(step, name):
+    """What a step writes to a file or an object. The size depends only on the name."""
+    if name in ("", "_SUCCESS", ".keep"):
+        return b""
+    return bytes_of(f"{name}{step}", WEIGHTS_BYTES) if name.endswith(".bin") else f"{name} of step {step:03}\n".encode()
 
 
-def etag_of(bucket, data):
-    """With KMS encryption, an ETag looks like an MD5 and is none."""
-    return '"%s"' % hashlib.md5(data + b"key" * (bucket == "encrypted")).hexdigest()
+def time_at(step):
+    return 1_600_000_000 + 60 * step
 
 
 class Web(http.server.BaseHTTPRequestHandler):
-    """Serves /public/NAME, /private/NAME after a login, and any prefix of the S3 buckets `plain` and `encrypted`."""
+    """Serves /public/NAME, and /private/NAME after a login."""
 
     def do_GET(self):
-        url = urllib.parse.urlsplit(self.path)
-        bucket, _, key = url.path[1:].partition("/")
-        if bucket not in ("plain", "encrypted"):
-            self.send_file()
-        elif key:
-            self.send_object(bucket, objects_of(key.split("/")[0])[key])
-        else:
-            self.send_listing(bucket, dict(urllib.parse.parse_qsl(url.query))["prefix"].rstrip("/"))
-
-    def send_listing(self, bucket, prefix):
-        rows = "".join(f"<Contents><Key>{key}</Key><LastModified>2020-01-01T00:00:00.000Z</LastModified><ETag>{etag_of(bucket, data)}</ETag>"
-                       f"<Size>{len(data)}</Size></Contents>" for key, data in objects_of(prefix).items())
-        self.respond(200, {}, f"<ListBucketResult><IsTruncated>false</IsTruncated>{rows}</ListBucketResult>".encode())
-
-    def send_object(self, bucket, data):
-        headers = {"ETag": etag_of(bucket, data), "Last-Modified": "Wed, 01 Jan 2020 00:00:00 GMT",
-                   "x-amz-server-side-encryption": "aws:kms" if bucket == "encrypted" else "AES256"}
-        if not (asked := re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))):
-            return self.respond(200, headers, data)
-        first, last = int(asked[1]), min(int(asked[2] or len(data)), len(data) - 1)
-        self.respond(206, headers | {"Content-Range": f"bytes {first}-{last}/{len(data)}"}, data[first:last + 1])
-
-    def send_file(self):
         _, access, name = self.path.split("/")
         login = "Basic " + base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
         if access == "public" or self.headers["Authorization"] == login:
@@ -87,9 +64,6 @@ class Web(http.server.BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     do_HEAD = do_GET
-
-    def version_string(self):
-        return "AmazonS3"  # only a known server's ETag proves that a file differs
 
     def log_message(self, *_):
         pass

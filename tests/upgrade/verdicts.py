@@ -2,46 +2,87 @@
 
 import collections
 
+from commands import ON_DISK
 from corrections import CORRECTIONS
-from scripts import LISTED
-from shared import DISK_FULL, LIMIT
+from jobs import job_of
+from scripts import LISTED, has_jobs
+from shared import DISK_FULL, LIMIT, OK
 
 # `old` and `new` are the fact's values in the two runs, or None. The lines and the records of the runs end with the step that differs.
 Difference = collections.namedtuple("Difference", "commit theme lines old_steps new_steps fact old new")
 Failure = collections.namedtuple("Failure", "step kind details")
 
 
+def kind_of(fact):
+    return fact.split()[0]
+
+
+def is_lasting(fact):
+    """The other facts describe one command."""
+    return kind_of(fact) in (*ON_DISK, "host", "build")
+
+
 def differing(old, new):
-    """A later version may add JSON keys."""
+    """A later version may add JSON keys, and may save a download."""
     facts = [fact for fact in old | new if fact in old or not fact.startswith(("key ", "value "))]
-    return {fact: (old.get(fact), new.get(fact)) for fact in facts if old.get(fact) != new.get(fact)}
+    return {fact: (old.get(fact), new.get(fact)) for fact in facts if old.get(fact) != new.get(fact) and (fact != "downloads" or new.get(fact))}
+
+
+def is_refused_now(old, new):
+    return old["facts"].get("exit") == OK and new["facts"].get("exit") != OK
+
+
+def correction_for(difference):
+    """A new refusal needs a correction that names a loss, and must have changed no file."""
+    is_refusal = is_refused_now(difference.old_steps[-1], difference.new_steps[-1])
+    if is_refusal:
+        changed = differing(*(record["facts"] for record in difference.new_steps[-2:]))
+        if any(kind_of(fact) in ON_DISK for fact in changed):
+            return None
+
+    candidates = (each for each in CORRECTIONS if difference.commit in each.commits and bool(each.loss) == is_refusal)
+    return next((each for each in candidates if each.covers(difference)), None)
+
+
+def failure_of(differences):
+    commit, _, lines, old_steps, new_steps = differences[0][:5]
+    kinds = {kind_of(each.fact) for each in differences}
+    first = next((kind for kind in ("exit", "file", "plan") if kind in kinds), min(kinds))
+    problem = "refused, and no correction names a loss" if is_refused_now(old_steps[-1], new_steps[-1]) else f"'{first}' differs"
+    details = [f"{each.fact}: {each.old!r} on {commit}, {each.new!r} after the upgrade" for each in differences
+               if first != "exit" or not each.fact.startswith(("key ", "value "))]
+    return Failure(len(lines) - 1, f"{lines[-1].split()[0]}: {problem}", details)
 
 
 def compare(script, old_steps, new_steps):
-    """Returns the first Failure or None, and the corrections that were needed."""
+    """Returns the first Failure or None, and the corrections that were needed.
+
+    Once a correction has left a job with different files in the two runs, only the other jobs are compared.
+    """
     _, commit, theme = script[0].split()
-    used, before = set(), {}
+    used, before, diverged = set(), {}, set()
     for step, (old, new) in enumerate(zip(old_steps, new_steps)):
         for run, record in (("released", old), ("upgraded", new)):
             if "stuck" in record["facts"]:
                 return Failure(step, f"the {run} run is stuck", [record["facts"]["stuck"]]), used
-        now, unexplained = differing(old["facts"], new["facts"]), {}
+
+        now, unexplained = differing(old["facts"], new["facts"]), []
         for fact, values in now.items():
-            if fact.startswith(("file ", "host ", "build ")) and before.get(fact) == values:  # explained at an earlier step
+            was_explained = is_lasting(fact) and before.get(fact) == values
+            if was_explained or job_of(fact if is_lasting(fact) else script[step]) in diverged:
                 continue
             difference = Difference(commit, theme, script[:step + 1], old_steps[:step + 1], new_steps[:step + 1], fact, *values)
-            if correction := next((each for each in CORRECTIONS if commit in each.commits and each.covers(difference)), None):
+            if correction := correction_for(difference):
                 used.add(correction)
             else:
-                unexplained[fact] = values
+                unexplained.append(difference)
+
         if unexplained:
-            first = "exit" if "exit" in unexplained else min(fact.split()[0] for fact in unexplained)
-            details = [f"{fact}: {old!r} on {commit}, {new!r} after the upgrade" for fact, (old, new) in unexplained.items()
-                       if first != "exit" or not fact.startswith(("key ", "value "))]
-            return Failure(step, f"{script[step].split()[0]}: '{first}' differs", details), used
+            return failure_of(unexplained), used
         if any(each.final for each in used):
             break
         before = now
+        diverged |= {job_of(fact) for fact in now if is_lasting(fact)} - {None}
     return None, used
 
 
@@ -65,6 +106,8 @@ def check_limit(script, steps):
     def count(lines):
         return sum(not line.startswith(("setup", "export", "upgrade")) for line in lines)
 
+    if has_jobs(script[0].split()[2]):
+        return None
     step = limit_reached_at(script, steps)
     if step is None or count(script) < 2 * count(script[:step + 1]):
         return Failure(len(script) - 1, "the script does not reach its limit in its first half", [f"it does at step {step}"] * bool(step))

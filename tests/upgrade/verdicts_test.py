@@ -1,8 +1,11 @@
 """The parts of the upgrade test that need no binary."""
 
 import unittest
+from unittest import mock
 
 import scripts
+from commands import matches
+from corrections import Correction
 from verdicts import check_limit, compare
 
 
@@ -18,7 +21,7 @@ class Scripts(unittest.TestCase):
     def test_every_commit_gets_every_theme_that_it_offers(self):
         wanted = {f"setup {commit} {name}" for commit in scripts.COMMITS for name, theme in scripts.THEMES.items()
                   if scripts.offers(commit, theme.first)}
-        self.assertEqual({scripts.draw(seed)[0] for seed in range(3000)}, wanted)
+        self.assertEqual({scripts.draw(seed)[0] for seed in range(5000)}, wanted)
 
     def test_each_part_is_upgraded_once_and_steps_follow(self):
         for script in map(scripts.draw, range(1000)):
@@ -79,23 +82,87 @@ class Verdicts(unittest.TestCase):
         self.assertFalse(agrees({3: "a"}))
 
     def test_a_dry_run_must_account_for_each_file_that_it_no_longer_calls_replaced(self):
-        def agrees(commit, flags="", **counts):
-            script = [f"setup {commit} dry-runs", "clone a longer", f"fetch s3://encrypted/a/ -o a --update --dry-run{flags}"]
-            old, new = ({"exit": 0} | {f"value done.updated.{key}": str(count) for key, count in each.items()} for each in ({"replaced": 3}, counts))
-            return not compare(script, records({}, old), records({}, new))[0]
+        def agrees(commit, plan, flags="", **counts):
+            script = [f"setup {commit} dry-runs", "clone a longer", f"fetch s3://bucket/encrypted/a/ -o a --update --dry-run{flags}"]
+            copy = {"file a/longer": "data and more", "file a/equal": "data"}
+            both = copy | {"exit": 0, "object longer": "data", "object equal": "data", "plan longer": "replace"}
+            old = both | {"plan equal": "replace", "value done.updated.replaced": "2"}
+            new = both | plan | {f"value done.updated.{key}": str(count) for key, count in counts.items()}
+            return not compare(script, records(copy, old), records(copy, new))[0]
 
-        self.assertTrue(agrees("e5ca2ea", replaced=1, unverified=2))
-        self.assertTrue(agrees("e5ca2ea", " --rehash", replaced=1))
-        self.assertFalse(agrees("e5ca2ea", replaced=1))
-        self.assertFalse(agrees("e5ca2ea", replaced=0, unverified=3))
-        self.assertFalse(agrees("e5ca2ea", " --rehash", replaced=1, unverified=2))
-        self.assertFalse(agrees("6581126", replaced=1, unverified=2))
+        unverified = {"plan equal": "unverified"}
+        self.assertTrue(agrees("e5ca2ea", unverified, replaced=1, unverified=1))
+        self.assertTrue(agrees("e5ca2ea", {}, " --rehash", replaced=1))
+        self.assertFalse(agrees("e5ca2ea", unverified, replaced=1))
+        self.assertFalse(agrees("e5ca2ea", unverified | {"plan longer": "unverified"}, replaced=0, unverified=2))
+        self.assertFalse(agrees("e5ca2ea", unverified, " --rehash", replaced=1, unverified=1))
+        self.assertFalse(agrees("6581126", unverified, replaced=1, unverified=1))
+
+    def test_a_download_may_be_saved_but_not_added(self):
+        script = ["setup 2c84110 syncs", "fetch az://bucket/plain/job1/ -o job1 --update"]
+        downloads, saves = (records({"exit": 0, "downloads": each}) for each in (True, False))
+        self.assertIsNone(compare(script, downloads, saves)[0])
+        self.assertIsNotNone(compare(script, saves, downloads)[0])
 
     def test_a_script_must_reach_its_limit_in_its_first_half(self):
         script = ["setup 724bd89 max-size", *["fetch"] * 4]
         self.assertIsNone(check_limit(script, records(stored("a"), stored("b"), stored("c"), stored("d"))))
         self.assertIsNotNone(check_limit(script, records(stored("a"), stored("a"), stored("c"), stored("d"))))
         self.assertIsNotNone(check_limit(script, records(*[stored("a")] * 4)))
+
+
+class Refusals(unittest.TestCase):
+    SYNC = "fetch s3://bucket/plain/job1/ -o job1 --update --delete"
+    COPY = {"file job1/a": "data", "file job1/b": "data"}
+
+    def agrees(self, line, before, old, new):
+        return not compare(["setup e5ca2ea syncs", "write", line], records(before, old | {"exit": 0}), records(before, new | {"exit": 2}))[0]
+
+    def test_the_released_run_must_show_the_loss(self):
+        self.assertTrue(self.agrees(self.SYNC, self.COPY, {}, self.COPY))
+        self.assertFalse(self.agrees(self.SYNC, self.COPY, self.COPY, self.COPY))
+        self.assertFalse(self.agrees(self.SYNC + " --max-delete 9", self.COPY, {}, self.COPY))
+
+    def test_a_refused_command_must_change_nothing(self):
+        self.assertFalse(self.agrees(self.SYNC, self.COPY, {}, {"file job1/a": "data"}))
+
+    def test_a_correction_without_a_loss_excuses_no_refusal(self):
+        for loss in (None, "a file"):
+            with mock.patch("verdicts.CORRECTIONS", [Correction(("e5ca2ea",), lambda _: True, False, loss)]):
+                self.assertEqual(self.agrees("gc", {}, {}, {}), bool(loss))
+
+    def test_cp_may_refuse_a_new_folder_only_inside_its_namesake(self):
+        for folder in ("app", "run"):
+            before = {"file job1/app": "folder", "file job1/app/a": "new", f"file hosts/a/job1/{folder}/a": "old"}
+            copied = before | {f"file hosts/a/job1/{folder}/app/a": "new"}
+            self.assertEqual(self.agrees(f"cp job1/app/ a:job1/{folder}/", before, copied, before), folder == "app")
+
+    def test_the_other_jobs_are_still_compared(self):
+        def agrees(last_line):
+            old, new = records(self.COPY, {"exit": 0}, {"exit": 0}), records(self.COPY, *[self.COPY | {"exit": 2}] * 2)
+            return not compare(["setup e5ca2ea syncs", "write", self.SYNC, last_line], old, new)[0]
+
+        self.assertTrue(agrees(self.SYNC))
+        self.assertFalse(agrees(self.SYNC.replace("job1", "job2")))
+
+    def test_a_command_that_is_no_longer_refused_must_write_the_right_files(self):
+        def agrees(**written):
+            script = ["setup 2c84110 cp", "write", "cp job1/app/ a:job1/run/ --exclude secret"]
+            before = {"file job1/app": "folder", "file job1/app/a": "new", "file job1/app/secret": "key"}
+            new = before | {"exit": 0} | {f"file hosts/a/job1/run/app/{name}": data for name, data in written.items()}
+            return not compare(script, records(before, before | {"exit": 2}), records(before, new))[0]
+
+        self.assertTrue(agrees(a="new"))
+        self.assertFalse(agrees(a="other"))
+        self.assertFalse(agrees(a="new", secret="key"))
+        self.assertFalse(agrees())
+
+
+class Patterns(unittest.TestCase):
+    def test_gitignore_syntax(self):
+        for pattern, matched, other in (("*.log", "a/b.log", "a.log.1"), ("/app", "app/a", "cmd/app"), ("logs/", "a/logs/b", "a/logs"),
+                                        ("a/b", "a/b", "c/a/b"), ("**/a/b", "c/a/b", "a/c/b"), ("/a/**", "a/b/c", "a/")):
+            self.assertEqual((matches(pattern, matched), matches(pattern, other)), (True, False), pattern)
 
 
 if __name__ == "__main__":
