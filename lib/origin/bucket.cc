@@ -260,6 +260,19 @@ Object object_of(const Listing& listing, std::string path, const Answer& answer)
   return object;
 }
 
+Status probe_bucket(const BucketUrl& url, const Caller& caller, Duration retry_time) {
+  P2P_ASSIGN(const auto bucket, open_bucket(url, caller));
+  Client client({.connect_time = kBucketProbeTime, .stall_time = kBucketProbeTime});
+  const Request request =
+      bucket->request(url.key, url.is_prefix() ? bucket->page_query(url.key, true) : "");
+
+  P2P_ASSIGN(const Document document, url.is_prefix()
+                                          ? get_document(client, request, retry_time, {})
+                                          : get_first_byte(client, request, retry_time, {}));
+  if (document.answer.status / 100 == 2) return {};
+  return bucket->error_for(request, document.answer, document.body);
+}
+
 Result<Listing> list_bucket(Client& client, const std::string& url, const Caller& caller,
                             const ListOptions& options) {
   P2P_ASSIGN(const BucketUrl parsed, parse_bucket_url(url));

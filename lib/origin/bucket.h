@@ -85,4 +85,9 @@ class Bucket : public Authorizer, public std::enable_shared_from_this<Bucket> {
 // Checks the caller's settings.
 Result<std::shared_ptr<Bucket>> open_bucket(const BucketUrl& url, Caller caller);
 
+inline constexpr Duration kBucketProbeTime = std::chrono::seconds(5);
+// Reads one byte of the object, or one entry of the prefix. A busy server is retried for
+// `retry_time`, and a silent one is given up after kBucketProbeTime. Blocks.
+Status probe_bucket(const BucketUrl& url, const Caller& caller, Duration retry_time = {});
+
 }  // namespace p2p::origin

@@ -59,6 +59,7 @@ struct Caller {
   // and check_default_login() allows it.
   std::string default_login;
   std::string netrc_problem;  // why its login is not used; it stays in the command
+  std::string warning;        // about a setting that is ignored; the command shows it
 };
 
 // Whether the URL may get netrc's default login, which is meant for no server in particular: by
@@ -77,7 +78,7 @@ struct CallerOptions {
 };
 
 // Reads the variables and files that the usual clients of such a URL read. It may run a credential
-// process or contact a role provider, and so blocks.
+// process, or contact a role provider or the store, and so blocks.
 Result<Caller> caller_for(const std::string& url, const CallerOptions& options);
 
 }  // namespace p2p::origin

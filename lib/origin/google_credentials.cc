@@ -5,9 +5,11 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "base/json.h"
 #include "crypto/rsa.h"
+#include "origin/bucket.h"
 #include "origin/credentials.h"
 #include "origin/environment.h"
 #include "origin/headers.h"
@@ -82,6 +84,42 @@ MetadataService google_metadata_server() {
           is_in_google_cloud() ? kInCloud : kNone};
 }
 
+enum class ProbedAccess { kGranted, kRefused, kUnknown };
+
+// Google responds with 403 to a project that the caller may not use, and with 400 to an invalid
+// one.
+ProbedAccess probe_access(const BucketUrl& url, const Caller& caller) {
+  const Status probed = probe_bucket(url, caller, kBucketProbeTime);
+  if (probed || probed.error().cause == Cause::kNotFound) return ProbedAccess::kGranted;
+
+  const ErrorCode code = probed.error().code;
+  return code == ErrorCode::kRefused || code == ErrorCode::kUsage ? ProbedAccess::kRefused
+                                                                  : ProbedAccess::kUnknown;
+}
+
+// The variable's project is the user's choice, and is always sent. The file's may be a leftover of
+// gcloud, and is dropped if only that gives access. The command decides this before its request, so
+// that agents of all versions get the right headers.
+void add_quota_project(const BucketUrl& url, const std::string& path, const std::string& text,
+                       Caller& caller) {
+  const std::string chosen = first_variable({"GOOGLE_CLOUD_QUOTA_PROJECT"});
+  const bool is_from_file = chosen.empty();
+  const std::string project(trim_spaces(
+      is_from_file ? json_text(parse_untrusted_json(text), "quota_project_id") : chosen));
+  if (project.empty()) return;
+
+  Caller billed = caller;
+  billed.headers.emplace_back(kQuotaProjectHeader, project);
+  if (is_from_file && probe_access(url, billed) == ProbedAccess::kRefused &&
+      probe_access(url, caller) == ProbedAccess::kGranted) {
+    caller.warning = absl::StrCat("Google refuses the quota project ", project, " of ", path,
+                                  "; continuing without it. Grant serviceusage.services.use in "
+                                  "that project, or remove quota_project_id from the file");
+    return;
+  }
+  caller = std::move(billed);
+}
+
 Status add_google_credentials(const BucketUrl& url, Caller& caller) {
   const std::string named = first_variable({"GOOGLE_APPLICATION_CREDENTIALS"});
   const std::string path =
@@ -99,11 +137,9 @@ Status add_google_credentials(const BucketUrl& url, Caller& caller) {
   } else if (!absl::EqualsIgnoreCase(first_variable({"NO_GCE_CHECK"}), "true")) {
     P2P_ASSIGN(caller.credentials, metadata_source(google_metadata_server(), url, caller));
   }
-  const std::string project(trim_spaces(first_variable(
-      {"GOOGLE_CLOUD_QUOTA_PROJECT"}, json_text(parse_untrusted_json(text), "quota_project_id"))));
-  if (caller.credentials && !project.empty() &&
-      !has_header_named(caller.headers, kQuotaProjectHeader))
-    caller.headers.emplace_back(kQuotaProjectHeader, project);
+
+  if (caller.credentials && !has_header_named(caller.headers, kQuotaProjectHeader))
+    add_quota_project(url, path, text, caller);
   return {};
 }
 

@@ -15,7 +15,6 @@ namespace {
 constexpr Duration kMetadataConnectTime = std::chrono::seconds(1);
 constexpr Duration kFirstMetadataPause = std::chrono::milliseconds(250);
 constexpr Duration kLongestMetadataPause = std::chrono::seconds(2);
-constexpr Duration kAnonymousProbeTime = std::chrono::seconds(5);
 
 Result<Document> request_token(const Request& request, Duration timeout = {},
                                const std::stop_token& stop = {}) {
@@ -51,18 +50,6 @@ Result<Document> await_service(const MetadataService& service, Result<Document> 
     response = request_token(service.request);
   }
   return response;
-}
-
-// Reads one byte of the object, or one entry of the prefix.
-Status probe_bucket(const BucketUrl& url, const Caller& caller) {
-  P2P_ASSIGN(const auto bucket, open_bucket(url, caller));
-  Client client({.connect_time = kAnonymousProbeTime, .stall_time = kAnonymousProbeTime});
-  const Request request =
-      bucket->request(url.key, url.is_prefix() ? bucket->page_query(url.key, true) : "");
-  P2P_ASSIGN(const Document document, url.is_prefix() ? get_document(client, request, {}, {})
-                                                      : get_first_byte(client, request, {}, {}));
-  if (document.answer.status / 100 == 2) return {};
-  return bucket->error_for(request, document.answer, document.body);
 }
 
 }  // namespace

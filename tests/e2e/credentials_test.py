@@ -5,7 +5,7 @@ import unittest
 from urllib.parse import parse_qsl
 
 from cloud_stores import Azure, Google
-from harness import OK, REFUSED
+from harness import OK, REFUSED, USAGE
 from hosts import MIB, needs_fuse, wait_until
 from object_store_test import ObjectStore
 from object_stores import S3, Mock
@@ -35,9 +35,16 @@ class LateAzure(Late, Azure):
 
 
 class BilledGoogle(Google):
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.projects = []  # those of each request to the bucket
+        self.refusals = {}  # the status, by a request's projects
+
     def respond(self, request):
         if "/storage/v1/" in request.decoded:
-            self.projects.add(tuple(request.headers.get_all("x-goog-user-project", ())))
+            self.projects.append(projects := tuple(request.headers.get_all("x-goog-user-project", ())))
+            if projects in self.refusals and not self.busy:
+                return request.reply(self.refusals[projects])
         return super().respond(request)
 
 
@@ -101,9 +108,16 @@ class Callers(ObjectStore):
         return google
 
     def assert_bills(self, google, host, projects, *flags):
-        google.projects = set()
+        google.projects.clear()
         self.assert_fetches(host, "gs://bucket/", *flags)
-        self.assertEqual(google.projects, {projects})
+        self.assertEqual(set(google.projects), {projects})
+
+    def assert_drops_project(self, google, host, status):
+        google.refusals = {("of-file",): status}
+        for url, output in (("gs://bucket/", host.got), ("gs://bucket/file", host.got / "file")):
+            fetch = host.run("fetch", url, "-o", output, "--overwrite")
+            self.assertEqual(fetch.error_text().count("Google refuses the quota project of-file"), 1)
+            self.assertEqual((host.got / "file").read_bytes(), DATA)
 
     def rotate(self, key_id):
         (self.folder / "staged").write_text(f"[default]\naws_access_key_id = {key_id}\naws_secret_access_key = {S3.secret_of(key_id)}\n"
@@ -175,6 +189,31 @@ class Sources(Callers):
         google.has_identity, google.is_public = False, True
         self.assert_bills(google, host, ())
 
+    def test_a_refused_quota_project_of_the_file_is_dropped(self):
+        google = self.billed_google()
+        google.busy = 1
+        for agent, status in ((False, 403), (True, 403), (False, 400)):
+            self.assert_drops_project(google, host := self.caller(google.env, agent), status)
+        self.assert_refused(host.start("fetch", "gs://bucket/absent"), (USAGE, "status 404"))
+
+    def test_a_quota_project_stays_if_it_was_chosen_or_is_needed(self):
+        google = self.billed_google()
+        google.refusals = {("of-file",): 403}
+        host, refusal = self.caller(google.env), (REFUSED, "serviceusage.services.use in the quota project")
+        self.assert_refused(self.caller(google.env | {"GOOGLE_CLOUD_QUOTA_PROJECT": "of-file"}).start("fetch", "gs://bucket/"), refusal)
+        self.assert_refused(host.start("fetch", "gs://bucket/", "--header", "X-Goog-User-Project: of-file"), refusal)
+        self.assertNotIn((), google.projects)
+
+        google.refusals[()] = 400  # Requester Pays
+        self.assert_refused(host.start("fetch", "gs://bucket/"), refusal)
+
+    def test_the_quota_project_of_the_file_costs_one_request(self):
+        google = self.billed_google()
+        self.assert_bills(google, self.caller(google.env | {"GOOGLE_CLOUD_QUOTA_PROJECT": "of-variable"}), ("of-variable",))
+        requests = len(google.projects)
+        self.assert_bills(google, self.caller(google.env), ("of-file",))
+        self.assertEqual(len(google.projects), requests + 1)
+
     def test_a_fetch_reads_a_rotated_file_again(self):
         for agent in (False, True):
             self.assert_survives_rotation(self.caller({}, agent))
@@ -203,6 +242,13 @@ class Besidee5ca2ea(Versions, Callers):
                 host = self.caller_behind_proxy(proxy)
             with self.by(command):
                 self.assert_withholds_default_login(host, proxy, "--agent", host.env["P2P_AGENT"])
+
+    def test_an_old_agent_gets_no_refused_quota_project(self):
+        google = self.billed_google()
+        with self.by(OLD):
+            host = self.caller(google.env, agent=True)
+        self.assert_drops_project(google, host, 403)
+        self.assertEqual(len(host.listed()), 2)
 
     def test_an_old_agent_gets_the_quota_project_and_rotated_keys(self):
         google = self.billed_google()

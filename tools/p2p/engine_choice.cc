@@ -44,6 +44,7 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
   if (origin::is_url(text)) {
     P2P_ASSIGN(origin::Caller caller,
                origin::caller_for(text, {source.headers, source.is_anonymous}));
+    if (!caller.warning.empty()) net::log_warn(caller.warning);
     request.source = engine::UrlSource{origin::without_sas(text), parse_sha256(source.sha256),
                                        std::make_shared<const origin::Caller>(std::move(caller))};
     return {};

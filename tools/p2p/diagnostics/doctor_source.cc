@@ -100,6 +100,7 @@ Status resolve_url(const DoctorContext& context, const SourceOptions& options,
                    DoctorSource& found) {
   P2P_ASSIGN(origin::Caller caller,
              origin::caller_for(options.text, {options.headers, options.is_anonymous}));
+  if (!caller.warning.empty()) net::log_warn(caller.warning);
   const engine::UrlSource source{origin::without_sas(options.text), parse_sha256(options.sha256),
                                  std::make_shared<const origin::Caller>(std::move(caller))};
   const Duration timeout = context.network.timeout;
