@@ -80,6 +80,29 @@ Status UrlCopy::check_missing(const std::vector<std::string>& missing, const Url
   return {};
 }
 
+// A prefix with only folder markers may be a drained inbox or a failed upload, so it empties a copy
+// only with --max-delete, which the update enforces. One without markers is refused when it is
+// listed.
+Status UrlCopy::check_emptying() const {
+  const auto is_data = [](const Entry& each) {
+    return each.is_file() && !is_emr_marker(each.path);
+  };
+  const bool has_delete_limit = placement_.max_deletes != UINT64_MAX;
+  if (has_delete_limit || std::ranges::any_of(objects_.manifest->entries, is_data)) return {};
+
+  constexpr char kNoObjects[] = "there are no objects under the prefix";
+  if (needs_all_ || overwrites_files())
+    return usage_error(Cause::kNotFound, kNoObjects,
+                       "; only --update --delete with --max-delete empties a copy");
+
+  const auto is_file = [&](const std::string& path) {
+    return !is_emr_marker(path) && !open_folder(target_ / path);
+  };
+  if (!deletable_ || std::ranges::none_of(*deletable_, is_file)) return {};
+  return usage_error(Cause::kNotFound, kNoObjects, "; an update empties ", target_.string(),
+                     " only if --max-delete allows it, as with --max-delete ", deletable_->size());
+}
+
 Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_token& stop) {
   objects_ = objects;
   const std::vector<Entry>& entries = objects.manifest->entries;
@@ -97,17 +120,7 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
-  // Only folder markers are left. A prefix without any is refused when it is listed.
-  const auto is_file = [&](const std::string& path) {
-    return !is_emr_marker(path) && !open_folder(target_ / path);
-  };
-  const auto is_data = [](const Entry& each) {
-    return each.is_file() && !is_emr_marker(each.path);
-  };
-  if (std::ranges::none_of(entries, is_data) &&
-      (needs_all_ || overwrites_files() ||
-       (deletable_ && std::ranges::any_of(*deletable_, is_file))))
-    return usage_error(Cause::kNotFound, "there are no objects under the prefix");
+  P2P_TRY(check_emptying());
   P2P_TRY(check_missing(objects.missing, this));
   if (!placement_.updates) return held;
   earlier_ = std::move(index);

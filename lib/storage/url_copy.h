@@ -62,6 +62,7 @@ class UrlCopy {
 
  private:
   bool overwrites_files() const;
+  Status check_emptying() const;
   std::filesystem::path root_path() const;
   std::uint64_t indexed_stamp(const FileStamp& stamp) const;
   FileIndex load_index() const;

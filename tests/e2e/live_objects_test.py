@@ -12,7 +12,7 @@ import threading
 import time
 import unittest
 
-from harness import CORRUPT, DISK_FULL, EXISTS, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
+from harness import CORRUPT, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
 from hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
 from object_stores import Hub, etag_of
 from released_test import NEW, OLD, Versions, for_each
@@ -726,6 +726,22 @@ class Missing(Live):
                 self.s3.files[marker] = b""
                 self.assert_refused(host.start("fetch", PREFIX, "--store-only"), (USAGE, "no objects"))
         self.assert_has(host.got, self.files)
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_max_delete_lets_a_lone_marker_empty_the_copy(self, agent, flags):
+        self.sync(host := self.host(agent), "--update", *flags)
+        count, update = len(list(host.got.rglob("*"))), ("fetch", PREFIX, "-o", host.got, "--update", "--delete", *flags)
+        self.s3.files.clear()
+        self.assert_refused(host.start(*update, "--max-delete", count), (USAGE, "no objects"))
+
+        self.s3.files["data/"] = b""
+        self.assert_refused(host.start(*update), (USAGE, f"--max-delete {count}"))
+        self.assert_refused(host.start(*update, "--max-delete", count - 1), (LIMIT, "--max-delete is"))
+        self.assertEqual(host.run(*update, "--max-delete", count, "--dry-run", "--json").json_lines()[-1]["updated"]["deleted"], count)
+        self.assert_has(host.got, self.files)
+
+        host.run(*update, "--max-delete", count)
+        self.assertEqual(list(host.got.iterdir()), [])
 
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_the_summary_counts_all_attempts(self, agent, flags):
