@@ -150,6 +150,7 @@ class RemoteHandle final : public CachedHandle {
     fetch.tell_waiting = fetch.tell_open = true;
     fetch.tell_queued = !client_.is_remote();
     fetch.store_only = !request_.target && !request_.reads;
+    fetch.weak_checksums = fetch.compare && fetch.gs_or_az;
     fetch.aws = credentials_;
     const std::size_t limit =
         client_.is_remote() ? kGrantPortLimits.line_bytes : net::kMaxLineBytes;

@@ -67,6 +67,8 @@ struct FetchRequest {
   bool gs_or_az = false;                   // the URL needs an agent that knows these stores
   std::optional<std::vector<Layout>> older;
   bool compare = false, only_copy = false, is_retry = false;
+  // With `compare`: the list may have weak checksums, which a command of 0.4.0 takes for hashes.
+  bool weak_checksums = false;
   std::uint64_t retry_key = 0;
   std::string output;  // absolute; of an only copy that is compared
   // Released commands take any event that they do not know for the last one.
@@ -76,7 +78,7 @@ struct FetchRequest {
   friend void json_fields(auto& f, FetchRequest& r) {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
              compare, only_copy, tell_waiting, tell_open);
-    P2P_KEYS(kHint, tell_queued, store_only);
+    P2P_KEYS(kHint, tell_queued, store_only, weak_checksums);
     P2P_KEYS(kSparse, is_retry, retry_key, output);
     option_fields(f, r.options);
   }

@@ -15,6 +15,7 @@
 #include "agent/read_channel.h"
 #include "agent/requests.h"
 #include "engine/cache/cache.h"
+#include "engine/checksum_comparison.h"
 #include "engine/network.h"
 #include "net/inbox.h"
 #include "net/log.h"
@@ -78,6 +79,8 @@ class FetchSession : public Session {
         id ? send("done", {.id = *id}) : tell_(id.error());
       }));
     compares_ = is_url && fetch.compare;
+    if (compares_ && !fetch.weak_checksums)
+      withheld_ = engine::weak_checksum_of(std::get<engine::UrlSource>(request_.source));
     if (!admit_) request_.only_copy_at = fetch.output;
     if (fetch.older) older_layouts_ = *fetch.older;
     // A released command does not say whether it has a target.
@@ -115,8 +118,9 @@ class FetchSession : public Session {
     if (handle_ || !send_greeting(socket, {})) return;
     if (compares_) {
       request_.is_trusted = may_change_store(socket);
-      request_.compare = [channel = std::make_shared<Fd>(std::move(socket))](
-                             const ObjectList& objects, const std::stop_token& stop) {
+      request_.compare = [channel = std::make_shared<Fd>(std::move(socket)), withheld = withheld_](
+                             ObjectList objects, const std::stop_token& stop) {
+        objects.ids = without_weak_checksums(objects.ids, withheld);
         return request_comparison(*channel, objects, stop);
       };
       return on_supplied();
@@ -214,6 +218,7 @@ class FetchSession : public Session {
   std::shared_ptr<RelayedCredentials> credentials_;
   net::Inbox inbox_{engine_.loop()};
   bool tells_waiting_ = false, tells_open_ = false, compares_ = false;
+  WeakChecksum withheld_ = WeakChecksum::kNone;  // from the command's comparison
   Time next_progress_, next_waiting_;
   std::vector<Layout> older_layouts_;
   std::shared_ptr<ReadClient> older_;

@@ -9,6 +9,7 @@
 #include "engine/url_blob.h"
 #include "engine/url_resolver.h"
 #include "origin/object_checksums.h"
+#include "origin/url.h"
 #include "os/on_threads.h"
 #include "storage/file_index.h"
 
@@ -43,6 +44,27 @@ bool has_md5_etags(const origin::Listing& listing, const UpdatePlan& plan) {
 }
 
 }  // namespace
+
+WeakChecksum weak_checksum_of(const UrlSource& source) {
+  const auto bucket = origin::parse_bucket_url(source.url);
+  if (!bucket || bucket->store == origin::Store::kS3) return WeakChecksum::kNone;
+  return bucket->store == origin::Store::kAzure ? WeakChecksum::kClientMd5 : WeakChecksum::kCrc;
+}
+
+ObjectList with_weak_checksums(ObjectList objects, const origin::Listing& listing) {
+  std::shared_ptr<std::vector<FileId>> ids;  // copied at the first change
+  for (std::size_t i = 0; i < objects.ids->size(); ++i) {
+    const origin::Object& object = listing.objects[i];
+    if (object.checksum == Checksum() || (*objects.ids)[i].checksum != Checksum()) continue;
+
+    if (!ids) ids = std::make_shared<std::vector<FileId>>(*objects.ids);
+    (*ids)[i].checksum = object.checksum;
+    (*ids)[i].modified = std::max(object.modified, object.updated);
+  }
+
+  if (ids) objects.ids = ids;
+  return objects;
+}
 
 FileIds with_stated_checksums(origin::Client& client, const origin::Listing& listing,
                               std::vector<FileId> ids, const Bitfield& which,

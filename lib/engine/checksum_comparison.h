@@ -4,8 +4,15 @@
 #include "engine/request.h"
 #include "origin/listing.h"
 #include "storage/update_plan.h"
+#include "storage/url_copy.h"
 
 namespace p2p::engine {
+
+WeakChecksum weak_checksum_of(const UrlSource& source);
+
+// Gives each id without a hash the listed checksum of its object, and the time of its last change.
+// The result is only for UrlCopy::compare(), which knows how far such checksums count.
+ObjectList with_weak_checksums(ObjectList objects, const origin::Listing& listing);
 
 // Decides the plan's undecided files, as far as the origin's checksums allow: any checksum proves a
 // difference, but only a hash proves equality. A file stays undecided if the origin or the disk

@@ -1,6 +1,7 @@
 #include "engine/request.h"
 
 #include "content/unmatched_patterns.h"
+#include "engine/checksum_comparison.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "origin/web.h"
@@ -15,13 +16,6 @@ bool has_credentials(const UrlSource& source) {
   return caller.credentials || !caller.headers.empty() ||
          (origin::scheme_of(source.url) == origin::Scheme::kWeb &&
           origin::may_have_credentials(source.url, caller));
-}
-
-// An agent of 0.4.0 passes on Azure's Content-MD5, which may be outdated.
-FileIds without_client_hashes(std::vector<FileId> ids) {
-  for (FileId& id : ids)
-    if (FileId::is_of_version(id.key)) id.checksum = {};
-  return std::make_shared<const std::vector<FileId>>(std::move(ids));
 }
 
 }  // namespace
@@ -42,13 +36,10 @@ void track_objects(Request& request) {
   Placement& placement = request.target->placement;
   if (origin::scheme_of(url->url) == origin::Scheme::kWeb && !(url->sha256 && placement.updates))
     return;
-  const auto bucket = origin::parse_bucket_url(url->url);
-  const origin::Store store = bucket ? bucket->store : origin::Store::kS3;
   placement.url_copy = std::make_shared<UrlCopy>(request.target->output, placement, request.part,
-                                                 store != origin::Store::kS3);
-  request.compare = [placement, store, name = url->url](ObjectList objects,
-                                                        const std::stop_token& stop) {
-    if (store == origin::Store::kAzure) objects.ids = without_client_hashes(*objects.ids);
+                                                 weak_checksum_of(*url));
+  request.compare = [placement, name = url->url](const ObjectList& objects,
+                                                 const std::stop_token& stop) {
     if (!placement.deletes)
       for (const std::string& warning : UnmatchedPatterns({{}, objects.unmatched}).warnings(name))
         net::log_warn(warning);

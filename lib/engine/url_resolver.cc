@@ -426,14 +426,15 @@ class UrlResolver::Resolution {
              ObjectList{manifest_of(blob), without_damaged(blob), unmatched_,
                         source_.retry_key != 0 ? attempts_->missing : std::vector<std::string>()},
          output = serves_target ? request_.only_copy_at : "", client = context_.origins,
-         listing = request_.is_trusted ? blob.listing : nullptr, sources,
+         listing = blob.listing, is_trusted = request_.is_trusted, sources,
          report = context_.on_suspects,
          options = waiting_options()]() mutable -> Result<Comparison> {
-          P2P_ASSIGN(const Bitfield held, compare(objects, options.stop));
+          P2P_ASSIGN(const Bitfield held,
+                     compare(with_weak_checksums(objects, *listing), options.stop));
           const Bitfield missing = missing_in(sources, objects.ids, held);
           if (missing.none() || !output.is_absolute()) return Comparison{held, missing.none()};
           bool are_certain = false;
-          if (listing)
+          if (is_trusted)
             objects.ids = with_stated_checksums(*client, *listing, *objects.ids, missing, options,
                                                 are_certain);
           const auto target = intended_place(output, *objects.manifest);

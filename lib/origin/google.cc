@@ -1,11 +1,13 @@
 #include "origin/google.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "absl/time/time.h"
 #include "base/json.h"
 #include "origin/headers.h"
 
@@ -21,11 +23,12 @@ class GoogleBucket : public Bucket {
     return absl::StrCat(
         "prefix=", encode_component(prefix), is_probe ? "&maxResults=1" : "",
         "&prettyPrint=false&fields=",
-        encode_component("kind,nextPageToken,items(name,size,generation,crc32c,md5Hash)"));
+        encode_component("kind,nextPageToken,items(name,size,generation,updated,crc32c,md5Hash)"));
   }
   Result<Page> parse_page(std::string_view body) const override { return parse_google_page(body); }
 
   void describe(const Answer& answer, Object& object) const override {
+    object.updated = seconds_of_date(std::string(answer.header("last-modified")));
     for (const auto& [name, value] : answer.headers)
       for (absl::string_view hash : absl::StrSplit(value, absl::ByAnyChar(", ")))
         if (name == "x-goog-hash" && absl::ConsumePrefix(&hash, "crc32c="))
@@ -113,6 +116,9 @@ Result<Page> parse_google_page(std::string_view text) {
       return malformed_error("an object in the listing lacks its name, generation or size");
     object.checksum = decode_checksum(Checksum::Kind::kCrc32c, json_text(item, "crc32c"));
     object.md5 = decode_checksum(Checksum::Kind::kMd5, json_text(item, "md5Hash"));
+    if (absl::Time time;
+        absl::ParseTime(absl::RFC3339_full, json_text(item, "updated"), &time, nullptr))
+      object.updated = std::max<std::int64_t>(absl::ToUnixSeconds(time), 0);
     page.objects.push_back(std::move(object));
   }
   if (const std::string token = json_text(json, "nextPageToken"); !token.empty())

@@ -35,6 +35,7 @@ struct Object {
   bool is_archived = false;   // by its storage class; it may have been restored
   Checksum checksum = {};     // for a download, if the store lists one; S3 does not
   Checksum md5 = {};          // if the store has computed it itself
+  std::int64_t updated = 0;   // Unix time of the last change, if it is no part of the version
 
   std::uint64_t bytes() const { return *state.bytes; }
   bool has_digest() const { return sha256 || !git_hash.empty(); }

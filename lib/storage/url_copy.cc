@@ -31,14 +31,29 @@ Digest key_of_all(const std::vector<FileId>& ids) {
   return hasher.finish();
 }
 
+// Whether the id has a weak checksum, or none, from a store that lists such checksums.
+bool is_weak_id(const FileId& id, WeakChecksum kind) {
+  if (kind == WeakChecksum::kClientMd5) return FileId::is_of_version(id.key);
+  return kind == WeakChecksum::kCrc && !id.checksum.is_hash();
+}
+
 }  // namespace
+
+FileIds without_weak_checksums(FileIds ids, WeakChecksum kind) {
+  if (kind == WeakChecksum::kNone) return ids;
+
+  const auto strong = std::make_shared<std::vector<FileId>>(*ids);
+  for (FileId& id : *strong)
+    if (is_weak_id(id, kind)) id.checksum = {};
+  return strong;
+}
 
 std::filesystem::path UrlCopy::root_path() const {
   return objects_.manifest->root == Manifest::Root::kFolder ? target_ : target_.parent_path() / ".";
 }
 
 std::uint64_t UrlCopy::indexed_stamp(const FileStamp& stamp) const {
-  return stamp_hash(stamp) ^ (doubts_old_index_ ? kProvenStampBit : 0);
+  return stamp_hash(stamp) ^ (weak_checksum_ != WeakChecksum::kNone ? kProvenStampBit : 0);
 }
 
 // Sorted by stamp.
@@ -103,12 +118,54 @@ Status UrlCopy::check_emptying() const {
                      " only if --max-delete allows it, as with --max-delete ", deletable_->size());
 }
 
+UrlCopy::Record UrlCopy::find_record(const FileStamp& stamp, const Digest& key) const {
+  const auto find = [&](std::uint64_t hash) {
+    return std::ranges::equal_range(earlier_, hash, {}, &IndexedFile::stamp);
+  };
+
+  if (const auto proven = find(indexed_stamp(stamp)); !proven.empty())
+    return proven.front().key == key ? Record::kSame : Record::kOther;
+  if (const auto unproven = find(stamp_hash(stamp)); !unproven.empty())
+    return unproven.front().key == key ? Record::kUnprovenSame : Record::kUnprovenOther;
+  return Record::kNone;
+}
+
+bool UrlCopy::is_up_to_date(const Fd& root, std::size_t entry, const FileId& id,
+                            const std::stop_token& stop) const {
+  const Record record = records_[entry];
+  const bool is_proven = record == Record::kSame || record == Record::kOther;
+  if (is_proven && !placement_.rehashes) return record == Record::kSame;
+
+  const Opened file =
+      try_open_beneath(root.get(), path_of(objects_.manifest->entries[entry]), O_RDONLY, 0);
+  if (!is_weak_id(id, weak_checksum_)) return has_checksum(file, id, stop);
+  return !placement_.rehashes && is_weakly_confirmed(file, id, record, stop);
+}
+
+bool UrlCopy::is_weakly_confirmed(const Opened& file, const FileId& id, Record record,
+                                  const std::stop_token& stop) const {
+  const bool may_be_older = id.modified == 0 || file.status.st_mtime < id.modified;
+  if (!file.fd || may_be_older || record == Record::kUnprovenOther) return false;
+
+  const bool is_recorded = record == Record::kUnprovenSame;
+  if (weak_checksum_ == WeakChecksum::kCrc && !is_recorded) return false;
+  // 0.4.0 has recorded a blob without a Content-MD5 only after downloading it.
+  if (id.checksum == Checksum()) return weak_checksum_ == WeakChecksum::kClientMd5 && is_recorded;
+
+  std::vector<ChecksumHasher> hashers;
+  hashers.emplace_back(id.checksum.kind, stamp_of(file.status).size_bytes,
+                       std::vector<std::uint64_t>());
+  return hash_file(file, hashers, stop) && hashers.front().finish() == id.checksum.value;
+}
+
 Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_token& stop) {
   objects_ = objects;
+  objects_.ids = without_weak_checksums(objects.ids, weak_checksum_);
   const std::vector<Entry>& entries = objects.manifest->entries;
   P2P_TRY(check_unambiguous(output_, *objects.manifest, placement_));
   target_ = intended_place(output_, *objects.manifest);
   found_.assign(entries.size(), {});
+  records_.assign(entries.size(), Record::kNone);
   Bitfield held(static_cast<ChunkIndex>(entries.size()));
   const Fd root = open_folder(root_path());
   suspects_ = load_user_suspects();
@@ -142,13 +199,8 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
       const FileStamp stamp = stamp_of(**status);
       seen_[i] = indexed_stamp(stamp);
       if (stamp.size_bytes != entries[i].size_bytes || id.key == Digest()) continue;
-      const auto known = std::ranges::lower_bound(earlier_, seen_[i], {}, &IndexedFile::stamp);
-      const bool is_known = known != earlier_.end() && known->stamp == seen_[i];
-      if (is_known && !placement_.rehashes
-              ? known->key == id.key
-              : has_checksum(try_open_beneath(root.get(), path_of(entries[i]), O_RDONLY, 0), id,
-                             stop))
-        found_[i] = stamp;
+      records_[i] = find_record(stamp, id.key);
+      if (is_up_to_date(root, i, id, stop)) found_[i] = stamp;
     }
   });
   if (stop.stop_requested()) return interrupted_error("interrupted");

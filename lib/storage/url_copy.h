@@ -20,15 +20,25 @@ namespace p2p {
 // EMR marks a folder by such an object. It is copied as a file, but is no sign of data.
 inline bool is_emr_marker(std::string_view path) { return path.ends_with("_$folder$"); }
 
+// The checksum that a store lists in place of a hash of its own. It confirms a file only together
+// with other evidence.
+enum class WeakChecksum {
+  kNone,
+  kClientMd5,  // Azure's Content-MD5, which may outlast a change of the blob
+  kCrc,        // Google's CRC32C, which different files may share
+};
+
+// Leaves only the checksums that identify a file by themselves.
+FileIds without_weak_checksums(FileIds ids, WeakChecksum kind);
+
 class UrlCopy {
  public:
-  // `doubts_old_index`: see kProvenStampBit.
   UrlCopy(std::optional<std::filesystem::path> output, Placement placement, PartPatterns patterns,
-          bool doubts_old_index = false)
+          WeakChecksum weak_checksum = WeakChecksum::kNone)
       : output_(std::move(output)),
         placement_(std::move(placement)),
         patterns_(std::move(patterns)),
-        doubts_old_index_(doubts_old_index) {}
+        weak_checksum_(weak_checksum) {}
 
   // Returns the entries that the target has already. An empty file never counts. Blocks.
   Result<Bitfield> compare(const ObjectList& objects, const std::stop_token& stop);
@@ -40,7 +50,7 @@ class UrlCopy {
   void require_all() { needs_all_ = true; }
 
   const PartPatterns& patterns() const { return patterns_; }
-  // Its manifest is null before compare().
+  // Its manifest is null before compare(). Its ids have no weak checksums.
   const ObjectList& objects() const { return objects_; }
   // With --delete: the paths that were there at the first compare(), sorted. Through an agent, the
   // update is planned only after the download, and must not delete what has appeared since.
@@ -61,6 +71,15 @@ class UrlCopy {
                 const std::vector<FileStamp>& now) const;
 
  private:
+  // What the index says about an unchanged file. The records that 0.4.0 has made for a store with
+  // weak checksums are unproven; see kProvenStampBit.
+  enum class Record : std::uint8_t { kNone, kSame, kOther, kUnprovenSame, kUnprovenOther };
+
+  Record find_record(const FileStamp& stamp, const Digest& key) const;
+  bool is_up_to_date(const Fd& root, std::size_t entry, const FileId& id,
+                     const std::stop_token& stop) const;
+  bool is_weakly_confirmed(const Opened& file, const FileId& id, Record record,
+                           const std::stop_token& stop) const;
   bool overwrites_files() const;
   Status check_emptying() const;
   std::filesystem::path root_path() const;
@@ -72,7 +91,7 @@ class UrlCopy {
   const std::optional<std::filesystem::path> output_;
   const Placement placement_;
   const PartPatterns patterns_;
-  const bool doubts_old_index_;
+  const WeakChecksum weak_checksum_;
   bool needs_all_ = false;
   ObjectList objects_;
   std::filesystem::path target_;
@@ -81,6 +100,7 @@ class UrlCopy {
   IndexedFile mark_;                 // of the last fetch before compare()
   std::vector<std::uint64_t> seen_;  // the indexed stamps of the files at compare(), sorted
   std::vector<FileStamp> found_;     // by entry; of size 0 if the file is missing or different
+  std::vector<Record> records_;      // by entry
   FileIndex earlier_;  // files of other selections or URLs, as far as they still exist
 };
 

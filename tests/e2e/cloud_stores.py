@@ -10,12 +10,13 @@ import re
 import subprocess
 import time
 import zlib
+from email.utils import formatdate
 from urllib.parse import parse_qsl, unquote
 from xml.sax.saxutils import escape
 
 from object_stores import PAGE, Mock
 
-DATE = "Fri, 24 May 2013 00:00:00 GMT"
+UPLOAD_TIME = 1369353600  # 24 May 2013
 CRC_TABLE = [functools.reduce(lambda crc, _: crc >> 1 ^ (0x82F63B78 if crc & 1 else 0), range(8), byte) for byte in range(256)]
 
 
@@ -47,6 +48,10 @@ class Cloud(Mock):
         self.has_identity = False  # at the metadata service
         self.damaged = {}  # by key: the bytes that are sent in place of the listed ones
         self.busy = 0  # so many requests to the bucket get status 503
+        self.times = {}  # by key: the Unix time of the last change
+
+    def date_of(self, key):
+        return formatdate(self.times.get(key, UPLOAD_TIME), usegmt=True)
 
     def issue(self, request, life):
         self.tokens.append(f"token.of.{len(self.tokens)}.{self.server_port}")
@@ -106,7 +111,9 @@ class Google(Cloud):
 
     def resource(self, key):
         data = self.files[key]
-        return {"name": key, "size": str(len(data)), "generation": str(zlib.crc32(data) + 1), **(self.checksums(key) if self.lists_checksums else {})}
+        return {"name": key, "size": str(len(data)), "generation": str(zlib.crc32(data) + 1),
+                "updated": time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(self.times.get(key, UPLOAD_TIME))),
+                **(self.checksums(key) if self.lists_checksums else {})}
 
     def checksums(self, key):
         data = self.files[key]
@@ -139,7 +146,7 @@ class Google(Cloud):
         if query.get("ifGenerationMatch", resource["generation"]) != resource["generation"]:
             return request.reply(412)
         request.stated = {"ETag": f"of-metadata-{time.time()}", "x-goog-generation": resource["generation"],
-                          "x-goog-stored-content-length": resource["size"],
+                          "x-goog-stored-content-length": resource["size"], "Last-Modified": self.date_of(key),
                           "x-goog-stored-content-encoding": "gzip" if key in self.gzipped else "identity"}
         if "Range" not in request.headers and self.states_checksums:
             request.stated["x-goog-hash"] = ",".join(f"{name.removesuffix('Hash')}={value}" for name, value in self.checksums(key).items())
@@ -215,7 +222,8 @@ class Azure(Cloud):
         if name not in blobs or name in self.archived:
             return self.fail(request, *((409, "BlobArchived") if name in blobs else (404, "BlobNotFound")))
         data, etag, md5, is_folder = blobs[name]
-        request.stated = {"ETag": f'"{etag}"', "Last-Modified": DATE, "x-ms-blob-content-md5" if "Range" in request.headers else "Content-MD5": md5,
+        request.stated = {"ETag": f'"{etag}"', "Last-Modified": self.date_of(name),
+                          "x-ms-blob-content-md5" if "Range" in request.headers else "Content-MD5": md5,
                           **({"x-ms-meta-hdi_isfolder": "true"} if is_folder else {})}
         return request.reply_file(self.damaged.get(name, data))
 
@@ -225,7 +233,7 @@ class Azure(Cloud):
         for name in names:
             data, etag, md5, is_folder = blobs[name]
             metadata = "<hdi_isfolder>true</hdi_isfolder>" if is_folder and query.get("include") == "metadata" else ""
-            xml += (f"<Blob><Name>{escape(name)}</Name><Properties><Last-Modified>{DATE}</Last-Modified><Etag>{etag}</Etag>"
+            xml += (f"<Blob><Name>{escape(name)}</Name><Properties><Last-Modified>{self.date_of(name)}</Last-Modified><Etag>{etag}</Etag>"
                     f"<Content-Length>{len(data)}</Content-Length><Content-MD5>{md5}</Content-MD5><BlobType>BlockBlob</BlobType>"
                     f"<AccessTier>{'Archive' if name in self.archived else 'Hot'}</AccessTier></Properties><Metadata>{metadata}</Metadata></Blob>")
         request.reply(200, f'\ufeff<?xml version="1.0" encoding="utf-8"?><EnumerationResults ContainerName="bucket">'

@@ -14,9 +14,10 @@ import shutil
 import signal
 import subprocess
 import threading
+import time
 import unittest
 
-from cloud_stores import Azure, Google, base64_of, crc32c
+from cloud_stores import UPLOAD_TIME, Azure, Google, base64_of, crc32c
 from harness import CORRUPT, DEADLINE, EXISTS, OK, REFUSED, USAGE
 from hosts import files_in, needs_fuse, wait_until
 from object_store_test import ObjectStore
@@ -74,6 +75,16 @@ class Prefix(ObjectStore):
     def put(self, name, data):
         self.store.files[f"data/{name}"] = data
 
+    def rewrite(self, name, data):
+        """Dates the object after all existing files."""
+        self.put(name, data)
+        self.store.times[f"data/{name}"] = time.time() + 1
+
+    def assert_update_reads(self, host, files, *flags):
+        before = self.store.sent
+        self.succeed(host, "--update", *flags)
+        self.assertEqual(((self.store.sent - before) // BYTES, tree_of(host.got)), (files, self.objects()))
+
     def objects(self):
         return {key.removeprefix("data/"): data for key, data in self.store.files.items()}
 
@@ -122,7 +133,7 @@ class Checksums(Prefix):
         self.put("it's, new", old)
         self.put("other", b"other")
         self.succeed(host)
-        self.put("it's, new", new := os.urandom(BYTES))
+        self.rewrite("it's, new", new := os.urandom(BYTES))
         self.store.md5s["data/it's, new"] = base64_of(hashlib.md5(old).digest())
         self.forget_state(host)
         self.assert_refused(update := self.fetch_to(host, host.got, "--update"), (CORRUPT, "it's, new has a checksum mismatch"))
@@ -131,6 +142,31 @@ class Checksums(Prefix):
         self.assertEqual((host.folder / "blob").read_bytes(), new)
         self.follow_advice(host, f"fetch {self.url} -o others {others}")
         self.assertEqual(tree_of(host.folder / "others"), {"other": b"other"})
+
+    @cases((False,), (True,))
+    def test_a_stale_md5_counts_neither_against_a_record_nor_in_a_rehash(self, agent):
+        self.open_store("az")
+        self.put("a", old := os.urandom(BYTES))
+        self.succeed(host := self.host(agent))
+        self.put("a", os.urandom(BYTES))
+        self.store.md5s["data/a"] = base64_of(hashlib.md5(old).digest())
+        self.assertEqual(self.fetch_to(host, host.got, "--update").wait(), CORRUPT)
+
+        self.forget_state(host)
+        self.assertEqual(self.fetch_to(host, host.got, "--update", "--rehash").wait(), CORRUPT)
+        self.assertEqual(host.start("verify", self.url, host.got).wait(), CORRUPT)
+
+    @cases((False,), (True,), (True, "--copy", "none"))
+    def test_content_md5_confirms_a_file_that_is_not_older_than_its_blob(self, agent, *flags):
+        self.open_store("az")
+        self.start_cluster(key=True)
+        (host := self.host(agent)).got.mkdir()
+        for name, age in {"newer": -1, "as old": 0, "older": 1, "edited": -1, "no MD5": -1}.items():
+            self.put(name, data := os.urandom(BYTES))
+            (host.got / name).write_bytes(data[::-1] if name == "edited" else data)
+            os.utime(host.got / name, (UPLOAD_TIME - age,) * 2)
+        self.store.md5s["data/no MD5"] = ""
+        self.assert_update_reads(host, 3, *flags)
 
     @cases((False,), (True,))
     def test_an_object_with_a_customers_key_is_verified_by_its_response(self, agent):
@@ -154,7 +190,7 @@ class Checksums(Prefix):
 
     @cases(("gs", {"edited": "replace", "same-crc": "replace"}),
            ("s3", {"edited": "replace", "equal": "unverified", "same-crc": "unverified"}),
-           ("az", {"edited": "unverified", "equal": "unverified", "same-crc": "unverified"}))
+           ("az", {"edited": "unverified", "same-crc": "unverified"}))
     def test_a_dry_run_says_what_it_could_not_compare(self, scheme, changes):
         self.open_store(scheme)
         for name in ("edited", "equal", "same-crc"):
@@ -229,7 +265,7 @@ class RememberedState(Prefix):
     def change_store(self, rng, story):
         name, store = rng.choice(("a", "b", "d/c")), self.store
         key, old = f"data/{name}", self.objects().get(name)
-        self.put(name, zarr_chunk(rng))
+        self.rewrite(name, zarr_chunk(rng))
         store.damaged, store.md5s = {}, {}
         fault = rng.choice(("none", "none", "stale MD5", "damage", "one damaged response"))
         self.is_damaged_once = fault == "one damaged response"
@@ -458,20 +494,65 @@ class Workers(Prefix):
 class Besidee5ca2ea(Versions, Prefix):
     commit = "e5ca2ea"
 
-    @cases(("gs",), ("az",))
-    def test_neither_its_index_nor_its_agent_keeps_old_bytes(self, scheme):
+    def setUp(self):
+        super().setUp()
         del self.host  # the attribute of Versions hides the method
+
+    def copy_by_old_version(self, scheme, agent):
+        """Returns a host whose agent is of this version, and lacks the objects."""
         self.open_store(scheme)
+        self.store.has_md5, self.store.md5s = False, {"data/b": ""}
+        for name in "ab":
+            self.put(name, zarr_chunk())
+        host = self.host(agent)
+        with self.by(OLD):
+            self.succeed(host, "--no-agent")
+        return host
+
+    def change_behind_checksum(self):
+        """Only the object's version shows the change; its time stays too."""
+        self.store.md5s["data/a"] = base64_of(hashlib.md5(self.objects()["a"]).digest())
+        self.put("a", zarr_chunk())
+
+    def assert_notices_change(self, host):
+        code = self.fetch_to(host, host.got, "--update").wait()
+        self.assertEqual((code, tree_of(host.got) == self.objects()), (OK, True) if self.url.startswith("gs") else (CORRUPT, False))
+
+    @cases(("gs", False), ("gs", True), ("az", False), ("az", True))
+    def test_its_unchanged_copy_is_not_downloaded_again(self, scheme, agent):
+        host = self.copy_by_old_version(scheme, agent)
+        self.assertIn("is up to date", self.succeed(host, "--update", "--dry-run").error_text())
+        self.assert_update_reads(host, 0, "--delete")
+        self.assert_update_reads(host, 2, "--rehash")
+
+    @cases(("gs",), ("az",))
+    def test_its_record_of_another_version_outweighs_a_checksum(self, scheme):
+        host = self.copy_by_old_version(scheme, agent=False)
+        self.change_behind_checksum()
+        self.assert_notices_change(host)
+
+    @cases(("gs",), ("az",))
+    def test_its_command_gets_no_weak_checksum_from_a_new_agent(self, scheme):
+        host = self.copy_by_old_version(scheme, agent=True)
+        self.change_behind_checksum()
+        self.forget_state(host)
+        with self.by(OLD):
+            self.assert_notices_change(host)
+
+    @cases(("gs",), ("gs", "--no-agent"), ("az",), ("az", "--no-agent"))
+    def test_neither_its_index_nor_its_agent_keeps_old_bytes(self, scheme, *flags):
+        self.open_store(scheme)
+        self.store.has_md5 = False
         self.put("a", old := zarr_chunk())
         with self.by(OLD):
             self.succeed(host := self.host(agent=True))
-            self.put("a", zarr_chunk())
+            self.rewrite("a", zarr_chunk())
             self.store.md5s = {"data/a": base64_of(hashlib.md5(old).digest())}
             self.forget_state(host)
-            self.succeed(host, "--update")
+            self.assertEqual(self.fetch_to(host, host.got, "--update").wait(), OK if scheme == "gs" else CORRUPT)
         self.assertEqual(tree_of(host.got), {"a": old})
         with self.by(NEW):
-            code = self.fetch_to(host, host.got, "--update").wait()
+            code = self.fetch_to(host, host.got, "--update", *flags).wait()
         self.assertEqual((code, tree_of(host.got)["a"]), (OK, self.objects()["a"]) if scheme == "gs" else (CORRUPT, old))
 
 
