@@ -135,4 +135,20 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
   });
 }
 
+void compare_versions(UpdatePlan& plan) {
+  const auto& copy = plan.placement().url_copy;
+  if (!copy) return;
+
+  const std::vector<Entry>& entries = plan.manifest().entries;
+  const FileIds ids = copy->ids_in(plan.manifest());
+  for_each_index(0, entries.size(), [&](std::size_t i) {
+    if (plan.change_of(i) != Change::kUndecided || !copy->has_other_version(entries[i]))
+      return true;
+
+    const Opened file = try_open_beneath(plan.root().get(), plan.path_of(i), O_RDONLY, 0);
+    plan.decide_file(i, has_checksum(file, {.checksum = (*ids)[i].checksum}, {}));
+    return true;
+  });
+}
+
 }  // namespace p2p::engine

@@ -19,6 +19,10 @@ ObjectList with_weak_checksums(ObjectList objects, const origin::Listing& listin
 // fails. Blocks.
 void compare_checksums(const UrlSource& source, const PartPatterns& part, UpdatePlan& plan);
 
+// Decides the undecided files that are recorded as other versions of their objects: they count as
+// replaced, unless the listed hash shows equal bytes. Blocks.
+void compare_versions(UpdatePlan& plan);
+
 // Whether each object has a checksum that a damaged download fails. False if unknown. Blocks.
 bool is_verifiable(const UrlSource& source, const PartPatterns& part);
 

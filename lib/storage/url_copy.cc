@@ -261,6 +261,11 @@ Part UrlCopy::missing_in(const Manifest& fetched) const {
   return part;
 }
 
+bool UrlCopy::has_other_version(const Entry& fetched) const {
+  const Record record = objects_.manifest ? records_[number_of(fetched)] : Record::kNone;
+  return record == Record::kOther || record == Record::kUnprovenOther;
+}
+
 Status UrlCopy::record(const Manifest& fetched, const std::vector<FileStamp>& verified,
                        const std::vector<FileStamp>& now) const {
   if (!objects_.manifest) return {};

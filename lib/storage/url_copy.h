@@ -64,6 +64,8 @@ class UrlCopy {
   FileIds ids_in(const Manifest& fetched) const;
   // The entries of the fetched content that compare() did not find.
   Part missing_in(const Manifest& fetched) const;
+  // Whether compare() has found the file of this entry recorded as another version.
+  bool has_other_version(const Entry& fetched) const;
 
   // Saves the index. The stamps are those of save_placed_hashes(). kCorrupt if a file that
   // compare() found has changed since.

@@ -96,6 +96,13 @@ class Prefix(ObjectStore):
         self.assertEqual(process.wait(), OK, process.error_text())
         return process
 
+    def preview(self, host):
+        """Returns the changes of a dry run, which must download nothing."""
+        before = self.store.sent
+        *lines, _ = self.succeed(host, "--update", "--dry-run", "--json").json_lines()
+        self.assertEqual(self.store.sent, before)
+        return {line["path"]: line["change"] for line in lines}
+
     def follow_advice(self, host, advice):
         """Runs a command line as a shell would."""
         done = subprocess.run(["sh", "-c", f'"$0" {advice} --no-sign-request', self.binary], env=self.env | host.env, cwd=host.folder,
@@ -209,6 +216,30 @@ class Checksums(Prefix):
                 self.assertEqual((done["updated"]["replaced"], done["updated"]["unverified"]), (len(expected) - unverified, unverified))
                 self.assertEqual("pass --rehash" in run.error_text(), unverified > 0)
             self.assertEqual(tree_of(host.got), before)
+
+    @cases(("gs",), ("az",), ("s3",))
+    def test_a_dry_run_counts_another_recorded_version_as_replaced(self, scheme):
+        self.open_store(scheme)
+        self.store.has_md5 = False
+        for host in (self.host(), self.host(agent=True)):
+            for name in "ab":
+                self.put(name, zarr_chunk())
+            self.succeed(host)
+            self.put("b", zarr_chunk())
+            self.assertEqual(self.preview(host), {"b": "replace"})
+
+    def test_a_dry_run_accepts_equal_bytes_that_were_uploaded_again_in_parts(self):
+        def multipart_etag(key):
+            return {"ETag": f'"{hashlib.md5(hashlib.md5(self.store.files.get(key, b"")).digest()).hexdigest()}-1"'}
+
+        self.open_store("s3")
+        self.store.headers_of = multipart_etag
+        for name in "ab":
+            self.put(name, os.urandom(BYTES))
+        self.succeed(host := self.host())
+        self.rewrite("a", self.objects()["a"])
+        self.rewrite("b", os.urandom(BYTES))
+        self.assertEqual(self.preview(host), {"b": "replace"})
 
 
 class Advice(Prefix):
@@ -529,6 +560,7 @@ class Besidee5ca2ea(Versions, Prefix):
     def test_its_record_of_another_version_outweighs_a_checksum(self, scheme):
         host = self.copy_by_old_version(scheme, agent=False)
         self.change_behind_checksum()
+        self.assertEqual(self.preview(host), {"a": "replace"})
         self.assert_notices_change(host)
 
     @cases(("gs",), ("az",))

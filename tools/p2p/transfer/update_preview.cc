@@ -136,6 +136,7 @@ Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& o
   }
   if (const auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
     engine::compare_checksums(*url, job.request.part, *plan);
+  engine::compare_versions(*plan);
   P2P_TRY(plan->end_decisions());
   return plan;
 }
