@@ -6,7 +6,7 @@ import threading
 import unittest.mock
 
 from data import CHUNK, CONTENTS, noise, read_tree, remove, summary
-from e2e import OK, object_stores
+from e2e import LIMIT, OK, USAGE, object_stores
 from host import HOSTS
 from plan import YES_NO, step
 from steps.fetch import COPIES, VIA, check_target, copy_flags, fetch_arguments
@@ -118,6 +118,24 @@ def fetch_live_prefix(world, host, via, copy, producers, damaged):
     found = read_tree(target) or {}
     is_whole = found.keys() == bucket.versions.keys() and all(data in bucket.versions[name] for name, data in found.items())
     check(is_whole, BYTES, "a file is no whole version of its object", f"{target} has {summary(found)}\n{process}")
+    remove(target)
+
+
+@step(0.5, host=HOSTS, via=VIA, limit=("none", "1", "2"))
+def sync_drained_prefix(world, host, via, limit):
+    """Only the folder marker is left, which empties the copy only if --max-delete allows it."""
+    require(can_fetch(host, via))
+    target = world.new_path(host.disk)
+    with contextlib.closing(Bucket(world, {"a": 10, "b": 20})) as bucket:
+        first, tree = bucket.fetch(host, via, target), bucket.tree()
+        check(first.code == OK, LIVENESS, "the fetch of a prefix fails", first)
+        for name, size in {"": 0, "a": None, "b": None}.items():
+            bucket.put(name, size)
+        process = bucket.fetch(host, via, target, "--update", "--delete", *["--max-delete", limit] * (limit != "none"))
+
+    world.model.required += 1
+    check(process.code == {"none": USAGE, "1": LIMIT, "2": OK}[limit], LIVENESS, "the sync of a drained prefix ignores --max-delete", process)
+    check((read_tree(target) or {}) == ({} if process.code == OK else tree), BYTES, "the copy of a drained prefix has the wrong files", process)
     remove(target)
 
 
