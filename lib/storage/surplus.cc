@@ -26,18 +26,31 @@ struct Child {
   bool is_folder = false, may_be_link = false;
 };
 
-// A pattern that begins with the target's own path would protect nothing.
-Status check_start(const std::string& pattern, const Fd& target,
-                   const std::filesystem::path& shown) {
+bool matches_any(const std::string& pattern, const Manifest& manifest, const Surplus& surplus) {
+  UnmatchedPatterns unmatched({{}, {pattern}});
+  unmatched.add(manifest);
+  for (const std::string_view path : surplus.all) {
+    const bool is_folder = path.ends_with('/');
+    unmatched.add(path.substr(0, path.size() - (is_folder ? 1 : 0)), is_folder);
+  }
+  return unmatched.left().except.empty();
+}
+
+// A pattern that begins with the target's own path would not protect the files that its rest names.
+Status check_start(const std::string& pattern, const Fd& target, const std::filesystem::path& shown,
+                   const Manifest& manifest, const Surplus& surplus) {
   std::error_code ignored;
   for (const auto& path : {shown, shown.filename(), std::filesystem::absolute(shown, ignored)}) {
-    const std::string inside = path.relative_path().string();
-    if (pattern.size() > path.native().size() + 1 && is_below(pattern, path.native()) &&
-        faccessat(target.get(), inside.c_str(), F_OK, AT_SYMLINK_NOFOLLOW) != 0)
-      return usage_error("--except '" + pattern +
+    if (pattern.size() <= path.native().size() + 1 || !is_below(pattern, path.native())) continue;
+
+    const std::string rest = pattern.substr(path.native().size());
+    const bool is_repeated_inside =
+        faccessat(target.get(), path.relative_path().c_str(), F_OK, AT_SYMLINK_NOFOLLOW) == 0;
+    if (!is_repeated_inside && matches_any(rest, manifest, surplus))
+      return usage_error("--except '", pattern,
                          "' would protect nothing from --delete, since patterns "
-                         "start inside the target; write '" +
-                         pattern.substr(path.native().size()) + "'");
+                         "start inside the target; write '",
+                         rest, "'");
   }
   return {};
 }
@@ -255,10 +268,11 @@ Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patte
                              const std::vector<std::string>& spared) {
   P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
   P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(patterns.except));
-  for (const std::string& pattern : patterns.except) P2P_TRY(check_start(pattern, target, shown));
   SurplusSearch search(manifest, std::move(filter), std::move(excepted), unmatched, shown);
   P2P_ASSIGN(search.spared, NamePatterns::parse(spared));
   P2P_TRY(search.search(target, "", 0));
+  for (const std::string& pattern : patterns.except)
+    P2P_TRY(check_start(pattern, target, shown, manifest, search.found));
   search.unmatched.add(manifest);
   for (const std::string& pattern : search.unmatched.left().except)
     P2P_TRY(check_not_list(pattern, search.found));
