@@ -1,6 +1,7 @@
 # Formats and decisions, without I/O: all that the fuzz targets link.
 add_library(p2p_copy_core STATIC
   coordinator.cc
+  folder_level.cc
   frames.cc
   host_list.cc
   rsync_patterns.cc
@@ -9,7 +10,9 @@ target_link_libraries(p2p_copy_core PUBLIC p2p_net)
 
 add_library(p2p_copy STATIC
   bootstrap.cc
+  exclude_checks.cc
   jump_host.cc
+  location.cc
   remote_shell.cc
   ssh_command.cc
   target_choice.cc

@@ -51,8 +51,10 @@ own() { [ -O "$1" ] && [ ! -h "$1" ] && case $(ls -ld "$1") in ?????w* | ???????
 new=
 refuse() {
   rm -f "$new"
+  version=2
+  if works p2p; then say earlier 2; run p2p; fi
   version=1
-  if [ -z "$as_root" ] && works p2p; then say earlier; run p2p; fi
+  if [ -z "$as_root" ] && works p2p; then say earlier 1; run p2p; fi
   say "unsupported $*"
   exit 1
 }

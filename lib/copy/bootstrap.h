@@ -5,7 +5,7 @@
 //
 //   login              the shell runs
 //   send, send gzip    it reads the binary from stdin; again if that folder is full
-//   earlier            it cannot run this binary, and starts the host's p2p with version 1
+//   earlier VERSION    it cannot run this binary, and starts the host's p2p with that version
 //   unsupported TEXT   it ends
 //   ready              from `p2p cp-host`: frames follow in both directions
 #pragma once

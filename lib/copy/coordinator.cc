@@ -16,11 +16,30 @@ namespace {
 // At the source, the number of a stream has that of its host in these upper bits.
 constexpr int kHostShift = 32;
 
+std::string describe_version(unsigned version) {
+  return absl::StrCat("it cannot run this p2p, and its own is version ",
+                      version == 1 ? "0.4.0" : "0.5.0", ", which ");
+}
+
+bool names_home(const std::vector<std::string>& patterns) {
+  return std::ranges::any_of(
+      patterns, [](const std::string& each) { return each.starts_with("~/") && each != "~/"; });
+}
+
+// A file that the user has named is copied in spite of --exclude-from.
+std::vector<std::string> excludes_for(const SeedJob& seed, const Seeding& source) {
+  const std::vector<std::string>& all = seed.tree.excludes;
+  if (source.is_folder) return all;
+  if (seed.is_one_of_several) return {};
+  return {all.begin() + static_cast<std::ptrdiff_t>(seed.excludes_from_files), all.end()};
+}
+
 FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   job.source = source;
   job.has_slash = seed.has_slash;
   job.is_one_of_several = seed.is_one_of_several;
-  if (source.is_folder || !seed.is_one_of_several) job.excludes = seed.tree.excludes;
+  job.excludes = excludes_for(seed, source);
+  job.doubts = seed.doubts;
   // As in rsync, what is excluded is not deleted either. Only an update can keep it.
   if (job.placement.deletes || job.overwrite)
     job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());
@@ -90,28 +109,42 @@ void Coordinator::on_activity(std::size_t number, Time now) {
   members_[number].has_logged_in = true;
 }
 
-void Coordinator::on_ready(std::size_t number, Time now, bool is_earlier) {
+// Fails if the job needs a feature or a check that this version lacks.
+Status Coordinator::check_version(std::size_t number, unsigned version) const {
+  if (version == kProtocolVersion) return {};
+  const auto refuse = [&](const char* why) {
+    return io_error(Cause::kUnsupported, describe_version(version), why, "; upgrade it");
+  };
+  const bool deletes = number > 0 && (plan_.fetch.placement.deletes || plan_.fetch.overwrite);
+  const std::vector<std::string>& excludes = plan_.seeds.front().tree.excludes;
+
+  const bool has_doubts =
+      std::ranges::any_of(plan_.seeds, [](const SeedJob& job) { return !job.doubts.empty(); });
+  if (has_doubts && (number == 0 || deletes)) return refuse("cannot check these excludes");
+  if (deletes && (names_home(excludes) || names_home(plan_.fetch.part.except)))
+    return refuse("cannot check an exclude that begins with ~/");
+  if (version > 1) return {};
+
+  if (plan_.fetch.up_limit > 0 || plan_.seeds.size() > 1)
+    return refuse("has neither --up-limit nor several sources");
+  // The name is not known yet, so any pattern with a slash may begin with it.
+  const auto is_plain = [](const std::string& each) {
+    return each.find('/') >= each.size() - 1 && !absl::StrContains(each, "**");
+  };
+  if (deletes && !std::ranges::all_of(excludes, is_plain))
+    return refuse("may delete what these excludes protect in rsync");
+  return {};
+}
+
+void Coordinator::on_ready(std::size_t number, Time now, unsigned version) {
   if (members_[number].state != State::kStarting) return;
-  if (is_earlier) {
-    const std::string text = "it cannot run this p2p, and its own is version 0.4.0, which ";
-    if (plan_.fetch.up_limit > 0 || plan_.seeds.size() > 1)
-      return on_closed(
-          number, {ErrorCode::kIo, text + "has neither --up-limit nor several sources; upgrade it",
-                   Cause::kUnsupported});
-    if (number > 0 && (plan_.fetch.placement.deletes || plan_.fetch.overwrite)) {
-      // The name is not known yet, so any pattern with a slash may begin with it.
-      const auto is_plain = [](const std::string& each) {
-        return each.find('/') >= each.size() - 1 && !absl::StrContains(each, "**");
-      };
-      if (!std::ranges::all_of(plan_.seeds.front().tree.excludes, is_plain))
-        return on_closed(
-            number, io_error(Cause::kUnsupported,
-                             text + "may delete what these excludes protect in rsync; upgrade it"));
-    }
+  if (const Status supported = check_version(number, version); !supported)
+    return on_closed(number, supported.error());
+  if (version == 1)
     handlers_.warn(
-        plan_.names[number] + ": " + text +
+        plan_.names[number] + ": " + describe_version(version) +
         "does not guard against a target that is one level off, or more private than the source");
-  }
+
   members_[number].state = State::kReady;
   if (number > 0) send_job(number, now);
   if (number == 0)

@@ -60,8 +60,7 @@ class Coordinator {
 
   void on_timeout(Time now);
   void on_activity(std::size_t number, Time now);
-  // `is_earlier`: it speaks version 1.
-  void on_ready(std::size_t number, Time now, bool is_earlier = false);
+  void on_ready(std::size_t number, Time now, unsigned version = kProtocolVersion);
   void on_frame(std::size_t number, Frame frame, Time now);
   void on_closed(std::size_t number, const Error& why);
 
@@ -86,6 +85,7 @@ class Coordinator {
     std::set<std::uint32_t> streams = {};  // of its tunnel
   };
 
+  Status check_version(std::size_t number, unsigned version) const;
   void start_more(Time now);
   void send_job(std::size_t number, Time now);
   void forward(std::size_t number, Frame frame);

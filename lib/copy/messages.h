@@ -1,8 +1,8 @@
 // The messages between `p2p cp` and `p2p cp-host`. Unknown ops and keys are skipped.
 //
-//   source   gets a SeedJob for each path; sends Progress, and a Seeding for each in order, or
-//   Failed host     gets a FetchJob for each; sends Progress, Listening, any Changes, and a Done
-//   for each, or Failed
+// The source gets a SeedJob for each path. It sends Progress, and a Seeding for each in order.
+// A host gets a FetchJob for each. It sends Progress, Listening, any changes, and a Done for each.
+// Both may send Failed instead.
 //
 // A host gets a Probe at any time after its job, and responds with Probed. It may send a Marker,
 // which the source sends back. Both kinds go on serving until their stdin ends.
@@ -14,8 +14,11 @@
 #include "agent/fetch_json.h"
 #include "base/json.h"
 #include "copy/frames.h"
+#include "copy/rsync_patterns.h"
 
 namespace p2p::copy {
+
+void json_fields(auto& f, DoubtfulExclude& r) { P2P_KEYS(kRequired, meant, refusal); }
 
 struct SeedJob {
   static constexpr const char* kOp = "seed";
@@ -27,9 +30,11 @@ struct SeedJob {
   bool is_one_of_several = false;
   std::uint64_t up_limit = 0;  // bytes per second; 0: none
   bool same_owner = false;
+  std::vector<DoubtfulExclude> doubts = {};
+  std::size_t excludes_from_files = 0;  // so many of the first excludes are from --exclude-from
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
-             same_owner);
+             same_owner, doubts, excludes_from_files);
   }
 };
 
@@ -51,9 +56,10 @@ struct Seeding {
   std::string backing = {};  // backing_path()
   std::int64_t ctime_ns = 0;
   bool hides_inode = false;  // its mount may invent inode numbers
+  std::string home = {};     // of its user
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
-    P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode);
+    P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
   }
 };
 
@@ -73,12 +79,14 @@ struct FetchJob {
   // The other sources that have this one's name in their path, with their inodes.
   std::vector<std::pair<std::string, std::uint64_t>> namesakes = {};
   bool is_one_of_several = false;
-  std::string host = {};  // as the user has named it
+  std::string host = {};                     // as the user has named it
+  std::vector<DoubtfulExclude> doubts = {};  // as in SeedJob
   friend void json_fields(auto& f, FetchJob& job) {
     {
       FetchJob& r = job;
       P2P_KEYS(kOptional, source, path, is_copy_itself, part, same_owner, overwrite, dry_run, port);
       P2P_KEYS(kOptional, excludes, has_slash, up_limit, lists, is_one_of_several, namesakes, host);
+      P2P_KEYS(kOptional, doubts);
     }
     Placement& r = job.placement;
     P2P_KEYS(kOptional, allocates, updates, deletes, rehashes, max_deletes);

@@ -150,12 +150,12 @@ void RemoteShell::on_line(std::string_view line) {
   if (line == "ready") {
     is_ready_ = true;
     last_errors_.clear();  // a banner
-    handlers_.on_ready(is_earlier_);
+    handlers_.on_ready(version_);
   } else if (line.starts_with("send") && ++uploads_ <= kMaxUploads) {
     upload(line == "send gzip");
-  } else if (line == "login" || line == "earlier") {
-    is_earlier_ = line == "earlier";
-  } else {
+  } else if (line == "earlier 1" || line == "earlier 2") {
+    version_ = line == "earlier 1" ? 1 : 2;
+  } else if (line != "login") {
     fail(io_error(
         Cause::kUnsupported,
         line.starts_with(kUnsupported)

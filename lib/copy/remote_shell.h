@@ -39,7 +39,7 @@ class RemoteShell {
   // None runs within a call, and none may destroy the shell.
   struct Handlers {
     std::function<void()> on_activity;
-    std::function<void(bool is_earlier)> on_ready;
+    std::function<void(unsigned version)> on_ready;
     std::function<void(Frame)> on_frame;
     std::function<void(const std::string&)> on_warning;
     std::function<void(const Error&)> on_closed;
@@ -79,7 +79,8 @@ class RemoteShell {
   FrameReader frames_;
   int uploads_ = 0;
   std::optional<double> uploaded_;
-  bool is_ready_ = false, is_ssh_ = false, is_earlier_ = false;
+  bool is_ready_ = false, is_ssh_ = false;
+  unsigned version_ = kProtocolVersion;
   std::optional<Error> failure_;
   net::Timer end_timer_;
 };

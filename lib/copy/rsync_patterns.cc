@@ -50,8 +50,8 @@ Result<std::vector<std::string>> readings_of(const std::string& pattern, const s
     // The first name of the pattern may stand for the source itself.
     const std::string named = body.starts_with("**/") && has_rest ? body.substr(3) : body;
     const std::size_t end = std::min(named.find('/'), named.size());
-    if (fnmatch(named.substr(0, end).c_str(), name.c_str(), 0) == 0)
-      readings.push_back(end + 1 < named.size() ? named.substr(end) : "*");
+    if (end + 1 < named.size() && fnmatch(named.substr(0, end).c_str(), name.c_str(), 0) == 0)
+      readings.push_back(named.substr(end));
   }
   std::erase_if(readings, [](const std::string& each) { return !NamePattern::parse(each); });
   return readings;
@@ -70,11 +70,8 @@ std::string typed_name(const std::filesystem::path& source) {
   return name == "." || name == ".." ? "" : name;
 }
 
-Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string> patterns) {
+std::vector<std::string> accept_rsync_spellings(std::vector<std::string> patterns) {
   for (std::string& pattern : patterns) {
-    if (pattern.starts_with("+ "))
-      return usage_error("the exclude '" + pattern + "' is an include of rsync; write '!" +
-                         pattern.substr(2) + "' after the pattern that it overrides");
     if (pattern.starts_with("- ")) pattern.erase(0, 2);
     if (pattern.size() <= 4 || !pattern.ends_with("/***")) continue;
     pattern.resize(pattern.size() - 3);
@@ -82,6 +79,19 @@ Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string>
       pattern = "*";
   }
   return patterns;
+}
+
+std::vector<DoubtfulExclude> rsync_includes(const std::vector<std::string>& patterns) {
+  std::vector<DoubtfulExclude> doubts;
+  for (const std::string& pattern : patterns) {
+    if (!pattern.starts_with("+ ")) continue;
+    const std::string included = pattern.substr(2);
+    // The last name covers every reading of the folders before it.
+    doubts.push_back({typed_name(included),
+                      absl::StrCat("the exclude '", pattern, "' is an include of rsync; write '!",
+                                   included, "' after the pattern that it overrides")});
+  }
+  return doubts;
 }
 
 Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& patterns,
@@ -118,29 +128,41 @@ Result<std::vector<std::string>> patterns_within(const std::vector<std::string>&
   return within;
 }
 
-Result<std::string> check_pattern_starts(const std::vector<std::string>& patterns,
-                                         const std::vector<std::string>& sources,
-                                         const std::string& destination) {
-  std::string warning;
+std::vector<std::string> stray_patterns(const std::vector<std::string>& patterns,
+                                        const std::vector<std::string>& sources,
+                                        const std::string& destination) {
+  std::vector<std::string> strays;
   for (const std::string& pattern : patterns) {
     const bool is_anchored = pattern.starts_with('/');
+    const bool is_in_destination = !destination.empty() && pattern.starts_with(destination);
+    if (!is_anchored && !is_in_destination && !pattern.starts_with("~/")) continue;
+
     std::string first = pattern.substr(is_anchored, pattern.find('/', 1) - is_anchored);
     if (const std::size_t stars = first.find("**"); stars != first.npos) first.resize(stars + 1);
-    if ((!is_anchored && (destination.empty() || !pattern.starts_with(destination))) ||
-        std::ranges::any_of(sources, [&](const std::string& each) {
-          return fnmatch(first.c_str(), typed_name(each).c_str(), 0) == 0;
-        }))
-      continue;
-    const std::string text = "the exclude '" + pattern + "' does not begin with a source's name";
-    for (const std::string& source : sources)
-      if (const std::size_t at = (pattern + "/").find("/" + typed_name(source) + "/");
-          at != std::string::npos)
-        return usage_error(text + "; write '" + pattern.substr(at) + "'");
-    if (warning.empty() &&
-        !std::ranges::all_of(sources, [](const auto& each) { return each.ends_with('/'); }))
-      warning = text + ", so it matches nothing in a source without a final slash";
+    const auto is_named = [&](const std::string& source) {
+      return fnmatch(first.c_str(), typed_name(source).c_str(), 0) == 0;
+    };
+    if (std::ranges::none_of(sources, is_named)) strays.push_back(pattern);
   }
-  return warning;
+  return strays;
+}
+
+std::optional<DoubtfulExclude> stray_meaning(const std::string& pattern, const std::string& source,
+                                             bool deletes) {
+  const std::string start = "/" + typed_name(source);
+  const auto meaning = [&](const std::string& rest) {
+    return DoubtfulExclude{
+        rest.size() > 1 ? rest : "*",
+        absl::StrCat("the exclude '", pattern, "' does not begin with a source's name; write '",
+                     start, rest, "'")};
+  };
+
+  if (const std::size_t at = (pattern + "/").find(start + "/"); at != std::string::npos) {
+    if (deletes || !pattern.starts_with("~/")) return meaning(pattern.substr(at + start.size()));
+  } else if (deletes && pattern.starts_with('/') && !source.ends_with('/')) {
+    return meaning(pattern);
+  }
+  return std::nullopt;
 }
 
 const Entry* first_match(const std::string& pattern, const Manifest& content) {
@@ -160,7 +182,7 @@ Result<std::string> check_rsync_readings(const std::vector<std::string>& pattern
     P2P_ASSIGN(const auto readings, readings_of(pattern, name));
     for (const std::string& reading : readings) {
       const Entry* const entry = first_match(reading, content);
-      if (entry == nullptr || reading == "*") continue;
+      if (entry == nullptr) continue;
       const std::string text =
           absl::StrCat("--exclude '", pattern, "' does not exclude ", entry->path,
                        " as it would in rsync; for that, write '", reading, "'");

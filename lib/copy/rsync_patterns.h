@@ -4,6 +4,7 @@
 #pragma once
 
 #include <filesystem>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -18,11 +19,20 @@ inline constexpr std::size_t kMaxInnerDoubleStars = 4;
 // The last component, even of a symlink such as "current". Empty for "." and "..".
 std::string typed_name(const std::filesystem::path& source);
 
-// Translates the spellings that only rsync has: "- PATTERN" and "DIR/***". kUsage for its includes.
-Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string> patterns);
+// An exclude that does not do what it was probably meant to. It is refused if `meant` matches a
+// file in the source, or in a target from which files are deleted.
+struct DoubtfulExclude {
+  std::string meant, refusal;
+};
 
-// Patterns that match all that rsync would exclude besides. `name` is the source's, or empty if it
-// was typed with a final slash. None for a list with a "!", which can only be meant as .gitignore.
+// Translates the spellings that only rsync has: "- PATTERN" and "DIR/***".
+std::vector<std::string> accept_rsync_spellings(std::vector<std::string> patterns);
+// Finds rsync's "+ PATTERN".
+std::vector<DoubtfulExclude> rsync_includes(const std::vector<std::string>& patterns);
+
+// Patterns that match all that rsync would exclude besides, but never the whole source. `name` is
+// the source's, or empty if it was typed with a final slash. None for a list with a "!", which can
+// only be meant as .gitignore.
 Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& patterns,
                                                 const std::string& name);
 
@@ -30,11 +40,15 @@ Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& 
 // apply within the folder `name`. If it was typed with a final slash, paths also begin inside it.
 Result<std::vector<std::string>> patterns_within(const std::vector<std::string>& patterns,
                                                  const std::string& name, bool has_slash);
-// For several sources. kUsage if a pattern seems to begin with the destination's path; else a
-// warning if an anchored one can match in no source.
-Result<std::string> check_pattern_starts(const std::vector<std::string>& patterns,
-                                         const std::vector<std::string>& sources,
-                                         const std::string& destination);
+
+// For several sources: the patterns that begin at a root, a home or the destination, and not with a
+// source's name.
+std::vector<std::string> stray_patterns(const std::vector<std::string>& patterns,
+                                        const std::vector<std::string>& sources,
+                                        const std::string& destination);
+// What such a pattern may mean within one source, if anything.
+std::optional<DoubtfulExclude> stray_meaning(const std::string& pattern, const std::string& source,
+                                             bool deletes);
 
 // Null if the pattern matches nothing, or is invalid.
 const Entry* first_match(const std::string& pattern, const Manifest& content);

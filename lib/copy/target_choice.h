@@ -6,11 +6,6 @@
 
 namespace p2p::copy {
 
-std::string own_home();
-
-// Replaces a leading "~" by the home folder. An empty path is the working folder.
-std::filesystem::path expand_home(const std::string& path, const std::string& home = own_home());
-
 struct TargetChoice {
   engine::Target target;       // its output is the copy itself
   bool only_compares = false;  // `target` is then for an UpdatePlan
@@ -25,18 +20,10 @@ struct TargetChoice {
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without
 // --update, an existing target is only compared. Creates missing parent folders. Refuses a target
-// within the source, one that is one level off, and to delete from a folder that has the source or
-// a home: this user's, or `home`, which is the login user's under sudo.
+// that overlaps the source or is one level off. `home` is the login user's, also under sudo.
 // `seen_in` is the folder in which the source has seen this target's Marker.
 Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
                                    const std::string& seen_in);
-
-// Creates or removes a marker, and keeps the folder's mode and modification time.
-Status set_marker(const std::filesystem::path& folder, std::uint64_t id, bool is_present);
-Marker find_marker(Marker marker);
-
-// Sets all but the link and the address. kUsage if an exclude names a file by its absolute path.
-Result<Seeding> describe_source(const SeedJob& job, const Manifest& content);
 
 // The target of --overwrite for a copy that differs. It is swapped as a whole, unless a file or
 // its top folder would lose its permissions by that, or that is read-only and so cannot be moved.

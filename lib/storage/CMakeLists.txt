@@ -14,6 +14,7 @@ add_library(p2p_storage STATIC
   open_files.cc
   part_record.cc
   partial_folder.cc
+  permissions.cc
   place.cc
   repeat_plan.cc
   reuse_plan.cc

@@ -145,7 +145,7 @@ Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job, const
   if (metadata_difference(archived, found, is_folder, job.restore).empty()) return {};
   Metadata wanted = restorable(archived, is_folder, job.restore);
   if (job.keeps_access) wanted.mode |= S_IRWXU;
-  if (job.keeps_setgid && is_folder) wanted.mode |= found.mode & S_ISGID;
+  if (job.policy.inherits && is_folder) wanted.mode |= found.mode & S_ISGID;
   const auto set_mode = [&](mode_t mode) -> Status {
     return fchmod(fd, mode) == 0 ? Status() : system_error("set the mode of", shown, errno);
   };
@@ -175,8 +175,9 @@ Status restore_symlink_metadata(int folder, const std::string& name, const Metad
 }
 
 Status unless_foreign(Status restored, const struct stat& found, mode_t mode, RestoreJob& job) {
-  if (restored || restored.error().cause != Cause::kPermissionDenied || !job.keeps_setgid ||
-      found.st_uid == geteuid() || ((found.st_mode ^ mode) & 0557) != 0)
+  if (restored || restored.error().cause != Cause::kPermissionDenied ||
+      !job.policy.is_best_effort || found.st_uid == geteuid() ||
+      ((found.st_mode ^ mode) & 0557) != 0)
     return restored;
   job.lacks_ownership = true;
   return {};

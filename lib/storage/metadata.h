@@ -11,6 +11,7 @@
 #include "content/archive.h"
 #include "content/manifest.h"
 #include "os/rooted.h"
+#include "storage/access_policy.h"
 
 namespace p2p {
 
@@ -33,10 +34,10 @@ std::string metadata_difference(const Metadata& archived, const Metadata& found,
 // the file system has no extended attributes of the user namespace.
 struct RestoreJob {
   Restore restore = Restore::kUnprivileged;
+  AccessPolicy policy = kMirrorSource;
   bool keeps_access = false;
   bool lacks_xattrs = false;
   bool lacks_modes = false;       // see finish_mode()
-  bool keeps_setgid = false;      // of folders
   bool follows_symlinks = false;  // the file system would change their targets' metadata
   bool lacks_acls = false, lacks_ownership = false;
 };
@@ -44,8 +45,8 @@ Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,
                         const std::filesystem::path& shown);
 Status restore_symlink_metadata(int folder, const std::string& name, const Metadata& archived,
                                 const RestoreJob& job, const std::filesystem::path& shown);
-// Only an owner can set times and modes. `cp` notes such a failure in `job` and continues, unless
-// `found` differs from `mode` in more than the write bits of owner and group.
+// Only an owner can set times and modes. A best-effort policy only notes such a failure in `job`,
+// unless `found` differs from `mode` in more than the write bits of owner and group.
 Status unless_foreign(Status restored, const struct stat& found, mode_t mode, RestoreJob& job);
 
 // The setgid group and the default ACL that a folder gives to new files.

@@ -10,6 +10,7 @@
 #include "base/result.h"
 #include "content/manifest.h"
 #include "os/rooted.h"
+#include "storage/access_policy.h"
 
 namespace p2p {
 
@@ -27,8 +28,7 @@ struct Placement {
   std::shared_ptr<UrlCopy> url_copy = nullptr;  // set if the source is a URL
   bool is_exact = false;   // the command has one rule for the path; see check_unambiguous()
   bool only_adds = false;  // an update adds missing entries, and fails if an existing one differs
-  // An existing top folder keeps its group and its special bits, and never becomes more open.
-  bool keeps_top = false;
+  AccessPolicy access = kMirrorSource;
   std::vector<std::string> spared = {};  // patterns of paths that an update does not delete
 };
 

@@ -127,8 +127,7 @@ Status Store::Impl::prepare() {
   P2P_TRY(probe_file_system(partial, *manifest,
                             update ? entries_to_stage(*update) : chosen_entries(), restore_job,
                             target));
-  if (restores() && (update || !inherits_access(options.placement)))
-    remove_acls(partial.fd().get());
+  if (restores() && (update || !options.placement.access.inherits)) remove_acls(partial.fd().get());
   // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
   if (!options.resumes || (options.proofs && partial.may_be_unsynced())) P2P_TRY(partial.clear());
   if (options.proofs) {
@@ -559,7 +558,7 @@ Status Store::Impl::record_placed(const std::vector<FileStamp>& verified,
 }
 
 Status Store::Impl::place_update() {
-  if (options.placement.keeps_top && is_folder() && is_moved_or_closed(*update))
+  if (options.placement.access.keeps_top && is_folder() && is_moved_or_closed(*update))
     return changed_during_update(target);
   P2P_TRY(update->review_surplus());
   // A staged file that has been moved could be created again, with holes where the journal has
@@ -814,7 +813,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
     return usage_error("'", target.string(), "' is not a valid file or folder name");
   if (!options.overwrite) P2P_TRY(PartRecord::check_readable(target));
   impl->restore_job.restore = options.placement.restore;
-  impl->restore_job.keeps_setgid = inherits_access(options.placement);
+  impl->restore_job.policy = options.placement.access;
   impl->resumed = impl->zeros = zero_chunks(*impl->manifest);
   impl->synced = Bitfield(impl->zeros.size());
   impl->checksums = std::vector<std::atomic<std::size_t>>(impl->zeros.size());
@@ -835,7 +834,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (updates && (locked || locked.error().code == ErrorCode::kDiskFull))
     P2P_TRY(impl->free_space_for_update());
   if (!locked) P2P_TRY(locked.error().code == ErrorCode::kDiskFull ? lock() : locked);
-  if (!updates && !impl->partial.is_new() && inherits_access(options.placement)) {
+  if (!updates && !impl->partial.is_new() && options.placement.access.inherits) {
     // The staged files must not keep access that the folder has withdrawn since.
     P2P_ASSIGN(const Inheritance then, inheritance_of(impl->partial.fd().get(), parent));
     P2P_ASSIGN(const Inheritance now, inheritance_of(impl->parent.get(), parent));

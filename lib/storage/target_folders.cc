@@ -66,7 +66,7 @@ Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
     return system_error("create the folder", shown_ / folder.path, errno);
   if (folder.metadata == nullptr) return {};
   P2P_ASSIGN(const int fd, open(folder.path));
-  if (!job_.keeps_setgid) remove_acls(fd);  // `cp` inherits both from the parent
+  if (!job_.policy.inherits) remove_acls(fd);
   job_.keeps_access = true;
   return restore_metadata(fd, *folder.metadata, job_, shown_ / folder.path);
 }

@@ -99,7 +99,7 @@ class Mover {
     std::string acl;
     if (S_ISREG(plan_.found(index).st_mode))
       P2P_SET(acl, read_acl(folder, shown.filename(), shown));
-    else if (inherits_access(plan_.placement()))
+    else if (job_.policy.inherits)
       P2P_SET(std::tie(std::ignore, acl), inheritance_of(folder, shown.parent_path()));
     Metadata wanted = plan_.metadata_of(index);
     if (acl.empty() && wanted.mode == plan_.manifest().archive->entries[index].mode) return {};

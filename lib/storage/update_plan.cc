@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
 #include "content/hash_chunks.h"
 #include "content/path_rules.h"
 #include "content/repeats.h"
@@ -63,33 +64,8 @@ Error differs(const fs::path& path) {
   return exists_error(path.string() + " already exists, and differs; pass --update to replace it");
 }
 
-// Group and others lose access only if the archive does not let them in.
-Metadata kept_top(Metadata archived, const Metadata& found, Restore restore) {
-  const mode_t allowed = restorable(archived, true, Restore::kUnprivileged).mode;
-  archived.mode = found.mode;
-  for (const mode_t bits : {S_IRWXG, S_IRWXO})
-    if (const mode_t entry = bits & 0555; (allowed & entry) != entry)
-      archived.mode &= allowed | ~bits;
-  archived.gid = found.gid;
-  std::erase_if(archived.xattrs, [](const Xattr& each) { return !each.name.starts_with("user."); });
-  for (const Xattr& each : found.xattrs)
-    if (restore == Restore::kAll && !each.name.starts_with("user."))
-      archived.xattrs.push_back(each);
-  std::ranges::sort(archived.xattrs);
-  return archived;
-}
-
 // Whether existing files and folders keep their groups and ACLs, which then gain no access.
 bool keeps_groups(const Placement& how) { return how.restore == Restore::kUnprivileged; }
-
-// The archive's group bits are meant for its group, or else for this user's. Any other group, and
-// an ACL, whose mask they are, keep at most what they had or what all users get.
-Metadata for_kept_group(Metadata archived, const struct stat& found, bool has_acl) {
-  const mode_t runs = S_ISREG(found.st_mode) && (found.st_mode & S_IRGRP) != 0 ? S_IXGRP : 0;
-  if (has_acl || (found.st_gid != archived.gid && found.st_gid != getegid()))
-    archived.mode &= ~mode_t{S_IRWXG} | found.st_mode | runs | archived.mode << 3;
-  return archived;
-}
 
 std::pair<dev_t, ino_t> inode_of(const struct stat& status) {
   return {status.st_dev, status.st_ino};
@@ -105,6 +81,7 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   const Manifest& content = *plan->manifest_;
   plan->layout_ = content.layout();
   plan->placement_ = options.placement;
+  plan->rules_ = {options.placement.access, options.placement.restore, getegid()};
   plan->restores_ = content.archive && options.placement.restore != Restore::kNothing;
   const UrlCopy* const copy = options.placement.url_copy.get();
   const PartPatterns& patterns = plan->patterns_ =
@@ -156,11 +133,17 @@ Status UpdatePlan::review_surplus() {
   return check_obstacles();
 }
 
-Metadata UpdatePlan::metadata_of(std::size_t entry) const {
+Permissions UpdatePlan::permissions_of(std::size_t entry) const {
   const Metadata& archived = manifest_->archive->entries[entry];
-  if (!keeps_groups(placement_) || !S_ISREG(found(entry).st_mode)) return archived;
-  return for_kept_group(archived, found(entry), entries_[entry].has_acl);
+  const struct stat& status = found(entry);
+  if (!S_ISREG(status.st_mode)) return {archived};
+
+  const Metadata metadata{status.st_mode & 07777, status.st_uid, status.st_gid};
+  return permissions_for(archived, {ExistingEntry::Kind::kFile, metadata, entries_[entry].has_acl},
+                         rules_);
 }
+
+Metadata UpdatePlan::metadata_of(std::size_t entry) const { return permissions_of(entry).metadata; }
 
 bool UpdatePlan::has_own_permissions() const {
   for (std::size_t i = 0; i < entries_.size(); ++i)
@@ -183,11 +166,10 @@ std::vector<std::string> UpdatePlan::notes() const {
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     if (opens(i)) opened.push_back(shown_root_ / path_of(i));
     if (!keeps_groups(placement_) || !part_.chosen[i] || !S_ISREG(found(i).st_mode)) continue;
-    if (restores_ && !placement_.only_adds &&
-        metadata_of(i).mode != manifest_->archive->entries[i].mode)
+    if (restores_ && !placement_.only_adds && permissions_of(i).withheld != Withheld::kNothing)
       withheld.push_back(shown_root_ / path_of(i));
-    if (!restores_ && placement_.keeps_top && manifest_->entries[i].kind == Entry::Kind::kFile &&
-        (found(i).st_mode & S_IXUSR) != 0)
+    if (!restores_ && rules_.policy.guards_files &&
+        manifest_->entries[i].kind == Entry::Kind::kFile && (found(i).st_mode & S_IXUSR) != 0)
       disabled.push_back(shown_root_ / path_of(i));
   }
   // A folder's mode also protects the files that only the target has.
@@ -207,6 +189,7 @@ std::vector<std::string> UpdatePlan::notes() const {
   note(withheld,
        " will not get the source's group permissions, because of another group or an ACL");
   note(disabled, " will no longer be executable, since the source is not");
+  if (closed_top_note_) all.push_back(*closed_top_note_);
   return all;
 }
 
@@ -274,7 +257,7 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
   if (folder < 0 || fstatat(folder, name.c_str(), &found.status, AT_SYMLINK_NOFOLLOW) != 0)
     return is_missing_or_other(errno) ? Status() : system_error("stat", shown_root_ / path, errno);
   found.change = Change::kReplace;
-  if (keeps_groups(placement_) && (restores_ || placement_.keeps_top) &&
+  if (keeps_groups(placement_) && (restores_ || rules_.policy.inherits) &&
       S_ISREG(found.status.st_mode)) {
     P2P_ASSIGN(const std::string acl, read_acl(folder, name, shown_root_ / path));
     found.has_acl = !acl.empty();
@@ -320,24 +303,37 @@ Status UpdatePlan::look_at_folders() {
     has_own_folder_ |=
         status.st_gid != getegid() || (!restores_ && (status.st_mode & S_IXOTH) == 0);
     if (placement_.only_adds) folders_.back().metadata = nullptr;
-    if (folders_.back().metadata == nullptr || is_left_to_its_owner(folder.path, status)) continue;
-    P2P_ASSIGN(const Metadata metadata, read_metadata(fd, status, target_ / shown));
-    const bool has_acl = std::ranges::count(metadata.xattrs, kAccessAcl, &Xattr::name) > 0;
-    has_own_folder_ |= has_acl || fgetxattr(fd, "system.posix_acl_default", nullptr, 0) > 0;
-    if (folder.path.empty() && placement_.keeps_top) {
-      folders_.back().metadata =
-          &kept_.emplace_back(kept_top(*folder.metadata, metadata, placement_.restore));
-    } else if (keeps_groups(placement_)) {
-      Metadata& kept = kept_.emplace_back(for_kept_group(*folder.metadata, status, has_acl));
-      if (kept.mode != folder.metadata->mode) withheld_.push_back(target_ / folder.path);
-      if (inherits_access(placement_)) kept.mode |= status.st_mode & S_ISGID;
-      folders_.back().metadata = &kept;
-    }
-    std::string difference =
-        metadata_difference(*folders_.back().metadata, metadata, true, placement_.restore);
-    if (!difference.empty())
-      folder_lines_.push_back({Change::kMetadata, shown, std::move(difference)});
+    if (folders_.back().metadata != nullptr)
+      P2P_TRY(plan_metadata(folders_.back(), fd, status, shown));
   }
+  return {};
+}
+
+// Replaces the archive's metadata of an existing folder by the metadata that it is to get.
+Status UpdatePlan::plan_metadata(ContentFolder& folder, int fd, const struct stat& status,
+                                 const std::string& shown) {
+  using Kind = ExistingEntry::Kind;
+  const bool is_left = is_left_to_its_owner(folder.path, status);
+  ExistingEntry existing{folder.path.empty() ? Kind::kTopFolder : Kind::kFolder};
+  P2P_SET(existing.metadata, read_metadata(is_left ? -1 : fd, status, target_ / shown));
+  existing.has_acl = std::ranges::count(existing.metadata.xattrs, kAccessAcl, &Xattr::name) > 0;
+
+  auto [wanted, withheld] = permissions_for(*folder.metadata, existing, rules_);
+  if (withheld == Withheld::kClosedTop)
+    closed_top_note_ = absl::StrFormat(
+        "%s stays more closed than its source (mode %o, not %o), since an existing top folder "
+        "gains no permissions; run chmod on it to open it",
+        target_.string(), wanted.mode, folder.metadata->mode);
+  if (is_left) return {};
+
+  if (withheld == Withheld::kForeignGroupOrAcl) withheld_.push_back(target_ / folder.path);
+  has_own_folder_ |= existing.has_acl || fgetxattr(fd, "system.posix_acl_default", nullptr, 0) > 0;
+  if (wanted != *folder.metadata) folder.metadata = &kept_.emplace_back(std::move(wanted));
+
+  std::string difference =
+      metadata_difference(*folder.metadata, existing.metadata, true, placement_.restore);
+  if (!difference.empty())
+    folder_lines_.push_back({Change::kMetadata, shown, std::move(difference)});
   return {};
 }
 
@@ -497,8 +493,8 @@ void UpdatePlan::settle_links() {
   std::map<std::pair<dev_t, ino_t>, Inode> shared;
   // sshfs gives each name its own inode, and even a folder only one link.
   std::error_code ignored;
-  const bool is_cp = restores_ && inherits_access(placement_),
-             is_unknown = is_cp && is_on_unknown_file_system(target_),
+  const bool is_best_effort = restores_ && rules_.policy.is_best_effort,
+             is_unknown = is_best_effort && is_on_unknown_file_system(target_),
              hides_links = is_unknown && fs::hard_link_count(target_, ignored) == 1;
   for (std::size_t i = 0; restores_ && i < entries_.size(); ++i) {
     Found& found = entries_[i];
@@ -525,7 +521,7 @@ void UpdatePlan::settle_links() {
     const auto inode = shared.find(inode_of(found.status));
     const nlink_t names = inode == shared.end() ? 1 : inode->second.names;
     // Only its owner can change a file's mode, but a colleague may replace the file.
-    const bool replaces = is_cp && !is_unknown && placement_.deletes &&
+    const bool replaces = is_best_effort && !is_unknown && placement_.deletes &&
                           is_left_to_its_owner("", found.status) &&
                           ((found.status.st_mode ^ metadata_of(i).mode) & 0557) != 0;
     found.change = found.status.st_nlink > names || replaces ? Change::kReplace : Change::kMetadata;
@@ -542,7 +538,7 @@ Status UpdatePlan::check_obstacles() const {
       return exists_error((shown_root_ / path).string(),
                           " must change, but another file system is mounted there; unmount it",
                           name_.empty() ? ", or exclude it with --except" : "");
-    if (placement_.keeps_top && found.change == Change::kReplace &&
+    if (rules_.policy.guards_files && found.change == Change::kReplace &&
         leads_to_itself(shown_root_ / path, manifest_->entries[i].target))
       return usage_error((shown_root_ / path).string(),
                          " would be replaced by a symlink to itself; exclude it, or pass -L");

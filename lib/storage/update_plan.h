@@ -15,6 +15,7 @@
 #include "content/part.h"
 #include "storage/file_set.h"
 #include "storage/old_contents.h"
+#include "storage/permissions.h"
 #include "storage/store.h"
 #include "storage/surplus.h"
 #include "storage/target_folders.h"
@@ -22,11 +23,6 @@
 namespace p2p {
 
 enum class Change : std::uint8_t { kNone, kUndecided, kAdd, kReplace, kMetadata, kDelete };
-
-// Whether new files and folders inherit default ACLs and the setgid bit, as with scp.
-inline bool inherits_access(const Placement& placement) {
-  return placement.keeps_top && placement.restore == Restore::kUnprivileged;
-}
 
 class UpdatePlan {
  public:
@@ -83,6 +79,8 @@ class UpdatePlan {
   UpdateCounts counts() const;
   // Warnings for the user, to be shown before the download.
   std::vector<std::string> notes() const;
+  // The warning among them, if any, that the top folder stays more closed than its source.
+  const std::optional<std::string>& closed_top_note() const { return closed_top_note_; }
   // Whether a fresh copy would lose a group, an ACL or a private mode that the target has.
   bool has_own_permissions() const;
   // The archive's, without the access that a kept group or ACL must not gain.
@@ -109,6 +107,9 @@ class UpdatePlan {
   Status look_at_entries();
   Status look_at_entry(FolderCursor& cursor, std::size_t entry);
   Status look_at_folders();
+  Status plan_metadata(ContentFolder& folder, int fd, const struct stat& status,
+                       const std::string& shown);
+  Permissions permissions_of(std::size_t entry) const;
   Status hash_files(const HashJob& job);
   void mark_missing_chunks();
   bool has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const;
@@ -123,6 +124,7 @@ class UpdatePlan {
   std::shared_ptr<const Manifest> manifest_;
   Layout layout_;
   Placement placement_;
+  PermissionRules rules_;
   PartPatterns patterns_;
   bool restores_ = false;  // the archive's metadata counts
   std::filesystem::path target_, shown_root_;
@@ -135,9 +137,10 @@ class UpdatePlan {
   std::vector<std::uint64_t> starts_;  // of each entry within the content
   std::vector<std::size_t> first_names_;
   std::vector<ContentFolder> folders_;
-  std::deque<Metadata> kept_;          // of folders; see Placement::keeps_top
+  std::deque<Metadata> kept_;          // of the folders that exist
   std::vector<std::string> withheld_;  // folders whose group gets less than in the archive
   bool has_own_folder_ = false;        // see has_own_permissions()
+  std::optional<std::string> closed_top_note_;
   std::vector<Line> folder_lines_;
   Surplus surplus_;
   std::size_t deleted_ = 0;

@@ -24,13 +24,13 @@ TEST_CASE("rsync's readings of a pattern cover what .gitignore's does not") {
   CHECK(is_spared("a\\b", "a\\b"));
   CHECK_FALSE(is_spared("/a/b", "deep/a/b"));
   CHECK(rsync_readings({"*.log", "logs/", "/top"}, "model")->empty());
+  CHECK(rsync_readings({"/model", "model/", "m*"}, "model")->empty());
   CHECK(rsync_readings({"a/b", "!c"}, "model")->empty());
 }
 
 TEST_CASE("spellings that only rsync has are translated or refused") {
-  CHECK(absl::StrJoin(accept_rsync_spellings({"- *.log", "logs/***"}).value(), " ") ==
-        "*.log logs/");
-  CHECK(accept_rsync_spellings({"+ keep"}).error().code == ErrorCode::kUsage);
+  CHECK(absl::StrJoin(accept_rsync_spellings({"- *.log", "logs/***"}), " ") == "*.log logs/");
+  CHECK(rsync_includes({"a", "+ /model/keep/"}).at(0).meant == "keep");
   std::string stars = "a";
   for (std::size_t count = 0; count < kMaxInnerDoubleStars; ++count) stars += "**a";
   CHECK(rsync_readings({stars}, ""));

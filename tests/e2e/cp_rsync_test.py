@@ -67,7 +67,9 @@ class BesideRsync(Copies):
         patterns = [draw_exclude(rng) for _ in range(rng.choice((0, 1, 1, 2)))]
         (self.folder / "patterns").write_text("".join(f"{each}\n" for each in patterns))
         excludes = ["--exclude-from=patterns"] if rng.random() < 0.3 else [f"--exclude={each}" for each in patterns]
-        subprocess.run(["rsync", "-rI", *["--delete"] * bool({"--delete", "--overwrite"} & set(flags)), *excludes,
+        # No pattern excludes the only source itself.
+        itself = ["--include=/model/"] * ("-T" not in flags and typed.endswith("model"))
+        subprocess.run(["rsync", "-rI", *["--delete"] * bool({"--delete", "--overwrite"} & set(flags)), *itself, *excludes,
                         "model/" if "-T" in flags else typed, f"{theirs}/{target}"], cwd=self.folder, check=True, capture_output=True)
         process = self.run_p2p("cp", typed, f"a:{ours}/{target}", *flags, *excludes, "--rsh", self.rsh)
         after, wanted = files_in(ours), files_in(theirs)

@@ -411,7 +411,7 @@ class Habits(Copies):
         group = 3000 if os.geteuid() == 0 else os.getegid()
         os.chown(top, -1, group)
         top.chmod(0o2770)
-        for number, flags in enumerate(([], ["--update"], ["--overwrite"], ["--update", "--same-owner"])):
+        for number, flags in enumerate(([], ["--update"], ["--overwrite"])):
             (self.source / "version").write_text(str(number))
             self.said("model", "a:project", "-T", *flags)
             self.assertEqual((top.stat().st_mode & 0o7777, top.stat().st_gid, (top / "version").read_text()), (0o2770, group, str(number)))
@@ -421,6 +421,62 @@ class Habits(Copies):
         self.assertEqual(top.stat().st_mode & 0o7777, 0o2700)
         top.chmod(0o1777)
         self.assertIn("would close", self.said("model", "a:project", "-T", "--update", code=USAGE))
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_same_owner_sets_the_group_of_the_top_folder_and_grants_it_no_more_than_the_source(self):
+        os.chown(self.source, -1, 3000)
+        for host, flags in (("a", []), ("b", ["--update"]), ("c", ["--overwrite"])):
+            (top := self.hosts / host / "model").mkdir(parents=True)
+            top.chmod(0o2770)
+            self.cp("model", f"{host}:", "--same-owner", *flags)
+            self.assertEqual((top.stat().st_mode & 0o7777, top.stat().st_gid), (0o2750, 3000))
+
+    def test_a_top_folder_that_stays_closed_gets_a_warning(self):
+        self.source.chmod(0o700)
+        self.assertNotIn("warning", self.said("model", "a:") + self.said("model", "a:", "--update"))
+        self.source.chmod(0o755)
+        for flags in ([], ["--update"], ["--overwrite"], ["--update", "--dry-run"]):
+            self.assertIn("more closed than its source (mode 700, not 755)", self.said("model", "a:", *flags))
+        self.assertEqual((self.hosts / "a/model").stat().st_mode & 0o777, 0o700)
+
+    def test_a_new_folder_is_added_beside_files_of_the_same_names(self):
+        self.cp("model", "a:run", "-T")
+        self.said("model/", "a:run/", "--update", code=USAGE)
+        for flags in ([], [], ["--update", "--delete"]):
+            self.assertIn("pass -T to update those", self.said("model/", "a:run/", *flags))
+        self.assert_same(self.source, self.hosts / "a/run/model")
+        self.said("model/", "a:run/model/", code=USAGE)
+
+    def test_a_copy_at_the_documented_place_is_updated_after_a_file_has_moved_into_its_namesake(self):
+        self.random_file("model/main.py", 10)
+        self.cp("model", "a:srv")
+        (self.source / "model").mkdir()
+        (self.source / "main.py").rename(self.source / "model/main.py")
+        self.cp("model/", "a:srv", "--update", "--delete")
+        self.assert_same(self.source, self.hosts / "a/srv/model")
+
+    def test_an_exclude_of_the_name_of_the_source_spares_only_what_it_matches_inside(self):
+        for pattern in ("/model", "model/", "mod*"):
+            old, built = self.random_file("hosts/a/model/old", 10), self.random_file("hosts/a/model/model/built", 10)
+            self.cp("model", "a:", "--update", "--delete", "--exclude", pattern)
+            self.assertEqual((old.exists(), built.exists()), (False, True), pattern)
+
+    def test_a_pattern_that_matches_nothing_is_never_refused(self):
+        self.random_file("web/file", 10)
+        patterns = ("~/none", "~/model/none", "/none", "model/none", "/model/*.none", "+ none", f"{self.source}/*.none", f"{self.hosts}/a/model/*.none")
+        for sources in (["model"], ["model/"], ["model", "web"]):
+            old = self.random_file("hosts/a/model/old", 10)
+            self.cp(*sources, f"a:{self.hosts}/a", "--update", "--delete", *(f"--exclude={each}" for each in patterns))
+            self.assertFalse(old.exists())
+        self.assertIn("an include of rsync", self.said("model", "b:", "--exclude=+ token", "--exclude=t*", code=USAGE))
+
+    def test_the_only_file_is_copied_in_spite_of_an_ignore_file(self):
+        (self.folder / "ignored").write_text("weights\n")
+        for source in ("model/weights", f"b:{self.source}/weights"):
+            for size, flags in enumerate((["--update"], ["--overwrite"], ["--update", "--delete"])):
+                file = self.random_file("model/weights", size + 1)
+                self.assertIn("no effect on a single file", self.said(source, "a:", "--exclude-from", "ignored", *flags))
+                self.assert_same(file, self.hosts / "a/weights")
 
     def test_the_summary_has_the_path_and_the_changes(self):
         self.assertRegex(self.said("model", "a:srv"), "to srv/model on 1 host in .*: 2 added, 0 replaced, 0 deleted")
@@ -836,7 +892,7 @@ class Besidee5ca2ea(Versions, Copies):
 
     def test_hosts_use_their_own_p2p_of_either_version(self):
         for version in (OLD, NEW):
-            # Version 0.4.0 is used only where this one cannot run.
+            # A released version is used only where this one cannot run.
             self.login(version, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
                                 f"PATH=$PWD/bin:{pathlib.Path(self.binaries[version]).resolve().parent}:$PATH")
         for version in (OLD, NEW):
@@ -846,6 +902,9 @@ class Besidee5ca2ea(Versions, Copies):
             for host in results:
                 self.assert_same(self.source, self.hosts / host / f"from-{version}/model")
         self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [], "cp has sent its own binary")
+        self.check_what_the_released_version_lacks()
+
+    def check_what_the_released_version_lacks(self):
         self.assertIn("does not guard", self.process.error_text())
         results = self.cp(self.source, f"{OLD},{NEW}:from-{NEW}/", "--update", "--delete", "--exclude", "a/b", code=FAILED)
         self.assertEqual((results[OLD]["cause"], results[NEW]["ok"]), ("unsupported", True))
@@ -854,3 +913,13 @@ class Besidee5ca2ea(Versions, Copies):
         self.login(OLD, f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
         self.cp(self.source, f"{OLD}:")
         self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 1)
+
+
+class Beside2c84110(Besidee5ca2ea):
+    commit = "2c84110"
+
+    def check_what_the_released_version_lacks(self):
+        update = self.source, f"{OLD},{NEW}:from-{NEW}/", "--update", "--delete"
+        self.cp(*update, "--exclude", "a/b")
+        results = self.cp(*update, "--exclude", "~/b", code=FAILED)
+        self.assertEqual((results[OLD]["cause"], results[NEW]["ok"]), ("unsupported", True))

@@ -15,7 +15,10 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
               name.find_first_of(" ;$`'\"") == std::string::npos);
   (void)p2p::copy::host_ranges(hosts.names());
   (void)p2p::copy::patterns_within({std::string(text)}, "name", size % 2 == 0);
-  (void)p2p::copy::check_pattern_starts({std::string(text)}, {"name", "other/"}, "dir/");
+  for (const std::string& stray :
+       p2p::copy::stray_patterns({std::string(text)}, {"name", "other/"}, "dir/"))
+    (void)p2p::copy::stray_meaning(stray, "name", true);
+  (void)p2p::copy::rsync_includes({std::string(text)});
   (void)p2p::copy::rsync_readings({std::string(text)}, "name");
   for (const std::size_t sender : {0, 1}) {
     const auto ignore = [](const auto&...) {};

@@ -116,6 +116,73 @@ Result<std::pair<std::string, std::string>> locate_source(const std::string& tex
   return std::pair(host.names().front(), remote->path);
 }
 
+// The patterns of a job are relative to its source. `common` has those that the user has typed.
+Result<std::vector<copy::SeedJob>> plan_several(const CopyOptions& options,
+                                                const copy::SeedJob& common,
+                                                const std::vector<std::string>& paths,
+                                                const std::string& destination, bool is_local) {
+  const std::vector<std::string>& patterns = common.tree.excludes;
+  const bool deletes = (options.overwrite || options.placement.deletes) && !options.dry_run;
+  const std::vector<std::string> strays = copy::stray_patterns(patterns, paths, destination);
+  const auto has_slash = [](const std::string& path) { return path.ends_with('/'); };
+  if (!strays.empty() && !std::ranges::all_of(paths, has_slash))
+    net::log_warn("the exclude '", strays.front(),
+                  "' does not begin with a source's name, so it matches nothing in a source "
+                  "without a final slash");
+
+  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(patterns));
+  std::vector<copy::SeedJob> jobs;
+  for (const std::string& path : paths) {
+    const std::string name = copy::typed_name(path);
+    if (name.empty())
+      return usage_error("'" + path + "' has no name of its own, so it must be the only source");
+
+    // A shell's glob knows nothing of the excludes.
+    std::error_code ignored;
+    if (excluded.match(name, !is_local || std::filesystem::is_directory(path, ignored))) {
+      // An include of rsync may be meant for this source, which no host will look at.
+      if (!common.doubts.empty()) return usage_error(path, ": ", common.doubts.front().refusal);
+      if (has_slash(path))
+        net::log_warn("leaving out all of " + path + ", since an exclude matches its name");
+      continue;
+    }
+
+    copy::SeedJob& job = jobs.emplace_back(common);
+    job.path = path;
+    job.has_slash = has_slash(path);
+    job.is_one_of_several = true;
+    P2P_SET(job.tree.excludes, copy::patterns_within(patterns, name, job.has_slash));
+    for (const std::string& pattern : strays)
+      if (auto doubt = copy::stray_meaning(pattern, path, deletes))
+        job.doubts.push_back(*std::move(doubt));
+  }
+  if (jobs.empty()) return usage_error("all sources are excluded");
+  return jobs;
+}
+
+// The path of a staged source is empty.
+Result<copy::SeedJob> plan_single(const CopyOptions& options, copy::SeedJob job,
+                                  const std::string& path, bool is_local, bool is_staged) {
+  const std::string name = copy::typed_name(path);
+  job.path = path;
+  job.has_slash = !is_staged && (path.ends_with('/') || name.empty());
+  if (name.empty() && !is_staged && !options.is_copy_itself)
+    net::log_warn("'", path, "' is copied as a folder with its name; pass -T for only its files");
+
+  const std::vector<std::string>& typed = options.tree_flags.exclude;
+  if (std::error_code ignored; !is_local || std::filesystem::is_directory(path, ignored)) {
+    job.excludes_from_files = job.tree.excludes.size() - typed.size();
+    return job;
+  }
+
+  // A shell's glob may have matched only this file, so --exclude still applies to it.
+  job.tree.excludes = copy::accept_rsync_spellings(typed);
+  job.doubts.clear();
+  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(job.tree.excludes));
+  if (excluded.match(name, false)) return usage_error("all sources are excluded");
+  return job;
+}
+
 // Sets the source's host, and the jobs for it.
 Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinator::Plan& plan) {
   const bool has_several = options.sources.size() > 1;
@@ -134,52 +201,25 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
     paths.push_back(place.second);
   }
   const bool is_local = !is_staged && plan.names[0].empty();
-  P2P_ASSIGN(TreeOptions tree,
-             read_tree_flags(options.tree_flags, is_local ? paths : std::vector<std::string>()));
-  P2P_ASSIGN(tree.excludes, copy::accept_rsync_spellings(tree.excludes));
-  tree.archive = true;
-  const bool deletes = options.overwrite || options.placement.deletes;
-  // No shell expands the "~" of --exclude=~/logs.
-  for (const auto& patterns : {tree.excludes, options.part.except})
-    for (const std::string& each : patterns)
-      if (deletes && each.starts_with("~/") && each != "~/")
-        return usage_error("the exclude '", each, "' would protect nothing; make it relative");
-  if (has_several) {
-    for (std::string& pattern : std::exchange(plan.fetch.part.except, {}))
-      tree.excludes.push_back(std::move(pattern));
-    P2P_ASSIGN(const std::string warning,
-               copy::check_pattern_starts(tree.excludes, paths, plan.fetch.path));
-    if (!warning.empty() && !options.dry_run && deletes)
-      return usage_error(warning + ", and would protect no file there from deletion");
-    if (!warning.empty()) net::log_warn(warning);
+
+  copy::SeedJob job{.rehash = options.placement.rehashes,
+                    .port = plan.fetch.port,
+                    .up_limit = plan.fetch.up_limit,
+                    .same_owner = options.same_owner};
+  P2P_SET(job.tree,
+          read_tree_flags(options.tree_flags, is_local ? paths : std::vector<std::string>()));
+  job.tree.archive = true;
+  job.tree.excludes = copy::accept_rsync_spellings(job.tree.excludes);
+  job.doubts = copy::rsync_includes(job.tree.excludes);
+
+  if (!has_several) {
+    P2P_SET(plan.seeds.emplace_back(),
+            plan_single(options, job, paths.front(), is_local, is_staged));
+    return {};
   }
-  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(tree.excludes));
-  for (const std::string& path : paths) {
-    const std::string name = copy::typed_name(path);
-    copy::SeedJob job{path,
-                      "",
-                      tree,
-                      options.placement.rehashes,
-                      plan.fetch.port,
-                      !is_staged && (path.ends_with('/') || name.empty()),
-                      has_several,
-                      plan.fetch.up_limit,
-                      options.same_owner};
-    if (has_several && name.empty())
-      return usage_error("'" + path + "' has no name of its own, so it must be the only source");
-    if (name.empty() && !is_staged && !options.is_copy_itself)
-      net::log_warn("'", path, "' is copied as a folder with its name; pass -T for only its files");
-    if (has_several)
-      P2P_SET(job.tree.excludes, copy::patterns_within(tree.excludes, name, job.has_slash));
-    // A shell's glob knows nothing of the excludes.
-    std::error_code ignored;
-    const bool is_folder = !is_local || std::filesystem::is_directory(path, ignored);
-    if ((!has_several && is_folder) || !excluded.match(name, is_folder))
-      plan.seeds.push_back(std::move(job));
-    else if (job.has_slash)
-      net::log_warn("leaving out all of " + path + ", since an exclude matches its name");
-  }
-  if (plan.seeds.empty()) return usage_error("all sources are excluded");
+  for (std::string& pattern : std::exchange(plan.fetch.part.except, {}))
+    job.tree.excludes.push_back(std::move(pattern));
+  P2P_SET(plan.seeds, plan_several(options, job, paths, plan.fetch.path, is_local));
   return {};
 }
 

@@ -12,6 +12,8 @@
 #include "absl/strings/str_split.h"
 #include "content/path_rules.h"
 #include "copy/bootstrap.h"
+#include "copy/exclude_checks.h"
+#include "copy/location.h"
 #include "copy/rsync_patterns.h"
 #include "copy/target_choice.h"
 #include "copy/tunnel.h"
@@ -187,7 +189,9 @@ class CopyHost {
             return usage_error(
                 path.string() +
                 " is a symlink; pass -L to follow symlinks, or copy its folder to keep them");
-          return engine::scan_with_kept_hashes({path}, how, use);
+          P2P_ASSIGN(Scan found, engine::scan_with_kept_hashes({path}, how, use));
+          P2P_TRY(copy::check_excludes_at_source(job, found.root, *found.manifest));
+          return found;
         },
         [=, this](Result<Scan> found) {
           if (!found && found.error().cause == Cause::kNotFound &&
@@ -227,7 +231,9 @@ class CopyHost {
     request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, secret_};
     request.scan = std::make_shared<Scan>(std::move(scan));
     engine::SeedEvents events{.on_warning = net::log_warn<std::string>};
-    P2P_ASSIGN(copy::Seeding source, copy::describe_source(job, *manifest));
+    copy::Seeding source = copy::describe_source(request.scan->root, *manifest);
+    if (!source.is_folder && job.excludes_from_files > 0)
+      net::log_warn("--exclude-from has no effect on a single file");
     if (const auto named = address_of_login(options_.connection))
       source.address = named->to_string();
     events.on_seeded = [this, source](const Result<engine::Seeded>& seeded) mutable {

@@ -82,8 +82,8 @@ class CopyRun {
     };
     copy::RemoteShell::Handlers handlers{
         [this, number] { coordinator_.on_activity(number, net::Loop::now()); },
-        [=, this](bool is_earlier) {
-          coordinator_.on_ready(number, net::Loop::now(), is_earlier);
+        [=, this](unsigned version) {
+          coordinator_.on_ready(number, net::Loop::now(), version);
           stop_if_finished();
         },
         [=, this](copy::Frame frame) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "copy/location.h"
 #include "crypto/digest.h"
 #include "net/jobs.h"
 #include "net/log.h"
@@ -105,8 +106,10 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
   if (difference && (!job_.overwrite || choice.is_source || difference->code != ErrorCode::kExists))
     return on_failed(*difference);
   if (plan == nullptr) return open_unless_source(choice, copy::overwriting(choice, nullptr));
-  if (!difference && choice.only_compares)
+  if (!difference && choice.only_compares) {
+    if (plan->closed_top_note()) net::log_warn(*plan->closed_top_note());
     return handlers_.on_end(copy::Done{plan->target(), 0, UpdateCounts()});
+  }
   const std::string prefix =
       job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
   if (job_.dry_run || job_.lists)

@@ -1,0 +1,25 @@
+// AccessPolicy: how far the existing permissions of a target count against those of the source.
+#pragma once
+
+namespace p2p {
+
+struct AccessPolicy {
+  // An existing top folder keeps its ACL and its special bits, and never becomes more open.
+  bool keeps_top = false;
+  // New files and folders inherit their folder's default ACL and setgid bit.
+  bool inherits = false;
+  // Times that only a file's owner can set, and hard links that the file system hides, may differ.
+  bool is_best_effort = false;
+  // A file is never replaced by a symlink to itself, and losing its execute bit is reported.
+  bool guards_files = false;
+};
+
+// The target belongs to the content, and gets its permissions.
+inline constexpr AccessPolicy kMirrorSource = {};
+// The target may be a team's folder, whose permissions somebody has set up on this host.
+inline constexpr AccessPolicy kJoinDestination = {
+    .keeps_top = true, .inherits = true, .is_best_effort = true, .guards_files = true};
+// For Restore::kAll in such a folder.
+inline constexpr AccessPolicy kMirrorBelowTop = {.keeps_top = true, .guards_files = true};
+
+}  // namespace p2p

@@ -1,0 +1,66 @@
+#include "storage/permissions.h"
+
+#include <catch2/catch.hpp>
+
+using namespace p2p;
+
+TEST_CASE("the permissions of an existing entry follow from the source and the policy") {
+  using enum ExistingEntry::Kind;
+  using enum Withheld;
+  constexpr std::uint32_t kSource = 10, kOwn = 20, kOther = 30;
+  const PermissionRules mirror{kMirrorSource, Restore::kUnprivileged, kOwn};
+  const PermissionRules mirror_owners{kMirrorSource, Restore::kAll, kOwn};
+  const PermissionRules join{kJoinDestination, Restore::kUnprivileged, kOwn};
+  const PermissionRules below_top{kMirrorBelowTop, Restore::kAll, kOwn};
+
+  struct Row {
+    PermissionRules rules;
+    ExistingEntry::Kind kind;
+    std::uint32_t source_mode, existing_mode, existing_group;
+    bool has_acl;
+    std::uint32_t mode;
+    Withheld withheld;
+  };
+  const Row rows[] = {
+      {mirror, kFile, 0660, 0600, kSource, false, 0660, kNothing},
+      {mirror, kFile, 0660, 0600, kOwn, false, 0660, kNothing},
+      {mirror, kFile, 0660, 0600, kOther, false, 0600, kForeignGroupOrAcl},
+      {mirror, kFile, 0660, 0640, kOwn, true, 0640, kForeignGroupOrAcl},
+      {mirror, kFile, 0664, 0600, kOther, false, 0644, kForeignGroupOrAcl},
+      {mirror, kFile, 0750, 0640, kOther, false, 0750, kNothing},
+      {mirror, kFile, 0600, 0666, kOther, true, 0600, kNothing},
+      {mirror, kFolder, 0750, 0740, kOther, false, 0740, kForeignGroupOrAcl},
+      {mirror, kFolder, 0755, 02755, kOwn, false, 0755, kNothing},
+      {mirror, kTopFolder, 0755, 0700, kOwn, false, 0755, kNothing},
+      {mirror_owners, kFile, 0660, 0600, kOther, true, 0660, kNothing},
+      {mirror_owners, kTopFolder, 0770, 0700, kOther, false, 0770, kNothing},
+      {join, kFile, 0755, 02755, kOwn, false, 0755, kNothing},
+      {join, kFolder, 0755, 02700, kOwn, false, 02755, kNothing},
+      {join, kFolder, 0770, 02750, kOther, false, 02750, kForeignGroupOrAcl},
+      {join, kTopFolder, 0755, 0700, kOwn, false, 0700, kClosedTop},
+      {join, kTopFolder, 0755, 02775, kOther, false, 02775, kNothing},
+      {join, kTopFolder, 0755, 01777, kOwn, false, 01777, kNothing},
+      {join, kTopFolder, 0700, 02775, kOther, false, 02700, kNothing},
+      {below_top, kFolder, 0770, 02700, kOther, true, 0770, kNothing},
+      {below_top, kTopFolder, 0750, 0755, kOther, false, 0750, kNothing},
+      {below_top, kTopFolder, 0750, 0700, kOther, false, 0700, kClosedTop},
+      {below_top, kTopFolder, 0750, 02770, kSource, false, 02770, kNothing},
+      {below_top, kTopFolder, 0750, 02770, kOther, false, 02750, kNothing},
+  };
+  for (const Row& row : rows) {
+    CAPTURE(&row - rows);
+    const ExistingEntry existing{row.kind, {row.existing_mode, 0, row.existing_group}, row.has_acl};
+    const Permissions got = permissions_for({row.source_mode, 0, kSource}, existing, row.rules);
+    CHECK(got.metadata.mode == row.mode);
+    CHECK(got.withheld == row.withheld);
+    if (row.rules.restore == Restore::kAll) CHECK(got.metadata.gid == kSource);
+  }
+}
+
+TEST_CASE("a kept top folder takes only the user attributes of its source") {
+  const Metadata source{.mode = 0755, .xattrs = {{"trusted.a", "new"}, {"user.a", "new"}}};
+  const Metadata top{.mode = 0755, .xattrs = {{"trusted.b", "old"}, {"user.b", "old"}}};
+  const Permissions got = permissions_for(source, {ExistingEntry::Kind::kTopFolder, top},
+                                          {kMirrorBelowTop, Restore::kAll});
+  CHECK(got.metadata.xattrs == std::vector<Xattr>{{"trusted.b", "old"}, {"user.a", "new"}});
+}
