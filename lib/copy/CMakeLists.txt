@@ -4,6 +4,7 @@ add_library(p2p_copy_core STATIC
   folder_level.cc
   frames.cc
   host_list.cc
+  round_tracker.cc
   rsync_patterns.cc
 )
 target_link_libraries(p2p_copy_core PUBLIC p2p_net)
@@ -12,6 +13,7 @@ add_library(p2p_copy STATIC
   bootstrap.cc
   exclude_checks.cc
   jump_host.cc
+  live_source.cc
   location.cc
   remote_shell.cc
   ssh_command.cc

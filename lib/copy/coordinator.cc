@@ -7,6 +7,8 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/counted.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 
@@ -39,15 +41,35 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   job.has_slash = seed.has_slash;
   job.is_one_of_several = seed.is_one_of_several;
   job.excludes = excludes_for(seed, source);
+  job.dereferences = seed.tree.dereference;
   job.doubts = seed.doubts;
   // As in rsync, what is excluded is not deleted either. Only an update can keep it.
   if (job.placement.deletes || job.overwrite)
     job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());
-  if (job.overwrite && (job.dry_run || !job.part.empty())) {
+  const bool has_rounds = source.is_folder && source.round.kind != Round::Kind::kWhole;
+  if (job.overwrite && (job.dry_run || !job.part.empty() || has_rounds)) {
     job.overwrite = false;
     job.placement.updates = job.placement.deletes = true;
   }
   return job;
+}
+
+Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, std::size_t host) {
+  std::vector<Done> results;
+  std::vector<std::string> problems;
+  std::size_t withheld = 0;
+  for (const RoundTracker& source : sources) {
+    withheld += results.emplace_back(source.result(host)).withheld_deletions;
+    if (!source.offer().round.failure.empty()) problems.push_back(source.offer().round.failure);
+  }
+
+  if (withheld > 0)
+    problems.push_back(
+        "withheld " + counted(withheld, "deletion") +
+        (problems.empty() ? ", since a file that vanished may have been renamed" : ""));
+  if (problems.empty()) return results;
+  return corrupt_error(Cause::kSourceChanged, absl::StrJoin(problems, "; "),
+                       "; run it again with --update, or exclude such files");
 }
 
 }  // namespace
@@ -58,7 +80,8 @@ Coordinator::Coordinator(Plan plan, Handlers handlers, Time now)
       members_(plan_.names.size()),
       now_(now),
       next_ping_(now),
-      progressed_(now) {}
+      progressed_(now),
+      received_(now) {}
 
 void Coordinator::on_timeout(Time now) {
   now_ = now;
@@ -85,6 +108,7 @@ void Coordinator::on_timeout(Time now) {
           "for ",
           kStuckTimeouts * timeout);
   }
+  advance_rounds(now);
   start_more(now);
 }
 
@@ -146,20 +170,41 @@ void Coordinator::on_ready(std::size_t number, Time now, unsigned version) {
         "does not guard against a target that is one level off, or more private than the source");
 
   members_[number].state = State::kReady;
-  if (number > 0) send_job(number, now);
+  members_[number].version = version;
+  if (number > 0) send_jobs(number, now);
   if (number == 0)
     for (const SeedJob& job : plan_.seeds) send(0, frame_of(job));
   start_more(now);
 }
 
-void Coordinator::send_job(std::size_t number, Time now) {
+void Coordinator::send_jobs(std::size_t number, Time now) {
   if (!source_) return;
+  for (RoundTracker& source : seeded_) send_job(number, source, now);
+}
+
+void Coordinator::send_job(std::size_t number, RoundTracker& source, Time now) {
+  const Member& member = members_[number];
+  if (member.state != State::kReady || !source.take_job(number)) return;
+
+  const Seeding& offer = source.offer();
+  if (offer.round.kind != Round::Kind::kWhole && member.version < kRoundsVersion)
+    return on_closed(number, corrupt_error(Cause::kSourceChanged, describe_version(member.version),
+                                           "cannot copy a source that changes; upgrade it"));
+
   plan_.fetch.host = plan_.names[number].substr(plan_.names[number].rfind('@') + 1);
-  for (std::size_t i = 0; i < seeded_.size(); ++i) {
-    plan_.fetch.namesakes = namesakes_[seeded_[i].name];
-    send(number, frame_of(job_for(plan_.fetch, plan_.seeds[i], seeded_[i])));
+  plan_.fetch.namesakes = namesakes_[offer.name];
+  send(number, frame_of(job_for(plan_.fetch, plan_.seeds[offer.index], offer)));
+  progressed_ = received_ = now;
+}
+
+void Coordinator::advance_rounds(Time now) {
+  if (!source_) return;
+  for (RoundTracker& source : seeded_) {
+    if (source.offer().round.kind != Round::Kind::kWhole)
+      for (std::size_t number = 1; number < started_; ++number) send_job(number, source, now);
+    if (const auto rescan = source.take_rescan(now - received_ >= kRevisionDelay))
+      send(0, frame_of(*rescan));
   }
-  progressed_ = now;
 }
 
 void Coordinator::send(std::size_t number, const Frame& frame) {
@@ -171,7 +216,7 @@ void Coordinator::on_frame(std::size_t number, Frame frame, Time now) {
   if (frame.type != Frame::Type::kMessage) return forward(number, std::move(frame));
   const auto handle = [&](const auto& message) { on_message(number, message, now); };
   const Status handled =
-      number == 0 ? dispatch<Seeding, Progress, Marker, Failed>(frame, handle)
+      number == 0 ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Failed>(frame, handle)
                   : dispatch<Progress, Listening, Probed, Marker, PendingChange, Done, Failed>(
                         frame, handle);
   if (!handled) on_closed(number, handled.error());
@@ -188,26 +233,64 @@ void Coordinator::forward(std::size_t number, Frame frame) {
 }
 
 void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
-  if (source_) return;
+  if (source_) return on_later_offer(seeding, now);
   if (!namesakes_.try_emplace(seeding.name).second)
     return on_closed(0, {ErrorCode::kUsage, "two sources are named " + seeding.name +
                                                 ", and one would replace the other"});
-  seeded_.push_back(seeding);
+  Seeding offer = seeding;
+  offer.index = seeded_.size();  // earlier versions send none
+  RoundTracker& source = seeded_.emplace_back(std::move(offer), members_.size() - 1);
+  for (std::size_t number = 1; number < started_; ++number)
+    if (members_[number].state == State::kClosed) source.on_lost(number);
+  begin_copy(now);
+}
+
+void Coordinator::on_message(std::size_t, const Vanished&, Time now) {
+  if (source_) return;
+  if (plan_.seeds.size() == 1)
+    return on_closed(0, corrupt_error(Cause::kSourceChanged, "all sources have vanished"));
+  plan_.seeds.erase(plan_.seeds.begin() + std::ssize(seeded_));
+  begin_copy(now);
+}
+
+void Coordinator::on_message(std::size_t, const Stale& stale, Time now) {
+  if (stale.index < seeded_.size()) seeded_[stale.index].on_stale();
+  advance_rounds(now);
+}
+
+// Hosts that were done take part again, so that all get the same versions.
+void Coordinator::on_later_offer(const Seeding& offer, Time now) {
+  if (offer.index >= seeded_.size()) return;
+  RoundTracker& source = seeded_[offer.index];
+  for (std::size_t number = 1; number < started_; ++number) {
+    Member& member = members_[number];
+    if (!source.is_complete(number)) continue;
+    --member.complete_sources;
+    ended_ -= std::exchange(member.is_done, false);
+  }
+  source.on_offer(offer);
+  advance_rounds(now);
+}
+
+// Once all sources are seeded.
+void Coordinator::begin_copy(Time now) {
   if (seeded_.size() < plan_.seeds.size()) return;
-  source_ =
-      seeded_.size() == 1 ? seeding : Seeding{.name = absl::StrCat(seeded_.size(), " sources")};
+  source_ = seeded_.size() == 1 ? seeded_.front().offer()
+                                : Seeding{.name = absl::StrCat(seeded_.size(), " sources")};
   source_->bytes = 0;
-  for (const Seeding& each : seeded_) {
+  for (const RoundTracker& source : seeded_) {
+    const Seeding& each = source.offer();
     source_->bytes += each.bytes;
     for (const std::filesystem::path& name : std::filesystem::path(each.path))
       if (const auto other = namesakes_.find(name); other != namesakes_.end() && name != each.name)
         other->second.emplace_back(each.path, each.inode);
   }
-  for (std::size_t number = 1; number < started_; ++number) send_job(number, now);
+  for (std::size_t number = 1; number < started_; ++number) send_jobs(number, now);
 }
 
 void Coordinator::on_message(std::size_t number, const Progress& progress, Time now) {
   Member& member = members_[number];
+  if (number > 0 && progress.bytes != member.progress.bytes) received_ = now;
   if (std::exchange(member.progress, progress) != progress && !member.is_done) progressed_ = now;
 }
 
@@ -243,13 +326,24 @@ void Coordinator::on_message(std::size_t number, const Marker& marker, Time) {
 
 void Coordinator::on_message(std::size_t number, const Done& done, Time now) {
   Member& member = members_[number];
-  if (member.is_done) return;
+  const std::size_t index = done.index.value_or(member.complete_sources);
+  if (!source_ || index >= seeded_.size()) return;
+  RoundTracker& source = seeded_[index];
+  if (member.is_done || source.is_complete(number)) return;
+
   progressed_ = now;
-  member.results.push_back(done);
-  if (member.results.size() < plan_.seeds.size()) return;
+  source.on_done(number, done);
+  if (source.is_complete(number) && ++member.complete_sources == seeded_.size()) finish(number);
+}
+
+void Coordinator::finish(std::size_t number) {
+  Member& member = members_[number];
+  const auto outcome = outcome_of(seeded_, number);
+  if (!outcome) return on_closed(number, outcome.error());
+
   member.is_done = true;
   ++ended_;
-  handlers_.on_outcome(number, std::exchange(member.results, {}));
+  if (!std::exchange(member.has_outcome, true)) handlers_.on_outcome(number, outcome);
 }
 
 void Coordinator::on_message(std::size_t number, const Failed& failed, Time) {
@@ -270,6 +364,7 @@ void Coordinator::on_closed(std::size_t number, const Error& why) {
   for (const std::uint32_t stream : std::exchange(member.streams, {}))
     send(0, {Frame::Type::kClose, std::uint64_t{number} << kHostShift | stream});
   probing_.erase(number);
+  for (RoundTracker& source : seeded_) source.on_lost(number);
   if (number == 0 && ended_ + 1 < members_.size()) source_failure_ = why;
   if (number == 0 || member.is_done) return;
   member.has_failed = true;

@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "copy/messages.h"
+#include "copy/round_tracker.h"
 
 namespace p2p::copy {
 
@@ -31,6 +32,8 @@ inline constexpr int kLoginAttempts = 3;
 inline constexpr Duration kLoginRetryPause = std::chrono::seconds(1);
 // In stall timeouts: hosts that respond fail if none of them has got on for this long.
 inline constexpr int kStuckTimeouts = 4;
+// Hosts that receive nothing for this long cannot get from each other what the source has lost.
+inline constexpr Duration kRevisionDelay = std::chrono::seconds(3);
 
 class Coordinator {
  public:
@@ -46,7 +49,8 @@ class Coordinator {
     std::function<void(std::size_t)> start, kill;
     std::function<void(std::size_t, const Frame&)> send;
     std::function<void(std::size_t, const PendingChange&)> on_change;
-    // Once for each host, with a Done for each source.
+    // Once for each host, with a Done for each source. An error can follow a success, if a
+    // later change of the source fails on that host.
     std::function<void(std::size_t, const Result<std::vector<Done>>&)> on_outcome;
     std::function<void(const std::string&)> warn;
   };
@@ -78,19 +82,27 @@ class Coordinator {
     State state = State::kQueued;
     Time heard = {};
     bool is_done = false, has_failed = false, is_tunnelled = false;
-    bool has_logged_in = false;
+    bool has_logged_in = false, has_outcome = false;
+    unsigned version = kProtocolVersion;
     int logins = 0;
-    std::vector<Done> results = {};
+    std::size_t complete_sources = 0;
     Progress progress = {};
     std::set<std::uint32_t> streams = {};  // of its tunnel
   };
 
   Status check_version(std::size_t number, unsigned version) const;
   void start_more(Time now);
-  void send_job(std::size_t number, Time now);
+  void send_jobs(std::size_t number, Time now);
+  void send_job(std::size_t number, RoundTracker& source, Time now);
+  void begin_copy(Time now);
+  void advance_rounds(Time now);
+  void on_later_offer(const Seeding& offer, Time now);
+  void finish(std::size_t number);
   void forward(std::size_t number, Frame frame);
   void send(std::size_t number, const Frame& frame);
   void on_message(std::size_t number, const Seeding& seeding, Time now);
+  void on_message(std::size_t number, const Vanished& vanished, Time now);
+  void on_message(std::size_t number, const Stale& stale, Time now);
   void on_message(std::size_t number, const Progress& progress, Time now);
   void on_message(std::size_t number, const Listening& listening, Time now);
   void on_message(std::size_t number, const Probed& probed, Time now);
@@ -105,11 +117,11 @@ class Coordinator {
   std::size_t started_ = 0, ended_ = 0;
   std::set<std::pair<Time, std::size_t>> retries_;
   Time now_;
-  std::vector<Seeding> seeded_;
+  std::vector<RoundTracker> seeded_;
   std::map<std::string, decltype(FetchJob::namesakes)> namesakes_;  // by the sources' names
   std::optional<Seeding> source_;
   std::optional<Error> source_failure_;
-  Time next_ping_, progressed_;
+  Time next_ping_, progressed_, received_;
   // For a warning, each host tests whether it reaches the first.
   std::optional<std::pair<std::size_t, Endpoint>> first_;
   std::set<std::size_t> probing_;

@@ -113,6 +113,8 @@ Seeding describe_source(const fs::path& path, const Manifest& content) {
         !std::ranges::binary_search(content.entries, entry.path.substr(content.name.size() + 1), {},
                                     &Entry::path))
       source.nested.push_back(entry.path);
+  if (source.is_folder && content.archive)
+    source.plain_mode = restorable(content.archive->folders[0], true, Restore::kUnprivileged).mode;
   source.home = own_home();
   return locate(path, std::move(source));
 }

@@ -6,6 +6,10 @@
 //
 // A host gets a Probe at any time after its job, and responds with Probed. It may send a Marker,
 // which the source sends back. Both kinds go on serving until their stdin ends.
+//
+// A source that changes takes several rounds, each with its Seeding, FetchJobs and Dones. The first
+// has all files that could be read, the next two retry the others, and the last only deletes. A
+// Rescan asks for the next round, or after Stale for a revision of this one that skips more files.
 #pragma once
 
 #include <utility>
@@ -32,9 +36,33 @@ struct SeedJob {
   bool same_owner = false;
   std::vector<DoubtfulExclude> doubts = {};
   std::size_t excludes_from_files = 0;  // so many of the first excludes are from --exclude-from
+  PartPatterns part = {};               // as in FetchJob
+  bool may_vanish = false;              // it has existed, and is not the only source
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
              same_owner, doubts, excludes_from_files);
+    P2P_KEYS(kOptional, part, may_vanish);
+  }
+};
+
+struct Round {
+  // The numbers are sent.
+  enum class Kind {
+    kWhole = 0,
+    kPartial = 1,  // deletes nothing
+    kDeletions = 2,
+    kWithheldDeletions = 3,  // only counts them, since a file is missing
+  };
+  unsigned number = 0;
+  Kind kind = Kind::kWhole;
+  EntryRanges skipped = {};
+  std::optional<ContentId> resumes = std::nullopt;  // the content that this one is a revision of
+  std::string failure = {};  // in the last round: names the files that could not be copied
+
+  bool is_last() const { return kind != Kind::kPartial; }
+  bool has_files() const { return kind == Kind::kWhole || kind == Kind::kPartial; }
+  friend void json_fields(auto& f, Round& r) {
+    P2P_KEYS(kOptional, number, kind, skipped, resumes, failure);
   }
 };
 
@@ -57,10 +85,35 @@ struct Seeding {
   std::int64_t ctime_ns = 0;
   bool hides_inode = false;  // its mount may invent inode numbers
   std::string home = {};     // of its user
+  unsigned plain_mode = 0;   // of a new top folder, which does not get the ACL
+  std::size_t index = 0;     // among the sources that have not vanished
+  Round round = {};
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
     P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
+    P2P_KEYS(kOptional, plain_mode, index, round);
   }
+};
+
+// In place of the first Seeding.
+struct Vanished {
+  static constexpr const char* kOp = "vanished";
+  std::string path;
+  friend void json_fields(auto& f, Vanished& r) { P2P_KEYS(kRequired, path); }
+};
+
+// The source has failed to read a chunk that a host wants.
+struct Stale {
+  static constexpr const char* kOp = "stale";
+  std::size_t index = 0;
+  friend void json_fields(auto& f, Stale& r) { P2P_KEYS(kRequired, index); }
+};
+
+struct Rescan {
+  static constexpr const char* kOp = "rescan";
+  std::size_t index = 0;
+  bool is_round_done = false;
+  friend void json_fields(auto& f, Rescan& r) { P2P_KEYS(kRequired, index, is_round_done); }
 };
 
 struct FetchJob {
@@ -81,12 +134,14 @@ struct FetchJob {
   bool is_one_of_several = false;
   std::string host = {};                     // as the user has named it
   std::vector<DoubtfulExclude> doubts = {};  // as in SeedJob
+  bool dereferences = true;                  // -L, or not known
+  bool has_written = false;                  // not sent: an earlier round has written the target
   friend void json_fields(auto& f, FetchJob& job) {
     {
       FetchJob& r = job;
       P2P_KEYS(kOptional, source, path, is_copy_itself, part, same_owner, overwrite, dry_run, port);
       P2P_KEYS(kOptional, excludes, has_slash, up_limit, lists, is_one_of_several, namesakes, host);
-      P2P_KEYS(kOptional, doubts);
+      P2P_KEYS(kOptional, doubts, dereferences);
     }
     Placement& r = job.placement;
     P2P_KEYS(kOptional, allocates, updates, deletes, rehashes, max_deletes);
@@ -144,8 +199,15 @@ struct Done {
   std::uint64_t bytes_fetched = 0;
   std::optional<UpdateCounts> updated = std::nullopt;  // if the target existed
   std::optional<UpdateCounts> written = std::nullopt;  // otherwise, or if it was overwritten
+  std::optional<std::size_t> index = std::nullopt;     // of the source; earlier versions send none
+  unsigned round = 0;
+  bool has_written = false;  // else it has only compared
+  std::size_t withheld_deletions = 0;
+
+  UpdateCounts counts() const { return updated.value_or(written.value_or(UpdateCounts())); }
   friend void json_fields(auto& f, Done& r) {
-    P2P_KEYS(kOptional, path, bytes_fetched, updated, written);
+    P2P_KEYS(kOptional, path, bytes_fetched, updated, written, index, round, has_written,
+             withheld_deletions);
   }
 };
 

@@ -9,6 +9,7 @@
 #include "copy/location.h"
 #include "os/disk_space.h"
 #include "os/private_file.h"
+#include "os/remove_tree.h"
 #include "os/state_file.h"
 #include "storage/file_system_trust.h"
 #include "storage/folders.h"
@@ -161,6 +162,13 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.restore = job.same_owner ? Restore::kAll : Restore::kUnprivileged;
   placement.access = job.same_owner ? kMirrorBelowTop : kJoinDestination;
 
+  // The guards have judged the whole command, also if this round deletes nothing.
+  const Round& round = job.source.round;
+  placement.deletes &= round.kind != Round::Kind::kPartial;
+  placement.updates |= job.has_written;
+  placement.skipped = round.skipped;
+  placement.resumes = round.resumes;
+
   const bool patterns_start_inside = (job.has_slash && job.is_copy_itself) || job.is_one_of_several;
   P2P_SET(placement.spared,
           rsync_readings(job.excludes, patterns_start_inside ? "" : job.source.name));
@@ -194,8 +202,10 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
 
   choice.is_source = !is_link && (facts.has_shown_marker || is_surely_same(facts.location, source));
   const bool has_data = source.is_folder ? facts.leads_to_folder : fs::exists(facts.found);
-  const bool may_lose_data = may_replace(job) && has_data && !is_link;
-  if (may_lose_data && may_share_disk(facts.location, source) && !source.disk.empty())
+  choice.has_source_inode = facts.location.inode == source.inode;
+  const bool is_shared = may_share_disk(facts.location, source);
+  const bool needs_proof = (may_replace(job) || choice.has_source_inode) && has_data && !is_link;
+  if (needs_proof && is_shared && !source.disk.empty())
     choice.to_mark = source.is_folder ? facts.place : facts.absolute_place.parent_path();
   if (source.is_folder) choice.backing = facts.location.backing;
 
@@ -207,6 +217,12 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
     placement.updates = true;
     placement.deletes |= job.overwrite && choice.only_compares;
   }
+  placement.updates |= !placement.skipped.empty();
+
+  // With -L, the source lacks the files that replace its symlinks in a copy.
+  const bool is_proven_source = choice.is_source && (facts.has_shown_marker || !is_shared);
+  const bool has_work = source.round.has_files() || (source.is_folder && placement.deletes);
+  choice.has_no_work = !has_work || (is_proven_source && !job.dereferences);
   return choice;
 }
 
@@ -226,6 +242,30 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
     fs::create_directories(facts.place.parent_path(), failure);
   if (failure) return system_error("create", facts.path, failure.value());
   return choice;
+}
+
+Status prepare_round(const FetchJob& job, const fs::path& place) {
+  if (job.source.round.skipped.empty()) return {};
+
+  const fs::path earlier = place.parent_path() / PartialFolder::name_for(place.filename());
+  Fd lock;
+  if (std::error_code ignored; fs::is_directory(fs::symlink_status(earlier, ignored))) {
+    auto locked = lock_file(earlier / "lock");
+    if (!locked && locked.error().code == ErrorCode::kExists)
+      return exists_error(Cause::kInUse, place.string(), " is being written by another process");
+    if (locked) lock = *std::move(locked);
+  }
+
+  if (job.source.is_folder) {
+    const bool is_new = mkdir(place.c_str(), 0700) == 0;
+    if (!is_new && errno != EEXIST) return system_error("create", place, errno);
+    // If this fails, as across file systems, the data is downloaded again.
+    if (lock && rename(earlier.c_str(), (place / update_partial()).c_str()) == 0) lock = Fd();
+    const Fd top(is_new ? open(place.c_str(), O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1);
+    if (struct stat made{}; top && fstat(top.get(), &made) == 0)
+      fchmod(top.get(), job.source.plain_mode | (made.st_mode & S_ISGID));
+  }
+  return lock ? remove_tree(earlier) : Status();
 }
 
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {

@@ -16,6 +16,8 @@ struct TargetChoice {
   // If set, only a Marker in this folder can tell whether a write would reach the source.
   std::filesystem::path to_mark = {};
   std::string backing = {};  // for that Marker
+  bool has_source_inode = false;
+  bool has_no_work = false;
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without
@@ -24,6 +26,10 @@ struct TargetChoice {
 // `seen_in` is the folder in which the source has seen this target's Marker.
 Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
                                    const std::string& seen_in);
+
+// Only an update can skip files. For a round that does, this creates the target folder, and moves
+// the unfinished download of an earlier revision into it. Cause::kInUse if that is being written.
+Status prepare_round(const FetchJob& job, const std::filesystem::path& place);
 
 // The target of --overwrite for a copy that differs. It is swapped as a whole, unless a file or
 // its top folder would lose its permissions by that, or that is read-only and so cannot be moved.

@@ -26,13 +26,13 @@ Result<Digest> cache_key_of(const std::vector<std::filesystem::path>& paths,
 }  // namespace
 
 Result<Scan> scan_with_kept_hashes(const std::vector<std::filesystem::path>& paths, ScanOptions how,
-                                   KeptHashes use) {
+                                   KeptHashes use, const Scanner& scanner) {
   const auto cache = open_hash_cache();
   P2P_ASSIGN(const Digest key, cache_key_of(paths, how.chunk_bytes.value_or(0)));
   how.rehashes = use == KeptHashes::kReplace;
   if (cache && use != KeptHashes::kIgnore)
     if (auto known = cache->load(key)) how.known = std::make_shared<HashRecord>(*std::move(known));
-  P2P_ASSIGN(Scan scanned, scan_paths(paths, how));
+  P2P_ASSIGN(Scan scanned, scanner(paths, how));
   report_suspects(scanned.suspects);
   const std::uint64_t total = scanned.manifest->layout().total_bytes;
   if (!cache || total < kMinKeptBytes || use == KeptHashes::kIgnore) return scanned;

@@ -6,7 +6,8 @@
 namespace p2p::engine {
 
 enum class KeptHashes { kUse, kReplace, kIgnore };
+using Scanner = std::function<decltype(scan_paths)>;
 Result<Scan> scan_with_kept_hashes(const std::vector<std::filesystem::path>& paths, ScanOptions how,
-                                   KeptHashes use);
+                                   KeptHashes use, const Scanner& scanner = scan_paths);
 
 }  // namespace p2p::engine

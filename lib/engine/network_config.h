@@ -35,6 +35,8 @@ struct NetworkConfig {
   unsigned origin_connections = kDefaultOriginConnections;
   // Peers may announce through a tunnel, so a seeder hands out the addresses that they advertise.
   bool trusts_advertised = false;
+  // The caller replaces a content whose files change, so a seeder's failed reads get no warning.
+  bool expects_changes = false;
 };
 
 }  // namespace p2p::engine

@@ -678,7 +678,7 @@ void Transfer::host() {
   node::SessionHandlers handlers;
   handlers.on_source_failed = [this](const Error& why) {
     if (!entry_.record.is_seeded()) return;  // see watch_damage()
-    net::log_warn(why.message);
+    if (!context_.network.config().expects_changes) net::log_warn(why.message);
     if (why.code == ErrorCode::kCorrupt) edit_.set_problem(Problem::of(why));  // others may pass
   };
   handlers.on_fetcher_gone = std::bind_front(context_.on_fetcher_gone, entry_.record.content);

@@ -2,6 +2,7 @@ add_library(p2p_storage STATIC
   differences.cc
   earlier_download.cc
   fetch_turn.cc
+  file_catcher.cc
   file_index.cc
   file_set.cc
   hash_cache.cc
@@ -9,6 +10,7 @@ add_library(p2p_storage STATIC
   holes.cc
   journal.cc
   folders.cc
+  live_scan.cc
   metadata.cc
   old_contents.cc
   open_files.cc
@@ -21,6 +23,7 @@ add_library(p2p_storage STATIC
   scan.cc
   seed_state.cc
   shared_files.cc
+  snapshot_space.cc
   staged_tree.cc
   store.cc
   store_copy.cc
@@ -33,6 +36,7 @@ add_library(p2p_storage STATIC
   update_plan.cc
   url_copy.cc
   walk.cc
+  write_watch.cc
 )
 target_link_libraries(p2p_storage PUBLIC p2p_content p2p_os)
 p2p_compile_alone(partial_folder.cc walk.cc)

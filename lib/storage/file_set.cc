@@ -159,6 +159,8 @@ struct FileSet::Impl {
   std::vector<FileStamp> stamps;
   OnChange on_change = OnChange::kHash;
   std::chrono::nanoseconds settle_time = kSettleTime;
+  Substitutes substitutes;
+  std::function<Error(ChunkIndex, const Error&)> map_read_error;
 
   // The root folder, or the one that holds the single file. One that is read may be closed
   // meanwhile, and is opened again by its name.
@@ -207,6 +209,8 @@ struct FileSet::Impl {
   Result<std::pair<std::shared_ptr<const Fd>, FileStamp>> look(std::size_t file) const;
   Error changed(std::size_t file, const char* how) const;
   Error waits(std::size_t file, const char* how) const;
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const;
+  Status read_substitute(const Span& span, std::uint8_t* to) const;
   Status read_plain(const Span& span, std::uint8_t* to) const;
   Result<bool> read_expected(ChunkIndex chunk, const Span& span, std::uint8_t* to) const;
   bool is_proven(std::size_t file, ChunkIndex chunk, const FileStamp& stamp) const;
@@ -316,6 +320,15 @@ Result<std::pair<std::shared_ptr<const Fd>, FileStamp>> FileSet::Impl::look(
   return waits(file, " is being replaced, or is not accessible");
 }
 
+Status FileSet::Impl::read_substitute(const Span& span, std::uint8_t* to) const {
+  const auto& [file, offset] = substitutes.at(span.file);
+  if (file)
+    return read_all(file->get(), to, span.bytes, static_cast<off_t>(offset + span.offset),
+                    shown_path(span.file));
+  std::fill_n(to, span.bytes, 0);
+  return {};
+}
+
 Status FileSet::Impl::read_plain(const Span& span, std::uint8_t* to) const {
   P2P_ASSIGN(const auto fd, descriptor(span.file, false));
   const int failure = try_read_all(fd->get(), to, span.bytes, static_cast<off_t>(span.offset));
@@ -375,6 +388,10 @@ Result<bool> FileSet::Impl::check(ChunkIndex chunk, MutableBytes bytes) const {
   std::uint8_t* to = bytes.data();
   bool whole = true;
   for (const Span& span : spans(layout.offset_of(chunk), bytes.size())) {
+    if (substitutes.contains(span.file)) {
+      P2P_TRY(read_substitute(span, std::exchange(to, to + span.bytes)));
+      continue;
+    }
     P2P_ASSIGN(const auto file, look(span.file));
     const auto& [fd, stamp] = file;
     const int failure = try_read_all(fd->get(), to, span.bytes, static_cast<off_t>(span.offset));
@@ -476,19 +493,33 @@ void FileSet::keep_no_descriptors() { impl_->open.keep_none(); }
 
 const MountPoint& FileSet::mount() const { return impl_->mount; }
 
-Status FileSet::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
-  P2P_CHECK(offset + out.size() <= impl_->layout.length_of(chunk));
+Status FileSet::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
   std::uint8_t* to = out.data();
-  for (const Span& span : impl_->spans(impl_->layout.offset_of(chunk) + offset, out.size())) {
-    if (impl_->stamps.empty()) {
-      P2P_TRY(impl_->read_plain(span, to));
+  for (const Span& span : spans(layout.offset_of(chunk) + offset, out.size())) {
+    if (substitutes.contains(span.file)) {
+      P2P_TRY(read_substitute(span, to));
+    } else if (stamps.empty()) {
+      P2P_TRY(read_plain(span, to));
     } else {
-      P2P_ASSIGN(const bool good, impl_->read_expected(chunk, span, to));
-      if (!good) return impl_->read_checked(chunk, offset, out);
+      P2P_ASSIGN(const bool good, read_expected(chunk, span, to));
+      if (!good) return read_checked(chunk, offset, out);
     }
     to += span.bytes;
   }
   return {};
+}
+
+Status FileSet::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
+  P2P_CHECK(offset + out.size() <= impl_->layout.length_of(chunk));
+  Status outcome = impl_->read(chunk, offset, out);
+  if (outcome || !impl_->map_read_error) return outcome;
+  return impl_->map_read_error(chunk, outcome.error());
+}
+
+void FileSet::substitute(Substitutes substitutes) { impl_->substitutes = std::move(substitutes); }
+
+void FileSet::map_read_errors(std::function<Error(ChunkIndex, const Error&)> map) {
+  impl_->map_read_error = std::move(map);
 }
 
 // A chunk of several files is seldom a hole, and is not worth the calls.
@@ -496,6 +527,7 @@ bool FileSet::is_hole(ChunkIndex chunk) const {
   const std::uint32_t length = impl_->layout.length_of(chunk);
   const Span first = impl_->spans(impl_->layout.offset_of(chunk), 1).front();
   if (impl_->files[first.file].size - first.offset < length) return false;
+  if (impl_->substitutes.contains(first.file)) return !impl_->substitutes.at(first.file).file;
   const auto fd = impl_->descriptor(first.file, false);
   if (!fd || !is_hole_at((*fd)->get(), first.offset, length)) return false;
   return impl_->stamps.empty() || stamp_of_open(**fd) == impl_->stamps[first.file];
@@ -727,6 +759,29 @@ Result<std::vector<FileStamp>> FileSet::take_stamps(const std::vector<bool>* ent
   };
   P2P_TRY(in_batches(stamps.size(), take));
   return stamps;
+}
+
+Result<std::vector<FileStamp>> FileSet::present_stamps() const {
+  std::vector<FileStamp> stamps(impl_->files.size());
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  const auto take = [&](std::size_t first, std::size_t end) -> Status {
+    Looker looker = impl_->looker(*folder);
+    for (std::size_t i = first; i < end; ++i) {
+      const auto status = impl_->stat_file(folder->get(), looker, i);
+      if (!status && status.error().cause != Cause::kNotFound) return status.error();
+      if (status && S_ISREG(status->st_mode)) stamps[i] = stamp_of(*status);
+    }
+    return {};
+  };
+  P2P_TRY(in_batches(stamps.size(), take));
+  return stamps;
+}
+
+Result<Opened> FileSet::open_file(std::size_t file) const {
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  Opened opened = impl_->try_open(folder->get(), file, false);
+  if (opened.fd || is_missing_or_other(opened.error_number)) return opened;
+  return open_error(impl_->shown_path(file), opened.error_number);
 }
 
 std::vector<FileStamp> FileSet::suspects_in(const Bitfield& bad_chunks) const {

@@ -9,6 +9,7 @@
 #include <chrono>
 #include <cstdint>
 #include <filesystem>
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -110,6 +111,21 @@ class FileSet : public ChunkReader {
   // kCorrupt for what is no regular file. `entries`: of these alone, for each of the manifest's;
   // the others are not looked at.
   Result<std::vector<FileStamp>> take_stamps(const std::vector<bool>* entries = nullptr) const;
+
+  // The stamps of all files, with an empty one for a path that is missing or no regular file.
+  Result<std::vector<FileStamp>> present_stamps() const;
+  // Opens the file that has the name now. There is no descriptor for such a path.
+  Result<Opened> open_file(std::size_t file) const;
+
+  // Bytes that are read in place of a file's own: a range of another file, or without one, zeros.
+  struct Substitute {
+    std::shared_ptr<const Fd> file;
+    std::uint64_t offset = 0;
+  };
+  using Substitutes = std::map<std::size_t, Substitute>;  // by file
+  // Neither of these may be called while others read. `map` runs on the threads that read.
+  void substitute(Substitutes substitutes);
+  void map_read_errors(std::function<Error(ChunkIndex, const Error&)> map);
 
   // The present stamps of the files in chunks that have failed their check. It skips a chunk if a
   // file's size, or a stamp other than the expected one, explains the failure.

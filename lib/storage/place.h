@@ -16,6 +16,9 @@ namespace p2p {
 
 class UrlCopy;
 
+// Ranges [first, end) of a manifest's entries.
+using EntryRanges = std::vector<std::pair<std::size_t, std::size_t>>;
+
 // How a content is put at its target.
 struct Placement {
   Restore restore = Restore::kNothing;
@@ -30,6 +33,9 @@ struct Placement {
   bool only_adds = false;  // an update adds missing entries, and fails if an existing one differs
   AccessPolicy access = kMirrorSource;
   std::vector<std::string> spared = {};  // patterns of paths that an update does not delete
+  EntryRanges skipped = {};              // an update neither writes nor deletes these
+  // Another content with the same layout. Its unfinished download is verified and continued.
+  std::optional<ContentId> resumes = std::nullopt;
 };
 
 // What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends

@@ -1,27 +1,122 @@
 #include "storage/scan.h"
 
 #include <algorithm>
+#include <set>
 #include <string>
+#include <tuple>
 
 #include "absl/strings/str_cat.h"
 #include "content/hash_chunks.h"
+#include "content/name_pattern.h"
 #include "crypto/digest.h"
 #include "os/state_file.h"
 #include "storage/file_system_trust.h"
 #include "storage/folders.h"
+#include "storage/scan_steps.h"
 
 namespace p2p {
 namespace {
 
 namespace fs = std::filesystem;
 
-Error changed_while_hashed(const fs::path& path) {
+// More changed paths than this go to ScanOptions::on_refused, if there is one.
+constexpr std::size_t kMaxChangesInError = 20;
+
+// The paths within a content that have changed during its scan.
+struct ChangedPaths {
+  std::set<std::string> entries, folders;
+  bool empty() const { return entries.empty() && folders.empty(); }
+};
+
+// A folder's time changes with its entries, so a folder is named only if no entry has changed.
+Error changed_while_hashed(const fs::path& root, const ChangedPaths& changed,
+                           const OnRefused& on_refused) {
+  const std::set<std::string>& paths = changed.entries.empty() ? changed.folders : changed.entries;
+  const bool lists = on_refused && paths.size() > kMaxChangesInError;
+  std::string names, excludes;
+  for (const std::string& path : paths) {
+    const std::string name = path.empty() ? root : root / path;
+    const std::string exclude = path.empty() ? "" : " --exclude " + exclude_argument(path);
+    if (lists)
+      on_refused(absl::StrCat(name, " changed", exclude.empty() ? "" : "; skip it with", exclude));
+    absl::StrAppend(&names, names.empty() ? "" : ", ", name);
+    excludes += exclude;
+  }
+  if (lists) {
+    names = absl::StrCat(paths.size(), " paths");
+    excludes = " the --exclude flags listed above";
+  }
   return corrupt_error(
-      path.string(), " changed while it was being hashed; try again when nothing is writing to it");
+      names, " changed while the content was being hashed; try again when nothing is writing there",
+      excludes.empty() ? "" : ", or pass", excludes);
 }
 
-// All that can be refused before anything is hashed. Space for the hashes is made.
-Status prepare(Manifest& manifest, const std::string& given, const ScanOptions& options) {
+// The files whose stamps are not as the walk or the first look saw them.
+ChangedPaths compare_stamps(const Manifest& manifest, const std::vector<FileStamp>& before,
+                            const std::vector<FileStamp>& after) {
+  ChangedPaths changed;
+  std::size_t file = 0;
+  for (const Entry& entry : manifest.entries) {
+    if (!entry.is_file()) continue;
+    const bool is_missing = after[file] == FileStamp();
+    if (is_missing || before[file] != after[file] || before[file].size_bytes != entry.size_bytes)
+      changed.entries.insert(entry.path);
+    ++file;
+  }
+  return changed;
+}
+
+Result<Walked> walk_as_archive(const std::vector<fs::path>& paths, const ScanOptions& options) {
+  WalkOptions how{options.name, true, options.tree};
+  how.tree.archive = true;
+  return walk_paths(paths, how);
+}
+
+// Stamps cover neither folders nor modes, so an archive is walked again.
+void compare_archives(const Manifest& before, const Manifest& after, ChangedPaths& changed) {
+  const auto described = [](const Manifest& manifest, std::size_t i) {
+    const Archive& archive = *manifest.archive;
+    return std::tie(manifest.entries[i], archive.entries[i],
+                    manifest.entries[archive.first_names[i]].path);
+  };
+  std::size_t next = 0;
+  for (std::size_t i = 0; i < before.entries.size(); ++i) {
+    const std::string& path = before.entries[i].path;
+    for (; next < after.entries.size() && after.entries[next].path < path; ++next)
+      changed.entries.insert(after.entries[next].path);
+    const bool is_there = next < after.entries.size() && after.entries[next].path == path;
+    if (!is_there || described(before, i) != described(after, next++)) changed.entries.insert(path);
+  }
+  for (; next < after.entries.size(); ++next) changed.entries.insert(after.entries[next].path);
+  if (!changed.empty()) return;
+
+  const std::vector<std::string_view> folders = parent_folders(before);
+  for (std::size_t i = 0; i < folders.size(); ++i)
+    if (before.archive->folders[i] != after.archive->folders[i])
+      changed.folders.emplace(folders[i]);
+}
+
+// An archive has the same chunks, so trying it needs no hashing.
+void add_expected_archive(const std::vector<fs::path>& paths, const ScanOptions& options,
+                          Manifest& manifest, std::vector<std::string>& notes) {
+  const auto is_expected = [&] {
+    return validate_manifest(manifest) &&
+           content_id_of(encode_manifest(manifest)) == options.expected;
+  };
+  if (!options.expected || manifest.archive || is_expected()) return;
+  auto walked = walk_as_archive(paths, options);
+  if (!walked || walked->manifest.entries != manifest.entries) return;
+  manifest.archive = std::move(walked->manifest.archive);
+  if (is_expected())
+    notes = std::move(walked->notes);
+  else
+    manifest.archive.reset();
+}
+
+}  // namespace
+
+Status prepare_for_hashing(Manifest& manifest, const std::string& given,
+                           const ScanOptions& options) {
   std::uint64_t total = 0;
   for (const Entry& entry : manifest.entries) {
     // Sparse files may claim so much that the sum would overflow.
@@ -48,21 +143,6 @@ Status prepare(Manifest& manifest, const std::string& given, const ScanOptions& 
   return validate_manifest(manifest);
 }
 
-// The first file whose stamp is not as the walk or the first look saw it.
-Status compare_stamps(const Manifest& manifest, const std::vector<FileStamp>& before,
-                      const std::vector<FileStamp>& after, const FileSet& files) {
-  std::size_t file = 0;
-  for (const Entry& entry : manifest.entries) {
-    if (!entry.is_file()) continue;
-    if (before[file] != after[file] || before[file].size_bytes != entry.size_bytes)
-      return changed_while_hashed(files.path_of_file(file));
-    ++file;
-  }
-  return {};
-}
-
-// What the next scan may rely upon: files that were the same before and after, and had been so for
-// a while at the first look.
 HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
                      const std::vector<FileStamp>& after, std::int64_t first_look_ns) {
   for (std::size_t i = 0; i < before.size(); ++i) {
@@ -74,13 +154,18 @@ HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
   return {manifest.chunk_bytes, std::move(before), manifest.chunk_hashes};
 }
 
-// Fills in what is known; the chunks that are left.
-Bitfield take_known(Manifest& manifest, const HashRecord& known,
-                    const std::vector<FileStamp>& stamps) {
-  const Bitfield same = unchanged_chunks(known, manifest.layout(), stamps);
+Bitfield take_known(Manifest& manifest, const ScanOptions& options,
+                    const std::vector<FileStamp>& stamps,
+                    const std::map<dev_t, fs::path>& devices) {
+  Bitfield unknown(manifest.layout().chunk_count(), true);
+  if (!options.known || options.rehashes) return unknown;
+
+  std::vector<FileStamp> trusted = stamps;
+  for (const auto& [device, file] : devices) trusted = trusted_stamps(std::move(trusted), file);
+  const Bitfield same = unchanged_chunks(*options.known, manifest.layout(), trusted);
   for (ChunkIndex i = same.next_set(0); i < same.size(); i = same.next_set(i + 1))
-    manifest.chunk_hashes[i] = known.chunk_hashes[i];
-  return Bitfield(same.size(), true) -= same;
+    manifest.chunk_hashes[i] = options.known->chunk_hashes[i];
+  return unknown -= same;
 }
 
 Bitfield contradicted_chunks(const HashRecord& known, const Manifest& hashed,
@@ -91,49 +176,6 @@ Bitfield contradicted_chunks(const HashRecord& known, const Manifest& hashed,
   return chunks;
 }
 
-Result<Walked> walk_as_archive(const std::vector<fs::path>& paths, const ScanOptions& options) {
-  WalkOptions how{options.name, true, options.tree};
-  how.tree.archive = true;
-  return walk_paths(paths, how);
-}
-
-// Stamps cover neither folders nor modes, so an archive is walked again.
-Status check_metadata_unchanged(const Manifest& before, const Walked& again) {
-  const Manifest& after = again.manifest;
-  const auto changed = [&](std::string_view path) {
-    return changed_while_hashed(path.empty() ? again.root : again.root / path);
-  };
-  for (std::size_t i = 0; i < std::min(before.entries.size(), after.entries.size()); ++i)
-    if (before.entries[i] != after.entries[i] ||
-        before.archive->entries[i] != after.archive->entries[i] ||
-        before.archive->first_names[i] != after.archive->first_names[i])
-      return changed(std::min(before.entries[i].path, after.entries[i].path));
-  if (before.entries.size() != after.entries.size()) return changed("");
-  const std::vector<std::string_view> folders = parent_folders(before);
-  for (std::size_t i = 0; i < folders.size(); ++i)
-    if (before.archive->folders[i] != after.archive->folders[i]) return changed(folders[i]);
-  return {};
-}
-
-// An archive has the same chunks, so trying it needs no hashing.
-void add_expected_archive(const std::vector<fs::path>& paths, const ScanOptions& options,
-                          Manifest& manifest, std::vector<std::string>& notes) {
-  const auto is_expected = [&] {
-    return validate_manifest(manifest) &&
-           content_id_of(encode_manifest(manifest)) == options.expected;
-  };
-  if (!options.expected || manifest.archive || is_expected()) return;
-  auto walked = walk_as_archive(paths, options);
-  if (!walked || walked->manifest.entries != manifest.entries) return;
-  manifest.archive = std::move(walked->manifest.archive);
-  if (is_expected())
-    notes = std::move(walked->notes);
-  else
-    manifest.archive.reset();
-}
-
-}  // namespace
-
 Result<Scan> scan_path(const fs::path& path, const ScanOptions& options) {
   return scan_paths({path}, options);
 }
@@ -141,35 +183,40 @@ Result<Scan> scan_path(const fs::path& path, const ScanOptions& options) {
 Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& options) {
   P2P_ASSIGN(Walked walked,
              walk_paths(paths, {options.name, true, options.tree, options.on_refused}));
-  P2P_TRY(prepare(walked.manifest,
-                  paths.size() == 1 ? paths.front().string() : walked.manifest.name, options));
+  P2P_TRY(prepare_for_hashing(
+      walked.manifest, paths.size() == 1 ? paths.front().string() : walked.manifest.name, options));
   auto manifest = std::make_shared<Manifest>(std::move(walked.manifest));
   P2P_ASSIGN(auto files,
              FileSet::open(manifest, walked.root, read_mode(options.tree), walked.parts));
   const std::int64_t first_look_ns =
       options.wall_clock_ns ? options.wall_clock_ns() : file_clock_ns();
-  P2P_ASSIGN(const auto stamps, files->take_stamps());
-  P2P_TRY(compare_stamps(*manifest, stamps, stamps, *files));
+  P2P_ASSIGN(const auto stamps, files->present_stamps());
   // From here on a file that changes is noticed by the reads themselves, and after the last by a
   // second look.
   files->expect_stamps(stamps, FileSet::OnChange::kFail);
   const Layout layout = manifest->layout();
-  auto trusted = options.known ? stamps : std::vector<FileStamp>();
-  for (const auto& [device, file] : walked.devices)
-    trusted = trusted_stamps(std::move(trusted), file);
-  const Bitfield unknown = options.known && !options.rehashes
-                               ? take_known(*manifest, *options.known, trusted)
-                               : Bitfield(layout.chunk_count(), true);
-  P2P_TRY(hash_readable_chunks(
-      layout, *files, unknown, options.job,
-      [&](ChunkIndex chunk, const Digest& digest) { manifest->chunk_hashes[chunk] = digest; }));
+  const Bitfield unknown = take_known(*manifest, options, stamps, walked.devices);
+  const bool is_as_walked = compare_stamps(*manifest, stamps, stamps).empty();
+  const auto keep = [&](ChunkIndex chunk, const Digest& digest) {
+    manifest->chunk_hashes[chunk] = digest;
+  };
+  const Status hashed =
+      is_as_walked ? hash_readable_chunks(layout, *files, unknown, options.job, keep) : Status();
+  if (!hashed && hashed.error().code != ErrorCode::kCorrupt) return hashed.error();
+
   auto stamps_after = stamps;
-  if (unknown.count() > 0) P2P_SET(stamps_after, files->take_stamps());
-  P2P_TRY(compare_stamps(*manifest, stamps, stamps_after, *files));
+  if (unknown.count() > 0) P2P_SET(stamps_after, files->present_stamps());
+  ChangedPaths changed = compare_stamps(*manifest, stamps, stamps_after);
   if (manifest->archive && unknown.count() > 0) {
-    P2P_ASSIGN(const Walked again, walk_as_archive(paths, options));
-    P2P_TRY(check_metadata_unchanged(*manifest, again));
+    const Result<Walked> again = walk_as_archive(paths, options);
+    if (again) compare_archives(*manifest, again->manifest, changed);
+    if (!again && changed.empty()) return again.error();
   }
+  if (!changed.empty())
+    return changed_while_hashed(walked.parts.empty() ? walked.root : fs::path(), changed,
+                                options.on_refused);
+  P2P_TRY(hashed);
+
   add_expected_archive(paths, options, *manifest, walked.notes);
   files->expect_stamps(stamps);  // now there are hashes to check it by
   HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns);
@@ -184,7 +231,7 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
 
 Result<Listing> list_path(const fs::path& path, const TreeOptions& tree) {
   P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false, tree}));
-  P2P_TRY(prepare(walked.manifest, path.string(), {}));
+  P2P_TRY(prepare_for_hashing(walked.manifest, path.string(), {}));
   auto manifest = std::make_shared<const Manifest>(std::move(walked.manifest));
   P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, read_mode(tree)));
   return Listing{std::move(manifest), std::move(files)};

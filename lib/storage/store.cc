@@ -121,7 +121,7 @@ Status Store::Impl::prepare() {
     P2P_TRY(TargetFolders({{"", &manifest->archive->folders.front()}}, parent.get(), target,
                           restore_job)
                 .prepare(false));
-  P2P_TRY(partial.claim(content, options.keeps_links));
+  P2P_TRY(partial.claim(options.placement.resumes.value_or(content), options.keeps_links));
   if (options.edition != 0) P2P_TRY(partial.claim_edition(options.edition));
   P2P_TRY(check_names());
   P2P_TRY(probe_file_system(partial, *manifest,
@@ -821,6 +821,8 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (const auto& copy = options.placement.url_copy)
     P2P_TRY(copy->check_not_overtaken(options.overwrite));
   const bool updates = is_updated(target, options.placement);
+  // Only an update can skip entries.
+  if (!updates && !options.placement.skipped.empty()) return changed_during_update(target);
   P2P_TRY(updates ? impl->open_update() : impl->open_parent());
   if (impl->placed) return std::unique_ptr<Store>(new Store(std::move(impl)));
   fs::path parent = updates ? impl->update->shown_root() : impl->record_folder();

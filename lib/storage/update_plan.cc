@@ -67,6 +67,16 @@ Error differs(const fs::path& path) {
 // Whether existing files and folders keep their groups and ACLs, which then gain no access.
 bool keeps_groups(const Placement& how) { return how.restore == Restore::kUnprivileged; }
 
+void leave_out(const EntryRanges& ranges, const Manifest& manifest, Part& part) {
+  for (const auto& [first, end] : ranges)
+    for (std::size_t i = first; i < std::min(end, part.chosen.size()); ++i) {
+      if (!part.chosen[i]) continue;
+      part.chosen[i] = false;
+      --part.entries;
+      part.bytes -= manifest.entries[i].size_bytes;
+    }
+}
+
 std::pair<dev_t, ino_t> inode_of(const struct stat& status) {
   return {status.st_dev, status.st_ino};
 }
@@ -89,6 +99,7 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   P2P_ASSIGN(plan->part_, copy != nullptr    ? copy->missing_in(content)
                           : patterns.empty() ? whole_part(content)
                                              : choose_part(content, patterns));
+  leave_out(options.placement.skipped, content, plan->part_);
   plan->first_names_ = first_chosen_names(content, plan->part_.chosen);
   plan->starts_ = entry_offsets(content);
   plan->began_ns_ = file_clock_ns();

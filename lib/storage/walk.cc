@@ -207,8 +207,7 @@ class Walk {
       return refuse(bad_name(shown, sound.error()), path);
     struct stat status {};
     if (fstatat(folder, name.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0)
-      // One that has gone since the folder was read is not there.
-      return errno == ENOENT ? Status() : refuse(system_error("stat", shown, errno), path);
+      return unless_vanished("stat", shown, errno, path);
     if (S_ISLNK(status.st_mode) && options_.tree.dereference &&
         fstatat(folder, name.c_str(), &status, 0) != 0)
       return refuse(system_error("follow the symlink", shown, errno), path);
@@ -232,6 +231,7 @@ class Walk {
     else
       note_newer_paths(manifest);
     walked.notes = report_.notes();
+    walked.vanished = std::move(vanished_);
     walked.devices = std::move(devices_);
     return {};
   }
@@ -272,8 +272,8 @@ class Walk {
         report_.note(WalkReport::kUnreadableLostAndFound, path);
         return {};
       }
-      const Error error = system_error("list the folder", shown, why);
-      return path.empty() ? error : refuse(error, path);
+      if (path.empty()) return system_error("list the folder", shown, why);
+      return unless_vanished("list the folder", shown, why, path);
     }
     const auto names = list_folder(folder, shown, kMaxEntries);
     if (!names) return refuse(names.error(), path);
@@ -298,7 +298,7 @@ class Walk {
     if (options_.tree.archive) {
       // O_NONBLOCK: it may be a FIFO by now.
       const Fd file = open_in(folder, name, O_NONBLOCK | O_NOCTTY);
-      if (!file) return refuse(system_error("open", shown, errno), path);
+      if (!file) return unless_vanished("open", shown, errno, path);
       P2P_TRY(keep_metadata(file.get(), path, status, shown));
     } else if (options_.refuses && faccessat(folder, name.c_str(), R_OK, AT_EACCESS) != 0 &&
                errno == EACCES) {
@@ -319,7 +319,7 @@ class Walk {
                      const struct stat& status, const fs::path& shown) {
     std::array<char, kMaxSymlinkBytes + 1> target;
     const ssize_t bytes = readlinkat(folder, name.c_str(), target.data(), target.size());
-    if (bytes < 0) return refuse(system_error("read the symlink", shown, errno), path);
+    if (bytes < 0) return unless_vanished("read the symlink", shown, errno, path);
     Entry link{Entry::Kind::kSymlink, path, 0, {target.data(), static_cast<std::size_t>(bytes)}};
     if (Status sound = check_symlink_target(link.target); !sound)
       return refuse(bad_name(shown, sound.error()), path);
@@ -388,12 +388,21 @@ class Walk {
     return {};
   }
 
+  Status unless_vanished(const char* action, const fs::path& shown, int error_number,
+                         const std::string& path) {
+    if (error_number != ENOENT || path.empty())
+      return refuse(system_error(action, shown, error_number), path);
+    vanished_.push_back(path);
+    return {};
+  }
+
   std::size_t found() const { return entries_.size() + report_.refused(); }
 
   const WalkOptions& options_;
   NamePatterns excludes_;
   WalkReport report_;
   std::vector<Entry> entries_;
+  std::vector<std::string> vanished_;
   std::vector<FileId> ancestors_;
   std::map<dev_t, fs::path> devices_;
   std::unordered_map<std::string, Archived> archived_;  // by path, of entries and folders

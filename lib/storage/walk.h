@@ -31,6 +31,7 @@ struct Walked {
   // What the person should know, a sentence each: what was left out, and who cannot fetch it.
   std::vector<std::string> notes;
   std::map<dev_t, std::filesystem::path> devices;  // a file on each of its file systems
+  std::vector<std::string> vanished = {};  // paths that were listed, and gone a moment later
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,

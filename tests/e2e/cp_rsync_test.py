@@ -7,8 +7,9 @@ import shutil
 import subprocess
 import unittest
 
+from cp_live_test import running
 from cp_test import Copies
-from harness import EXISTS, OK, USAGE
+from harness import CORRUPT, EXISTS, OK, USAGE
 
 FIRST_SEED, SEEDS = int(os.environ.get("P2P_CP_FIRST_SEED", "1")), int(os.environ.get("P2P_CP_SEEDS", "80"))
 FOLDERS, FILES = ("logs", "a", "model"), ("x.log", ".env", "b c", "cache", "y\\z")
@@ -121,6 +122,81 @@ class BesideRsync(Copies):
             self.assertEqual(after, before, story)
         elif not re.search(r"\*\*|\\", "".join(excludes)):
             self.assertEqual(after, wanted, story)
+
+
+class LiveWriter:
+    """Changes a folder as a job does, and remembers each version that a file has had."""
+
+    def __init__(self, rng, root):
+        self.rng, self.root, self.versions, self.removed = rng, root, {}, set()
+        habits = (self.append, self.rewrite, self.replace, self.remove, None, None)
+        self.habits = {path: rng.choice(habits) for path in sorted(draw_tree(rng) | draw_tree(rng))}
+        write_tree(root, self.habits, "")
+        for path in self.habits:
+            self.rewrite(path)
+        self.at_start = {path: (root / path).read_bytes() for path in self.habits}
+
+    def new_version(self, path):
+        data = self.rng.randbytes(self.rng.choice((10, 70_000, 1_100_000)) + self.rng.choice((0, 0, 7)))
+        self.versions.setdefault(path, set()).add(hash(data))
+        return data
+
+    def append(self, path):
+        with open(self.root / path, "ab") as file:
+            file.write(self.rng.randbytes(50))
+
+    def rewrite(self, path):
+        (self.root / path).write_bytes(self.new_version(path))
+
+    def replace(self, path):
+        (temporary := self.root.with_name("next")).write_bytes(self.new_version(path))
+        temporary.replace(self.root / path)
+
+    def remove(self, path):
+        self.removed.add(path)
+        (self.root / path).unlink(missing_ok=True)
+
+    def step(self, _):
+        path, habit = self.rng.choice(list(self.habits.items()))
+        if habit:
+            habit(path)
+
+    def has_written(self, path, data):
+        if self.habits[path] == self.append:
+            return data.startswith(self.at_start[path]) and (self.root / path).read_bytes().startswith(data)
+        return hash(data) in self.versions[path]
+
+
+@unittest.skipUnless(shutil.which("rsync"), "there is no rsync")
+class BesideRsyncWithAWriter(Copies):
+    def test_every_file_that_rsync_brings_arrives_whole(self):
+        for seed in range(FIRST_SEED, FIRST_SEED + SEEDS // 8):
+            with self.subTest(P2P_CP_FIRST_SEED=seed):
+                self.compare(random.Random(seed))
+
+    def compare(self, rng):
+        copies = [self.hosts / host / "model" for host in ("a", "b", "rsync")]
+        for folder in (self.source, *copies):
+            shutil.rmtree(folder, ignore_errors=True)
+        flags = rng.choice(([], ["--update"], ["--update", "--delete"], ["--overwrite"]))
+        deletes = bool({"--delete", "--overwrite"} & set(flags))
+        for copy in copies if flags else ():
+            write_tree(copy, ["surplus"], "old")
+
+        writer = LiveWriter(rng, self.source)
+        with running(writer.step, rng.choice((0.01, 0.1))):
+            process = self.run_p2p("cp", "model", "a,b:", *flags, "--up-limit", "10MB/s", "--rsh", self.rsh)
+            subprocess.run(["rsync", "-r", "--mkpath", *["--delete"] * deletes, f"{self.source}/", copies[2]], capture_output=True)
+        first, second, theirs = ({str(each.relative_to(copy)): each.read_bytes() for each in copy.rglob("*") if each.is_file()} for copy in copies)
+        story = f"cp {flags}\n{process.error_text()}"
+
+        is_withheld = deletes and "vanished during the copy" in story
+        self.assertEqual(process.wait(), CORRUPT if is_withheld else OK, story)
+        self.assertEqual("surplus" in first.keys() | second.keys(), is_withheld or "surplus" in theirs, story)
+        self.assertLessEqual((theirs.keys() | writer.habits.keys()) - writer.removed, first.keys() & second.keys(), story)
+        for path in first.keys() - {"surplus"}:
+            self.assertTrue(writer.has_written(path, first[path]), f"{path} is no whole version\n{story}")
+            self.assertTrue(second.get(path, first[path]) == first[path], f"the hosts differ in {path}\n{story}")
 
 
 if __name__ == "__main__":

@@ -836,10 +836,6 @@ class Failures(Copies):
             self.assertEqual(process.stop(number), code)
             wait_until(lambda: not self.leftovers(), "all processes have ended")
 
-    def test_a_source_that_changes_ends_the_copy(self):
-        self.login("late", f"sleep 2; dd if=/dev/zero of={self.source}/weights bs=1k count=100 conv=notrunc status=none")
-        self.cp(self.source, "late:.", code=CORRUPT)
-
     def test_a_host_ends_when_its_connection_falls_silent(self):
         with subprocess.Popen([BINARY, "cp-host", "1", "1"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
             self.assertTrue(host.stdout.read().startswith(b"\np2p-cp: ready\n"))

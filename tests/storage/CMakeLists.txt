@@ -6,6 +6,7 @@ p2p_test(
   file_set_test.cc
   hash_cache_test.cc
   journal_test.cc
+  live_scan_test.cc
   permissions_test.cc
   place_test.cc
   repeats_test.cc

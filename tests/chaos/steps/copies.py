@@ -1,6 +1,7 @@
 """`p2p cp` to three hosts, whose shells run on this machine. They keep one target across all steps."""
 
 import os
+import threading
 
 from data import CONTENTS, FOLDERS, read_tree, summary, write_tree
 from e2e import EXISTS, OK, UNREACHABLE
@@ -45,3 +46,36 @@ def copy_to_hosts(world, host, item, update, dead, kill, several):
                    "exit code 0 without one of several sources", detail)
     allowed = (UNREACHABLE,) if dead == "yes" else (OK,)
     host.check(kill != "never" or process.code in allowed + (EXISTS, 1) * (update == "no"), EXIT_CODE, f"exit code {process.code} of cp", process)
+
+
+@step(1, host=HOSTS, item=FOLDERS, update=YES_NO)
+def copy_a_running_job(world, host, item, update):
+    require(host.tested and host.run("cp-host", "3", "1", "--check").code == OK)
+    root = world.new_path(host.folder)
+    write_tree(source := root / "run", CONTENTS[item])
+    for name in RECEIVERS:
+        write_tree(root / name / ("run" if update == "yes" else "other"), OWN)
+    (root / "bin").mkdir()
+    (root / "bin/p2p").symlink_to(host.binary["path"])
+
+    versions, stop = [bytes([number]) * (1_100_000 + number) for number in range(1, 8)], threading.Event()
+
+    def train():
+        while not stop.wait(0.03):
+            versions.append(versions.pop(0))
+            (source / "last.ckpt").write_bytes(versions[0])
+
+    (source / "last.ckpt").write_bytes(versions[0])
+    (job := threading.Thread(target=train)).start()
+    try:
+        process = host.run("cp", source, ",".join(RECEIVERS) + ":.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}",
+                           *["--update", "--delete"] * (update == "yes"))
+    finally:
+        stop.set()
+        job.join()
+
+    host.check(process.code == OK, EXIT_CODE, f"exit code {process.code} of cp beside a job", process)
+    copies = [files_at(root / name / "run") for name in RECEIVERS]
+    checkpoints = {copy.pop("last.ckpt", None) for copy in copies}
+    host.check(len(checkpoints) == 1 and checkpoints <= set(versions), BYTES, "the hosts lack one whole version of a rewritten file", process)
+    host.check(all(copy == CONTENTS[item] for copy in copies), BYTES, "a rewritten file has cost other files", process)

@@ -151,6 +151,7 @@ Result<std::vector<copy::SeedJob>> plan_several(const CopyOptions& options,
     job.path = path;
     job.has_slash = has_slash(path);
     job.is_one_of_several = true;
+    job.may_vanish = is_local;
     P2P_SET(job.tree.excludes, copy::patterns_within(patterns, name, job.has_slash));
     for (const std::string& pattern : strays)
       if (auto doubt = copy::stray_meaning(pattern, path, deletes))
@@ -165,6 +166,7 @@ Result<copy::SeedJob> plan_single(const CopyOptions& options, copy::SeedJob job,
                                   const std::string& path, bool is_local, bool is_staged) {
   const std::string name = copy::typed_name(path);
   job.path = path;
+  job.part = options.part;
   job.has_slash = !is_staged && (path.ends_with('/') || name.empty());
   if (name.empty() && !is_staged && !options.is_copy_itself)
     net::log_warn("'", path, "' is copied as a folder with its name; pass -T for only its files");

@@ -5,19 +5,14 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <deque>
 #include <memory>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "content/path_rules.h"
 #include "copy/bootstrap.h"
-#include "copy/exclude_checks.h"
 #include "copy/location.h"
-#include "copy/rsync_patterns.h"
-#include "copy/target_choice.h"
 #include "copy/tunnel.h"
-#include "engine/kept_hashes.h"
 #include "engine/network.h"
 #include "net/address.h"
 #include "net/encrypted_stream.h"
@@ -25,10 +20,10 @@
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "node/node.h"
-#include "os/state_folder.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/transfer/cp_target.h"
+#include "tools/p2p/transfer/cp_sources.h"
+#include "tools/p2p/transfer/cp_targets.h"
 
 namespace p2p::cli {
 namespace {
@@ -36,7 +31,6 @@ namespace {
 constexpr Duration kHostReportInterval = std::chrono::milliseconds(250);
 // Long enough for one lost SYN.
 constexpr Duration kReachTimeout = std::chrono::milliseconds(1500);
-constexpr std::size_t kSourcesAtOnce = 64;
 // For the journal's last entry, after which the process ends whatever hangs.
 constexpr unsigned kHostExitSeconds = 2;
 
@@ -94,8 +88,7 @@ class CopyHost {
   void leave() {
     if (std::exchange(is_leaving_, true)) return;
     alarm(kHostExitSeconds);
-    at_work_ = static_cast<std::size_t>(std::ranges::count_if(targets_, &CopyTarget::interrupt));
-    if (at_work_ == 0) loop_.stop();
+    targets_.stop([this] { loop_.stop(); });
   }
 
   void on_input(std::optional<std::string_view> bytes) {
@@ -109,7 +102,7 @@ class CopyHost {
       if ((*frame)->type > copy::Frame::Type::kPing) tunnel_.on_frame(**frame);
       if ((*frame)->type != copy::Frame::Type::kMessage) continue;
       const Status handled =
-          copy::dispatch<copy::SeedJob, copy::FetchJob, copy::Probe, copy::Marker>(
+          copy::dispatch<copy::SeedJob, copy::Rescan, copy::FetchJob, copy::Probe, copy::Marker>(
               **frame, [this](const auto& message) { start(message); });
       if (!handled) fail(handled.error());
     }
@@ -122,23 +115,19 @@ class CopyHost {
     rusage usage{};
     getrusage(RUSAGE_SELF, &usage);
     // An attempt that fails again writes too.
-    if (std::ranges::none_of(targets_, &CopyTarget::is_waiting))
+    if (!targets_.is_any_waiting())
       disk_blocks_ = static_cast<std::uint64_t>(usage.ru_inblock + usage.ru_oublock);
-    send(copy::Progress{bytes_, total_, disk_blocks_});
-    // Hosts that have not been told would wait for the lost chunks.
-    if (!seeds_.empty())
-      for (const engine::ContentReport& source : engine_->report())
-        if (source.problem_kind == engine::Problem::Kind::kDamaged ||
-            source.problem_kind == engine::Problem::Kind::kChanged)
-          return fail(corrupt_error(
-              Cause::kSourceChanged,
-              source.record.source() + " changed while it was copied; run the command again"));
+    copy::Progress progress = sources_ ? copy::Progress{hashed_, to_hash_} : targets_.progress();
+    progress.disk_blocks = disk_blocks_;
+    send(progress);
+    if (sources_) sources_->check();
     report_timer_.arm(now + kHostReportInterval);
   }
 
   Status start_engine(std::uint16_t port, std::uint64_t up_limit, engine::NetworkConfig network) {
     network.limits.up = up_limit;
     network.listen = Endpoint{node::default_listen_endpoint().address, port};
+    network.expects_changes = true;
     network.threads = default_threads();
     engine_ = std::make_unique<engine::LocalEngine>(loop_, engine::EngineConfig{network});
     Status started = engine_->start();
@@ -150,8 +139,8 @@ class CopyHost {
   std::uint16_t port() const { return engine_->network().local().port; }
 
   void start(const copy::Marker& marker) {
-    for (CopyTarget& target : targets_) target.on_marker(marker);
-    if (!seeds_.empty())
+    targets_.on_marker(marker);
+    if (sources_)
       net::run_job(
           loop_, marker.folder, net::Loop::Job::kShort, [=] { return copy::find_marker(marker); },
           std::bind_front(&CopyHost::send, this));
@@ -159,91 +148,30 @@ class CopyHost {
 
   // ---- the source ----
 
-  void start(copy::SeedJob job) {
-    // The copy itself changes the hash cache, which a home folder contains.
-    std::error_code ignored;
-    if (const auto state = state_folder())
-      if (const auto cache = relative(*state / "hashes", copy::expand_home(job.path), ignored);
-          cache.has_parent_path() && *cache.begin() != "..")
-        job.tree.excludes.push_back("/" + cache.string());
-    seed_jobs_.push_back(job);
-    if (seed_jobs_.size() == 1) scan(job);
+  void start(const copy::SeedJob& job) {
+    const Status ready = sources_ ? Status() : become_source(job);
+    ready ? sources_->add(job) : fail(ready.error());
   }
 
-  void scan(const copy::SeedJob& job) {
-    const std::filesystem::path path = copy::expand_home(job.path);
-    ScanOptions how{.name = job.name.empty() ? copy::typed_name(path) : job.name,
-                    .tree = job.tree,
-                    .on_refused = net::log_warn<std::string>};
-    how.job.progress = [this](std::uint64_t done, std::uint64_t total) {
-      bytes_ = done;
-      total_ = total;
-    };
-    const auto use = job.rehash ? engine::KeptHashes::kReplace : engine::KeptHashes::kUse;
-    net::run_job(
-        loop_, path, net::Loop::Job::kLong,
-        [=]() -> Result<Scan> {
-          // A glob names symlinks too, which rsync keeps and scp follows.
-          if (std::error_code ignored;
-              job.is_one_of_several && !job.tree.dereference && is_symlink(path, ignored))
-            return usage_error(
-                path.string() +
-                " is a symlink; pass -L to follow symlinks, or copy its folder to keep them");
-          P2P_ASSIGN(Scan found, engine::scan_with_kept_hashes({path}, how, use));
-          P2P_TRY(copy::check_excludes_at_source(job, found.root, *found.manifest));
-          return found;
-        },
-        [=, this](Result<Scan> found) {
-          if (!found && found.error().cause == Cause::kNotFound &&
-              job.path.find('*') != std::string::npos)
-            return fail(found.error().reworded(
-                found.error().message +
-                "; no pattern is expanded there, so copy its folder with --only"));
-          const Status seeded = found ? seed(job, path, *std::move(found)) : found.error();
-          if (!seeded) fail(seeded.error());
-        });
+  void start(const copy::Rescan& rescan) {
+    if (sources_) sources_->on_message(rescan);
   }
 
-  Status seed(const copy::SeedJob& job, const std::filesystem::path& path, Scan scan) {
-    P2P_ASSIGN(
-        const std::string warning,
-        copy::check_rsync_readings(
-            job.tree.excludes, job.has_slash || job.is_one_of_several ? "" : scan.manifest->name,
-            *scan.manifest));
-    if (!warning.empty()) net::log_warn(warning);
-    const auto changes_readers = [own = getegid()](const Metadata& each) {
-      return (each.gid != own && (each.mode & (S_IRGRP | S_IROTH)) == S_IRGRP) ||
-             (each.mode & ~restorable(each, true, Restore::kUnprivileged).mode & 044) != 0;
-    };
-    if (const auto& archive = scan.manifest->archive;
-        archive && !job.same_owner &&
-        (std::ranges::any_of(archive->entries, changes_readers) ||
-         std::ranges::any_of(archive->folders, changes_readers)))
-      net::log_warn(path.string() +
-                    " has files that only their group may read, or that an ACL restricts. Without "
-                    "--same-owner, new copies get your group, and stricter modes replace the ACL");
-    if (!engine_)
-      P2P_TRY(start_engine(job.port, job.up_limit,
-                           {.answers_announces = true, .trusts_advertised = true}));
+  Status become_source(const copy::SeedJob& job) {
+    P2P_TRY(start_engine(job.port, job.up_limit,
+                         {.answers_announces = true, .trusts_advertised = true}));
     tunnel_.lead_to(port());
-    const auto manifest = scan.manifest;
-    engine::SeedRequest request{.paths = {path}, .name = manifest->name, .tree = job.tree};
-    request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, secret_};
-    request.scan = std::make_shared<Scan>(std::move(scan));
-    engine::SeedEvents events{.on_warning = net::log_warn<std::string>};
-    copy::Seeding source = copy::describe_source(request.scan->root, *manifest);
-    if (!source.is_folder && job.excludes_from_files > 0)
-      net::log_warn("--exclude-from has no effect on a single file");
+
+    CopySources::Config config{options_.version};
     if (const auto named = address_of_login(options_.connection))
-      source.address = named->to_string();
-    events.on_seeded = [this, source](const Result<engine::Seeded>& seeded) mutable {
-      if (!seeded) return fail(seeded.error());
-      source.link = seeded->link;
-      send(source);
-      seed_jobs_.pop_front();
-      if (!seed_jobs_.empty()) this->scan(seed_jobs_.front());
+      config.address = named->to_string();
+    config.hashing.progress = [this](std::uint64_t done, std::uint64_t total) {
+      hashed_ = done;
+      to_hash_ = total;
     };
-    seeds_.push_back(engine_->seed(std::move(request), std::move(events)));
+    sources_.emplace(loop_, *engine_, std::move(config),
+                     CopySources::Handlers{std::bind_front(&CopyHost::send, this),
+                                           std::bind_front(&CopyHost::fail, this)});
     return {};
   }
 
@@ -259,8 +187,8 @@ class CopyHost {
     const Link& link = job.source.link;
     if (!link.secret || link.seeders.empty() || !check_name(job.source.name))
       return fail(malformed_error("the source has sent an invalid link or name"));
-    fetch_jobs_.push_back(job);
-    if (job_.source.link.secret) return start_targets();
+    targets_.add(job);
+    if (job_.source.link.secret) return;
     job_ = job;
     const auto address = address_of_login(options_.connection);
     // With one network, a name server could only delay the copy.
@@ -321,32 +249,8 @@ class CopyHost {
     P2P_TRY(start_engine(is_beside_source ? 0 : job_.port, job_.up_limit, std::move(network)));
     if (is_tunnelled) P2P_TRY(use_tunnel());
     if (!job_.dry_run && !is_beside_source) send(copy::Listening{{address_, port()}, is_tunnelled});
-    start_targets();
+    targets_.start(*engine_, job_.source.link.seeders.front());
     return {};
-  }
-
-  void start_targets() {
-    for (; engine_ && !is_leaving_ && at_work_ < kSourcesAtOnce && !fetch_jobs_.empty();
-         fetch_jobs_.pop_front()) {
-      ++at_work_;
-      fetch_jobs_.front().source.link.seeders = job_.source.link.seeders;
-      targets_.emplace_back(loop_, *engine_, std::move(fetch_jobs_.front()), options_.home,
-                            CopyTarget::Handlers{std::bind_front(&CopyHost::send, this),
-                                                 [this](std::uint64_t more, std::uint64_t total) {
-                                                   bytes_ += more;
-                                                   total_ = total;
-                                                 },
-                                                 std::bind_front(&CopyHost::on_target_end, this),
-                                                 std::bind_front(&CopyHost::use_tunnel, this)});
-    }
-  }
-
-  void on_target_end(const Result<copy::Done>& done) {
-    if (--at_work_ == 0 && is_leaving_) loop_.stop();
-    if (is_leaving_) return;
-    if (!done) return fail(done.error());
-    send(*done);
-    start_targets();
   }
 
   const CopyHostOptions options_;
@@ -360,16 +264,15 @@ class CopyHost {
   net::Timer report_timer_{loop_, [this] { report(); }};
   Time heard_ = net::Loop::now();
   std::unique_ptr<engine::LocalEngine> engine_;
-  // One secret for all sources lets them share their connections.
-  const Secret secret_ = Secret::random();
-  std::deque<copy::SeedJob> seed_jobs_;  // the first is at work
-  std::vector<std::unique_ptr<engine::SeedHandle>> seeds_;
+  std::optional<CopySources> sources_;
   copy::FetchJob job_;  // the first, with the address by which the source is reached
-  std::deque<copy::FetchJob> fetch_jobs_;
-  std::deque<CopyTarget> targets_;
-  std::size_t at_work_ = 0;
-  IpAddress address_;                                 // for the other hosts
-  std::atomic<std::uint64_t> bytes_ = 0, total_ = 0;  // the scan sets them on its threads
+  CopyTargets targets_{
+      loop_,
+      options_.home,
+      {std::bind_front(&CopyHost::send, this), std::bind_front(&CopyHost::fail, this),
+       std::bind_front(&CopyHost::use_tunnel, this)}};
+  IpAddress address_;                                    // for the other hosts
+  std::atomic<std::uint64_t> hashed_ = 0, to_hash_ = 0;  // the scan sets them on its threads
   std::uint64_t disk_blocks_ = 0;
   bool is_leaving_ = false;
 };

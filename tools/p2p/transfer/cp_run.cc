@@ -27,11 +27,6 @@ constexpr Duration kRateWindow = std::chrono::seconds(5);
 constexpr std::size_t kBarColumns = 10, kBarNameColumns = 16;
 constexpr std::size_t kMaxHostWarnings = 100, kMaxNamedPaths = 3;
 
-void add_to(UpdateCounts& sum, const UpdateCounts& more) {
-  sum = {sum.added + more.added, sum.replaced + more.replaced, sum.metadata + more.metadata,
-         sum.deleted + more.deleted};
-}
-
 // Shows one run of a Coordinator, and connects it to the shells.
 class CopyRun {
  public:
@@ -184,7 +179,7 @@ class CopyRun {
       UpdateCounts counts;
       std::uint64_t fetched = 0;
       for (const copy::Done& done : *outcome) {
-        add_to(counts, done.updated.value_or(done.written.value_or(UpdateCounts())));
+        counts = counts + done.counts();
         fetched += done.bytes_fetched;
       }
       const auto has_existed = [](const copy::Done& done) { return done.updated.has_value(); };
@@ -194,7 +189,7 @@ class CopyRun {
       json.update({{"path", path}, {"bytes_fetched", fetched}});
       if (std::ranges::any_of(*outcome, has_existed)) json["updated"] = counts;
       paths_.insert(net::terminal_text(path));
-      add_to(changes_, counts);
+      changes_ = changes_ + counts;
     } else {
       Error& why = failures_.emplace(number, outcome.error()).first->second;
       // Such as srun's "queued and waiting for resources".

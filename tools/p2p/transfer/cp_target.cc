@@ -37,17 +37,27 @@ CopyTarget::CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob j
       job_(std::move(job)),
       home_(std::move(home)),
       handlers_(std::move(handlers)) {
-  handlers_.on_end = [this, on_end = handlers_.on_end](const Result<copy::Done>& done) {
-    if (!turn_.empty()) unlink(std::exchange(turn_, "").c_str());
-    on_end(done);
-  };
   attempt();
+}
+
+void CopyTarget::release_turn() {
+  if (!turn_.empty()) unlink(std::exchange(turn_, "").c_str());
+}
+
+void CopyTarget::end(Result<copy::Done> done) {
+  release_turn();
+  if (done) {
+    done->index = job_.source.index;
+    done->round = job_.source.round.number;
+  }
+  handlers_.on_end(done);
 }
 
 bool CopyTarget::interrupt() {
   is_interrupted_ = true;
   if (!marked_.empty()) (void)copy::set_marker(marked_, marker_id_, false);
-  if (!turn_.empty()) unlink(std::exchange(turn_, "").c_str());
+  retry_timer_.arm(kNever);
+  release_turn();
   if (!handle_ || is_complete_) return false;
   handle_->interrupt();
   return true;
@@ -61,17 +71,25 @@ void CopyTarget::attempt() {
         P2P_ASSIGN(copy::TargetChoice choice, copy::choose_target(job, home, seen));
         if (!job.dry_run && (job.overwrite || !choice.only_compares))
           P2P_TRY(take_turn(*choice.target.output, *job.source.link.secret, *turn));
+        if (!job.dry_run && !choice.only_compares)
+          P2P_TRY(copy::prepare_round(job, *choice.target.output));
         return choice;
       },
       [this, turn](const Result<copy::TargetChoice>& choice) {
         turn_ = *turn;
-        if (is_interrupted_) return;
-        if (!choice) return on_failed(choice.error());
-        if (!choice->warning.empty()) net::log_warn(choice->warning);
-        job_.dry_run || job_.lists || choice->only_compares
-            ? compare(*choice)
-            : open_unless_source(*choice, choice->target);
+        if (is_interrupted_) return release_turn();
+        choice ? on_chosen(*choice) : on_failed(choice.error());
       });
+}
+
+void CopyTarget::on_chosen(const copy::TargetChoice& choice) {
+  if (!choice.warning.empty()) net::log_warn(choice.warning);
+  if (choice.has_no_work) return end(copy::Done{*choice.target.output, 0, UpdateCounts()});
+
+  const bool only_reports =
+      job_.dry_run || job_.source.round.kind == copy::Round::Kind::kWithheldDeletions;
+  if (only_reports || job_.lists || choice.only_compares) return compare(choice);
+  open_unless_source(choice, choice.target);
 }
 
 engine::Request CopyTarget::request_for(const engine::Target& target) const {
@@ -80,8 +98,9 @@ engine::Request CopyTarget::request_for(const engine::Target& target) const {
 
 // Writes nothing at the target.
 void CopyTarget::compare(const copy::TargetChoice& choice) {
-  // Without patterns, a chunk that does not match proves a difference.
-  const bool may_download = job_.dry_run || job_.lists || !job_.part.empty();
+  // If all files count, a chunk that does not match proves a difference.
+  const bool may_download =
+      job_.dry_run || job_.lists || !job_.part.empty() || !job_.source.round.skipped.empty();
   const auto difference = std::make_shared<std::optional<Error>>();
   net::run_job(
       loop_, *choice.target.output, net::Loop::Job::kLong,
@@ -103,13 +122,21 @@ void CopyTarget::compare(const copy::TargetChoice& choice) {
 // Without a plan, `difference` says why there is none.
 void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
                              const std::optional<Error>& difference) {
-  if (difference && (!job_.overwrite || choice.is_source || difference->code != ErrorCode::kExists))
-    return on_failed(*difference);
+  if (difference) {
+    const bool overwrites =
+        job_.overwrite && !choice.is_source && difference->code == ErrorCode::kExists;
+    // The source itself differs from its scan as soon as a job writes to it.
+    const bool may_be_source = plan != nullptr && choice.has_source_inode;
+    const auto fail = [this, why = *difference] { on_failed(why); };
+    if (!overwrites) return may_be_source ? ask_if_source(choice, fail) : fail();
+  }
   if (plan == nullptr) return open_unless_source(choice, copy::overwriting(choice, nullptr));
   if (!difference && choice.only_compares) {
     if (plan->closed_top_note()) net::log_warn(*plan->closed_top_note());
-    return handlers_.on_end(copy::Done{plan->target(), 0, UpdateCounts()});
+    return end(copy::Done{plan->target(), 0, UpdateCounts()});
   }
+  if (job_.source.round.kind == copy::Round::Kind::kWithheldDeletions)
+    return end(copy::Done{.path = plan->target(), .withheld_deletions = plan->counts().deleted});
   const std::string prefix =
       job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
   if (job_.dry_run || job_.lists)
@@ -117,7 +144,7 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
       handlers_.send(copy::PendingChange{word_for(line.change), prefix + line.path, line.detail});
   if (job_.dry_run) {
     for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
-    return handlers_.on_end(copy::Done{plan->target(), 0, plan->counts()});
+    return end(copy::Done{plan->target(), 0, plan->counts()});
   }
   if (!choice.only_compares) return open_unless_source(choice, choice.target);
   // Overwriting replaces a symlink itself, and otherwise also the files that were not compared.
@@ -130,15 +157,20 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
 
 void CopyTarget::open_unless_source(const copy::TargetChoice& choice,
                                     const engine::Target& target) {
-  if (choice.to_mark.empty() || seen_in_) return open(target);
-  pending_ = target;
+  ask_if_source(choice, [this, target] { open(target); });
+}
+
+// Starts another attempt if the source finds a marker in this target.
+void CopyTarget::ask_if_source(const copy::TargetChoice& choice, std::function<void()> otherwise) {
+  if (choice.to_mark.empty() || seen_in_) return otherwise();
+  unless_source_ = std::move(otherwise);
   marked_ = choice.to_mark;
   const std::filesystem::path source = job_.source.path;
   net::run_job(
       loop_, marked_, net::Loop::Job::kShort,
       std::bind_front(copy::set_marker, marked_, marker_id_, true),
       [=, this](const Status& marked) {
-        if (!marked) return on_failed(marked.error());
+        if (!marked) return is_interrupted_ ? void() : on_failed(marked.error());
         handlers_.send(copy::Marker{
             marker_id_, job_.source.is_folder ? source : source.parent_path(), 0, choice.backing});
       });
@@ -151,25 +183,26 @@ void CopyTarget::on_marker(const copy::Marker& marker) {
                std::bind_front(copy::set_marker, marked_, marker_id_, false),
                [=, this](const Status&) {
                  marked_.clear();
-                 if (!is_interrupted_) marker.folder.empty() ? open(pending_) : attempt();
+                 if (!is_interrupted_) marker.folder.empty() ? unless_source_() : attempt();
                });
 }
 
 void CopyTarget::open(const engine::Target& target) {
   engine::Events events;
   events.on_progress = [this](const engine::FetchProgress& progress) {
-    const std::uint64_t more = std::max<std::uint64_t>(progress.bytes_verified, bytes_) - bytes_;
-    is_waiting_ &= more == 0;
-    bytes_ += more;
-    handlers_.on_progress(more, progress.bytes_total);
+    bytes_fetched_ = progress.bytes_fetched;
+    is_waiting_ &= progress.bytes_verified <= progress_.bytes;
+    progress_ = {std::max<std::uint64_t>(progress.bytes_verified, progress_.bytes),
+                 progress.bytes_total};
   };
   events.on_complete = [this](const engine::FetchProgress& done) {
     is_complete_ = true;
     is_waiting_ = false;
     const UpdateCounts all{.added = done.part ? done.part->entries
                                               : handle_->manifest()->entries.size()};
-    handlers_.on_end(
-        copy::Done{done.path, done.bytes_fetched, done.updated, planned_.value_or(all)});
+    copy::Done result{done.path, done.bytes_fetched, done.updated, planned_.value_or(all)};
+    result.has_written = true;
+    end(result);
   };
   events.on_failed = [this](const Error& why) { on_failed(why); };
   handle_ = engine_.open(request_for(target), std::move(events));
@@ -186,7 +219,7 @@ void CopyTarget::on_failed(const Error& why) {
       (why.cause == Cause::kInUse || !std::exchange(has_retried_, true));
   const Result<HostPort> tunnel =
       why.code == ErrorCode::kUnreachable ? handlers_.find_tunnel() : why;
-  if (is_interrupted_ || (!may_be_shared && !tunnel)) return handlers_.on_end(why);
+  if (is_interrupted_ || (!may_be_shared && !tunnel)) return end(why);
   if (tunnel) job_.source.link.seeders = {*tunnel};
   is_waiting_ = true;
   retry_timer_.arm(net::Loop::now() + kTargetRetryPause);

@@ -1,4 +1,5 @@
-// CopyTarget: brings one source of a `p2p cp` to its place on this host, and goes on serving it.
+// CopyTarget: brings one round of a source of a `p2p cp` to its place on this host, and goes on
+// serving it.
 #pragma once
 
 #include <functional>
@@ -17,8 +18,6 @@ class CopyTarget {
  public:
   struct Handlers {
     std::function<void(const nlohmann::json&)> send;
-    // The bytes that were verified since the last call, and the size.
-    std::function<void(std::uint64_t, std::uint64_t)> on_progress;
     std::function<void(const Result<copy::Done>&)> on_end;  // once
     // Returns another address of the source, which could not be reached.
     std::function<Result<HostPort>()> find_tunnel;
@@ -32,33 +31,42 @@ class CopyTarget {
   void on_marker(const copy::Marker& marker);
   // Returns whether on_end will follow, once the verified bytes are recorded.
   bool interrupt();
+  // After on_end.
+  void stop_serving() { handle_.reset(); }
+  const copy::Progress& progress() const { return progress_; }
+  std::uint64_t bytes_fetched() const { return bytes_fetched_; }
   // For the source, or for another process that writes the target.
   bool is_waiting() const { return is_waiting_; }
 
  private:
   void attempt();
+  void on_chosen(const copy::TargetChoice& choice);
   void compare(const copy::TargetChoice& choice);
   void on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
                    const std::optional<Error>& difference);
   void open_unless_source(const copy::TargetChoice& choice, const engine::Target& target);
+  void ask_if_source(const copy::TargetChoice& choice, std::function<void()> otherwise);
   void open(const engine::Target& target);
   void on_failed(const Error& why);
+  void end(Result<copy::Done> done);
+  void release_turn();
   engine::Request request_for(const engine::Target& target) const;
 
   net::Loop& loop_;
   engine::Engine& engine_;
   copy::FetchJob job_;
   const std::string home_;
-  Handlers handlers_;
+  const Handlers handlers_;
   net::Timer retry_timer_{loop_, [this] { attempt(); }};
   std::unique_ptr<engine::Handle> handle_;
   std::optional<UpdateCounts> planned_;  // by the comparison before --overwrite
   const std::uint64_t marker_id_ = random_seed();
   std::filesystem::path marked_;
-  engine::Target pending_;  // until the source has looked for the marker
+  std::function<void()> unless_source_;  // until the source has looked for the marker
   std::optional<std::string> seen_in_;
   std::string turn_;  // the file of take_turn(), while this host holds it
-  std::uint64_t bytes_ = 0;
+  copy::Progress progress_;
+  std::uint64_t bytes_fetched_ = 0;
   bool is_complete_ = false, is_waiting_ = false, has_retried_ = false, is_interrupted_ = false;
 };
 

@@ -1,0 +1,178 @@
+#include "copy/live_source.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "copy/location.h"
+#include "crypto/digest.h"
+#include "engine/kept_hashes.h"
+#include "net/log.h"
+#include "os/state_file.h"
+
+namespace p2p::copy {
+namespace {
+
+// Further files are only counted.
+constexpr std::size_t kMaxNamedFiles = 20;
+
+std::string name_files(const std::vector<std::string>& paths) {
+  std::string text;
+  for (std::size_t i = 0; i < std::min(paths.size(), kMaxNamedFiles); ++i)
+    absl::StrAppend(&text, i > 0 ? ", " : "", paths[i]);
+  if (paths.size() > kMaxNamedFiles)
+    absl::StrAppend(&text, " and ", paths.size() - kMaxNamedFiles, " more");
+  return text;
+}
+
+bool has_changed_folder(const Walked& walked) {
+  const Manifest& manifest = walked.manifest;
+  const auto has_changed = [&](std::string_view path, const Metadata& then) {
+    struct stat now {};
+    return stat((walked.root / path).c_str(), &now) != 0 ||
+           now.st_mtim.tv_sec != then.mtime_seconds ||
+           now.st_mtim.tv_nsec != then.mtime_nanoseconds;
+  };
+
+  const std::vector<std::string_view> folders = parent_folders(manifest, true);
+  for (std::size_t i = 0; i < folders.size(); ++i)
+    if (has_changed(folders[i], manifest.archive->folders[i])) return true;
+  for (std::size_t i = 0; i < manifest.entries.size(); ++i)
+    if (const Entry& entry = manifest.entries[i];
+        entry.kind == Entry::Kind::kEmptyFolder &&
+        has_changed(entry.path, manifest.archive->entries[i]))
+      return true;
+  return false;
+}
+
+// One walk misses a file that moves into a folder which it has already listed. A second walk finds
+// the file, or shows that it has vanished.
+Result<Walked> walk_live(const std::filesystem::path& path, const WalkOptions& options) {
+  P2P_ASSIGN(Walked first, walk_paths({path}, options));
+  if (!has_changed_folder(first)) return first;
+
+  P2P_ASSIGN(Walked second, walk_paths({path}, options));
+  for (const Entry& entry : first.manifest.entries)
+    if (entry.kind != Entry::Kind::kEmptyFolder &&
+        !std::ranges::binary_search(second.manifest.entries, entry.path, {}, &Entry::path))
+      second.vanished.push_back(entry.path);
+  return second;
+}
+
+EntryRanges dropped_entries(const LiveScan& scan) {
+  EntryRanges ranges;
+  for (const LiveScan::File& file : scan.files()) {
+    if (!file.is_dropped()) continue;
+    if (ranges.empty() || ranges.back().second != file.entry)
+      ranges.emplace_back(file.entry, file.entry);
+    ++ranges.back().second;
+  }
+  return ranges;
+}
+
+}  // namespace
+
+std::string LiveSource::shown(const std::string& path) const {
+  return path.empty() ? job_.path : (std::filesystem::path(job_.path) / path).string();
+}
+
+Result<LiveSource::Offer> LiveSource::first() {
+  const std::filesystem::path path = expand_home(job_.path);
+  const ScanOptions how{.job = hashing_,
+                        .name = job_.name.empty() ? typed_name(path) : job_.name,
+                        .tree = job_.tree,
+                        .on_refused = net::log_warn<std::string>};
+  const auto use = job_.rehash ? engine::KeptHashes::kReplace : engine::KeptHashes::kUse;
+  // Only the download of a link or URL can lack an archive, and no other program writes to that.
+  if (!job_.tree.archive) {
+    P2P_ASSIGN(Scan scan, engine::scan_with_kept_hashes({path}, how, use));
+    return Offer{std::move(scan)};
+  }
+
+  P2P_SET(selection_, PartFilter::parse(job_.part));
+  const auto scan_live = [&](const auto&, const ScanOptions& options) -> Result<Scan> {
+    P2P_ASSIGN(Walked walked, walk_live(path, {how.name, true, how.tree, how.on_refused}));
+    for (const std::string& each : walked.vanished) vanished_.push_back(shown(each));
+    std::vector<std::string> notes = std::move(walked.notes);
+
+    latest_ = whole_ = std::make_shared<LiveScan>(std::move(walked), read_mode(job_.tree));
+    P2P_ASSIGN(Scan scan, whole_->hash(options, space_));
+    scan.notes = std::move(notes);
+    return scan;
+  };
+  P2P_ASSIGN(Scan scan, engine::scan_with_kept_hashes({path}, how, use, scan_live));
+  return offer(std::move(scan));
+}
+
+Result<LiveSource::Offer> LiveSource::revise() {
+  if (!first_revision_) first_revision_ = content_id_of(encode_manifest(latest_->manifest()));
+  P2P_ASSIGN(Scan scan, latest_->revise(hashing_));
+  return offer(std::move(scan));
+}
+
+Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
+  Round round{.number = round_, .skipped = dropped_entries(*latest_), .resumes = first_revision_};
+  const bool is_file = scan.manifest->root == Manifest::Root::kFile;
+  const bool has_nothing =
+      (is_file || round_ > 0) && std::ranges::all_of(latest_->files(), &LiveScan::File::is_dropped);
+  if (has_nothing) return next();
+
+  const bool is_whole = round_ == 0 && round.skipped.empty() && vanished_.empty();
+  round.kind = is_whole ? Round::Kind::kWhole : Round::Kind::kPartial;
+  return Offer{std::move(scan), std::move(round)};
+}
+
+Result<LiveSource::Offer> LiveSource::next() {
+  std::vector<LiveScan::File> again;
+  for (const LiveScan::File& file : latest_->files()) {
+    const std::string& path = latest_->manifest().entries[file.entry].path;
+    if (!file.is_dropped() || !(path.empty() || selection_.selects(path, false))) continue;
+
+    // A file that was missing only in the first round has been replaced.
+    if (file.state == LiveScan::State::kGone && round_ > 0)
+      vanished_.push_back(shown(path));
+    else
+      again.push_back(file);
+  }
+
+  first_revision_.reset();
+  if (++round_ == kTriesPerFile || again.empty()) return close(again);
+  latest_ = latest_->retry(again);
+  P2P_ASSIGN(Scan scan, latest_->hash({.job = hashing_}, space_));
+  return offer(std::move(scan));
+}
+
+Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& left) {
+  std::vector<std::string> uncaught;
+  for (const LiveScan::File& file : left) {
+    const std::string path = shown(latest_->manifest().entries[file.entry].path);
+    P2P_ASSIGN(const bool exists, path_exists(expand_home(path)));
+    (exists ? uncaught : vanished_).push_back(path);
+  }
+
+  std::ranges::sort(vanished_);
+  vanished_.erase(std::ranges::unique(vanished_).begin(), vanished_.end());
+  const bool is_only_file =
+      whole_->manifest().root == Manifest::Root::kFile && !job_.is_one_of_several;
+  if (!vanished_.empty()) warn_of_vanished(name_files(vanished_));
+
+  latest_ = whole_;
+  P2P_ASSIGN(Scan scan, whole_->content());
+  const bool is_complete = vanished_.empty() && uncaught.empty();
+  Round round{
+      .number = round_,
+      .kind = is_complete ? Round::Kind::kDeletions : Round::Kind::kWithheldDeletions,
+      .skipped = {{0, scan.manifest->entries.size()}},
+  };
+  if (!uncaught.empty())
+    round.failure = "all files arrived except " + name_files(uncaught) + ", which kept changing";
+  if (is_only_file && !is_complete)
+    round.failure = job_.path + (uncaught.empty() ? " vanished" : " kept changing");
+
+  return Offer{std::move(scan), std::move(round)};
+}
+
+void warn_of_vanished(const std::string& paths) {
+  net::log_warn("leaving out ", paths, ", which vanished during the copy");
+}
+
+}  // namespace p2p::copy

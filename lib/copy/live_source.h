@@ -1,0 +1,47 @@
+// LiveSource: turns one source of `p2p cp`, which may be changing, into rounds (copy/messages.h).
+//
+// Call first(). While hosts fetch a round, call revise() if is_stale(). Once they have it, call
+// next() unless it was the last. These three block on the disk. Not thread-safe.
+#pragma once
+
+#include "copy/messages.h"
+#include "storage/live_scan.h"
+
+namespace p2p::copy {
+
+inline constexpr unsigned kTriesPerFile = 3;
+
+class LiveSource {
+ public:
+  struct Offer {
+    Scan scan;
+    Round round;
+  };
+
+  // `space` must outlive this.
+  LiveSource(SeedJob job, HashJob hashing, SnapshotSpace& space)
+      : job_(std::move(job)), hashing_(std::move(hashing)), space_(space) {}
+
+  Result<Offer> first();
+  bool is_stale() const { return latest_ && latest_->is_stale(); }
+  Result<Offer> revise();
+  Result<Offer> next();
+
+ private:
+  Result<Offer> offer(Scan scan);
+  Result<Offer> close(const std::vector<LiveScan::File>& left);
+  std::string shown(const std::string& path) const;
+
+  const SeedJob job_;
+  const HashJob hashing_;
+  SnapshotSpace& space_;
+  PartFilter selection_;
+  std::shared_ptr<LiveScan> whole_, latest_;
+  unsigned round_ = 0;
+  std::optional<ContentId> first_revision_;  // of this round
+  std::vector<std::string> vanished_;
+};
+
+void warn_of_vanished(const std::string& paths);
+
+}  // namespace p2p::copy

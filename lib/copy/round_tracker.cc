@@ -1,0 +1,78 @@
+#include "copy/round_tracker.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace p2p::copy {
+
+RoundTracker::RoundTracker(Seeding first, std::size_t hosts)
+    : offer_(std::move(first)), hosts_(hosts + 1) {
+  hosts_.front().step = Step::kLost;
+}
+
+void RoundTracker::set_step(Host& host, Step step) {
+  pending_writers_ -= host.result.has_written && host.is_pending();
+  host.step = step;
+  pending_writers_ += host.result.has_written && host.is_pending();
+}
+
+// A host that has finished a round needs no revision of it, since that only leaves files out.
+void RoundTracker::on_offer(Seeding offer) {
+  const bool is_new_round = offer.round.number != offer_.round.number;
+  offer_ = std::move(offer);
+  source_ = Source::kServing;
+  for (Host& host : hosts_)
+    if (host.step == Step::kWorking || (host.step == Step::kDone && is_new_round))
+      set_step(host, Step::kNeedsJob);
+}
+
+void RoundTracker::on_stale() {
+  if (source_ == Source::kServing) source_ = Source::kStale;
+}
+
+void RoundTracker::on_done(std::size_t number, const Done& done) {
+  Host& host = hosts_[number];
+  if (!host.is_pending() || done.round != offer_.round.number) return;
+  set_step(host, Step::kDone);
+
+  Done& sum = host.result;
+  if (sum.path.empty()) {
+    sum = done;
+    return;
+  }
+  (sum.updated ? sum.updated : sum.written) = sum.counts() + done.counts();
+  sum.bytes_fetched += done.bytes_fetched;
+  sum.withheld_deletions += done.withheld_deletions;
+  sum.has_written |= done.has_written;
+}
+
+void RoundTracker::on_lost(std::size_t host) { set_step(hosts_[host], Step::kLost); }
+
+bool RoundTracker::take_job(std::size_t number) {
+  Host& host = hosts_[number];
+  // A host that has only compared its target may share it with one that is still adding files.
+  const bool must_wait = !host.result.has_written && pending_writers_ > 0;
+  if (host.step != Step::kNeedsJob || must_wait) return false;
+  set_step(host, Step::kWorking);
+  return true;
+}
+
+std::optional<Rescan> RoundTracker::take_rescan(bool is_stalled) {
+  const bool is_last = offer_.round.is_last();
+  if (source_ == Source::kScanning || (source_ == Source::kServing && is_last)) return std::nullopt;
+
+  const bool is_round_done = std::ranges::none_of(hosts_, &Host::is_pending);
+  // A host that is done can supply the version that the source has lost.
+  const bool may_get_on = !is_stalled && std::ranges::count(hosts_, Step::kDone, &Host::step) > 0;
+  const bool is_due = is_round_done ? !is_last : source_ == Source::kStale && !may_get_on;
+  if (!is_due) return std::nullopt;
+
+  source_ = Source::kScanning;
+  return Rescan{offer_.index, is_round_done};
+}
+
+bool RoundTracker::is_complete(std::size_t host) const {
+  return hosts_[host].step == Step::kDone && offer_.round.is_last();
+}
+
+}  // namespace p2p::copy

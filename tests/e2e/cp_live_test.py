@@ -1,0 +1,161 @@
+"""`p2p cp` of a folder that a job is writing to."""
+
+import contextlib
+import itertools
+import mmap
+import os
+import threading
+import time
+
+from cp_test import Copies
+from harness import CORRUPT, EXISTS, OK
+from hosts import MIB, wait_until
+
+
+@contextlib.contextmanager
+def running(step, pause):
+    """Calls step(1), step(2), ... in the background."""
+    stop = threading.Event()
+
+    def repeat():
+        for number in itertools.count(1):
+            step(number)
+            if stop.wait(pause):
+                return
+
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+
+
+class Jobs(Copies):
+    def setUp(self):
+        super().setUp()
+        self.env["XDG_STATE_HOME"] = str(self.folder / "state")
+        # Too large for a snapshot in the first round, and no multiple of a chunk.
+        self.checkpoint = self.random_file("model/a.ckpt", 2 * MIB + 1000)
+
+    def copy_with_change(self, change, *arguments, code=OK, after='"progress"', late="ab"):
+        """Runs `change` after the scan, and before the late hosts have logged in. Returns the result of each host."""
+        (gate := self.folder / "gate").unlink(missing_ok=True)
+        for host in late:
+            self.login(host, f"until [ -e {gate} ]; do sleep 0.1; done")
+        self.process = self.start_cp(*arguments)
+        self.process.wait_line(self.process.out, lambda line: after in line)
+        change()
+        gate.touch()
+        self.assertEqual(self.process.wait(), code, (self.process.error_text(), self.process.out[-3:]))
+        self.assertEqual(list(self.hosts.rglob("*.p2p-part*")), [])
+        return {event["host"]: event for event in self.process.json_lines() if event["event"] == "host"}
+
+    def rewrite(self):
+        self.checkpoint.write_bytes(os.urandom(self.checkpoint.stat().st_size + 777))
+
+
+class Changes(Jobs):
+    def test_a_rewritten_file_arrives_on_all_hosts_and_deletions_follow(self):
+        os.link(self.checkpoint, self.source / "sub/best.ckpt")
+        self.source.chmod(0o750)
+        for flags in ([], ["--update", "--delete"], ["--overwrite"]):
+            self.copy_with_change(self.rewrite, "model", "a,b:", *flags)
+            self.assertEqual(self.process.error_text(), "")
+            for host in "ab":
+                self.assert_same(self.source, copy := self.hosts / host / "model")
+                self.assertEqual((copy.stat().st_mode & 0o777, (copy / "a.ckpt").stat().st_nlink), (0o750, 2))
+                (copy / "surplus").touch()
+            self.rewrite()
+
+    def test_a_single_file_and_several_sources(self):
+        for folder, others in (("one", []), ("two", ["model/sub", "model/weights"])):
+            self.copy_with_change(self.rewrite, self.checkpoint, *others, f"a,b:{folder}/")
+            self.assert_same(self.checkpoint, self.hosts / "b" / folder / "a.ckpt")
+        self.assert_same(self.source, self.hosts / "a/two")
+
+    def test_hosts_may_share_the_target(self):
+        self.copy_with_change(self.rewrite, "model", f"a,b:{self.folder}/nfs")
+        self.assert_same(self.source, self.folder / "nfs/model")
+
+    def test_a_host_that_was_done_gets_the_same_version_as_a_late_one(self):
+        self.copy_with_change(self.rewrite, "model", "a,b:", after='"done":1', late="b")
+        self.assert_same(self.hosts / "a/model", self.hosts / "b/model")
+
+    def test_a_later_round_changes_no_copy_without_update(self):
+        self.cp("model", "a:")
+        before = self.checkpoint.read_bytes()
+        results = self.copy_with_change(self.rewrite, "model", "a,b:", after='"done":1', late="b", code=EXISTS)
+        self.assertEqual((results["b"]["ok"], (self.hosts / "a/model/a.ckpt").read_bytes() == before), (True, True))
+
+    def test_a_vanished_file_is_left_out_and_nothing_is_deleted(self):
+        self.copy_with_change(self.checkpoint.unlink, "model", "a,b:", "--update", "--delete")
+        self.assertIn("leaving out model/a.ckpt", self.process.error_text())
+        self.assert_same(self.source, self.hosts / "a/model")
+
+        kept = self.random_file("hosts/a/model/best.ckpt", 10)
+        for flags in (["--update", "--delete"], ["--overwrite"]):
+            self.random_file("model/a.ckpt", 2 * MIB)
+            (self.source / "sub/token").write_text(flags[0])
+            results = self.copy_with_change(lambda: self.checkpoint.rename(self.source / kept.name), "model", "a,b:", *flags, code=CORRUPT)
+            self.assertIn("withheld 1 deletion", results["a"]["message"])
+            self.assertEqual((kept.exists(), results["b"]["ok"], (kept.parent / "sub/token").read_text()), (True, True, flags[0]))
+            (self.source / kept.name).unlink()
+
+    def test_a_vanished_source_fails_the_copy_only_if_it_is_the_only_one(self):
+        self.copy_with_change(self.checkpoint.unlink, self.checkpoint, "model/sub", "a:dir")
+        self.assertEqual(os.listdir(self.hosts / "a/dir"), ["sub"])
+        self.copy_with_change((self.source / "weights").unlink, "model/weights", "a:dir", code=CORRUPT)
+
+    def test_a_change_in_the_middle_keeps_the_data_that_has_arrived(self):
+        for flags in ([], ["--overwrite"], ["--update"]):
+            (self.source / "weights").write_bytes(os.urandom(8 * MIB))
+            self.rewrite()
+            process = self.start_cp("model", "a:", "--up-limit", "3MB/s", *flags)
+            wait_until(lambda: any(each.get("bytes_verified", 0) > 5 * MIB for each in process.json_lines()), "half has arrived")
+            self.rewrite()
+            self.assertEqual(process.wait(), OK, process.error_text())
+            self.assert_same(self.source / "weights", self.hosts / "a/model/weights")
+            self.assertLess(process.json_lines()[-2]["bytes_fetched"], 13 * MIB)
+            self.assertEqual(list(self.hosts.rglob("*.p2p-part*")), [])
+
+
+class Writers(Jobs):
+    def test_a_log_and_a_status_file_cost_nothing_else(self):
+        status = self.source / "status.json"
+        status.write_text("0" * 100)
+        with open(self.checkpoint, "ab", buffering=0) as log:
+            def step(number):
+                log.write(b"step\n")
+                status.write_text(str(number % 10) * 100)
+
+            with running(step, 0.02):
+                at_start = self.checkpoint.stat().st_size
+                results = self.cp("model", "a,b:", "--up-limit", "5MB/s")
+                self.assertEqual(self.process.error_text(), "")
+                self.cp("model", f"a:{self.folder}")  # the source itself
+
+        self.assert_same(copy := self.hosts / "a/model", self.hosts / "b/model")
+        self.assertTrue(self.checkpoint.read_bytes().startswith((copy / "a.ckpt").read_bytes()))
+        self.assertGreaterEqual((copy / "a.ckpt").stat().st_size, at_start)
+        self.assertRegex((copy / "status.json").read_text(), r"^(\d)\1{99}$")
+        self.assertLess(results["a"]["bytes_fetched"], 6 * MIB)
+
+    def test_a_file_that_is_never_whole_is_named_and_keeps_its_earlier_copy(self):
+        earlier, surplus = self.random_file("hosts/a/model/a.ckpt", 10), self.random_file("hosts/a/model/surplus", 10)
+        with open(self.checkpoint, "r+b") as file, running(lambda n: os.pwrite(file.fileno(), os.urandom(100), n % 2 * MIB), 0.01):
+            results = self.cp("model", "a,b:", "--overwrite", code=CORRUPT)
+            self.cp("model", "c:", "--except", "*.ckpt")
+        self.assertRegex(results["a"]["message"], "except model/a.ckpt, which kept changing; withheld 1 deletion")
+        self.assertEqual((earlier.stat().st_size, surplus.exists()), (10, True))
+        self.checkpoint.unlink()
+        for host in "bc":
+            self.assert_same(self.source, self.hosts / host / "model")
+
+    def test_a_write_through_a_mapping_is_noticed(self):
+        with open(self.checkpoint, "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+            mapped.write(b"the page is dirty from now on")
+            time.sleep(0.05)
+            self.copy_with_change(lambda: mapped.write(b"and the times stay"), "model", "a:")
+        self.assert_same(self.source, self.hosts / "a/model")

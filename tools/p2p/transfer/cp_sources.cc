@@ -1,0 +1,163 @@
+#include "tools/p2p/transfer/cp_sources.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "copy/exclude_checks.h"
+#include "copy/location.h"
+#include "crypto/digest.h"
+#include "net/jobs.h"
+#include "net/log.h"
+#include "os/state_file.h"
+#include "os/state_folder.h"
+
+namespace p2p::cli {
+namespace {
+
+bool copy_gets_other_readers(const Archive& archive) {
+  const auto changes_readers = [own = getegid()](const Metadata& each) {
+    return (each.gid != own && (each.mode & (S_IRGRP | S_IROTH)) == S_IRGRP) ||
+           (each.mode & ~restorable(each, true, Restore::kUnprivileged).mode & 044) != 0;
+  };
+  return std::ranges::any_of(archive.entries, changes_readers) ||
+         std::ranges::any_of(archive.folders, changes_readers);
+}
+
+Status check_scanned(const copy::SeedJob& job, const Scan& scan) {
+  const Manifest& content = *scan.manifest;
+  P2P_TRY(copy::check_excludes_at_source(job, scan.root, content));
+  const std::string name = job.has_slash || job.is_one_of_several ? "" : content.name;
+  P2P_ASSIGN(const std::string warning,
+             copy::check_rsync_readings(job.tree.excludes, name, content));
+
+  if (!warning.empty()) net::log_warn(warning);
+  if (content.root == Manifest::Root::kFile && job.excludes_from_files > 0)
+    net::log_warn("--exclude-from has no effect on a single file");
+  if (content.archive && !job.same_owner && copy_gets_other_readers(*content.archive))
+    net::log_warn(job.path,
+                  " has files that only their group may read, or that an ACL restricts. Without "
+                  "--same-owner, new copies get your group, and stricter modes replace the ACL");
+  return {};
+}
+
+Result<copy::LiveSource::Offer> first_offer(const copy::SeedJob& job, copy::LiveSource& live) {
+  // A glob names symlinks too, which rsync keeps and scp follows.
+  if (std::error_code ignored; job.is_one_of_several && !job.tree.dereference &&
+                               is_symlink(copy::expand_home(job.path), ignored))
+    return usage_error(
+        job.path, " is a symlink; pass -L to follow symlinks, or copy its folder to keep them");
+
+  auto offer = live.first();
+  if (offer) P2P_TRY(check_scanned(job, offer->scan));
+  if (!offer && offer.error().cause == Cause::kNotFound && job.path.find('*') != std::string::npos)
+    return offer.error().reworded(offer.error().message,
+                                  "; no pattern is expanded there, so copy its folder with --only");
+  return offer;
+}
+
+}  // namespace
+
+void CopySources::enqueue(std::function<void()> task) {
+  tasks_.push_back(std::move(task));
+  if (tasks_.size() == 1) tasks_.front()();
+}
+
+void CopySources::end_task() {
+  tasks_.pop_front();
+  if (!tasks_.empty()) tasks_.front()();
+}
+
+void CopySources::add(copy::SeedJob job) {
+  // The copy itself changes the hash cache, which a home folder contains.
+  std::error_code ignored;
+  if (const auto state = state_folder())
+    if (const auto cache = relative(*state / "hashes", copy::expand_home(job.path), ignored);
+        cache.has_parent_path() && *cache.begin() != "..")
+      job.tree.excludes.push_back("/" + cache.string());
+  enqueue([this, job] { scan(job); });
+}
+
+void CopySources::scan(const copy::SeedJob& job) {
+  Source& source = sources_.emplace_back(Source{job, {job, config_.hashing, snapshots_}});
+  const std::filesystem::path path = copy::expand_home(job.path);
+  net::run_job(
+      loop_, path, net::Loop::Job::kLong,
+      [&source] { return first_offer(source.job, source.live); },
+      [this, &source, path](Result<Offer> offer) {
+        if (!offer && source.job.may_vanish && !may_exist(path)) {
+          copy::warn_of_vanished(source.job.path);
+          handlers_.send(copy::Vanished{source.job.path});
+          sources_.pop_back();
+          return end_task();
+        }
+
+        if (offer) source.seeding = copy::describe_source(offer->scan.root, *offer->scan.manifest);
+        source.seeding.index = sources_.size() - 1;
+        source.seeding.address = config_.address;
+        serve(source, std::move(offer));
+      });
+}
+
+void CopySources::on_message(const copy::Rescan& rescan) {
+  if (rescan.index >= sources_.size() || !sources_[rescan.index].job.tree.archive)
+    return handlers_.on_failed(malformed_error("there is no such source to scan again"));
+
+  Source& source = sources_[rescan.index];
+  source.state = Source::State::kScanning;
+  enqueue([this, &source, rescan] {
+    net::run_job(
+        loop_, source.seeding.path, net::Loop::Job::kLong,
+        [&source, rescan] {
+          return rescan.is_round_done ? source.live.next() : source.live.revise();
+        },
+        [this, &source](Result<Offer> offer) { serve(source, std::move(offer)); });
+  });
+}
+
+// The engine stops serving the earlier content of the same path.
+void CopySources::serve(Source& source, Result<Offer> offer) {
+  if (!offer) return handlers_.on_failed(offer.error());
+  if (offer->round.kind != copy::Round::Kind::kWhole && config_.version < copy::kRoundsVersion)
+    return fail_as_changed(source.job.path);
+  source.seeding.round = offer->round;
+
+  const auto manifest = offer->scan.manifest;
+  engine::SeedRequest request{.paths = {copy::expand_home(source.job.path)},
+                              .name = manifest->name,
+                              .tree = source.job.tree};
+  request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, secret_};
+  request.scan = std::make_shared<Scan>(std::move(offer->scan));
+
+  engine::SeedEvents events;
+  if (!source.seed) events.on_warning = net::log_warn<std::string>;
+  events.on_seeded = [this, &source](const Result<engine::Seeded>& seeded) {
+    if (!seeded) return handlers_.on_failed(seeded.error());
+    source.seeding.link = seeded->link;
+    source.state = Source::State::kServing;
+    handlers_.send(source.seeding);
+    end_task();
+  };
+  source.seed = engine_.seed(std::move(request), std::move(events));
+}
+
+void CopySources::check() {
+  for (Source& source : sources_) {
+    if (source.state != Source::State::kServing || !source.live.is_stale()) continue;
+    if (config_.version < copy::kRoundsVersion) return fail_as_changed(source.job.path);
+    source.state = Source::State::kStale;
+    handlers_.send(copy::Stale{source.seeding.index});
+  }
+
+  // Bytes have changed under an unchanged stamp, as on a faulty disk.
+  for (const engine::ContentReport& content : engine_.report())
+    if (content.problem_kind == engine::Problem::Kind::kDamaged)
+      return fail_as_changed(content.record.source());
+}
+
+void CopySources::fail_as_changed(const std::string& path) const {
+  handlers_.on_failed(corrupt_error(Cause::kSourceChanged, path,
+                                    " changed while it was copied; run the command again"));
+}
+
+}  // namespace p2p::cli

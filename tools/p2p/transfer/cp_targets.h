@@ -1,0 +1,63 @@
+// CopyTargets: runs the jobs of one host of a `p2p cp`. A job replaces the earlier one of its
+// source.
+#pragma once
+
+#include <deque>
+#include <map>
+
+#include "tools/p2p/transfer/cp_target.h"
+
+namespace p2p::cli {
+
+// Must live until the loop has stopped.
+class CopyTargets {
+ public:
+  struct Handlers {
+    std::function<void(const nlohmann::json&)> send;
+    std::function<void(const Error&)> on_failed;
+    std::function<Result<HostPort>()> open_tunnel;
+  };
+
+  CopyTargets(net::Loop& loop, std::string home, Handlers handlers)
+      : loop_(loop), home_(std::move(home)), handlers_(std::move(handlers)) {}
+
+  // Jobs wait until start(). `seeder` is the address by which this host reaches the source.
+  void add(copy::FetchJob job);
+  void start(engine::Engine& engine, HostPort seeder);
+  void on_marker(const copy::Marker& marker);
+  // Calls `done` once the verified bytes are recorded.
+  void stop(std::function<void()> done);
+
+  // Without the disk blocks.
+  copy::Progress progress() const;
+  bool is_any_waiting() const;
+
+ private:
+  struct Slot {
+    enum class State { kIdle, kRunning, kStopping } state = State::kIdle;
+    CopyTarget* target = nullptr;  // the latest
+    std::optional<copy::FetchJob> next;
+    std::optional<unsigned> finished_round;
+    bool has_written = false;
+    std::uint64_t finished_bytes = 0;
+    std::uint64_t unreported_bytes = 0;  // fetched by jobs that were replaced
+  };
+
+  void interrupt(Slot& slot);
+  void on_end(Slot& slot, Result<copy::Done> done);
+  void start_more();
+  void run(Slot& slot, copy::FetchJob job);
+
+  net::Loop& loop_;
+  const std::string home_;
+  const Handlers handlers_;
+  engine::Engine* engine_ = nullptr;
+  HostPort seeder_;
+  std::map<std::string, Slot> slots_;  // by the name of the source
+  std::deque<Slot*> queue_;            // idle, and with a job
+  std::deque<CopyTarget> targets_;     // also replaced ones, whose disk jobs may still return
+  std::size_t at_work_ = 0;
+  std::function<void()> on_stopped_;
+};
+
+}  // namespace p2p::cli
