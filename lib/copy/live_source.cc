@@ -100,6 +100,14 @@ Result<LiveSource::Offer> LiveSource::first() {
     return scan;
   };
   P2P_ASSIGN(Scan scan, engine::scan_with_kept_hashes({path}, how, use, scan_live));
+
+  // A checkpoint that is being saved looks like a log.
+  std::vector<std::string> growing;
+  for (const LiveScan::File& file : whole_->files())
+    if (file.is_log && !file.is_dropped())
+      growing.push_back(shown(scan.manifest->entries[file.entry].path));
+  if (!growing.empty())
+    net::log_warn("still growing, and copied at the present length: ", name_files(growing));
   return offer(std::move(scan));
 }
 

@@ -309,7 +309,7 @@ Result<Scan> LiveScan::content() {
   reader->map_read_errors([failures = failures_](ChunkIndex chunk, const Error& why) {
     failures->add(chunk, why);
     // Peers would give up after kCorrupt, but a revision is coming.
-    return io_error(why.message);
+    return io_error(Cause::kSourceChanged, why.message);
   });
   return Scan{.manifest = manifest_, .files = std::move(reader), .root = root_};
 }

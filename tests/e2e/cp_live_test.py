@@ -133,7 +133,7 @@ class Writers(Jobs):
             with running(step, 0.02):
                 at_start = self.checkpoint.stat().st_size
                 results = self.cp("model", "a,b:", "--up-limit", "5MB/s")
-                self.assertEqual(self.process.error_text(), "")
+                self.assertRegex(self.process.error_text(), r"\A.*still growing.*: model/a.ckpt\Z")
                 self.cp("model", f"a:{self.folder}")  # the source itself
 
         self.assert_same(copy := self.hosts / "a/model", self.hosts / "b/model")

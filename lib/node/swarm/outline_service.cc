@@ -71,10 +71,12 @@ void OutlineService::make_outline() {
         } else {
           const bool never = made.error().code == ErrorCode::kLimit;
           next_try_ = never ? kNever : net::Loop::now() + kRetryTime;
-          net::log_warn(
-              absl::StrCat("cannot build the segment index, so peers with an older version must "
-                           "fetch everything: ",
-                           made.error().message));
+          // Such a content is about to be replaced.
+          if (made.error().cause != Cause::kSourceChanged)
+            net::log_warn(
+                absl::StrCat("cannot build the segment index, so peers with an older version must "
+                             "fetch everything: ",
+                             made.error().message));
         }
         for (const auto& [id, offset] : std::exchange(waiting_, {})) on_request(id, offset);
       }));
