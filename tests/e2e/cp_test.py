@@ -400,6 +400,13 @@ class Habits(Copies):
         (self.hosts / "a/model/sub").chmod(0o700)
         self.assertIn("sub will be readable by all users", self.said("model", "a:", "--update"))
 
+    def test_the_flags_and_destinations_of_other_tools_get_advice(self):
+        for words, advice in ((["-z"], "compresses"), (["-avzP"], "compresses"), (["--progress"], "terminal"), (["-e", "ssh -p 23"], "--rsh")):
+            self.assertIn(advice, self.said(*words, "model", "a:", code=USAGE))
+        for destination in ("s3://b/", "gs://b", "https://127.0.0.1/b"):
+            self.assertIn("cannot upload", self.said("model", destination, code=USAGE))
+        self.assertFalse(self.hosts.exists())
+
     def test_a_path_for_each_host_is_refused(self):
         for destination in ("a:dir,b:dir", "a:,b:", "a:dir,b:/dir"):
             self.cp("model", destination, code=USAGE)

@@ -67,6 +67,20 @@ std::string suggest_synonym(const std::string& word, const std::vector<std::stri
   return "";
 }
 
+// For a flag of rsync or scp that `cp` lacks. Null if there is no advice.
+const char* advice_for_cp(const std::string& flag) {
+  // The parser leaves the rest of a bundle such as -avzP in one word.
+  const std::string name = flag.starts_with("--") ? flag : flag.substr(0, 2);
+  if (name == "-z" || name == "-C" || name == "--compress")
+    return "Omit it: p2p compresses by itself where the network is slow.";
+  if (name == "--progress" || name == "--info")
+    return "Omit it: a terminal always shows the progress, and --json prints it for scripts.";
+  if (name == "-e") return "Use --rsh 'ssh ...', or pass ssh's options as in scp: -P PORT, -i KEY.";
+  if (name == "--partial") return "Omit it: the same command always resumes.";
+  if (name == "--bwlimit") return "Use --up-limit, with a rate like 50MB/s.";
+  return nullptr;
+}
+
 Error unknown_flag(const CommandSpec& program, const CommandSpec& command,
                    const std::string& word) {
   const std::string flag = word.substr(0, word.find('='));
@@ -74,6 +88,8 @@ Error unknown_flag(const CommandSpec& program, const CommandSpec& command,
   if (absl::c_linear_search(known, flag))
     return usage_error("'", flag, "' is a flag of `", command.full_name(),
                        "`: put it after the command");
+  if (const char* const advice = command.name == "cp" ? advice_for_cp(flag) : nullptr)
+    return usage_error("Unknown flag ", shown(flag), " for `", command.full_name(), "`. ", advice);
   for (const std::string& each : flags_of(program)) known.push_back(each);
   std::string meant = did_you_mean(flag, known);
   // Flags of curl and the AWS CLI.

@@ -116,6 +116,17 @@ Result<std::pair<std::string, std::string>> locate_source(const std::string& tex
   return std::pair(host.names().front(), remote->path);
 }
 
+void warn_of_stray(const std::string& pattern, const std::vector<std::string>& sources) {
+  for (const std::string& source : sources)
+    if (const auto doubt = copy::stray_meaning(pattern, source, false))
+      return net::log_warn(doubt->refusal);
+
+  if (!std::ranges::all_of(sources, [](const std::string& each) { return each.ends_with('/'); }))
+    net::log_warn("the exclude '", pattern,
+                  "' does not begin with a source's name, so it matches nothing in a source "
+                  "without a final slash");
+}
+
 // The patterns of a job are relative to its source. `common` has those that the user has typed.
 Result<std::vector<copy::SeedJob>> plan_several(const CopyOptions& options,
                                                 const copy::SeedJob& common,
@@ -124,11 +135,7 @@ Result<std::vector<copy::SeedJob>> plan_several(const CopyOptions& options,
   const std::vector<std::string>& patterns = common.tree.excludes;
   const bool deletes = (options.overwrite || options.placement.deletes) && !options.dry_run;
   const std::vector<std::string> strays = copy::stray_patterns(patterns, paths, destination);
-  const auto has_slash = [](const std::string& path) { return path.ends_with('/'); };
-  if (!strays.empty() && !std::ranges::all_of(paths, has_slash))
-    net::log_warn("the exclude '", strays.front(),
-                  "' does not begin with a source's name, so it matches nothing in a source "
-                  "without a final slash");
+  if (!strays.empty()) warn_of_stray(strays.front(), paths);
 
   P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(patterns));
   std::vector<copy::SeedJob> jobs;
@@ -142,14 +149,14 @@ Result<std::vector<copy::SeedJob>> plan_several(const CopyOptions& options,
     if (excluded.match(name, !is_local || std::filesystem::is_directory(path, ignored))) {
       // An include of rsync may be meant for this source, which no host will look at.
       if (!common.doubts.empty()) return usage_error(path, ": ", common.doubts.front().refusal);
-      if (has_slash(path))
+      if (path.ends_with('/'))
         net::log_warn("leaving out all of " + path + ", since an exclude matches its name");
       continue;
     }
 
     copy::SeedJob& job = jobs.emplace_back(common);
     job.path = path;
-    job.has_slash = has_slash(path);
+    job.has_slash = path.ends_with('/');
     job.is_one_of_several = true;
     job.may_vanish = is_local;
     P2P_SET(job.tree.excludes, copy::patterns_within(patterns, name, job.has_slash));
@@ -289,6 +296,10 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
   options.sources.pop_back();
   if (options.destination.empty())
     return usage_error("the destination is empty; write . for the current folder");
+  if (origin::is_url(options.destination))
+    return usage_error(
+        "cp cannot upload to a URL; write HOSTS:PATH, like 'gpu[01-16]:/data', or upload with the "
+        "store's own tool, such as `aws s3 cp` or `rclone copy`");
   options.source.text = options.sources.front();
   const auto is_url = [](const std::string& text) {
     return text.find("://") != std::string::npos && access(text.c_str(), F_OK) != 0;
