@@ -47,7 +47,8 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   if (job.placement.deletes || job.overwrite)
     job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());
   const bool has_rounds = source.is_folder && source.round.kind != Round::Kind::kWhole;
-  if (job.overwrite && (job.dry_run || !job.part.empty() || has_rounds)) {
+  const bool has_patterns = !job.part.empty() || seed.excludes_from_files > 0;
+  if (job.overwrite && (job.dry_run || has_patterns || has_rounds)) {
     job.overwrite = false;
     job.placement.updates = job.placement.deletes = true;
   }

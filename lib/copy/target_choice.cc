@@ -2,6 +2,8 @@
 
 #include <unistd.h>
 
+#include <algorithm>
+
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "copy/exclude_checks.h"
@@ -34,7 +36,7 @@ struct TargetFacts {
   bool leads_to_folder = false, is_empty_folder = false;
   bool has_shown_marker = false;  // the source has found this target's Marker in itself
   bool is_under_sudo = false, starts_at_home = false;
-  LevelFacts level;
+  LevelVerdict level = LevelVerdict::kProceed;
 };
 
 // The engine would put the copy into a path that ends in "/", "." or "..".
@@ -63,6 +65,30 @@ LevelFacts probe_level(const Seeding& source, const fs::path& path) {
   return facts;
 }
 
+LevelCommand::Effect effect_of(const FetchJob& job) {
+  using enum LevelCommand::Effect;
+  if (job.overwrite) return kOverwrites;
+  if (job.placement.deletes) return kUpdatesAndDeletes;
+  return job.placement.updates ? kUpdates : kOnlyAdds;
+}
+
+// Only a sample of the source's paths is known yet, so any other file may be deleted.
+bool may_delete_files(const FetchJob& job, const fs::path& path) {
+  Manifest known{Manifest::Root::kFolder};
+  for (const std::string& each : job.source.sample) known.entries.push_back({.path = each});
+  const auto surplus = find_surplus(known, job.part, {}, open_folder(path), path);
+  const auto is_file = [](const std::string& each) { return !each.ends_with('/'); };
+  return !surplus || !surplus->notes.empty() || std::ranges::any_of(surplus->all, is_file);
+}
+
+// The whole tree is searched only if a refusal depends on that.
+LevelVerdict find_level(const FetchJob& job, const fs::path& path) {
+  const LevelVerdict verdict = judge_level({effect_of(job), job.is_copy_itself, job.has_slash},
+                                           probe_level(job.source, path));
+  const bool is_harmless = verdict == LevelVerdict::kTooHigh && !may_delete_files(job, path);
+  return is_harmless ? LevelVerdict::kProceed : verdict;
+}
+
 Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
                                  const std::string& seen_in) {
   const Seeding& source = job.source;
@@ -89,18 +115,11 @@ Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
   facts.has_shown_marker = !seen_in.empty() && marked == source.path;
   facts.is_under_sudo = home != own_home();
   facts.starts_at_home = fs::equivalent(".", home, ignored);
-  facts.level = probe_level(source, facts.path);
+  facts.level = find_level(job, facts.path);
   return facts;
 }
 
 // ---- decide, without I/O ----
-
-LevelCommand::Effect effect_of(const FetchJob& job) {
-  using enum LevelCommand::Effect;
-  if (job.overwrite) return kOverwrites;
-  if (job.placement.deletes) return kUpdatesAndDeletes;
-  return job.placement.updates ? kUpdates : kOnlyAdds;
-}
 
 bool may_replace(const FetchJob& job) { return job.placement.updates || job.overwrite; }
 
@@ -112,7 +131,7 @@ Result<std::string> check_level(const FetchJob& job, const TargetFacts& facts) {
                        " seems to be ", copy, "; this host was not changed. ", advice);
   };
 
-  switch (judge_level({effect_of(job), job.is_copy_itself, job.has_slash}, facts.level)) {
+  switch (facts.level) {
     case LevelVerdict::kTooHigh:
       return refuse(path, inner, "Omit -T, or run the command once without deleting");
     case LevelVerdict::kTooDeep:

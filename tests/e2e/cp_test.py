@@ -454,6 +454,15 @@ class Habits(Copies):
         self.assert_same(self.source, self.hosts / "a/run/model")
         self.said("model/", "a:run/model/", code=USAGE)
 
+    def test_a_target_is_not_too_high_if_no_file_would_be_deleted(self):
+        (self.hosts / "a/srv/model").mkdir(parents=True)
+        self.cp("model", "a:srv", "-T", "--update", "--delete")
+        built, other = self.random_file("hosts/b/srv/model/weights", 10), self.random_file("hosts/b/srv/other", 10)
+        self.cp("model", "b:srv", "-T", "--overwrite", "--exclude", "/model", code=USAGE)
+        other.unlink()
+        self.cp("model", "b:srv", "-T", "--overwrite", "--exclude", "/model")
+        self.assertTrue(built.exists())
+
     def test_a_copy_at_the_documented_place_is_updated_after_a_file_has_moved_into_its_namesake(self):
         self.random_file("model/main.py", 10)
         self.cp("model", "a:srv")
@@ -484,6 +493,8 @@ class Habits(Copies):
                 file = self.random_file("model/weights", size + 1)
                 self.assertIn("no effect on a single file", self.said(source, "a:", "--exclude-from", "ignored", *flags))
                 self.assert_same(file, self.hosts / "a/weights")
+            file.write_text("other")
+            self.assertEqual(self.cp(source, "a:", "--exclude-from", "ignored", "--overwrite")["a"]["updated"]["replaced"], 1)
 
     def test_the_summary_has_the_path_and_the_changes(self):
         self.assertRegex(self.said("model", "a:srv"), "to srv/model on 1 host in .*: 2 added, 0 replaced, 0 deleted")

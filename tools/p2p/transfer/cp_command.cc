@@ -179,16 +179,15 @@ Result<copy::SeedJob> plan_single(const CopyOptions& options, copy::SeedJob job,
     net::log_warn("'", path, "' is copied as a folder with its name; pass -T for only its files");
 
   const std::vector<std::string>& typed = options.tree_flags.exclude;
-  if (std::error_code ignored; !is_local || std::filesystem::is_directory(path, ignored)) {
-    job.excludes_from_files = job.tree.excludes.size() - typed.size();
+  job.excludes_from_files = job.tree.excludes.size() - typed.size();
+  if (std::error_code ignored; !is_local || std::filesystem::is_directory(path, ignored))
     return job;
-  }
 
   // A shell's glob may have matched only this file, so --exclude still applies to it.
-  job.tree.excludes = copy::accept_rsync_spellings(typed);
-  job.doubts.clear();
-  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(job.tree.excludes));
+  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(copy::accept_rsync_spellings(typed)));
   if (excluded.match(name, false)) return usage_error("all sources are excluded");
+  warn_of_no_effect("--exclude", "on a single file");
+  job.doubts.clear();
   return job;
 }
 
@@ -211,12 +210,14 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
   }
   const bool is_local = !is_staged && plan.names[0].empty();
 
+  std::error_code ignored;
+  const bool is_local_folder = is_local && std::filesystem::is_directory(paths.front(), ignored);
   copy::SeedJob job{.rehash = options.placement.rehashes,
                     .port = plan.fetch.port,
                     .up_limit = plan.fetch.up_limit,
                     .same_owner = options.same_owner};
-  P2P_SET(job.tree,
-          read_tree_flags(options.tree_flags, is_local ? paths : std::vector<std::string>()));
+  P2P_SET(job.tree, read_tree_flags(options.tree_flags,
+                                    is_local_folder ? paths : std::vector<std::string>()));
   job.tree.archive = true;
   job.tree.excludes = copy::accept_rsync_spellings(job.tree.excludes);
   job.doubts = copy::rsync_includes(job.tree.excludes);
