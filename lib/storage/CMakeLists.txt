@@ -18,6 +18,7 @@ add_library(p2p_storage STATIC
   partial_folder.cc
   permissions.cc
   place.cc
+  placeholders.cc
   repeat_plan.cc
   reuse_plan.cc
   scan.cc

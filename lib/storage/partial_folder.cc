@@ -11,6 +11,7 @@
 #include "content/path_rules.h"
 #include "crypto/digest.h"
 #include "os/private_file.h"
+#include "storage/placeholders.h"
 
 namespace p2p {
 namespace {
@@ -188,10 +189,15 @@ Status PartialFolder::remove_journal() const {
   return sync_fd(folder_.get(), path_);
 }
 
+Status PartialFolder::remove_entry(const std::string& name) const {
+  Status removed = remove_tree_at(folder_.get(), name, path_);
+  if (!removed && remove_placeholder_tree(folder_.get(), name, parent_)) return {};
+  return removed;
+}
+
 Status PartialFolder::clear() const {
   P2P_TRY(remove_journal());
-  for (const char* name : {kObjects, kData, kUnsynced})
-    P2P_TRY(remove_tree_at(folder_.get(), name, path_));
+  for (const char* name : {kObjects, kData, kUnsynced}) P2P_TRY(remove_entry(name));
   return {};
 }
 
@@ -247,8 +253,8 @@ Status PartialFolder::remove() {
   // The data before the note on which it is: it may be an old target, half removed by a crash.
   for (const std::string name :
        {kData, kOld, kEarlier, kObjects, kJournal, kReplacing, kFilling, kProbe, kEdition, kOwner})
-    for (const char* suffix : {"", ".new"})
-      P2P_TRY(remove_tree_at(folder_.get(), name + suffix, path_));
+    for (const char* suffix : {"", ".new"}) P2P_TRY(remove_entry(name + suffix));
+  empty_trash(parent_);
   P2P_TRY(remove_tree_at(folder_.get(), kLock, path_));
   // FUSE and NFS keep a removed file under a hidden name, until shortly after it is closed.
   lock_ = Fd();

@@ -69,6 +69,8 @@ class PartialFolder {
   Status write_journal(ByteView bytes) const;
   // Durable on return. Needs no free space.
   Status remove_journal() const;
+  // Removes one of its files or trees, even if a program has some of that open.
+  Status remove_entry(const std::string& name) const;
   // Removes the journal, then the data.
   Status clear() const;
 

@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "os/mounts.h"
 #include "storage/folders.h"
+#include "storage/placeholders.h"
 #include "storage/target_folders.h"
 #include "storage/url_copy.h"
 
@@ -161,9 +162,10 @@ Result<Standing> look_at_target(int parent, const std::string& name, const fs::p
 }
 
 Status check_empty(const Fd& volume, const std::string& partial, const fs::path& target) {
-  P2P_ASSIGN(const std::vector<Listed> names, list_folder(volume, target, 2));
+  P2P_ASSIGN(const std::vector<Listed> names, list_folder(volume, target));
   for (const auto& [name, type] : names) {
     if (name == kLostAndFound || name == partial) continue;
+    if (is_placeholder(volume.get(), name) || is_trash_name(name)) continue;
     return taken(
         target,
         absl::StrCat(" is a mounted volume, which cannot be replaced, and '", name,

@@ -229,8 +229,8 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
               std::move(walked.parts), std::move(suspects)};
 }
 
-Result<Listing> list_path(const fs::path& path, const TreeOptions& tree) {
-  P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false, tree}));
+Result<Listing> list_path(const fs::path& path, const TreeOptions& tree, const Manifest* expected) {
+  P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false, tree, nullptr, expected}));
   P2P_TRY(prepare_for_hashing(walked.manifest, path.string(), {}));
   auto manifest = std::make_shared<const Manifest>(std::move(walked.manifest));
   P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, read_mode(tree)));

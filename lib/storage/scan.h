@@ -55,7 +55,8 @@ struct Listing {
   std::shared_ptr<const Manifest> manifest;  // its chunk hashes are zeros
   std::unique_ptr<FileSet> files;
 };
-Result<Listing> list_path(const std::filesystem::path& path, const TreeOptions& tree = {});
+Result<Listing> list_path(const std::filesystem::path& path, const TreeOptions& tree = {},
+                          const Manifest* expected = nullptr);  // see WalkOptions
 
 // Opens `path` as a source of `manifest` after checking every chunk; kCorrupt says what does not
 // match, and `bad_chunks` then gets the chunks that were hashed and differ.

@@ -28,6 +28,7 @@
 #include "storage/holes.h"
 #include "storage/journal.h"
 #include "storage/partial_folder.h"
+#include "storage/placeholders.h"
 #include "storage/seed_state.h"
 #include "storage/shared_files.h"
 #include "storage/store_impl.h"
@@ -154,7 +155,7 @@ Result<std::vector<Digest>> Store::Impl::take_earlier_files() {
   if (auto earlier = has_objects ? earlier_download(partial) : std::nullopt)
     P2P_SET(hashes, take_files({content, {}, staged_manifest, options.ids, {*std::move(earlier)}},
                                partial, options.resume_job.stop));
-  P2P_TRY(remove_tree_at(partial.fd().get(), PartialFolder::kEarlier, partial.path()));
+  P2P_TRY(partial.remove_entry(PartialFolder::kEarlier));
   // The list only saves downloads.
   if (has_objects)
     (void)save_objects(partial, content, {manifest, options.ids}, staged_manifest != manifest);
@@ -611,7 +612,10 @@ Status Store::Impl::open_update() {
   };
   if (is_folder() && !(is_mount_point(update->root().get()) && has_partial(target_name)))
     partial_name = PartialFolder::kUpdateName;
-  if (update->lines().empty() && !has_outdated_part_record() && !has_partial(partial_name))
+  const bool has_leftovers = has_partial(partial_name) ||
+                             (is_folder() && has_trash(update->root().get())) ||
+                             !update->surplus().placeholders.empty();
+  if (update->lines().empty() && !has_outdated_part_record() && !has_leftovers)
     return end_unchanged();
   if (is_folder()) staged_manifest = with_staged_names(*manifest);
   P2P_TRY(open_target_folders(update->root(), update->folders()));
@@ -724,7 +728,7 @@ Status Store::Impl::move_by_steps() {
   // A file takes a file's place in one step; else the old one goes aside first.
   const bool aside = there && (is_folder() || S_ISDIR(there->st_mode));
   if (aside) {
-    P2P_TRY(remove_tree_at(from, PartialFolder::kOld, partial.path()));
+    P2P_TRY(partial.remove_entry(PartialFolder::kOld));
     if (renameat(parent.get(), name, from, PartialFolder::kOld) != 0)
       return system_error("replace", target, errno);
   }

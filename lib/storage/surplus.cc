@@ -16,6 +16,7 @@
 #include "storage/folders.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
+#include "storage/placeholders.h"
 #include "storage/target_folders.h"
 
 namespace p2p {
@@ -189,6 +190,10 @@ class SurplusSearch {
       return false;
     }
     const bool is_selected = !is_content_folder && filter_.selects(path, child.is_folder);
+    if (!child.is_folder && is_placeholder(folder.get(), child.name)) {
+      if (is_selected) found.placeholders.push_back(path);
+      return true;
+    }
     if (is_mount_point(folder.get(), child.name)) {
       if (is_selected)
         found.notes.push_back((shown_ / path).string() + " is a mount point, and is not deleted");

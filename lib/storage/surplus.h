@@ -17,6 +17,8 @@ inline constexpr std::size_t kMaxSurplusDepth = 400;
 struct Surplus {
   std::vector<std::string> all;    // a folder's path ends in '/', and follows those below it
   std::vector<std::string> notes;  // for the user
+  // Files that were deleted while open. They are not in `all`, since they may refuse to go.
+  std::vector<std::string> placeholders;
 };
 
 // Finds the paths that the content lacks and the patterns select. Keeps mount points, the folders

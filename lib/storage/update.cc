@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "storage/metadata.h"
+#include "storage/placeholders.h"
 
 namespace p2p {
 namespace {
@@ -24,6 +25,10 @@ bool is_staged(Change change) { return change == Change::kAdd || change == Chang
 
 void add_for_sync(std::set<std::string>& paths, std::string_view path) {
   if (paths.size() <= kMaxSingleSyncs) paths.emplace(path);
+}
+
+int try_unlink(int folder, const std::string& name) {
+  return unlinkat(folder, name.c_str(), 0) == 0 ? 0 : errno;
 }
 
 // `paths` are files and folders beneath `root`.
@@ -66,7 +71,8 @@ class Mover {
     if (!restores_ && plan_.manifest().entries[entry].is_file())
       P2P_TRY(
           set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
-    if (is_folder) unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
+    // The rename fails if this does.
+    if (is_folder) remove_empty_folder(folder, name, plan_.root().get());
     const bool replaces = !plan_.placement().only_adds;
     const auto rename = replaces ? renameat : rename_without_replacing;
     if (rename(source, name_part(from).c_str(), folder, name.c_str()) == 0) return {};
@@ -213,9 +219,11 @@ Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::strin
     path.remove_suffix(is_folder ? 1 : 0);
     if (cursor.open(folder_part(path)) < 0 && is_missing_or_other(errno)) continue;
     P2P_ASSIGN(const int folder, folders.open_for_change(folder_part(path)));
-    if (unlinkat(folder, name_part(path).c_str(), is_folder ? AT_REMOVEDIR : 0) != 0 &&
-        !is_missing_or_other(errno) && errno != ENOTEMPTY && errno != EEXIST)
-      return system_error("remove", plan.shown_root() / path, errno);
+    const int failure = is_folder ? remove_empty_folder(folder, name_part(path), plan.root().get())
+                                  : try_unlink(folder, name_part(path));
+    const bool has_new_entries = failure == ENOTEMPTY || failure == EEXIST;
+    if (failure != 0 && !is_missing_or_other(failure) && !has_new_entries)
+      return system_error("remove", plan.shown_root() / path, failure);
     add_for_sync(changed, folder_part(path));
   }
   return sync_paths(plan.root().get(), changed, plan.shown_root());
@@ -250,6 +258,9 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
     const bool is_in_inode = change == Change::kMetadata && entries[i].is_file();
     add_for_sync(changed, is_in_inode ? plan.path_of(i) : folder_part(plan.path_of(i)));
   }
+  // Those of a client that has crashed do not go by themselves.
+  for (const std::string& path : plan.surplus().placeholders)
+    (void)unlink_beneath(plan.root().get(), path, plan.shown_root());
   P2P_TRY(delete_surplus(plan, folders));
   return sync_paths(plan.root().get(), changed, plan.shown_root());
 }

@@ -17,6 +17,7 @@
 #include "os/on_threads.h"
 #include "storage/file_system_trust.h"
 #include "storage/place.h"
+#include "storage/placeholders.h"
 #include "storage/scan.h"
 #include "storage/seed_state.h"
 #include "storage/staged_tree.h"
@@ -557,7 +558,8 @@ Status UpdatePlan::check_obstacles() const {
     if (std::error_code failure; fs::is_empty(shown_root_ / path, failure) ||
                                  failure == std::errc::no_such_file_or_directory)
       continue;
-    if (std::ranges::count(surplus_.all, path + "/") == 0)
+    if (std::ranges::count(surplus_.all, path + "/") == 0 &&
+        !is_empty_but_for_placeholders(root_.get(), path))
       return exists_error(
           (shown_root_ / path).string(),
           " is a non-empty folder where the content has a file or symlink; move it away",

@@ -24,6 +24,7 @@
 #include "storage/metadata.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
+#include "storage/placeholders.h"
 #include "storage/target_folders.h"
 
 namespace p2p {
@@ -202,6 +203,7 @@ class Walk {
 
   Status add(int folder, const Listed& listed, const std::string& path, const fs::path& shown) {
     const std::string& name = listed.name;
+    if (is_deleted(folder, name, path)) return {};
     if (!excludes_.empty() && excludes_.match_itself(path, is_folder(folder, listed))) return {};
     if (Status sound = check_path(path); !sound)
       return refuse(bad_name(shown, sound.error()), path);
@@ -241,6 +243,12 @@ class Walk {
     Metadata metadata;
     std::optional<FileId> linked;  // of a file with several names
   };
+
+  bool is_deleted(int folder, const std::string& name, const std::string& path) const {
+    if (!is_placeholder(folder, name)) return is_trash_name(name);
+    return options_.expected == nullptr ||
+           !std::ranges::binary_search(options_.expected->entries, path, {}, &Entry::path);
+  }
 
   // Avoids stat(2) where it can: an excluded name may be a mount point that hangs.
   bool is_folder(int folder, const Listed& listed) const {

@@ -22,6 +22,8 @@ struct WalkOptions {
   bool refuses = true;
   TreeOptions tree = {};
   OnRefused on_refused = nullptr;
+  // The content that the path should hold. Its files are never skipped as placeholders.
+  const Manifest* expected = nullptr;
 };
 
 struct Walked {
@@ -35,10 +37,10 @@ struct Walked {
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,
-// each with its own name in it. Sockets, FIFOs, devices, unfinished fetches and an unreadable
-// lost+found in a folder are left out. What else cannot travel is refused, all of it at once: kIo,
-// kLimit. Each error names the paths. kUsage: two of the paths have one name, or all of them
-// together have none.
+// each with its own name in it. Sockets, FIFOs, devices, placeholders, unfinished fetches and an
+// unreadable lost+found in a folder are left out. What else cannot travel is refused, all of it at
+// once: kIo, kLimit. Each error names the paths. kUsage: two of the paths have one name, or all of
+// them together have none.
 Result<Walked> walk_paths(const std::vector<std::filesystem::path>& paths,
                           const WalkOptions& options);
 
