@@ -743,6 +743,15 @@ class Missing(Live):
         host.run(*update, "--max-delete", count)
         self.assertEqual(list(host.got.iterdir()), [])
 
+    def test_max_delete_also_lets_cp_empty_the_copy(self):
+        self.sync(host := self.host())
+        self.s3.files = {"data/": b""}
+        copy = ("cp", PREFIX, f"a:{host.got}", "-T", "--rsh", f"XDG_CACHE_HOME={self.folder} sh -s", "--update", "--delete", "--max-delete")
+        self.assertEqual(host.start(*copy, 1).wait(), LIMIT)
+        self.assert_has(host.got, self.files)
+        host.run(*copy, 100)
+        self.assertEqual(list(host.got.iterdir()), [])
+
     @cases(ALONE, AGENT, ONLY_COPY)
     def test_the_summary_counts_all_attempts(self, agent, flags):
         self.before_first_read("d/2.json", lambda: self.put("d/2.json", b"changed"))

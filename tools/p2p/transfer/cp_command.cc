@@ -67,6 +67,8 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   fetching.output = seed.path = folder / "data";
   fetching.part = options.part;
   fetching.placement = {.updates = true, .deletes = true};
+  // The hosts enforce the limit. Here it only admits a prefix that has no objects left.
+  if (options.placement.max_deletes != UINT64_MAX) fetching.placement.max_deletes = UINT32_MAX;
   fetching.same_owner = options.same_owner;
   fetching.timeout_seconds = options.timeout_seconds;
   fetching.linger_seconds = 0;
