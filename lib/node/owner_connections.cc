@@ -3,10 +3,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "crypto/keys.h"
 #include "crypto/rendezvous.h"
 #include "net/address.h"
+#include "node/node.h"
 #include "tracker/owner.h"
 
 namespace p2p::node {
@@ -41,6 +44,20 @@ std::optional<Endpoint> listener_towards(const Endpoint& owner, const Endpoint& 
   const Endpoint local{*source, listener.port};
   if (!listens_there || !local.is_dialable()) return std::nullopt;
   return local;
+}
+
+// Debian maps a host's own name to 127.0.1.1. An owner lists a peer at the source address of its
+// connection, so over loopback this host would be hidden from all others. Returns the owner at our
+// network address, unless the user has asked for loopback.
+std::optional<Endpoint> avoiding_loopback(const std::string& name, const Endpoint& resolved,
+                                          const Endpoint& listener) {
+  if (!resolved.address.is_loopback() || listener.port == 0) return std::nullopt;
+  if (IpAddress::parse(name) || absl::StrContains(absl::AsciiStrToLower(name), "localhost"))
+    return std::nullopt;
+
+  const IpAddress own = reachable_endpoints(listener).front().address;
+  if (own.is_loopback()) return std::nullopt;
+  return Endpoint{own, resolved.port};
 }
 
 }  // namespace
@@ -277,7 +294,11 @@ void OwnerConnections::on_resolved(OwnerId id, std::size_t attempt,
   if (!make_space_for(owner))
     return fail(id, limit_error(owner.address.where.to_string(), ": all ", max_connections_,
                                 " connections for trackers and members are in use"));
-  owner.connection = transport_.dial((*found)[(attempt - 1) % found->size()], owner.address.psk);
+
+  const Endpoint& resolved = (*found)[(attempt - 1) % found->size()];
+  const auto better = avoiding_loopback(owner.address.where.host, resolved, transport_.local());
+  owner.fallback = better ? std::optional(resolved) : std::nullopt;
+  owner.connection = transport_.dial(better.value_or(resolved), owner.address.psk);
   by_connection_[owner.connection] = id;
 }
 
@@ -427,7 +448,12 @@ void OwnerConnections::on_closed(net::ConnectionId id, const Error& why) {
   if (connection == by_connection_.end()) return;
   const OwnerId owner_id = connection->second;
   by_connection_.erase(connection);
-  const Owner& owner = owners_.at(owner_id);
+  Owner& owner = owners_.at(owner_id);
+  if (const auto fallback = std::exchange(owner.fallback, std::nullopt); fallback && !owner.open) {
+    owner.connection = transport_.dial(*fallback, owner.address.psk);
+    by_connection_[owner.connection] = owner_id;
+    return;
+  }
   if (!owner.said) return fail(owner_id, why);
   fail(owner_id, why.reworded(owner.address.where.to_string(), ": ", *owner.said));
 }

@@ -129,16 +129,17 @@ class OwnerConnections {
     net::ConnectionId connection = 0;  // 0: none, it is to be dialled at retry_at
     bool open = false;
     Abilities abilities;
-    std::optional<Endpoint> local;  // Announce::local for this owner
-    std::size_t attempts = 0;       // turns through the addresses of a name
-    std::deque<PlaceId> waiting;    // for their turn, while it is open
-    std::size_t opening = 0;        // places that are open and have no answer yet
-    std::size_t accepted = 0;       // places
-    Time announced_until{};         // as the owner counts what we have sent
-    Time next_turn_at = kNever;     // where that is why places wait
-    Time heard_at = Time::min();    // the last message
-    Time tried_at = Time::min();    // the last dial
-    Time retry_at = kNever;         // the next
+    std::optional<Endpoint> local;     // Announce::local for this owner
+    std::optional<Endpoint> fallback;  // is dialled at once if `connection` does not open
+    std::size_t attempts = 0;          // turns through the addresses of a name
+    std::deque<PlaceId> waiting;       // for their turn, while it is open
+    std::size_t opening = 0;           // places that are open and have no answer yet
+    std::size_t accepted = 0;          // places
+    Time announced_until{};            // as the owner counts what we have sent
+    Time next_turn_at = kNever;        // where that is why places wait
+    Time heard_at = Time::min();       // the last message
+    Time tried_at = Time::min();       // the last dial
+    Time retry_at = kNever;            // the next
     Backoff retry{tracker::kFirstRetry, tracker::kLastRetry};
     std::optional<Error> failure;     // the last dial's, or connection's; none while it is healthy
     std::optional<std::string> said;  // the reason for its refusal, if it gave one
