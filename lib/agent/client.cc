@@ -9,6 +9,7 @@
 #include "agent/grant.h"
 #include "agent/read_channel.h"
 #include "agent/service.h"
+#include "agent/socket_path.h"
 #include "base/exit_code.h"
 #include "base/json.h"
 #include "net/encrypted_stream.h"
@@ -190,12 +191,13 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
     if (failure == EKEYREJECTED) return invalid_grant();
     const Cause cause = cause_of_errno(failure);
     const bool is_local = cause == Cause::kPermissionDenied || cause == Cause::kOutOfResources;
-    return unreachable_error(is_local ? cause : Cause::kNoAgent, "cannot connect to the agent at ",
-                             socket_.string(), ": ", std::strerror(failure),
-                             remote_ ? "; check that it runs with --grants"
-                             : failure == EACCES
-                                 ? "; only the agent's user and group may use its socket"
-                                 : "; check that `" + service_command("agent") + "` is running");
+    return unreachable_error(
+        is_local ? cause : Cause::kNoAgent, "cannot connect to the agent at ", socket_.string(),
+        ": ", std::strerror(failure),
+        remote_ ? "; check that it runs with --grants"
+        : failure == EACCES
+            ? "; only the agent's user and group may use its socket; " + group_advice(socket_)
+            : "; check that `" + service_command("agent") + "` is running");
   }
   auto connection = std::make_unique<Connection>(loop, std::move(socket), std::move(on_event));
   connection->send(request);

@@ -1,5 +1,6 @@
 #include "agent/socket_path.h"
 
+#include <grp.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -79,10 +80,26 @@ std::optional<std::filesystem::path> find_socket() {
   return std::nullopt;
 }
 
+std::optional<std::filesystem::path> forbidden_socket(const std::string& named) {
+  const char* const socket = named.empty() ? kSystemSocket : named.c_str();
+  if (access(socket, W_OK) != 0 && errno == EACCES) return socket;
+  return std::nullopt;
+}
+
+std::string group_advice(const std::filesystem::path& socket) {
+  struct stat status {};
+  const bool is_visible = stat(socket.c_str(), &status) == 0;
+  if (is_visible && status.st_gid == 0) return "use sudo";
+
+  const group* const found = is_visible ? getgrgid(status.st_gid) : nullptr;
+  return absl::StrCat("run `sudo usermod -aG ", found != nullptr ? found->gr_name : "p2p",
+                      " $USER` and log in again");
+}
+
 Error no_agent_error() {
-  if (access(kSystemSocket, W_OK) != 0 && errno == EACCES)
+  if (const auto socket = forbidden_socket())
     return unreachable_error(Cause::kNoAgent, "no agent found that this user can access; for ",
-                             kSystemSocket, ", run `sudo usermod -aG p2p $USER` and log in again");
+                             socket->string(), ", ", group_advice(*socket));
   return unreachable_error(Cause::kNoAgent, "no agent found that this user can access; start `",
                            service_command("agent"), "`, or pass its socket with --agent (tried ",
                            kSystemSocket,

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <filesystem>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "base/result.h"
@@ -22,6 +23,10 @@ std::filesystem::path prepare_socket_path();
 std::vector<std::filesystem::path> default_sockets();
 // The first default path that this user can connect to. Sends no request.
 std::optional<std::filesystem::path> find_socket();
+// The named socket, or else that of the system's agent, if this user is not in its group.
+std::optional<std::filesystem::path> forbidden_socket(const std::string& named = "");
+// Tells a user who may not open the socket how to join its group.
+std::string group_advice(const std::filesystem::path& socket);
 // For a command that needs an agent, after find_socket() has found none.
 Error no_agent_error();
 

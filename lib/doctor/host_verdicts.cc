@@ -61,7 +61,7 @@ Finding judge_agent(const AgentFacts& facts) {
     case kForbidden:
       return finding(Level::kProblem, "no_permission", "this user may not open " + facts.socket,
                      "use sudo; or, for full access to the agent and its contents, join the "
-                     "socket's group (`sudo adduser USER p2p`) and log in again");
+                     "socket's group (`sudo usermod -aG p2p $USER`) and log in again");
     case kHangs:
       return finding(Level::kProblem, "timeout", agent + " does not respond",
                      "if `ps` shows it in state T, resume it by `kill -CONT`; in state D its disk "

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "base/units.h"
+#include "content/bare_id.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
@@ -131,6 +132,10 @@ void Contents::change_access(Transfer& transfer, const Link& link) {
   EntryRecord record = transfer.entry().record;
   set_access(record, link, context_.network);
   add_addresses(record.trackers, link.trackers);
+  // The other seeders serve the old link only.
+  std::erase_if(record.seeders, [&](const HostPort& seeder) {
+    return std::ranges::count(link.seeders, seeder) == 0;
+  });
   net::log_info(transfer.entry().title() + (record.has_link_secret
                                                 ? " is now open to anyone with its link"
                                                 : " is now protected by the cluster key"));
@@ -205,6 +210,7 @@ Result<ContentId> Contents::find(const std::string& given) const {
   const net::ClusterKeys& keys = context_.network.node().transport().cluster_keys();
   std::vector<const EntryRecord*> found;
   std::string advice = "; `p2p list` shows its contents";
+  if (looks_like_id(text)) absl::StrAppend(&advice, ". ", kHowToGetLink);
   for (const auto& [id, transfer] : transfers_) {
     const EntryRecord& record = transfer->entry().record;
     if (id.hex() == text || (record.is_blob() && record.blob()->digest.hex() == text)) return id;

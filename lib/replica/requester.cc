@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "base/units.h"
+#include "content/bare_id.h"
 
 namespace p2p::replica {
 namespace {
@@ -46,7 +47,8 @@ Result<RequestPtr> only_match(const std::map<RequestId, RequestPtr>& found,
   if (matches.empty())
     return usage_error(Cause::kNotFound, "'", text,
                        "' is not a link, a URL, an image with a tag, or a name or id that "
-                       "`p2p list` or `p2p replicas` shows");
+                       "`p2p list` or `p2p replicas` shows",
+                       looks_like_id(text) ? absl::StrCat(". ", kHowToGetLink) : "");
   const auto add_id = [](std::string* out, const auto& match) {
     out->append(match.first.hex().substr(0, kShownIdDigits));
   };

@@ -1,12 +1,14 @@
 #include "tools/p2p/network_options.h"
 
 #include <algorithm>
+#include <mutex>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "agent/job.h"
 #include "agent/socket_path.h"
 #include "agent/store_client.h"
+#include "net/address.h"
 #include "net/log.h"
 #include "node/member_state.h"
 #include "node/node.h"
@@ -51,6 +53,13 @@ void warn_of_other_key(const agent::Client& agent, const std::string& key) {
   net::log_warn("P2P_CLUSTER_KEY has the cluster key ", hint_text(keys->hint(0)),
                 ", but the agent uses ", ids.empty() ? "none" : "its own, " + ids.front(),
                 "; to use yours, pass --no-agent");
+}
+
+void warn_without_ipv4(const Endpoint& gossip) {
+  if (!gossip.address.is_any() || !gossip.address.is_v4()) return;
+  if (std::ranges::none_of(net::host_addresses(), &IpAddress::is_v4))
+    net::log_warn("--gossip ", gossip.to_string(),
+                  " is for IPv4, but this host has only IPv6; pass --gossip :", gossip.port);
 }
 
 Result<MaybeAgent> connect(const AgentOptions& options) {
@@ -117,6 +126,18 @@ bool agent_listens(const AgentOptions& options) {
   if (options.never) return false;
   return options.socket.empty() ? agent::find_socket().has_value()
                                 : static_cast<bool>(net::connect_unix(options.socket));
+}
+
+bool warn_of_forbidden_agent(const AgentOptions& options) {
+  const auto socket = agent::forbidden_socket(options.socket);
+  if (options.never || !socket) return false;
+
+  static std::once_flag once;
+  std::call_once(once, [&] {
+    net::log_warn("this user may not use the agent at ", socket->string(), "; ",
+                  agent::group_advice(*socket));
+  });
+  return true;
 }
 
 bool demands_agent(const AgentOptions& options) {
@@ -209,6 +230,7 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
       use == AgentUse::kIfCompatible ||
       (use == AgentUse::kIfRunning && !std::ranges::all_of(limits, is_host_wide));
   if (is_optional && !demands_agent(options.agent) && !agent_listens(options.agent)) {
+    if (warn_of_forbidden_agent(options.agent)) return MaybeAgent();
     if (!options.agent.never && !options.agent.socket.empty())
       net::log_info("running without the agent: nothing listens at " + options.agent.socket);
     return MaybeAgent();
@@ -216,7 +238,10 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
 
   P2P_ASSIGN(MaybeAgent agent, connect(options.agent));
   if (!agent && use == AgentUse::kRequired) return agent::no_agent_error();
-  if (!agent) return agent;
+  if (!agent) {
+    warn_of_forbidden_agent(options.agent);
+    return agent;
+  }
   // The first release does not report its settings.
   const agent::AgentStatus& status = agent->status();
   const auto is_own = [](const char* flag) {
@@ -271,6 +296,7 @@ Result<std::pair<node::GossipConfig, KeyPair>> membership_of(
   config.keys = config.is_closed ? keys : Keyring::of({open_tracker_key()}).value();
   config.listen = node::default_listen_endpoint();
   if (!options.gossip.empty()) P2P_SET(config.listen, parse_place("--gossip", options.gossip));
+  warn_without_ipv4(config.listen);
   if (advertised) config.advertised = Endpoint{*advertised, config.listen.port};
   const auto kept = node::open_member_state(config.listen.port);
   if (!kept)
@@ -313,6 +339,7 @@ Result<Link> link_or_content(const std::string& text, const AgentOptions& option
   auto link = read_link(text);
   if (link || text == "-" || names_link_file(text) || text.starts_with("p2p:")) return link;
   const auto agent = require_agent(options);
+  if (!agent) warn_of_forbidden_agent(options);
   if (!agent && (agent.error().code == ErrorCode::kUsage || !agent_listens(options))) return link;
   auto stored = agent ? agent::link_of(*agent, text) : agent.error();
   if (stored) return stored;

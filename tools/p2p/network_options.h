@@ -60,6 +60,9 @@ void add_copy_option(CommandSpec& command, CopyMode& mode, bool allows_none = fa
 bool demands_agent(const AgentOptions& options);
 // Sends no request, so that a hung agent does not block a command that bypasses it.
 bool agent_listens(const AgentOptions& options);
+// For a command that goes on without an agent, and so without its key and store. If that is because
+// this user is not in the agent's group, it says so once, and returns true.
+bool warn_of_forbidden_agent(const AgentOptions& options);
 bool shares_key(const agent::Client& agent, const Keyring& keys);
 
 enum class AgentUse {

@@ -14,6 +14,7 @@
 #include "base/plain_text.h"
 #include "base/units.h"
 #include "base/zone.h"
+#include "content/bare_id.h"
 #include "content/part.h"
 #include "content/pasted_link.h"
 #include "net/log.h"
@@ -241,6 +242,8 @@ Result<Link> read_link(const std::string& argument) {
     return Error{ErrorCode::kMalformed,
                  "this is the link of a name, but the link of a content is required; `fetch`, "
                  "`follow`, `releases`, `mount`, `lookup`, `inspect` and `verify` accept names"};
+  if (looks_like_id(text))
+    return malformed_error("invalid p2p link: this is only an id. ", kHowToGetLink);
   return parse_pasted_link(text);
 }
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "agent/agent_engine.h"
+#include "agent/socket_path.h"
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "os/child_process.h"
@@ -23,10 +24,12 @@ bool is_agent_unit_enabled() {
 }
 
 Result<release::Backend> try_backend(const InstallOptions& options) {
-  if (!options.agent.never && !agent_listens(options.agent) && is_agent_unit_enabled())
+  if (!options.agent.never && !agent_listens(options.agent) && is_agent_unit_enabled()) {
+    if (warn_of_forbidden_agent(options.agent)) return agent::no_agent_error();
     return unreachable_error(Cause::kNoAgent,
                              "p2p-agent is enabled but not responding; see `systemctl status "
                              "p2p-agent`, or pass --no-agent");
+  }
   release::Backend backend;
   P2P_ASSIGN(backend.agent, choose_agent(options, AgentUse::kIfRunning, LimitScope::kRequest));
   engine::Request request;

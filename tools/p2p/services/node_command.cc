@@ -94,8 +94,8 @@ void add_node(CommandSpec& app, Run& run) {
   add_operators_option(*command, options->operators);
   add_json_flag(*command, options->json, "Print the address as JSON");
   command->footer(
-      "Example:\n  p2p node --gossip 0.0.0.0:7946\n"
-      "  p2p node --gossip 0.0.0.0:7946 --join first.example:7946");
+      "Example:\n  p2p node --gossip :7946\n"
+      "  p2p node --gossip :7946 --join first.example:7946");
 }
 
 }  // namespace p2p::cli

@@ -140,7 +140,10 @@ Result<Link> grant_of(const Link& link, const GrantOptions& options) {
                       origin_of("--cluster-key"), ", which this host's agent does not have");
   } else {
     if (options.agent.socket.empty() && !agent_listens(options.agent))
-      return usage_error(Cause::kNoAgent, "no agent runs on this host; pass --cluster-key FILE");
+      return usage_error(Cause::kNoAgent,
+                         warn_of_forbidden_agent(options.agent) ? "cannot use the agent"
+                                                                : "no agent runs on this host",
+                         "; pass --cluster-key FILE");
     P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
     P2P_ASSIGN(grant, agent::request_grant(agent, link, expiry));
     if (const auto ids = agent.status().key_hints(); !ids.empty()) key_id = ids.front();

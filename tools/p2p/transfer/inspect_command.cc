@@ -10,6 +10,7 @@
 #include "base/exit_code.h"
 #include "base/transformed.h"
 #include "base/units.h"
+#include "content/bare_id.h"
 #include "content/part.h"
 #include "content/pasted_link.h"
 #include "content/peer_secret.h"
@@ -238,7 +239,11 @@ Result<int> inspect(const InspectOptions& options) {
   const bool is_link =
       is_meant_as_link(text) || text == "-" || names_link_file(text) || origin::is_url(text) ||
       (!std::filesystem::exists(text, ignored) && link_or_content(text, options.agent));
-  return is_link ? inspect_link(options) : inspect_path(options);
+  if (is_link) return inspect_link(options);
+
+  auto code = inspect_path(options);
+  if (code || !looks_like_id(text) || std::filesystem::exists(text, ignored)) return code;
+  return code.error().reworded("this host has no path or content ", text, ". ", kHowToGetLink);
 }
 
 }  // namespace

@@ -45,7 +45,7 @@ Result<std::vector<std::string>> differences_at(const VerifyOptions& options, Tr
                                                 const Manifest& expected, const Part& part) {
   tree.archive = expected.archive.has_value();
   if (!tree.archive) warn_of_no_effect("--same-owner", "on a content seeded without --archive");
-  P2P_ASSIGN(const Listing found, list_path(options.path(), tree));
+  P2P_ASSIGN(const Listing found, list_path(options.path(), tree, &expected));
   return list_differences(expected, part, *found.manifest,
                           options.same_owner ? Restore::kAll : Restore::kUnprivileged);
 }
@@ -216,6 +216,7 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
 Result<int> verify_in_store(const VerifyOptions& options) {
   const auto agent =
       options.agent.never ? usage_error("--no-agent was given") : require_agent(options.agent);
+  if (!agent) warn_of_forbidden_agent(options.agent);
   if (!agent && !agent_listens(options.agent))
     return usage_error("PATH is required, unless this host's agent is to verify its own copy");
   P2P_TRY(agent);
