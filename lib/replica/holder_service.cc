@@ -1,6 +1,7 @@
 #include "replica/holder_service.h"
 
 #include <algorithm>
+#include <climits>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -85,6 +86,17 @@ bool is_about(std::uint64_t bytes, std::uint64_t other) {
   return std::max(bytes, other) - std::min(bytes, other) <= std::min(bytes, other) / kPrecision;
 }
 
+std::string first_path_of(const std::filesystem::path& store) {
+  const std::filesystem::path file = store / kFirstPathName;
+  const auto saved = read_replaceable_file(file, PATH_MAX);
+  if (saved && saved->value_or("").starts_with('/')) return **saved;
+
+  const Status kept = saved ? write_private_file(file, store, Replace::kYes) : saved.error();
+  if (!kept)
+    net::log_warn(kept.error().message, "; with a moved store, this host counts as a new one");
+  return store;
+}
+
 // The id is derived, not stored: a host that has lost its store is then recognised, and its copies
 // are replaced at once.
 Hello hello_of(const engine::LocalEngine& agent, const HolderConfig& config) {
@@ -92,8 +104,8 @@ Hello hello_of(const engine::LocalEngine& agent, const HolderConfig& config) {
   const HostLabel label{host_name(), network.addresses().front().to_string(),
                         network.config().zone};
   Hasher hasher = Hasher::derive("p2p 1 replica host");
-  hasher.update(
-      bytes_of(absl::StrCat(label.name, "\n", label.address, "\n", agent.store_folder().string())));
+  hasher.update(bytes_of(
+      absl::StrCat(label.name, "\n", label.address, "\n", first_path_of(agent.store_folder()))));
   return {PeerId{hasher.finish().bytes},
           random_seed(),
           label,

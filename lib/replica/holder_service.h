@@ -17,6 +17,9 @@
 
 namespace p2p::replica {
 
+// In the store: the path at which it was first used. That stays part of the host's id after a move.
+inline constexpr char kFirstPathName[] = "first-path";
+
 // With the 5 s that an engine may take to stop, this fits the 30 s of systemd and Kubernetes.
 inline constexpr Duration kStopTimeout = std::chrono::seconds(25);
 
