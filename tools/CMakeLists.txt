@@ -28,6 +28,7 @@ add_executable(p2p
   p2p/operator_keys.cc
   p2p/options.cc
   p2p/progress_line.cc
+  p2p/service_store.cc
   p2p/service_text.cc
   p2p/standard_streams.cc
   p2p/subject.cc
@@ -63,6 +64,7 @@ add_executable(p2p
   p2p/setup/init_command.cc
   p2p/setup/keys_command.cc
   p2p/setup/man_command.cc
+  p2p/setup/store_setup.cc
   p2p/setup/version_command.cc
   p2p/store/grant_command.cc
   p2p/store/grant_history.cc
@@ -81,6 +83,7 @@ add_executable(p2p
   p2p/transfer/piped_file.cc
   p2p/transfer/seed_command.cc
   p2p/transfer/seed_progress.cc
+  p2p/transfer/store_import.cc
   p2p/transfer/update_preview.cc
   p2p/transfer/verify_command.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_units.cc

@@ -15,12 +15,14 @@ Secret with_last_bytes(const Secret& key, const Secret& source) {
   return *Secret::from_bytes(bytes);
 }
 
-// A checksum of the whole link takes the place of the key's zeros.
+// A checksum of the link takes the place of the key's zeros. It leaves out the alternatives, which
+// stand where a link has its seeders, so that earlier versions ignore them.
 Link link_of_invite(const Invite& invite) {
   Link link{invite.operator_id, invite.trackers, {}, invite.key, {}};
   if (invite.expires)
     link.secret = with_last_bytes(
         invite.key, derive_key("p2p 1 invite checksum", {bytes_of(link.to_string())}));
+  link.seeders = invite.alternatives;
   return link;
 }
 
@@ -37,7 +39,7 @@ Result<Invite> Invite::parse(std::string_view text) {
   const auto link = parse_pasted_link("p2p://" + std::string(text));
   if (!link || !link->secret || link->trackers.empty() || text.find(kInviteScheme) != text.npos)
     return invalid;
-  Invite invite{link->content, link->trackers, *link->secret, expires};
+  Invite invite{link->content, link->trackers, *link->secret, expires, link->seeders};
   if (expires) invite.key = with_last_bytes(invite.key, Secret());
   if (link_of_invite(invite).secret != link->secret) return invalid;
   return invite;

@@ -10,6 +10,8 @@ struct Invite {
   std::vector<HostPort> trackers;
   Secret key;  // the cluster key, or with `expires` that of crypto/invite_key.h
   bool expires = false;
+  // If a tracker is in several networks: its entry of `trackers`, and then its other addresses.
+  std::vector<HostPort> alternatives = {};
 
   // Finds it in pasted text. Errors: kMalformed.
   static Result<Invite> parse(std::string_view text);

@@ -119,6 +119,7 @@ class Prober {
     const auto address = trace.opened ? Result<IpAddress>(trace.opened->remote.address)
                                       : IpAddress::parse(pending.where.host);
     if (trace.opened) contact.remote = trace.opened->remote;
+    if (trace.opened) contact.peer = trace.opened->peer;
     contact.is_local = address && is_this_host(*address);
     contact.is_loopback = address && address->is_loopback();
     if (const auto& result = trace.connect_back; result && contact.is_ok())

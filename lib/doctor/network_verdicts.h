@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/endpoint.h"
+#include "base/id.h"
 #include "doctor/finding.h"
 
 namespace p2p::doctor {
@@ -41,6 +42,7 @@ struct Contact {
   bool is_loopback = false;
   std::optional<ConnectBack> connect_back = std::nullopt;
   Endpoint remote = {};  // if the handshake succeeded
+  PeerId peer = {};      // likewise
 
   bool is_ok() const { return outcome == Outcome::kOk; }
 };

@@ -99,7 +99,8 @@ class Setup(Cluster):
         self.assert_exits(REFUSED, host, "join", self.invite[:-43] + "A" * 43)
         self.tracker_process.stop()
         port = self.invite.split("#")[0].rsplit(":", 1)[1]
-        self.assertIn(f"TCP port {port}", self.assert_exits(UNREACHABLE, host, "join", self.invite))
+        for invite in (self.invite, self.expiring_invite(self.first)):
+            self.assertRegex(self.assert_exits(UNREACHABLE, host, "join", invite), f"TCP port {port}.*--advertise")
         self.assertEqual(self.files(host), before)
 
     def test_a_second_tracker_reaches_the_others_by_its_invite(self):
@@ -108,6 +109,21 @@ class Setup(Cluster):
         self.start_tracker(second)
         self.first.run("join", invite)
         self.assertEqual(len(self.run_agent(self.first).run("status", "--json").json_lines()[0]["trackers"]), 2)
+
+    def test_an_id_works_or_the_error_says_how_to_get_the_link(self):
+        maker = self.worker("maker")  # its requests have other ids than their contents
+        maker.run("seed", self.source, "--copies", 1)
+        [row] = maker.run("replicas", "--json").json_lines()
+        request, content = row["id"][:12], row["content"][:12]
+        other = self.worker("b")
+        for host, text in ((maker, request), (other, content)):
+            for command in ("fetch", "link", "pin", "inspect", "verify", "lookup", "grant", "fetch --no-agent", f"deploy {self.folder}/d release"):
+                process = host.start(*command.split(), text)
+                self.assertNotEqual(process.wait(), OK, command)
+                self.assertIn("`p2p link NAME`", process.error_text(), command)
+        other.run("fetch", maker.run("link", row["name"]).first_line(), "-o", "got")
+        other.run("deploy", self.folder / "d", "release", content)
+        self.assertIn(row["content"], other.run("deploy", self.folder / "d", "path", content, "--no-agent").first_line())
 
     def test_seed_warns_before_it_prints_an_open_link(self):
         del self.first.env["P2P_AGENT"]
@@ -267,6 +283,37 @@ class Recovery(Cluster):
         self.first.run("fetch", link, "-o", "got")
         self.assert_same(self.source, self.folder / "got")
         self.assertNotEqual(host.run("init", "--json").json_lines()[0]["invite"][-43:], self.invite[-43:])
+
+    def test_a_moved_store_keeps_pins_replicas_and_the_identity(self):
+        self.run_agent(self.first)
+        host, store = self.new_host("b"), self.folder / "small disk/p2p"
+        host.run("join", self.invite, "--store", store)
+        self.run_agent(host)
+        link = self.first.run("seed", self.source, "--copies", 2).first_line()
+        host.run("fetch", self.first.run("seed", self.random_folder("pinned", 1000)).first_line(), "--pin", "-o", "pin")
+        self.first.agent.stop(signal.SIGKILL)  # so that nothing can be fetched again
+
+        def kept():
+            return sorted((row["name"], row["state"], row["pinned"], row["replica"]) for row in host.run("list", "--json").json_lines())
+
+        before = kept()
+        for new in (self.folder / "large", self.folder / "larger"):
+            host.agent.stop()
+            subprocess.run(["cp", "-aT", store, new], check=True)
+            [printed] = host.run("set-store", new, "--json").json_lines()
+            self.assertEqual((printed, set(printed)), ({"store": str(new), "changed": True}, documented("set-store")))
+            self.run_agent(host)
+            shutil.rmtree(store)
+            store = new
+            wait_until(lambda: kept() == before, "the contents are intact")
+            self.assertEqual(len(host.run("hosts", "--json").json_lines()), 2)
+        host.run("fetch", link, "-o", "got")
+        self.assert_same(self.source, self.folder / "got")
+
+        host.agent.stop()
+        self.assert_exits(EXISTS, host, "set-store", self.source)
+        self.assertIn(f"stay in {store}", host.run("join", self.invite, "--store", "empty").error_text())
+        self.assertEqual(len(self.run_agent(host).run("hosts", "--json").json_lines()), 2)
 
     def test_a_new_key_shuts_out_a_stolen_host(self):
         self.run_agent(self.first)
@@ -430,3 +477,10 @@ class Beside2c84110(Besidee5ca2ea):
     def test_a_new_tracker_accepts_a_released_expiring_invite(self):
         with self.by(OLD):
             self.check_expiring_invite()
+
+    def test_the_released_join_ignores_the_other_addresses_of_an_invite(self):
+        for number, invite in enumerate((self.invite, self.expiring_invite(self.first))):
+            invite = re.sub(r"/t=([^#]+)", r"/t=\1/s=\1/s=127.0.0.2:7000", invite)
+            self.new_host(f"new-{number}").run("join", invite)
+            with self.by(OLD):
+                self.new_host(f"old-{number}").run("join", invite)

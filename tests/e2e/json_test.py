@@ -19,7 +19,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 # `keys` only groups its subcommands.
 WITHOUT_JSON = {"agent", "completion", "keys"}
 # By cp_test.py and init_test.py, which have the hosts for them.
-CHECKED_ELSEWHERE = {"cp", "init", "join"}
+CHECKED_ELSEWHERE = {"cp", "init", "join", "set-store"}
 # The keys below these are those of the agent's protocol, and owners.
 OPAQUE = {"understands", "pins"}
 

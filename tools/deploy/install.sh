@@ -53,6 +53,14 @@ put() {
   [ "$1" = cluster.key ] || restart=yes
 }
 
+# set_up_store: opens the service's sandbox for a configured store, or closes it again. Before 0.6.0, p2p has no set-store.
+set_up_store() {
+  grep -q '^[^#]*store' agent.toml || [ -e /etc/systemd/system/p2p-agent.service.d/p2p-store.conf ] || return 0
+  p2p --help | grep -q set-store || return 0
+  result=$(p2p set-store --json) || die "cannot set the service up for its store (see above)"
+  case $result in *'"changed":true'*) changed=yes restart=yes ;; esac
+}
+
 # run SERVICE: enabled, and started; again where its program or its configuration changed
 run() {
   [ -e "$1.toml" ] || return 0
@@ -94,6 +102,7 @@ put cluster.key 640 p2p # running services reload it within seconds
 put agent.toml 644 root
 put tracker.toml 644 root
 run tracker
+if [ -e agent.toml ]; then set_up_store; fi
 run agent
 if [ -e images ]; then set_up_images "$(cat images)"; fi
 if [ -n "$changed" ]; then echo installed; else echo unchanged; fi

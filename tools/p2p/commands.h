@@ -55,6 +55,7 @@ void add_doctor(CommandSpec& app, Run& run);
 void add_lookup(CommandSpec& app, Run& run);
 void add_init(CommandSpec& app, Run& run);
 void add_join(CommandSpec& app, Run& run);
+void add_set_store(CommandSpec& app, Run& run);
 void add_keygen(CommandSpec& app, Run& run);
 void add_keys(CommandSpec& app, Run& run);
 void add_inspect(CommandSpec& app, Run& run);

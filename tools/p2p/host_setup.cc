@@ -16,8 +16,8 @@
 #include "absl/strings/str_replace.h"
 #include "net/log.h"
 #include "os/child_process.h"
-#include "os/disk_space.h"
 #include "os/private_file.h"
+#include "os/state_file.h"
 #include "os/state_folder.h"
 #include "tools/p2p/setup/service_units.h"
 
@@ -28,8 +28,6 @@ namespace fs = std::filesystem;
 
 constexpr const char* kSystemFolder = "/etc/p2p";
 constexpr const char* kTarballFolder = "/usr/local/etc/p2p";
-constexpr const char* kServiceUser = "p2p";
-constexpr std::uint64_t kMaxUnitBytes = std::uint64_t{1} << 20;
 
 bool is_there(const fs::path& path) { return access(path.c_str(), F_OK) == 0; }
 
@@ -39,12 +37,6 @@ std::optional<fs::path> installed_unit(const std::string& service) {
     if (fs::path unit = prefix / "systemd/system" / ("p2p-" + service + ".service"); is_there(unit))
       return unit;
   return std::nullopt;
-}
-
-Status run_program(const std::vector<std::string>& arguments, const ChildOptions& options = {}) {
-  P2P_ASSIGN(ChildProcess child, ChildProcess::start(arguments, options));
-  if (child.wait() == 0) return {};
-  return io_error("`" + absl::StrJoin(arguments, " ") + "` failed");
 }
 
 // The services' user cannot run a program from a home folder or from /tmp.
@@ -80,6 +72,14 @@ bool allow_as_group(const fs::path& path, uid_t user, bool for_successors = fals
 
 }  // namespace
 
+bool runs_systemd() { return is_there("/run/systemd/system"); }
+
+Status run_program(const std::vector<std::string>& arguments, const ChildOptions& options) {
+  P2P_ASSIGN(ChildProcess child, ChildProcess::start(arguments, options));
+  if (child.wait() == 0) return {};
+  return io_error("`" + absl::StrJoin(arguments, " ") + "` failed");
+}
+
 std::optional<fs::path> joined_folder() {
   if (auto folder = joined_user_folder()) return folder;
   for (fs::path folder : {kSystemFolder, kTarballFolder})
@@ -89,7 +89,7 @@ std::optional<fs::path> joined_folder() {
 
 Result<HostSetup> HostSetup::find() {
   HostSetup setup;
-  setup.has_services_ = geteuid() == 0 && is_there("/run/systemd/system");
+  setup.has_services_ = geteuid() == 0 && runs_systemd();
   setup.folder_ = setup.has_services_ ? kSystemFolder : user_config_folder();
   if (setup.folder_.empty())
     return usage_error("no folder for the configuration; set HOME or XDG_CONFIG_HOME");
@@ -114,11 +114,11 @@ Result<HostSetup> HostSetup::find() {
   return setup;
 }
 
-std::uint64_t HostSetup::free_bytes() const {
-  const auto state = state_folder();
-  fs::path place = has_services_ || !state ? "/var/lib/p2p" : *state;
-  while (!is_there(place) && place.has_relative_path()) place = place.parent_path();
-  return disk_space_at(place).value_or(DiskSpace()).free_bytes;
+Result<ServiceConfig> HostSetup::read_config(const std::string& service) const {
+  P2P_ASSIGN(const auto text, read_state_file(config_of(service), kMaxConfigBytes));
+  auto config = ServiceConfig::parse(text.value_or(""), service);
+  if (!config) return config.error().prefixed(config_of(service).string() + ": ");
+  return config;
 }
 
 Status HostSetup::prepare() {
@@ -128,7 +128,7 @@ Status HostSetup::prepare() {
   if (failure) return system_error("create", folder_, failure.value());
   if (!has_services_) return {};
   if (getpwnam(kServiceUser) == nullptr)
-    P2P_TRY(run_program({"useradd", "--system", "--user-group", "--home-dir", "/var/lib/p2p",
+    P2P_TRY(run_program({"useradd", "--system", "--user-group", "--home-dir", kServiceStateFolder,
                          "--shell", "/usr/sbin/nologin", kServiceUser}));
   const group* const found = getgrnam(kServiceUser);
   if (found == nullptr) return io_error("the user p2p has no group p2p; create it");

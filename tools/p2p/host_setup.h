@@ -7,8 +7,11 @@
 #include <filesystem>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/result.h"
+#include "os/child_process.h"
+#include "tools/p2p/parser/service_config.h"
 
 namespace p2p::cli {
 
@@ -16,6 +19,13 @@ namespace p2p::cli {
 inline constexpr std::uint16_t kUsualAgentPort = 7947;
 inline constexpr char kOperatorKeyName[] = "operator.key";
 inline constexpr char kClusterKeyName[] = "cluster.key";
+inline constexpr char kServiceUser[] = "p2p";
+inline constexpr char kServiceStateFolder[] = "/var/lib/p2p";
+inline constexpr std::uint64_t kMaxUnitBytes = std::uint64_t{1} << 20;
+
+bool runs_systemd();
+// Fails unless the program's exit code is 0.
+Status run_program(const std::vector<std::string>& arguments, const ChildOptions& options = {});
 
 // The configuration folder, if one of those commands has been run for this user or this host.
 std::optional<std::filesystem::path> joined_folder();
@@ -32,8 +42,8 @@ class HostSetup {
   std::filesystem::path config_of(const std::string& service) const {
     return folder_ / (service + ".toml");
   }
-  // The free space on the disk of the agent's default store.
-  std::uint64_t free_bytes() const;
+  // A missing file counts as empty.
+  Result<ServiceConfig> read_config(const std::string& service) const;
 
   // Makes the folder, and the services' user. Call it before the following.
   Status prepare();

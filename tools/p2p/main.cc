@@ -161,6 +161,7 @@ Program::Program() {
   app.start_command_group("Setup");
   add_init(app, run);
   add_join(app, run);
+  add_set_store(app, run);
   add_keygen(app, run);
   add_keys(app, run);
   add_completion(app, run);

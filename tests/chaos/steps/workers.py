@@ -105,3 +105,36 @@ def worker_purges_and_replays(world, item, attack, amnesia):
         for daemon in (*agents, tracker):
             if daemon.up:
                 daemon.stop(signal.SIGKILL)
+
+
+@step(0.2, item=FOLDERS, killed=YES_NO)
+def store_is_moved(world, item, killed):
+    """The recipe of docs/clusters.md, on the host with the only replica."""
+    host = world.new_host()
+    require(b"set-store" in host.run("--help").out)
+    tracker = configure(host, "tracker", listen=host.http)
+    agent = configure(host, "agent", listen=host.listen, socket=host.socket, **{"replica-space": "8MiB"})
+    source, moved = host.folder / "app", host.folder / "moved"
+    write_tree(source, CONTENTS[item])
+    host.succeed("init", "--store", host.store)
+    try:
+        tracker.start()
+        agent.start()
+        link = host.succeed("seed", source, "--copies", "1").out.decode().strip()
+        agent.stop(signal.SIGKILL if killed == "yes" else signal.SIGTERM)
+
+        shutil.copytree(host.store, moved, symlinks=True)
+        host.succeed("set-store", moved)
+        for folder in (host.store, source):
+            shutil.rmtree(folder)
+        agent.start()
+
+        host.succeed("gc")
+        process = host.succeed("fetch", link, "-o", host.folder / "got")
+        check(read_tree(host.folder / "got") == CONTENTS[item], KEPT, "a replica has not outlived the move of its store", process)
+        check(eventually(lambda: [json.loads(row)["state"] for row in host.run("hosts", "--json").out.splitlines()] == ["up"]), KEPT,
+              "a host has lost its identity with the move of its store", tracker.process)
+    finally:
+        for daemon in (agent, tracker):
+            if daemon.up:
+                daemon.stop(signal.SIGKILL)

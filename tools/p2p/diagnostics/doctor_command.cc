@@ -32,6 +32,7 @@
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/pod.h"
 #include "tools/p2p/replicas/replica_call.h"
+#include "tools/p2p/service_store.h"
 #include "tools/p2p/services/agent_command.h"
 #include "tools/p2p/standard_streams.h"
 
@@ -447,6 +448,9 @@ Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorC
   P2P_TRY(set_up_network(context, is_alone));
   check_key(checkup, context, options.cluster_key.empty(), !is_alone && !config.config);
 
+  const bool is_of_service = config_file == usual && !joined_user_folder();
+  if (is_of_service && config.config && !agent.client)
+    checkup.start("disk", [store = config.config->store] { return check_store_sandbox(store); });
   start_host_checks(checkup, context);
   start_rollout_checks(checkup, context, source.text);
   checkup.start(

@@ -30,11 +30,15 @@ Result<ServiceConfig> ServiceConfig::parse(std::string text, std::string section
   return ServiceConfig(std::move(text), std::move(section), std::move(parsed));
 }
 
+bool ServiceConfig::is_named(const Setting& setting, const std::string& name) const {
+  const std::string path = absl::AsciiStrToLower(absl::StrJoin(setting.path, "."));
+  return absl::StrReplaceAll(path, {{"_", "-"}}) == section_ + "." + name;
+}
+
 ServiceConfig::Values ServiceConfig::get(const std::string& name) const {
   Values values;
   for (const Setting& setting : parsed_.settings)
-    if (absl::StrReplaceAll(absl::AsciiStrToLower(absl::StrJoin(setting.path, ".")),
-                            {{"_", "-"}}) == section_ + "." + name)
+    if (is_named(setting, name))
       for (const std::string& value : setting.values) values.push_back(value);
   return values;
 }
@@ -47,6 +51,17 @@ std::string ServiceConfig::first(const std::string& name) const {
 Status ServiceConfig::set_default(const std::string& name, const std::string& value) {
   if (!get(name).empty()) return {};
   return insert(name, name + " = " + json_line(value), {value});
+}
+
+Status ServiceConfig::set(const std::string& name, const std::string& value) {
+  if (get(name).empty() || get(name) == Values{value}) return set_default(name, value);
+
+  const std::string line = name + " = " + json_line(value);
+  std::vector<std::string> lines = absl::StrSplit(text_, '\n');
+  for (const Setting& setting : parsed_.settings)
+    if (is_named(setting, name) && setting.line - 1 < lines.size()) lines[setting.line - 1] = line;
+  if (!change_to(absl::StrJoin(lines, "\n"), name, {value})) return cannot_edit(line);
+  return {};
 }
 
 Status ServiceConfig::set_list(const std::string& name, const Values& values) {

@@ -24,12 +24,15 @@ class ServiceConfig {
 
   // Does nothing if the name is set.
   Status set_default(const std::string& name, const std::string& value);
+  // Replaces the value. kExists if the setting does not stand on a line of its own.
+  Status set(const std::string& name, const std::string& value);
   // Drops duplicates. kExists if the list does not stand on one line as this class writes it.
   Status set_list(const std::string& name, const Values& values);
 
  private:
   ServiceConfig(std::string text, std::string section, ConfigText parsed)
       : text_(std::move(text)), section_(std::move(section)), parsed_(std::move(parsed)) {}
+  bool is_named(const Setting& setting, const std::string& name) const;
   Status insert(const std::string& name, const std::string& line, const Values& values);
   // Takes the text, if it then says that.
   Status change_to(std::string text, const std::string& name, const Values& values);

@@ -22,6 +22,7 @@
 #include "base/units.h"
 #include "base/version.h"
 #include "doctor/agent_checks.h"
+#include "engine/cache/catalog.h"
 #include "engine/network.h"
 #include "images/mirror.h"
 #include "kube/model_folder.h"
@@ -38,6 +39,7 @@
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/operator_keys.h"
 #include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/service_store.h"
 #include "tools/p2p/services/images_options.h"
 
 namespace p2p::cli {
@@ -138,6 +140,13 @@ Status make_parent_folders(const std::filesystem::path& path) {
   return make_folder(parent, 0755);
 }
 
+// Tells the store's failures from the engine's others.
+Status try_store(const std::filesystem::path& store) {
+  P2P_TRY(make_parent_folders(store));
+  P2P_TRY(engine::Catalog::open(store));
+  return {};
+}
+
 // Of the command line and its file, as they were read last.
 std::shared_ptr<AgentDaemonOptions> last_parsed;
 
@@ -232,7 +241,8 @@ Status AgentDaemon::start() {
   P2P_ASSIGN(store_, store_of(options_, store_claim_));
   config.cache = store_;
   P2P_ASSIGN(config.limits, policy_of(options_));
-  P2P_TRY(make_parent_folders(store_));
+  if (const Status writable = try_store(store_); !writable)
+    return explain_unusable_store(store_, writable.error());
   NetworkOptions network = options_;
   if (network.listen.empty()) network.listen = absl::StrCat(":", kUsualAgentPort);
   P2P_ASSIGN(engine_, start_local_engine(loop_, network, {}, config));

@@ -15,7 +15,10 @@
 #include "net/address.h"
 #include "net/invite_trade.h"
 #include "net/log.h"
+#include "net/plain_tcp.h"
 #include "node/node.h"
+#include "node/own_address.h"
+#include "os/disk_space.h"
 #include "os/key_file.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -25,6 +28,8 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/service_config.h"
 #include "tools/p2p/replicas/replica_call.h"
+#include "tools/p2p/service_store.h"
+#include "tools/p2p/setup/store_setup.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 
@@ -36,9 +41,12 @@ constexpr const char* kTrackerAddressName = "tracker-address";
 constexpr const char* kUsualTrackerListen = ":7000";
 constexpr Duration kJoinTimeout = std::chrono::seconds(5);
 constexpr std::size_t kMaxInviteBytes = 2 * kMaxLinkBytes;
+constexpr const char* kAdvertiseAdvice =
+    ". If this host knows it by another address, run `p2p init --advertise HOST` there for a new "
+    "invite";
 
 struct JoinOptions {
-  std::string invite, advertised;
+  std::string invite, advertised, store;
   bool with_tracker = false, json = false;
   double lifetime_seconds = 0;  // of the invite; 0: for ever
 };
@@ -51,13 +59,6 @@ struct HostFiles {
   Keyring keys;  // empty if there is no such file
 };
 
-Result<ServiceConfig> read_service_config(const HostSetup& setup, const std::string& service) {
-  P2P_ASSIGN(const auto text, read_state_file(setup.config_of(service), kMaxConfigBytes));
-  auto config = ServiceConfig::parse(text.value_or(""), service);
-  if (!config) return config.error().prefixed(setup.config_of(service).string() + ": ");
-  return config;
-}
-
 Error in_other_cluster(const std::filesystem::path& file) {
   return exists_error("this host is set up for another cluster, or with a newer key, by ",
                       file.string(),
@@ -65,13 +66,13 @@ Error in_other_cluster(const std::filesystem::path& file) {
                       "that folder and the agent's store away");
 }
 
-Result<HostFiles> read_host_files() {
+Result<HostFiles> read_host_files(const JoinOptions& options) {
   P2P_ASSIGN(HostSetup setup, HostSetup::find());
   if (const auto folder = joined_folder(); folder && *folder != setup.folder())
     return exists_error("p2p is set up in ", folder->string(), "; run this ",
                         setup.has_services() ? "after you have moved that away" : "with sudo");
-  P2P_ASSIGN(ServiceConfig agent, read_service_config(setup, "agent"));
-  P2P_ASSIGN(ServiceConfig tracker, read_service_config(setup, "tracker"));
+  P2P_ASSIGN(ServiceConfig agent, setup.read_config("agent"));
+  P2P_ASSIGN(ServiceConfig tracker, setup.read_config("tracker"));
   std::filesystem::path key_file = agent.first("cluster-key");
   if (key_file.empty()) key_file = tracker.first("cluster-key");
   if (key_file.empty()) key_file = setup.folder() / kClusterKeyName;
@@ -79,13 +80,17 @@ Result<HostFiles> read_host_files() {
   P2P_ASSIGN(Keyring keys, read_cluster_keys(has_key ? key_file.string() : ""));
   for (const char* name : {"tracker", "gossip", "join"})
     if (!has_key && !agent.get(name).empty()) return in_other_cluster(setup.config_of("agent"));
+  P2P_TRY(choose_store(setup, agent, options.store));
   return HostFiles{setup, agent, tracker, key_file, keys};
 }
 
-Result<HostPort> own_tracker(const JoinOptions& options, const HostFiles& host) {
+Result<Endpoint> tracker_listener(const HostFiles& host) {
   const std::string configured = host.tracker.first("listen");
-  P2P_ASSIGN(const Endpoint listen,
-             parse_listen(configured.empty() ? kUsualTrackerListen : configured));
+  return parse_listen(configured.empty() ? kUsualTrackerListen : configured);
+}
+
+Result<HostPort> own_tracker(const JoinOptions& options, const HostFiles& host) {
+  P2P_ASSIGN(const Endpoint listen, tracker_listener(host));
   if (options.advertised.empty()) {
     const IpAddress address = listen.address.is_any() ? net::main_address() : listen.address;
     return HostPort{address.to_string(), listen.port};
@@ -96,11 +101,25 @@ Result<HostPort> own_tracker(const JoinOptions& options, const HostFiles& host) 
   return HostPort{given.front().host, given.front().port != 0 ? given.front().port : listen.port};
 }
 
+// For Invite::alternatives. A tracker that is listed by a name has none.
+Result<std::vector<HostPort>> own_alternatives(const HostFiles& host,
+                                               const std::vector<HostPort>& trackers) {
+  P2P_ASSIGN(const Endpoint listen, tracker_listener(host));
+  const std::vector<HostPort> own = node::own_addresses({}, listen);
+  const auto listed = std::ranges::find_first_of(trackers, own);
+  if (listed == trackers.end() || own.size() == 1) return std::vector<HostPort>();
+
+  std::vector<HostPort> addresses = {*listed};
+  add_addresses(addresses, own);
+  return addresses;
+}
+
 // Half of the free disk, or of a smaller store.
 std::string default_replica_space(const HostFiles& host) {
   const auto most = parse_size(host.agent.first("max-size"));
-  const std::uint64_t bytes =
-      std::min(host.setup.free_bytes(), most && *most > 0 ? *most : UINT64_MAX) / 2;
+  const DiskSpace disk =
+      disk_space_at(place_of_store(host.setup, host.agent)).value_or(DiskSpace());
+  const std::uint64_t bytes = std::min(disk.free_bytes, most && *most > 0 ? *most : UINT64_MAX) / 2;
   return bytes >= 10 * kGiB ? absl::StrCat(bytes / kGiB, "GiB") : absl::StrCat(bytes / kMiB, "MiB");
 }
 
@@ -158,6 +177,7 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
     services.emplace_back(service, config.is_changed() ? config.text() : "");
   }
   P2P_TRY(setup.prepare());
+  P2P_ASSIGN(const bool has_new_store, prepare_store(setup, host.agent));
   if (host.keys.empty())
     P2P_TRY(setup.write(host.key_file, cluster.key.reveal() + "\n", Readers::kServices));
   std::vector<std::string> commands;
@@ -165,7 +185,7 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
     const std::filesystem::path file = setup.config_of(service);
     if (!text.empty()) P2P_TRY(setup.write(file, text, Readers::kAll));
     if (setup.has_services())
-      P2P_TRY(setup.start(service, !text.empty()));
+      P2P_TRY(setup.start(service, !text.empty() || (service == "agent" && has_new_store)));
     else
       commands.push_back(absl::StrCat("p2p ", service, " --config ", shell_word(file.string())));
   }
@@ -173,6 +193,8 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
     P2P_TRY(setup.write(setup.folder() / kTrackerAddressName, own->to_string(), Readers::kAll));
   const std::string socket = host.agent.first("socket");
   P2P_TRY(setup.finish(socket.empty() ? "/run/p2p/agent.sock" : socket));
+  if (host.agent.get("store").empty())
+    if (const auto advice = larger_disk_advice(place_of_store(setup, host.agent))) tell(*advice);
 
   P2P_ASSIGN(const auto trackers, parse_trackers(host.agent.get("tracker")));
   const bool expires = cluster.expiring_key || options.lifetime_seconds > 0;
@@ -181,6 +203,7 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
   Invite invite{first_operator.value_or(ContentId()), trackers,
                 cluster.expiring_key.value_or(host.keys.empty() ? cluster.key : host.keys[0]),
                 expires};
+  if (options.with_tracker) P2P_SET(invite.alternatives, own_alternatives(host, trackers));
   if (options.lifetime_seconds > 0)
     invite.expire_at(std::time(nullptr) + 1 + static_cast<std::int64_t>(options.lifetime_seconds));
   if (options.with_tracker && expires && invite_expiry(invite.key) <= std::time(nullptr))
@@ -204,8 +227,11 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
                  "which expires at " +
                      date_text(invite_expiry(invite.key)) + ":"
                : "run this on each other host, and keep it secret:");
-  print(expires ? "p2p join\n" + invite.to_string() + "\n"
-                : "p2p join '" + invite.to_string() + "'\n");
+  // Scripts split the printed command into words, so only a terminal gets another.
+  const bool shows_sudo = setup.has_services() && isatty(STDOUT_FILENO) != 0;
+  if (setup.has_services() && !shows_sudo) tell("(as root, by `sudo p2p join`)");
+  const std::string join = shows_sudo ? "sudo p2p join" : "p2p join";
+  print(join, expires ? "\n" + invite.to_string() : " '" + invite.to_string() + "'", "\n");
   return {};
 }
 
@@ -221,6 +247,19 @@ Result<Invite> read_invite(const std::string& argument) {
   return Invite::parse(text);
 }
 
+bool accepts_connections(const HostPort& address) {
+  const auto endpoint = Endpoint::parse(address.to_string());
+  return endpoint && net::connect_tcp(*endpoint, kJoinTimeout);
+}
+
+// Of a tracker's addresses, keeps the one that this host has already, or else the first that works.
+void choose_alternative(Invite& invite, const std::vector<HostPort>& known) {
+  const std::vector<HostPort>& addresses = invite.alternatives;
+  auto chosen = std::ranges::find_first_of(addresses, known);
+  if (chosen == addresses.end()) chosen = std::ranges::find_if(addresses, accepts_connections);
+  if (chosen != addresses.end()) std::ranges::replace(invite.trackers, addresses.front(), *chosen);
+}
+
 // A host of the cluster needs no tracker for it, so it can repeat `join` after the invite's expiry.
 Result<Secret> cluster_key_of(const Invite& invite, const HostFiles& host) {
   for (const Secret& key : host.keys.secrets())
@@ -234,6 +273,7 @@ Result<Secret> cluster_key_of(const Invite& invite, const HostFiles& host) {
     if (why.code != ErrorCode::kRefused) why = key.error();
   }
   if (why.code == ErrorCode::kRefused) why.message += "; `p2p init --for 1h` prints a new invite";
+  if (why.code == ErrorCode::kUnreachable) why.message += kAdvertiseAdvice;
   return why;
 }
 
@@ -245,7 +285,8 @@ Error explain_refused_join(const doctor::Contact& tracker) {
     return refused_error(
         name + " does not accept the invite's key; `p2p init` there prints the current invite");
   return unreachable_error("cannot reach ", name, ": ", tracker.detail,
-                           ". Check that it runs, and that TCP port ", port, " is open there");
+                           ". Check that it runs, and that TCP port ", port, " is open there",
+                           kAdvertiseAdvice);
 }
 
 Result<std::vector<doctor::Contact>> contact_trackers(const Cluster& cluster,
@@ -258,6 +299,25 @@ Result<std::vector<doctor::Contact>> contact_trackers(const Cluster& cluster,
   net::SteppedLoop loop;
   P2P_ASSIGN(doctor::NetworkFacts facts, doctor::probe_network(loop, network));
   return std::move(facts.trackers);
+}
+
+// An invite from another network may name a known tracker by another IP address. With both, the
+// agent's two sessions there would displace each other.
+Status drop_known_trackers(Cluster& cluster, const HostFiles& host,
+                           const std::vector<HostPort>& known,
+                           const std::vector<doctor::Contact>& invited) {
+  Cluster others{cluster.key, {}, known};
+  for (const HostPort& tracker : cluster.trackers) std::erase(others.trackers, tracker);
+  if (others.trackers.empty()) return {};
+
+  P2P_ASSIGN(const auto contacts, contact_trackers(others, host));
+  std::erase_if(cluster.trackers, [&](const HostPort& tracker) {
+    const auto contact = std::ranges::find(invited, tracker.to_string(), &doctor::Contact::address);
+    if (contact == invited.end() || !contact->is_ok()) return false;
+    return IpAddress::parse(tracker.host) &&
+           std::ranges::count(contacts, contact->peer, &doctor::Contact::peer) > 0;
+  });
+  return {};
 }
 
 // Whether this host is in a cluster that has lost these trackers. A tracker that refuses the key
@@ -299,7 +359,7 @@ Result<std::vector<std::string>> check_cluster(const Invite& invite, const Secre
 Result<int> init_cluster(const JoinOptions& given) {
   JoinOptions options = given;
   options.with_tracker = true;
-  P2P_ASSIGN(HostFiles host, read_host_files());
+  P2P_ASSIGN(HostFiles host, read_host_files(options));
   const std::filesystem::path operator_key = host.setup.folder() / kOperatorKeyName;
   P2P_ASSIGN(const bool has_operator_key, path_exists(operator_key));
   Cluster cluster{host.keys.empty() ? Secret::random() : host.keys[0],
@@ -349,14 +409,19 @@ Result<int> init_cluster(const JoinOptions& given) {
 }
 
 Result<int> join_cluster(const JoinOptions& options) {
-  P2P_ASSIGN(const Invite invite, read_invite(options.invite));
-  P2P_ASSIGN(HostFiles host, read_host_files());
+  P2P_ASSIGN(Invite invite, read_invite(options.invite));
+  P2P_ASSIGN(HostFiles host, read_host_files(options));
+  P2P_ASSIGN(const auto known, parse_trackers(host.agent.get("tracker")));
+  choose_alternative(invite, known);
+
   Cluster cluster{{}, host.agent.get("operators"), invite.trackers};
   P2P_ASSIGN(cluster.key, cluster_key_of(invite, host));
   if (invite.expires) cluster.expiring_key = invite.key;
   P2P_ASSIGN(const auto trackers, contact_trackers(cluster, host));
   if (!options.with_tracker || !is_survivor(host, trackers))
     P2P_SET(cluster.operators, check_cluster(invite, cluster.key, trackers));
+  P2P_TRY(drop_known_trackers(cluster, host, known, trackers));
+
   if (options.with_tracker) {
     P2P_ASSIGN(cluster.own_tracker, own_tracker(options, host));
     add_addresses(cluster.trackers, {*cluster.own_tracker});
@@ -367,8 +432,10 @@ Result<int> join_cluster(const JoinOptions& options) {
 
 void add_join_options(CommandSpec& command, JoinOptions& options) {
   add_option(command, "--advertise HOST", options.advertised,
-             "The name or address at which other hosts reach this host's tracker; its main "
-             "address by default");
+             "The name or address at which other hosts reach this host's tracker; by default "
+             "its address in each network");
+  add_option(command, "--store FOLDER", options.store,
+             "A new or empty folder for the agent's store, as on a large disk");
   add_json_flag(command, options.json);
 }
 

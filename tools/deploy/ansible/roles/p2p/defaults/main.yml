@@ -19,7 +19,7 @@ p2p_images: ""
 # Flags of `p2p agent`: each line of /etc/p2p/agent.toml. `man p2p-agent` explains them.
 p2p_agent: "{{ {'tracker': p2p_tracker_addresses, 'zone': p2p_zone, 'images': p2p_images} | combine(p2p_agent_flags) }}"
 p2p_agent_flags: {}
-# p2p_agent_flags: {max-size: 200GiB, max-idle: 30d, replica-space: 100GiB, metrics: "0.0.0.0:7948"}
+# p2p_agent_flags: {store: /data/p2p, max-size: 200GiB, max-idle: 30d, replica-space: 100GiB, metrics: "0.0.0.0:7948"}
 
 # Flags of `p2p tracker`: each line of /etc/p2p/tracker.toml.
 p2p_tracker: "{{ {'listen': '0.0.0.0:7000'} | combine(p2p_tracker_flags) }}"

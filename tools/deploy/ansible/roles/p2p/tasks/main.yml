@@ -57,6 +57,19 @@
     mode: "0644"
   notify: Restart p2p
 
+- name: Set the service up for its store
+  ansible.builtin.command:
+    cmd: p2p set-store --json
+    # Without a configured store, it only has to remove the settings for an earlier one.
+    removes: "{{ omit if p2p_agent.store | default('') else '/etc/systemd/system/p2p-agent.service.d/p2p-store.conf' }}"
+  register: p2p_set_store
+  changed_when: >-
+    '"changed":true' in p2p_set_store.stdout
+  notify: Restart p2p
+  when:
+    - p2p_service == "agent" and not ansible_check_mode
+    - p2p_version.stdout | regex_search('[0-9]+[.][0-9.]+') is version('0.6.0', '>=')
+
 - name: Restart the service if anything changed
   ansible.builtin.meta: flush_handlers
 
