@@ -119,7 +119,7 @@ struct SeedPathsRequest {
     if (all.empty()) all = {first};
     if constexpr (kReadsJson<decltype(f)>) r.paths.assign(all.begin(), all.end());
     P2P_KEYS(kOptional, rehash);
-    P2P_KEYS(kSparse, link, trackers, chunk_bytes, name);
+    P2P_KEYS(kSparse, link, trackers, chunk_bytes, name, identity);
     json_fields(f, r.tree);
     f("transient", r.is_transient, Presence::kSparse);
     f("tell_refused", request.tell_refused, Presence::kSparse);

@@ -70,6 +70,7 @@ class RemoteSeed : public engine::SeedHandle {
 
 std::unique_ptr<engine::SeedHandle> AgentEngine::seed(engine::SeedRequest request,
                                                       engine::SeedEvents events) {
+  if (!client_.knows("seed", "identity")) request.identity.clear();
   const SeedPathsRequest sent{std::move(request), client_.knows("seed", "tell_refused"),
                               client_.knows("seed", "tell_uploads")};
   return std::make_unique<RemoteSeed>(Callee{loop_, client_}, sent, std::move(events));

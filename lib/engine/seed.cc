@@ -1,9 +1,12 @@
 // LocalEngine::seed(), and its handle.
 #include "engine/seed.h"
 
+#include <sys/stat.h>
+
 #include <utility>
 
 #include "absl/strings/str_join.h"
+#include "crypto/digest.h"
 #include "engine/local_engine.h"
 #include "engine/seeder.h"
 #include "net/log.h"
@@ -31,6 +34,16 @@ Result<Link> extended_link(Link link, const Link& own, const std::vector<HostPor
 }
 
 }  // namespace
+
+std::string identity_of(const std::vector<std::filesystem::path>& paths) {
+  std::string inodes;
+  for (const std::filesystem::path& path : paths) {
+    struct stat status {};
+    if (stat(path.c_str(), &status) != 0) return "";
+    absl::StrAppend(&inodes, status.st_dev, ":", status.st_ino, " ");
+  }
+  return chunk_digest(bytes_of(inodes)).hex();
+}
 
 class LocalEngine::LocalSeed : public SeedHandle {
  public:

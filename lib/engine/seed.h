@@ -32,12 +32,18 @@ struct SeedRequest {
   bool rehash = false;
   // The seeding ends with the handle. Otherwise it lasts until the content is removed.
   bool is_transient = false;
+  // identity_of() the paths, or empty. An engine that sees other files there, as in a private /tmp,
+  // fails with kIo.
+  std::string identity = {};
 
   // Only a LocalEngine takes these. With any of them the paths are not walked.
   std::filesystem::path manifest = {};  // see LocalCopy
   std::shared_ptr<const Manifest> link_manifest = nullptr;
   std::shared_ptr<Scan> scan = nullptr;  // of the paths; served at once, and not transient
 };
+
+// Identifies the paths' inodes on this host. Empty if one cannot be examined. Blocks.
+std::string identity_of(const std::vector<std::filesystem::path>& paths);
 
 struct Seeded {
   Link link;

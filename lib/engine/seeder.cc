@@ -67,6 +67,11 @@ Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& pat
 
 Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options) {
   const std::filesystem::path& path = request.paths.front();
+  // The scan has the better error for a path that cannot be examined.
+  if (const std::string seen = request.identity.empty() ? "" : identity_of(request.paths);
+      !seen.empty() && seen != request.identity)
+    return io_error("the agent sees another file or folder at " + path.string());
+
   if (request.link_manifest)
     return check_against(encode_manifest(*request.link_manifest), path, options);
   if (request.link && !request.manifest.empty())

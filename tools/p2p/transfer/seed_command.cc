@@ -8,6 +8,7 @@
 #include "absl/strings/str_join.h"
 #include "agent/agent_engine.h"
 #include "agent/socket_path.h"
+#include "agent/store_client.h"
 #include "base/counted.h"
 #include "base/exit_code.h"
 #include "base/units.h"
@@ -33,6 +34,7 @@
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/piped_file.h"
+#include "tools/p2p/transfer/store_import.h"
 
 namespace p2p::cli {
 namespace {
@@ -165,6 +167,29 @@ class SeedRun {
         seeded_.error().message);
   }
 
+  // In place of start(), for files that only this process can read.
+  Status start_from_store() {
+    engine::SeedRequest request;
+    if (!options_.link.empty()) P2P_SET(request.link, read_link(options_.link));
+    P2P_ASSIGN(request.trackers, parse_trackers(options_.trackers));
+    P2P_ASSIGN(Scan scanned,
+               request.link ? source_of_link(options_, *request.link) : scan(options_));
+    request.paths.assign(options_.paths.begin(), options_.paths.end());
+    request.scan = std::make_shared<Scan>(std::move(scanned));
+
+    auto imported = import_into_store(loop_, *callee_.agent, std::move(request));
+    if (!imported)
+      return imported.error().prefixed("cannot copy " + options_.paths.front() +
+                                       " into the agent's store: ");
+    stored_ = *std::move(imported);
+
+    P2P_ASSIGN(const Link link, agent::link_of(*callee_.agent, stored_->content().hex()));
+    seeded_ = engine::Seeded{link, true};
+    engine_ = std::make_unique<agent::AgentEngine>(loop_, *callee_.agent);
+    loop_.on_termination([this](int signal) { on_signal_(signal); });
+    return {};
+  }
+
   // Prints the link. Returns when the seeding has ended, or the agent or replicas have taken over.
   Result<int> finish() {
     const Link link = seeded_->link;
@@ -187,6 +212,9 @@ class SeedRun {
   Status use_agent(engine::SeedRequest& request) {
     P2P_ASSIGN(request.trackers, parse_trackers(options_.trackers));
     request.is_transient = stays_ || wants_copies(options_) || options_.is_pinned_by_caller;
+    // Other inodes may hold the same files, as in a container, so this needs a way to go on.
+    if (options_.on_link || (joined_folder() && !demands_agent(options_.agent)))
+      request.identity = engine::identity_of(request.paths);
     // The agent may be able to read more than this user, and somebody else may have made the
     // symlinks.
     if (options_.tree.dereference)
@@ -223,6 +251,7 @@ class SeedRun {
   // If the agent has dropped the content meanwhile, the seed's own failure has the reason.
   Status hand_over(const Link& link) {
     Status taken = options_.on_link(link);
+    if (!handle_) return taken;
     if (taken || taken.error().code != ErrorCode::kUsage ||
         taken.error().cause != Cause::kNotFound || !options_.is_pinned_by_caller ||
         wants_copies(options_))
@@ -303,6 +332,7 @@ class SeedRun {
   std::optional<SeedProgress> shown_;
   std::unique_ptr<engine::Engine> engine_;
   std::unique_ptr<engine::SeedHandle> handle_;
+  std::unique_ptr<engine::Handle> stored_;  // in place of `handle_`; see start_from_store()
   Result<engine::Seeded> seeded_ = interrupted_error("interrupted");
   std::string summary_;
   std::function<void(int)> on_signal_ = [this](int) { loop_.stop(); };
@@ -346,7 +376,8 @@ Result<std::optional<agent::Client>> agent_for_seed(const SeedOptions& options, 
 // bring such files to the cluster itself.
 bool take_cluster_of(const agent::Client& agent, SeedOptions& options) {
   const auto folder = joined_folder();
-  const auto keys = read_cluster_keys(folder ? *folder / kClusterKeyName : "");
+  if (!folder) return false;
+  const auto keys = read_cluster_keys(*folder / kClusterKeyName);
   if (!keys || !shares_key(agent, *keys) || demands_agent(options.agent)) return false;
   options.cluster_key = *folder / kClusterKeyName;
   for (const auto& tracker : agent.status().trackers)
@@ -367,22 +398,33 @@ Result<int> seed_what_is_there(const SeedOptions& given) {
   if (wants_copies(options))
     P2P_TRY(check_can_replicate(options, agent, !agent && !options.link.empty()));
   auto run = std::make_unique<SeedRun>(options, agent, stays);
-  Status started = run->start();
-  if (!started && agent && started.error().code != ErrorCode::kInterrupted &&
-      (stays || (started.error().code == ErrorCode::kIo &&
-                 (!options.on_link || wants_copies(options)) && joined_folder())) &&
-      walk_paths({options.paths.begin(), options.paths.end()},
-                 {options.name, true, options.tree})) {
-    if (take_cluster_of(*agent, options))
-      net::log_info("seeding from this process, since the agent cannot read the files");
-    else if (stays)
-      warn_of_bypass(started.error().message);
-    else
-      return started.error();
-    run = std::make_unique<SeedRun>(options, std::nullopt, stays);
-    started = run->start();
+  const Status started = run->start();
+  if (started) return run->finish();
+  const Error& why = started.error();
+  const bool may_do_better =
+      stays ? why.code != ErrorCode::kInterrupted : why.code == ErrorCode::kIo;
+  if (!agent || !may_do_better ||
+      !walk_paths({options.paths.begin(), options.paths.end()}, {options.name, true, options.tree}))
+    return why;
+
+  // A release must outlast this process, in replicas or else in the agent's store.
+  const bool needs_store = options.on_link && !wants_copies(options);
+  if (!needs_store && take_cluster_of(*agent, options)) {
+    net::log_info("seeding from this process, since the agent cannot read the files");
+  } else if (options.on_link) {
+    net::log_info("copying the files into the agent's store, since it cannot read them");
+    run = std::make_unique<SeedRun>(options, agent, stays);
+    P2P_TRY(run->start_from_store());
+    return run->finish();
+  } else if (stays) {
+    warn_of_bypass(why.message);
+  } else {
+    return why;
   }
-  return started ? run->finish() : started.error();
+
+  run = std::make_unique<SeedRun>(options, std::nullopt, stays);
+  P2P_TRY(run->start());
+  return run->finish();
 }
 
 Result<int> run_seed(const SeedOptions& given) {

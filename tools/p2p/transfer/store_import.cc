@@ -1,0 +1,66 @@
+#include "tools/p2p/transfer/store_import.h"
+
+#include <utility>
+
+#include "agent/agent_engine.h"
+#include "crypto/digest.h"
+#include "engine/local_engine.h"
+#include "engine/network.h"
+#include "net/lifetime.h"
+#include "storage/scan.h"
+#include "tools/p2p/engine_choice.h"
+
+namespace p2p::cli {
+namespace {
+
+Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop,
+                                                         const agent::Client& agent,
+                                                         const Link& link) {
+  Status outcome;
+  net::Lifetime waiting;  // the handle outlives this call
+  const std::function<void(const Status&)> end = waiting.guard([&](const Status& how) {
+    outcome = how;
+    loop.stop();
+  });
+
+  auto handle =
+      agent::AgentEngine(loop, agent)
+          .open({link}, {.on_complete = [end](const auto&) { end({}); }, .on_failed = end});
+  on_interrupt(loop, [end] { end(interrupted_error("interrupted")); });
+  loop.run();
+
+  P2P_TRY(outcome);
+  return handle;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
+                                                          const agent::Client& agent,
+                                                          engine::SeedRequest request) {
+  const std::optional<Secret> given = request.link ? request.link->secret : std::nullopt;
+  const Link closed{content_id_of(encode_manifest(*request.scan->manifest)),
+                    std::exchange(request.trackers, {})};
+  request.link = Link{.content = closed.content, .secret = given.value_or(Secret::random())};
+
+  engine::EngineConfig config;
+  config.network.listen = Endpoint{*IpAddress::parse("127.0.0.1"), 0};
+  config.network.answers_announces = true;
+  engine::LocalEngine local(loop, std::move(config));
+  P2P_TRY(local.start());
+  const auto seeding = local.seed(request, {});
+
+  Link open = *request.link;
+  open.trackers = closed.trackers;
+  open.seeders = local.network().addresses();
+  auto stored = fetch_into_store(loop, agent, open);
+  // An agent puts a stored content under its key when it is requested without a secret.
+  if (stored && !given && !agent.status().key_hints().empty())
+    stored = fetch_into_store(loop, agent, closed);
+
+  local.stop(Duration::zero(), [&] { loop.stop(); });
+  loop.run();
+  return stored;
+}
+
+}  // namespace p2p::cli

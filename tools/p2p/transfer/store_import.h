@@ -1,0 +1,18 @@
+// Brings files that the agent cannot read into its store. This process seeds them on loopback, and
+// the agent fetches them, so the command needs no cluster key.
+#pragma once
+
+#include <memory>
+
+#include "agent/client.h"
+#include "engine/engine.h"
+
+namespace p2p::cli {
+
+// `request` needs its `scan`. Runs the loop until the agent serves the content, under its cluster
+// key unless the request's link has a secret. The handle protects the content from eviction.
+Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
+                                                          const agent::Client& agent,
+                                                          engine::SeedRequest request);
+
+}  // namespace p2p::cli
