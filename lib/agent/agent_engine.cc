@@ -49,6 +49,7 @@ FetchRequest request_for(const Client& client, const engine::Request& request,
   if (!client.knows("fetch", "limits")) fetch.options.limits = {};
   if (!client.knows("fetch", "compare")) fetch.compare = false;
   if (!client.knows("fetch", "default_login")) fetch.default_login.clear();
+  if (!client.knows("fetch", "has_fallback")) fetch.options.has_fallback = false;
   fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
   if (std::error_code ignored; fetch.only_copy && fetch.compare && client.knows("fetch", "output"))
     fetch.output = std::filesystem::absolute(request.target->output.value_or("."), ignored);
@@ -61,14 +62,23 @@ FetchRequest request_for(const Client& client, const engine::Request& request,
 // Whether the agent knows updates and archives.
 bool knows_trees(const Client& client) { return client.knows("fetch", "chunks"); }
 
+// Whether the agent can download into the request's target. For some files of a link, that came
+// with the key `has_fallback`.
+bool takes_only_copy(const Client& client, const engine::Request& request) {
+  return client.knows(TargetRequest::kOp) &&
+         (request.part_of_content().empty() || client.knows("fetch", "has_fallback"));
+}
+
 // The keys that an older agent must know. It ignores trackers for a URL, as it always has; and the
 // command can copy a part out of a whole content.
 Status check_version(const Client& client, const engine::Request& request) {
   FetchRequest fetch = request_for(client, request);
-  if (fetch.only_copy && !client.knows(TargetRequest::kOp))
+  if (fetch.only_copy && !takes_only_copy(client, request))
     return usage_error(Cause::kUnsupported,
                        "the agent on this host runs an older version of p2p that does not support "
-                       "--copy none; restart it with this version");
+                       "--copy none",
+                       request.part_of_content().empty() ? "" : " with --only or --except",
+                       "; restart it with this version");
   fetch.options.trackers.clear();
   fetch.options.present.clear();     // only a hint
   fetch.options.local_copy.reset();  // it serves from its store instead
@@ -149,7 +159,7 @@ class RemoteHandle final : public CachedHandle {
     FetchRequest fetch = request_for(client_, request_, layouts);
     fetch.tell_waiting = fetch.tell_open = true;
     fetch.tell_queued = !client_.is_remote();
-    fetch.store_only = !request_.target && !request_.reads;
+    fetch.store_only = !request_.target && !request_.reads && !request_.local_copy;
     fetch.weak_checksums = fetch.compare && fetch.gs_or_az;
     fetch.aws = credentials_;
     const std::size_t limit =
@@ -358,7 +368,7 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
   // The first released agent reports no settings, and does not say whether a content is a folder.
   CopySource source{open_remote, knows_trees(client_), client_.status().settings.has_value(),
                     client_.status().store};
-  if (!client_.is_remote() && client_.knows(TargetRequest::kOp))
+  if (!client_.is_remote() && takes_only_copy(client_, request))
     source.request_space =
         std::bind_front(request_space, client_, request.target->placement.deletes);
   return open_target_writer(loop_, std::move(source), std::move(request), std::move(events));

@@ -101,13 +101,20 @@ class CommandStore final : public DownloadStore {
       if (manifest_->chunk_hashes[i] == Digest() && !(proofs_ && restore_proof(i)))
         resumed_.reset(i);
     if (options.shared && proofs_) adopt_held(options.shared->hashes);
-    missing_ = resumed_.size() - resumed_.count();
+
+    if (options.part) P2P_TRY(request_part());
+    Bitfield wanted = part_ ? part_->chunks(*manifest_) : Bitfield(resumed_.size(), true);
+    missing_ = (wanted -= resumed_).count();
     return {};
   }
 
   const Bitfield& resumed() const override { return resumed_; }
   const Bitfield& zeros() const override { return zeros_; }
   const std::filesystem::path& target() const override { return target_; }
+  const Part* part() const override { return part_ ? &*part_ : nullptr; }
+  Bitfield dropped() const override {
+    return part_ ? chunks_of_others(*manifest_, *part_) : Bitfield();
+  }
   // A name of its own gives it threads of its own, so a suspended command delays no other content.
   const MountPoint& mount() const override { return mount_; }
 
@@ -194,6 +201,21 @@ class CommandStore final : public DownloadStore {
     resumed_ |= held_;
   }
 
+  // Only the command knows which of the selected files its target lacks.
+  Status request_part() {
+    return call({Op::kPart}, {}, {}, [&](ByteView shared) -> Status {
+      if (shared.empty()) return {};
+      const auto entries = Bitfield::from_wire(Bytes(shared.begin(), shared.end()),
+                                               static_cast<ChunkIndex>(manifest_->entries.size()));
+      if (!entries) return invalid_target_result();
+
+      part_ = empty_part(*manifest_);
+      for (ChunkIndex i = entries->next_set(0); i < entries->size(); i = entries->next_set(i + 1))
+        part_->choose(*manifest_, i);
+      return {};
+    });
+  }
+
   Status restore_proof(ChunkIndex chunk) {
     return call({Op::kProof, chunk}, {}, {}, [&](ByteView shared) -> Status {
       P2P_ASSIGN(const ProvenChunk proven,
@@ -209,6 +231,7 @@ class CommandStore final : public DownloadStore {
   const Bitfield zeros_;
   const MountPoint mount_;
   Bitfield resumed_, held_{zeros_.size()};
+  std::optional<Part> part_;
   std::unique_ptr<FileSet> held_files_;
   std::atomic<bool> has_written_ = false;
   std::atomic<ChunkIndex> missing_ = 0;

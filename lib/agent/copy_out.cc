@@ -250,10 +250,13 @@ Bitfield missing_at_target(const Store& store, const Manifest& manifest) {
   return chunks -= store.resumed();
 }
 
-void report_placed(const Store& store, engine::FetchProgress& progress) {
+void report_placed(const Store& store, const engine::Target& target,
+                   engine::FetchProgress& progress) {
   for (const std::string& note : store.notes()) net::log_warn(note);
   progress.path = store.target();
   progress.updated = store.updated();
+  if (const Part* part = store.part(); part != nullptr && !target.placement.url_copy)
+    progress.part = {part->entries, part->chosen.size(), part->bytes};
 }
 
 Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchProgress& progress) {
@@ -265,14 +268,12 @@ Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchPr
     return mode.error();
   }
   P2P_TRY(store->commit());
-  report_placed(*store, progress);
+  report_placed(*store, job.target, progress);
   if (!progress.updated)
     net::log_info(
         verb_of(*mode), " from ",
         job.is_seeded ? job.data.string() + ", which the agent seeds," : "the agent's store",
         " to ", progress.path.string());
-  if (const Part* part = store->part(); part != nullptr && !job.target.placement.url_copy)
-    progress.part = {part->entries, part->chosen.size(), part->bytes};
   return {};
 }
 

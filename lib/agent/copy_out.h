@@ -40,7 +40,8 @@ Status wait_for_space(const RequestSpace& request_space, const std::filesystem::
 Bitfield missing_at_target(const Store& store, const Manifest& manifest);
 
 // Logs the notes of a committed store, and sets the path and the counts of `progress`.
-void report_placed(const Store& store, engine::FetchProgress& progress);
+void report_placed(const Store& store, const engine::Target& target,
+                   engine::FetchProgress& progress);
 
 // Verifies every byte that it reads. Blocks. Sets the path and the part of `progress`.
 Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchProgress& progress);

@@ -44,12 +44,22 @@ bool may_clone(const std::filesystem::path& agent_store, const std::filesystem::
   return !from || !to || reflink(from.get(), to.get()) || errno != EOPNOTSUPP;
 }
 
+Bytes encode_part(const Part* part) {
+  if (part == nullptr) return {};
+
+  Bitfield entries(static_cast<ChunkIndex>(part->chosen.size()));
+  for (ChunkIndex i = 0; i < entries.size(); ++i)
+    if (part->chosen[i]) entries.set(i);
+  return entries.to_wire();
+}
+
 class OnlyCopy {
  public:
   using Op = TargetCall::Op;
 
-  OnlyCopy(const engine::Target& target, const RequestSpace& request_space, std::stop_token stop)
-      : target_(target), request_space_(request_space), stop_(std::move(stop)) {}
+  OnlyCopy(const engine::Target& target, const PartPatterns& part,
+           const RequestSpace& request_space, std::stop_token stop)
+      : target_(target), part_(part), request_space_(request_space), stop_(std::move(stop)) {}
 
   Result<std::size_t> handle(const TargetCall& call, MutableBytes slot) {
     Result<std::size_t> length =
@@ -95,6 +105,7 @@ class OnlyCopy {
     options.trusts_journal = false;
     options.edition = opening.edition;
     options.proofs = proofs_;
+    if (!part_.empty()) options.part = part_;
     if (const auto& copy = target_.placement.url_copy) options.ids = copy->ids_in(manifest);
     options.make_space = [request_space = request_space_, stop = stop_](
                              const std::filesystem::path& target, std::uint64_t bytes) {
@@ -123,6 +134,7 @@ class OnlyCopy {
       P2P_TRY(store_->read(call.chunk, call.offset, data));
       return data.size();
     }
+    if (call.op == Op::kPart) return put(encode_part(store_->part()), slot);
     if (call.op == Op::kProof && length > 0 && proofs_ && proofs_->find(call.chunk))
       return put(encode_proof_record(content_, call.chunk, *proofs_->find(call.chunk)), slot);
     if (call.op == Op::kWrite && length > 0 && data.size() >= length) {
@@ -151,6 +163,7 @@ class OnlyCopy {
   }
 
   const engine::Target& target_;
+  const PartPatterns& part_;
   const RequestSpace& request_space_;
   const std::stop_token stop_;
   std::atomic<bool> is_placed_ = false;
@@ -208,10 +221,11 @@ EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& 
   return {};
 }
 
-Result<EarlyCopy> serve_only_copy(const engine::Target& target, const RequestSpace& request_space,
-                                  const ConnectTarget& connect, const std::stop_token& stop) {
+Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatterns& part,
+                                  const RequestSpace& request_space, const ConnectTarget& connect,
+                                  const std::stop_token& stop) {
   P2P_ASSIGN(const Fd socket, connect());
-  OnlyCopy copy(target, request_space, stop);
+  OnlyCopy copy(target, part, request_space, stop);
   serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy), stop,
                      std::bind_front(&OnlyCopy::open_staged, &copy));
   return copy.outcome();

@@ -24,8 +24,9 @@ EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& 
                                const ConnectTarget& connect, const std::stop_token& stop);
 
 // Lets the agent download into the target. Blocks until the request ends. An error is that of the
-// target, with its cause.
-Result<EarlyCopy> serve_only_copy(const engine::Target& target, const RequestSpace& request_space,
-                                  const ConnectTarget& connect, const std::stop_token& stop);
+// target, with its cause. `part`: see Request::part_of_content().
+Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatterns& part,
+                                  const RequestSpace& request_space, const ConnectTarget& connect,
+                                  const std::stop_token& stop);
 
 }  // namespace p2p::agent

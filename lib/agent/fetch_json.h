@@ -84,7 +84,7 @@ struct FetchRequest {
   }
   static void option_fields(auto& f, engine::Request& r) {
     P2P_KEYS(kOptional, pin, detach);
-    P2P_KEYS(kSparse, trackers, limits, reads, local_copy);
+    P2P_KEYS(kSparse, trackers, limits, reads, local_copy, has_fallback);
     json_fields(f, r.part);
     parts_field(f, "present", r.present);
     f("patience", r.timeout, Presence::kOptional);

@@ -88,7 +88,7 @@ class FetchSession : public Session {
     if (!request_.detach && request_.accepts_only_copy)
       request_.remote_target = target_ = std::make_shared<CommandTarget>(
           fetch.only_copy && request_.demand == engine::Demand::kNow &&
-          (request_.is_whole() || is_url));
+          request_.chunk_ranges.empty());
     if (fetch.older || compares_)
       send("supply", {token_});
     else

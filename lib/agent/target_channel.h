@@ -35,6 +35,7 @@ struct TargetCall {
     kCheckpoint,  // takes the verified chunks
     kCommit,
     kDiscard,  // may take the only chunks to forget; commands up to 0.4.0 discard all
+    kPart,  // only for some files of a link: returns the entries of Store::part(), if there is one
   };
   // As the offset of kWrite: its return brings the descriptor of Store::open_staged(), if there is
   // one. Commands of version 0.3 ignore it.

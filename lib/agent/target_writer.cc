@@ -68,9 +68,7 @@ class TargetWriter final : public engine::ProxyHandle {
     P2P_TRY(check_target(*request_.target, nullptr));
     if (is_only_copy() && request_.pin)
       return usage_error("--pin keeps a copy in the store, and cannot be used with --copy none");
-    if (is_only_copy() && !request_.part.empty() && !request_.is_content_selected())
-      return usage_error(
-          "--copy none needs all files of a link; leave out --only and --except, or --copy");
+    request_.has_fallback |= may_skip_store();
     const auto* const link = std::get_if<Link>(&request_.source);
     if (request_.compare) check_after_comparison();
     if (link == nullptr || is_only_copy()) return fetch();
@@ -86,18 +84,23 @@ class TargetWriter final : public engine::ProxyHandle {
   }
 
   bool may_skip_store() const {
-    return source_.request_space && request_.target->placement.updates && !is_only_copy() &&
-           !request_.pin && (request_.part.empty() || request_.is_content_selected());
+    const bool needs_store = request_.pin || !request_.target->may_skip_store;
+    return source_.request_space && !needs_store && !is_only_copy();
+  }
+
+  // Other copies become hard links if they do not fit beside the store's.
+  bool checks_space_for_both() const {
+    return may_skip_store() && request_.target->placement.updates;
   }
 
   // Fails the request before its download evicts or pins anything: if the target will be refused,
   // or for skip_store() to repeat it.
   void check_after_comparison() {
-    request_.compare = [compare = request_.compare, source = source_, target = *request_.target,
-                        is_refused = is_refused_,
-                        checks_space = std::make_shared<std::atomic<bool>>(may_skip_store())](
-                           const ObjectList& objects,
-                           const std::stop_token& stop) -> Result<Bitfield> {
+    request_.compare =
+        [compare = request_.compare, source = source_, target = *request_.target,
+         is_refused = is_refused_,
+         checks_space = std::make_shared<std::atomic<bool>>(checks_space_for_both())](
+            const ObjectList& objects, const std::stop_token& stop) -> Result<Bitfield> {
       P2P_ASSIGN(Bitfield held, compare(objects, stop));
       if (const Status allowed = check_url_target(target, objects.manifest); !allowed) {
         *is_refused = true;
@@ -113,11 +116,25 @@ class TargetWriter final : public engine::ProxyHandle {
     };
   }
 
+  Status on_fetch_failed(const Error& why) {
+    const bool is_store_full = engine::may_be_lack_of_space(why) && !*is_refused_;
+    return is_store_full && may_skip_store() ? skip_store() : why;
+  }
+
   Status skip_store() {
-    net::log_info("the agent's store has no space for the update, so it goes only to the target");
-    if (const auto store = std::exchange(store_, nullptr)) (void)store->discard();
+    if (stop_.stop_requested()) return interrupted_error("interrupted");
+    discard_stores();
+    has_skipped_store_ = true;
     request_.target->copy = CopyMode::kNone;
+    request_.has_fallback = false;
     request_.chunk_ranges.clear();
+    request_.present.clear();
+    return fetch_again();
+  }
+
+  Status fetch_again() {
+    lost_.reset();
+    stop_early_ = std::stop_source();
     return fetch();
   }
 
@@ -152,7 +169,7 @@ class TargetWriter final : public engine::ProxyHandle {
     run_job(
         loop_,
         [job = CopyOut{content_, manifest, *request_.target, request_.part}, is_tight,
-         source = source_, may_skip = may_skip_store(),
+         source = source_, may_skip = checks_space_for_both(),
          stop = stop_.get_token()]() -> Result<std::shared_ptr<Store>> {
           if (!Store::is_updated(intended_place(job.target.output, *job.manifest),
                                  job.target.placement))
@@ -204,6 +221,8 @@ class TargetWriter final : public engine::ProxyHandle {
     engine::Events events = events_;
     events.on_open = [this] {
       describe_as(*inner_);
+      // Only now is it certain that the store was the obstacle, and not another limit.
+      if (std::exchange(has_skipped_store_, false)) log_skipped_store(*manifest_);
       begin_early_copy();
       if (const auto handler = std::exchange(events_.on_open, nullptr)) handler();
     };
@@ -217,26 +236,24 @@ class TargetWriter final : public engine::ProxyHandle {
       if (!is_copying_) check(copy(done));
     };
     events.on_failed = [this](const Error& why) {
-      if (why.code == ErrorCode::kDiskFull && may_skip_store() && !is_copying_)
-        return check(skip_store());
       lost_ = why;
       stop_early_.request_stop();
-      if (!is_copying_) check(why);  // a copy from the cache's files can finish alone
+      // A copy from the cache's files can finish alone.
+      if (!is_copying_) check(on_fetch_failed(why));
     };
     fetched_.reset();
     inner_ = source_.open(request_, std::move(events));
     inner_->on_needs_target = [this] {
       checks_target_ = false;
       if (const ConnectTarget connect = inner_->target_channel(); connect && is_only_copy())
-        run_early(
-            std::bind_front(serve_only_copy, *request_.target, source_.request_space, connect));
+        run_early(std::bind_front(serve_only_copy, *request_.target, request_.part_of_content(),
+                                  source_.request_space, connect));
     };
     return {};
   }
 
   CopyOut copy_job() const {
-    return {content_, manifest_, *request_.target,
-            request_.is_content_selected() ? PartPatterns() : request_.part};
+    return {content_, manifest_, *request_.target, request_.part_of_content()};
   }
 
   void begin_early_copy() {
@@ -272,13 +289,13 @@ class TargetWriter final : public engine::ProxyHandle {
     // The agent has ended after its commit.
     if (early_.is_placed && manifest_ && inner_)
       return copy({manifest_->name, manifest_->root == Manifest::Root::kFolder});
-    return *lost_;
+    return on_fetch_failed(Error(*lost_));
   }
 
   Status copy(const engine::FetchProgress& fetched) {
     if (early_.is_placed) {
       engine::FetchProgress done = fetched;
-      report_placed(*std::exchange(early_, {}).store, done);
+      report_placed(*std::exchange(early_, {}).store, *request_.target, done);
       return on_copied(done);
     }
     CopyOut job = copy_job();
@@ -301,6 +318,7 @@ class TargetWriter final : public engine::ProxyHandle {
 
   Status on_copied(Result<engine::FetchProgress> done) {
     is_copying_ = false;
+    has_failed_at_target_ = !done && done.error().code == ErrorCode::kDiskFull;
     if (done) {
       done->elapsed = net::Loop::now() - began_;
       emit(events_.on_complete, *done);
@@ -309,9 +327,7 @@ class TargetWriter final : public engine::ProxyHandle {
     if (!done && done.error().code != ErrorCode::kDiskFull &&
         done.error().code != ErrorCode::kExists && is_only_copy() && !stop_.stop_requested() &&
         !std::exchange(has_retried_, true)) {
-      lost_.reset();
-      stop_early_ = std::stop_source();
-      return fetch();
+      return fetch_again();
     }
     if (lost_) return *lost_;
     if (done) return {};
@@ -330,8 +346,12 @@ class TargetWriter final : public engine::ProxyHandle {
     stop_early_.request_stop();
     jobs_.end();
     inner_.reset();
+    discard_stores();
+  }
+
+  void discard_stores() {
     if (const auto store = std::exchange(store_, nullptr)) (void)store->discard();  // it is empty
-    if (const auto store = std::exchange(early_.store, nullptr)) (void)store->discard();
+    if (const auto store = std::exchange(early_, {}).store) (void)store->discard();
   }
 
   const CopySource source_;
@@ -340,6 +360,7 @@ class TargetWriter final : public engine::ProxyHandle {
   std::shared_ptr<Store> store_;                    // of an update, until the copy begins
   bool checks_target_ = source_.reports_is_folder;  // at the first progress report
   bool is_copying_ = false, has_retried_ = false, has_failed_at_target_ = false;
+  bool has_skipped_store_ = false;  // and not said so yet
   const std::shared_ptr<std::atomic<bool>> is_refused_ = std::make_shared<std::atomic<bool>>();
   std::optional<Error> lost_;
   net::Timer cut_off_timer_{loop_, [this] { check(agent_gone()); }};
@@ -357,6 +378,11 @@ std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource s
                                                    engine::Request request, engine::Events events) {
   return std::make_unique<TargetWriter>(loop, std::move(source), std::move(request),
                                         std::move(events));
+}
+
+void log_skipped_store(const Manifest& manifest) {
+  net::log_info("the agent's store has no space for ", manifest.name,
+                ", so it goes only to the target, as with --copy none");
 }
 
 Result<std::optional<Part>> selected_part(const Manifest& manifest,

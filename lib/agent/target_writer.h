@@ -1,5 +1,6 @@
 // TargetWriter: a handle that copies another handle's content from a cache to the request's target.
 // For an update it compares the target first, and requests only the chunks that are missing there.
+// If the cache has no space, it repeats the request with CopyMode::kNone.
 #pragma once
 
 #include <functional>
@@ -35,6 +36,8 @@ struct CopySource {
 
 std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,
                                                    engine::Request request, engine::Events events);
+
+void log_skipped_store(const Manifest& manifest);
 
 // The files that a request selects; nothing without patterns. Warns of patterns that match no file.
 Result<std::optional<Part>> selected_part(const Manifest& manifest, const engine::Request& request);

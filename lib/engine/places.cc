@@ -6,6 +6,15 @@
 #include "os/state_file.h"
 
 namespace p2p::engine {
+namespace {
+
+// False for a complete `--copy none`, which must not fill the store.
+bool needs_download(const Consumer& consumer) {
+  const auto& target = consumer.request.remote_target;
+  return consumer.is_waiting() || !target || !target->is_only_copy();
+}
+
+}  // namespace
 
 bool SeededPaths::use_spare_path(bool keeps_path) {
   const CacheEntry& entry = transfer.entry();
@@ -67,6 +76,25 @@ std::shared_ptr<Consumer> OnlyCopies::next_keeper() const {
   return all.empty() || needs_store() || transfer.entry().is_repairing ? nullptr : all.front();
 }
 
+bool OnlyCopies::takes_over(const Consumer& consumer) const {
+  const Download* const download = transfer.last_download();
+  if (download == nullptr || download->keeper() || next_keeper().get() != &consumer) return false;
+
+  return !transfer.consumers().selection(&Consumer::has_space).whole;
+}
+
+void OnlyCopies::on_part_placed() {
+  const auto keeper = transfer.last_download()->keeper();
+  keeper->complete({});
+  keeper->chunks.reset();  // the next download must not fetch them into the store
+  steps.unhost();
+
+  const bool is_needed = transfer.consumers().any(needs_download);
+  transfer.edit().set_transient(!is_needed && transfer.entry().record.spare_paths.empty());
+  transfer.edit().save();
+  is_needed ? steps.download(false) : steps.remove_if_disposable();
+}
+
 void OnlyCopies::leave(const std::string& why) {
   const EntryRecord& record = transfer.entry().record;
   Consumers& consumers = transfer.consumers();
@@ -78,8 +106,7 @@ void OnlyCopies::leave(const std::string& why) {
   const auto needs_data = [moves = needs_store()](const Consumer& each) {
     // `p2p verify` must report the damage, and not hide it behind a second copy.
     if (std::holds_alternative<StoredSource>(each.request.source) && !moves) return false;
-    return each.is_waiting() || !each.request.remote_target ||
-           !each.request.remote_target->is_only_copy();
+    return needs_download(each);
   };
   // A command that was copying from it starts over, so that the store stays out of it.
   consumers.fail(corrupt_error(why),

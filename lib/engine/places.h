@@ -53,6 +53,10 @@ class OnlyCopies : PlaceRules {
   bool needs_store() const;
   // The consumer whose target the next download writes to. Null: the store.
   std::shared_ptr<Consumer> next_keeper() const;
+  // Whether a download of some chunks into the store must give way to this new consumer's target.
+  bool takes_over(const Consumer& consumer) const;
+  // The keeper's target has its files. They are not the whole content, so they are not served.
+  void on_part_placed();
   // Remaining requests download the content again. Without any, the entry is removed.
   void leave(const std::string& why);
   // After a move into the store has failed. If the target is damaged, it is left again.

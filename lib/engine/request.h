@@ -104,6 +104,8 @@ struct Target {
   bool overwrite = false;
   CopyMode copy = CopyMode::kAuto;  // out of a cache
   Placement placement = {Restore::kUnprivileged};
+  // If the cache has no space, the request goes on with CopyMode::kNone.
+  bool may_skip_store = true;
 };
 
 // A complete copy of a content on this host.
@@ -164,13 +166,22 @@ struct Request {
   bool is_trusted = false;
   // The caller only copies or checks the data, so the target of a `--copy none` will do for it.
   bool accepts_only_copy = false;
+  // The caller goes on if the cache has no space, so that does not count as a failed fetch.
+  bool has_fallback = false;
 
   bool is_whole() const { return part.empty() && chunk_ranges.empty(); }
   // The patterns of a URL select objects at its origin, and the content has only those.
   bool is_content_selected() const {
     return std::holds_alternative<UrlSource>(source) || std::holds_alternative<BlobSource>(source);
   }
+  // The patterns that select files within the content.
+  PartPatterns part_of_content() const { return is_content_selected() ? PartPatterns() : part; }
 };
+
+// Whether this may be a cache's refusal for its size limit or its disk.
+inline bool may_be_lack_of_space(const Error& failure) {
+  return failure.code == ErrorCode::kLimit || failure.code == ErrorCode::kDiskFull;
+}
 
 // If the source is a URL whose objects have versions, the target remembers them, and an update
 // fetches only those that differ.

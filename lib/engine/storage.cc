@@ -13,7 +13,7 @@ class InPlace : public Storage {
   InPlace(net::Loop& loop, const Request& request, std::unique_ptr<TemporaryFolder> temporary)
       : loop_(loop),
         target_(request.target.value_or(Target())),
-        part_(request.is_content_selected() ? PartPatterns() : request.part),
+        part_(request.part_of_content()),
         temporary_(std::move(temporary)) {
     if (temporary_) target_ = {temporary_->path() / "content", false, CopyMode::kAuto, Placement()};
   }

@@ -26,6 +26,8 @@ bool awaits_result(const Consumer& consumer) {
   return consumer.is_waiting() && !consumer.is_guest();
 }
 
+bool has_fallback(const Consumer& consumer) { return consumer.request.has_fallback; }
+
 std::function<void()> posting(net::Loop& loop, std::function<void()> task) {
   return [&loop, task = std::move(task)] { loop.post(task); };
 }
@@ -122,9 +124,10 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   consumer->has_pinned = edit_.on_request(request.pin);
   if (wants_data && context_.cache && !entry_.record.is_seeded()) edit_.set_transient(false);
   edit_.touch(context_.store_time());
+  const bool lacks_chunks = download_ && !(consumers_.is_readable() && consumers_.have().all());
   if (stage_.is(Step::kIdle))
     is_new ? download(true) : look();
-  else if (has_new_peers && download_ && !(consumers_.is_readable() && consumers_.have().all()))
+  else if (lacks_chunks && (has_new_peers || only_copies_.takes_over(*consumer)))
     restart();
   else if (stage_.is(Step::kServing) && !consumer->is_guest())
     check_stamps();
@@ -185,6 +188,17 @@ void Transfer::tick() {
   if (choice_.follow_requests()) restart();
   remove_if_disposable();
   paths_.return_to_path();
+  close_idle_files();
+}
+
+// An open file would keep its disk from being unmounted. Closing it may wait for that disk.
+void Transfer::close_idle_files() {
+  const auto files = seeded_files_.lock();
+  if (!files || !context_.is_daemon) return;
+
+  if (auto close = files->take_idle_descriptors())
+    context_.loop.work(std::filesystem::path(files->mount()), net::Loop::Job::kShort,
+                       std::move(close), [] {});
 }
 
 void Transfer::stop() {
@@ -499,6 +513,7 @@ void Transfer::on_downloaded(bool is_part) {
   if (context_.is_daemon)
     net::log_info("fetched ", is_part ? "a part of " : "", done.name, " (",
                   entry_.record.content.short_hex(), "): ", summary_of(done));
+  if (download_->is_part_for_keeper()) return only_copies_.on_part_placed();
   if (is_part) {
     stage_.begin(Step::kServingPart);
     return update();
@@ -545,7 +560,10 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   // The request is repeated with a new listing.
   const bool is_outdated =
       why.cause == Cause::kSourceChanged && blob != nullptr && blob->listing().bucket;
-  const bool is_fault = outcome.kind != Ending::kDismissed && !is_missing_replica && !is_outdated;
+  const bool falls_back =
+      may_be_lack_of_space(why) && !download_->keeper() && consumers_.any(has_fallback);
+  const bool is_repeated = is_outdated || falls_back;
+  const bool is_fault = outcome.kind != Ending::kDismissed && !is_missing_replica && !is_repeated;
   context_.counters.failed += is_fault;
   if (is_fault && context_.is_daemon)
     net::log_warn("the fetch of ", entry_.title(), " failed: ", why.message);
@@ -657,6 +675,7 @@ void Transfer::serve(std::shared_ptr<const FileSet> files) {
       files, nullptr, watch_damage()};
   seeded_chunks_ =
       is_cached ? nullptr : std::make_shared<SeededChunks>(files, config, context_.on_suspects);
+  seeded_files_ = is_cached ? nullptr : files;
   const auto verified =
       is_cached ? std::make_shared<VerifiedChunks>(std::move(config)) : seeded_chunks_->verified();
   consumers_.resume(verified, Bitfield(layout.chunk_count(), true),

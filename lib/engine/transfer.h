@@ -91,6 +91,7 @@ class Transfer final : private Steps {
  private:
   void update();
   void remove_if_disposable() override;
+  void close_idle_files();
 
   Situation situation(Situation::Event event, const Error& why) const;
   void look() override;
@@ -137,6 +138,7 @@ class Transfer final : private Steps {
   bool is_only_for_replicas_ = false;            // all consumers since it last had none
   std::optional<net::Inbox> damage_watch_;       // of the chunks that are offered now
   std::shared_ptr<SeededChunks> seeded_chunks_;  // null unless a seeded path is offered
+  std::weak_ptr<const FileSet> seeded_files_;    // of these chunks
   unsigned repairs_ = 0;                         // of the running download
   BlobAttempts blob_attempts_;
   std::string unverified_;  // the download's warning, for later requests

@@ -1,8 +1,10 @@
 #include "release/deployment.h"
 
 #include <algorithm>
+#include <iterator>
 
 #include "absl/strings/str_cat.h"
+#include "agent/target_writer.h"
 #include "base/hex_id.h"
 #include "base/units.h"
 #include "engine/cache/entry_record.h"
@@ -63,6 +65,11 @@ bool has_part(const std::filesystem::path& release, const PartPatterns& part) {
 // An agent before 0.3.0 has one pin for all owners.
 bool has_pin(const engine::ListedContent& content, const std::string& owner) {
   return content.pins.contains(owner) || (content.pinned && content.pins.empty());
+}
+
+bool is_in_store(const std::vector<engine::ListedContent>& contents, const ContentId& id) {
+  const auto listed = std::ranges::find(contents, id.hex(), &engine::ListedContent::id);
+  return listed != contents.end() && listed->source.empty();
 }
 
 void warn_not_removed(const ContentId& id, const Error& why) {
@@ -204,6 +211,8 @@ Status Deployment::fetch(const Link& link) {
   if (!damaged_.empty()) latest = {damaged_};
   engine::Request request{link, backend_.trackers, options_.part};
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
+  request.target->may_skip_store = false;  // free_space() comes first
+  request.has_fallback = can_skip_store(link);
   request.timeout = options_.timeout;
   request.limits = backend_.limits;
   request.older = older_versions(options_.older, std::move(latest));
@@ -211,7 +220,9 @@ Status Deployment::fetch(const Link& link) {
   if (backend_.uses_agent && !agent::AgentEngine::supports(*backend_.agent, request))
     request.older = nullptr;
 
+  const bool skips_store = backend_.uses_agent && options_.copy == CopyMode::kNone;
   engine::Events events;
+  if (skips_store) events.on_open = [this] { agent::log_skipped_store(*fetch_->manifest()); };
   events.on_progress = events_.on_progress;
   events.on_waiting = events_.on_waiting;
   events.on_complete = [this](const engine::FetchProgress& progress) {
@@ -223,7 +234,8 @@ Status Deployment::fetch(const Link& link) {
         lifetime_.guard([this, progress] {
           auto handle = std::move(fetched_);
           if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
-          backend_.uses_agent ? pin() : fail_unless(on_staged());
+          const bool is_stored = backend_.uses_agent && options_.copy != CopyMode::kNone;
+          is_stored ? pin() : fail_unless(on_staged());
         }));
   };
   // A handle that was passed on may fail later, which is not a failure of the deployment.
@@ -238,20 +250,37 @@ Status Deployment::fetch(const Link& link) {
 
 Status Deployment::on_fetch_failed(const Link& link, const Error& why) {
   const Error failure = why.reworded(id_.short_hex(), " could not be fetched: ", why.message);
+  const bool lacks_space = engine::may_be_lack_of_space(why);
+  if (is_only_rewritten_ && lacks_space && can_skip_store(link)) return fall_back(link, failure);
   if (is_only_rewritten_) {
     net::log_warn(failure.message + "; using the modified copy");
     std::error_code not_renamed;
     std::filesystem::rename(damaged_, folder_.path_of(id_), not_renamed);
     return not_renamed ? failure : on_staged();
   }
-  if (why.code != ErrorCode::kLimit && why.code != ErrorCode::kDiskFull) {
+  if (!lacks_space) {
     undo_unpinning([this, failure] { finish(failure); });
     return {};
   }
   return backend_.uses_agent ? free_space(link, failure) : fall_back(link, failure);
 }
 
+bool Deployment::can_skip_store(const Link& link) const {
+  if (!backend_.uses_agent || !options_.may_skip_store || options_.copy == CopyMode::kNone)
+    return false;
+  if (fetch_ && fetch_->has_failed_at_target()) return false;
+
+  engine::Request request{link, backend_.trackers, options_.part};
+  request.target = {.copy = CopyMode::kNone};
+  return agent::AgentEngine::supports(*backend_.agent, request);
+}
+
 Status Deployment::fall_back(const Link& link, const Error& why) {
+  if (can_skip_store(link)) {
+    options_.copy = CopyMode::kNone;
+    return fetch(link);
+  }
+
   if (!backend_.own_engine || (!link.secret && !backend_.has_cluster_key)) return why;
   net::log_warn(why.message + "; running without the agent");
   backend_ = {backend_.own_engine, backend_.agent};
@@ -273,7 +302,8 @@ Status Deployment::free_space(const Link& link, const Error& why) {
       if (const auto id = id_of_hex<ContentId>(content.id);
           id && content.pins.contains(owner()) && !may_exist(folder_.path_of(*id)))
         ids.push_back(*id);
-    ids.insert(ids.end(), spare.begin(), spare.end());
+    std::ranges::copy_if(spare, std::back_inserter(ids),
+                         [&](const ContentId& id) { return is_in_store(contents, id); });
     const auto next = std::ranges::find_if(ids, [&](const ContentId& id) {
       return id != id_ && !unpinned_.contains(id) && std::ranges::count(options_.retain, id) == 0;
     });

@@ -40,6 +40,8 @@ struct DeployOptions {
   // If the agent's store is too small, other releases than `retain` are unpinned, oldest first.
   // If that does not help, they are pinned again.
   bool unpins_for_space = false;
+  // A release that still does not fit goes only to the folder, without a pin.
+  bool may_skip_store = true;
   // For the fetch; see engine::Request.
   Duration timeout = std::chrono::seconds(30);
   PartPatterns part;
@@ -95,6 +97,7 @@ class Deployment {
   Status fetch(const Link& link);
   Status on_fetch_failed(const Link& link, const Error& why);
   Status free_space(const Link& link, const Error& why);
+  bool can_skip_store(const Link& link) const;
   Status fall_back(const Link& link, const Error& why);
   void undo_unpinning(const std::function<void()>& then);
   void pin();

@@ -491,6 +491,8 @@ void FileSet::release_folder() {
 
 void FileSet::keep_no_descriptors() { impl_->open.keep_none(); }
 
+std::function<void()> FileSet::take_idle_descriptors() const { return impl_->open.take_if_idle(); }
+
 const MountPoint& FileSet::mount() const { return impl_->mount; }
 
 Status FileSet::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {

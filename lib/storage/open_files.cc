@@ -1,6 +1,7 @@
 #include "storage/open_files.h"
 
 #include <mutex>
+#include <utility>
 
 namespace p2p {
 
@@ -54,6 +55,7 @@ std::shared_ptr<const Fd> OpenFiles::find(Key key) {
   const std::lock_guard lock(all().mutex);
   const auto found = own_.find(key);
   if (found == own_.end()) return nullptr;
+  was_used_ = true;
   all().recent.splice(all().recent.begin(), all().recent, found->second);
   return found->second->fd;
 }
@@ -63,6 +65,7 @@ std::shared_ptr<const Fd> OpenFiles::keep(Key key, std::shared_ptr<const Fd> fd)
   std::list<Kept> closed;
   const std::lock_guard lock(all().mutex);
   if (const auto found = own_.find(key); found != own_.end()) return found->second->fd;
+  was_used_ = true;
   all().recent.push_front({this, key, fd});
   own_[key] = all().recent.begin();
   closed = all().shrink(all().budget);
@@ -76,6 +79,16 @@ void OpenFiles::close(Key key) {
   if (found == own_.end()) return;
   closed.splice(closed.end(), all().recent, found->second);
   own_.erase(found);
+}
+
+std::function<void()> OpenFiles::take_if_idle() {
+  const std::lock_guard lock(all().mutex);
+  if (std::exchange(was_used_, false) || own_.empty()) return nullptr;
+
+  const auto idle = std::make_shared<std::list<Kept>>();
+  for (const auto& [key, kept] : own_) idle->splice(idle->end(), all().recent, kept);
+  own_.clear();
+  return [idle] { idle->clear(); };
 }
 
 void OpenFiles::close_all() {

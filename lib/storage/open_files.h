@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstddef>
+#include <functional>
 #include <list>
 #include <memory>
 #include <unordered_map>
@@ -32,6 +33,9 @@ class OpenFiles {
   // Keeps it open under the key, unless another has done so meanwhile; returns that which is kept.
   std::shared_ptr<const Fd> keep(Key key, std::shared_ptr<const Fd> fd);
   void close(Key key);
+  // If none was used since the last call, gives up all its own, and returns a job that closes them
+  // and may block. Null if there is nothing to close.
+  std::function<void()> take_if_idle();
   // Closes its own, and keeps none from now on. Not while others use it.
   void keep_none();
   // Of all in the process: there are no more descriptors to be had.
@@ -46,6 +50,7 @@ class OpenFiles {
  private:
   friend struct AllOpenFiles;
   bool keeps_ = true;
+  bool was_used_ = false;                                   // guarded by the mutex of all
   std::unordered_map<Key, std::list<Kept>::iterator> own_;  // guarded by the mutex of all
 };
 

@@ -138,7 +138,7 @@ class Limits(Scenario):
         self.host.restart_agent()
         self.assert_slow()
 
-    def test_a_content_that_the_store_cannot_hold_is_fetched_without_the_agent(self):
+    def test_a_content_that_the_store_cannot_hold_is_fetched_all_the_same(self):
         self.host.start_agent("--max-size", "1MiB").run("fetch", self.link, "-o", self.got, "--down-limit", "1GB/s")
         self.assert_files(self.source, self.got)
 
@@ -166,7 +166,7 @@ class LimitsWithASmallStore(Hosts):
         link = self.publisher.run("seed", source).first_line()
         name = self.publisher.run("publish", "app", source, "--key", "publisher.key").first_line()
         host = Host(self, "host").start_agent(*self.network_flags, "--max-size", "1MiB")
-        self.assertEqual(host.start("deploy", "keyless", "release", link, *limit).wait(), LIMIT)
+        self.assertEqual(host.start("deploy", "keyless", "release", link, "--pin", *limit).wait(), LIMIT)
         # With P2P_AGENT, fetch and deploy would not read the shared variable.
         (host.folder / "p2p").mkdir()
         (host.folder / "p2p/agent.sock").symlink_to(host.env.pop("P2P_AGENT"))

@@ -159,8 +159,7 @@ class OnlyCopy(Fetching):
     def test_store_only_moves_the_content_into_the_store(self):
         self.host.start_agent(*self.network_flags)
         _, link = self.serve_link(self.source)
-        for flags in (["--pin"], ["--only", "a.bin"]):
-            self.assert_refused(self.host.start("fetch", link, "-o", self.got, "--copy", "none", *flags), (USAGE, "--copy none"))
+        self.assert_refused(self.host.start("fetch", link, "-o", self.got, "--copy", "none", "--pin"), (USAGE, "--copy none"))
         self.fetch(link)
         self.stop_seeder()
         self.assert_refused(self.host.start("pin", "model"), (USAGE, "--store-only --pin"))

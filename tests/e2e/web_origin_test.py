@@ -269,11 +269,11 @@ class Requests(WebOrigin):
             self.assert_file(origin, *engine, "--sha256", origin.sha256())
         self.assertEqual(list(self.folder.glob("**/*spool*")), [])
 
-    def test_a_file_that_does_not_fit_the_store_is_fetched_without_the_agent(self):
+    def test_a_file_that_does_not_fit_the_store_goes_only_to_the_target(self):
         agent = self.agent("host", "--max-size", "1MiB")
         for origin in self.origin(3 * MIB), self.origin(3 * MIB, lambda request: request.send_unsized(request.server.data)):
             self.assert_file(origin, env={"P2P_AGENT": "host.sock"})
-        self.assertEqual(self.contents("host"), {}, agent.error_text())
+        self.assertEqual([each for each in self.contents("host").values() if not each["source"]], [], agent.error_text())
 
     def test_a_url_from_stdin(self):
         origin = self.origin(1000)

@@ -141,10 +141,8 @@ class Failures(Releases):
         for number, size in enumerate((10 * KB, 10 * KB, 10 * KB, 2000 * KB), 1):
             link = runner.run("publish", "app", self.random_file(f"v{number}", size), "--key", "publisher.key").first_line()
             if number == 1:
-                follower = host.follow(link, self.folder / "followed")
-            if number < 4:
-                wait_release(follower, number)
-        follower.wait_line(follower.err, lambda line: "could not be fetched" in line)
+                follower = host.follow(link, self.folder / "followed", "--keep", 4)
+            wait_release(follower, number)
         wait_until(lambda: {name for name, entry in host.listed().items() if entry["pinned"]} == {"v1", "v2", "v3"}, "all pins are back")
 
 

@@ -13,7 +13,7 @@ import posixpath
 import re
 
 from commands import Copy, CopyOfTwo, Sync
-from shared import EXISTS, LIMIT, OK, REFUSED, USAGE
+from shared import DISK_FULL, EXISTS, LIMIT, OK, REFUSED, USAGE
 from sources import BYTES, DISK_BYTES
 
 # After a correction that is `final`, the two hosts differ in so much that the rest of the script is not compared.
@@ -135,6 +135,23 @@ def a_deployment_unpins_its_old_releases_for_space(difference):
             (not difference.fact.startswith("file ") or difference.fact.startswith(f"file {command[1]}/")) and
             (not difference.fact.startswith("host ") or difference.old != "complete, pinned" or
              f"file {command[1]}/releases/{difference.fact.split()[1]}" in difference.old_steps[-1]["facts"]))
+
+
+@correction("1cb07e5", "95243c0", "724bd89", "6581126", "e5ca2ea", "2c84110", final=True)
+def a_content_that_does_not_fit_the_store_goes_to_its_target(difference):
+    """Versions up to 0.5.0 refused it, or fetched it without the agent, which then did not serve it."""
+    line, (old_exit, new_exit) = difference.lines[-1], exits(difference)
+    command = re.match(r"fetch .* -o (\S+)", line) or re.match(r"deploy (\w+) release", line)
+    if not command or "--pin" in line or new_exit != OK:
+        return False
+
+    was_refused = old_exit in (LIMIT, DISK_FULL)
+    if not difference.fact.startswith("host "):
+        return was_refused and re.match(rf"exit$|downloads$|key |value |file {command[1]}(/|$)", difference.fact)
+    if difference.old in (None, "partial, problem"):
+        return difference.new in (None, "complete, in place")
+    # A deployment that succeeds also unpins its oldest release.
+    return was_refused and line.startswith("deploy") and (difference.old, difference.new) == ("complete, pinned", "complete")
 
 
 @correction("724bd89")

@@ -68,8 +68,9 @@ FileSource damaged_copy(const CacheEntry& entry, const Catalog& catalog, const F
 }
 
 OpenStore opener_of(const Consumer& keeper) {
-  return [target = keeper.request.remote_target, id = keeper.content](const auto& manifest,
-                                                                      const StoreOptions& options) {
+  return [target = keeper.request.remote_target, id = keeper.content,
+          part = keeper.request.part_of_content()](const auto& manifest, StoreOptions options) {
+    if (!part.empty()) options.part = part;
     return target->open(manifest, id, options);
   };
 }
@@ -251,7 +252,7 @@ void Download::open_store() {
       search_older(std::move(older), OldSearch::Need::kOptional);
   if (older_) older_->on_manifest(entry_.manifest, swarm_->session());
   const Selection& selection = reservation_.selection();
-  if (context_.cache && !selection.whole && !selection.on_read) {
+  if (evictor_ != nullptr && !selection.whole && !selection.on_read) {
     selected_ = Bitfield(meter_.layout().chunk_count());
     selected_ |= selection.chunks;
   }
@@ -327,7 +328,7 @@ void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> re
       return trusts_peers || proofs->find(chunk).value_or(ProvenChunk()).is_own;
     };
   consumers_.resume(io->reader, have, std::move(assurance));
-  if (const Part* const part = disk_.store()->part())
+  if (const Part* const part = disk_.store()->part(); part != nullptr && !keeper_)
     for (const auto& consumer : consumers_.all()) consumer->part = *part;
   reservation_.on_open();
   update();
@@ -401,6 +402,7 @@ bool Download::needs_restart() const {
 
 void Download::steer() {
   if (was_cancelled_ || !consumers_.is_readable()) return;
+  if (is_part_for_keeper()) return swarm_->session().set_priority(priority_of(consumers_, {}));
   if (disk_.state() == DiskState::kClosed) {
     if (disk_.is_partial() && !reservation_.is_measuring() && !needs_restart() &&
         consumers_.need(false).is_blocked)
@@ -512,7 +514,7 @@ void Download::report_progress() {
   const FetchProgress total = progress();
   for (const auto& consumer : consumers_.all(&Consumer::is_waiting)) {
     FetchProgress own = total;
-    if (const auto& chunks = consumer->chunks) {
+    if (const auto& chunks = consumer->chunks; chunks && consumer != keeper_) {
       own.part = {consumer->part->entries, consumer->part->chosen.size(), consumer->part->bytes};
       own.bytes_total = bytes_of_chunks(meter_.layout(), *chunks);
       const std::uint64_t missing = reservation_.missing_bytes({false, false, *chunks});
@@ -630,7 +632,7 @@ void Download::end(const Status& status) {
     using Kind = Outcome::Kind;
     Outcome outcome{Kind::kFailed, {}, keeps_data(), meter_.resumed_bytes() > 0};
     if (status) {
-      outcome.kind = disk_.is_partial() ? Kind::kPart : Kind::kComplete;
+      outcome.kind = disk_.is_partial() || is_part_for_keeper() ? Kind::kPart : Kind::kComplete;
       report_progress();
     } else {
       outcome.error = status.error();

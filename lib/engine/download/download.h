@@ -65,6 +65,10 @@ class Download {
   const BlobFetch* blob() const { return blob_.get(); }
   const std::shared_ptr<Consumer>& keeper() const { return keeper_; }
   bool has_opened_target() const { return keeper_ && disk_.store(); }
+  // The keeper's target takes only some files, so other consumers wait for the next download.
+  bool is_part_for_keeper() const {
+    return has_opened_target() && disk_.store()->part() != nullptr;
+  }
   bool is_hopeful() const { return stalls_.is_hopeful(); }
   Duration time_without_source() const { return stalls_.time_without_source(); }
   FetchProgress progress() const;

@@ -2,8 +2,8 @@
 
 from data import ITEMS
 from steps import (access, busy, copies, disk, doubts, fetch, fleet, hostile, messages, mounts, names, objects, only_copies,  # noqa: F401
-                   outages, outcomes, owners, prefixes, refusals, registries, replicas, rollouts, scrub, store, targets, updates, volumes,
-                   web, workers)
+                   outages, outcomes, owners, prefixes, refusals, registries, replicas, rollouts, scrub, store, system_disks, targets, updates,
+                   volumes, web, workers)
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 

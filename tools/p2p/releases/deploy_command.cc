@@ -9,6 +9,7 @@
 #include "agent/fetch_json.h"
 #include "base/hex_id.h"
 #include "base/json_fields.h"
+#include "content/bare_id.h"
 #include "net/log.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
@@ -43,12 +44,22 @@ struct NamedRelease {
   std::optional<Link> link;
 };
 
-Result<NamedRelease> read_release(const std::string& argument) {
+Result<NamedRelease> read_release(const DeployCommandOptions& options,
+                                  const release::ReleasesFolder& folder) {
+  const std::string& argument = options.link;
   if (argument.empty()) return usage_error("the link or id of a release is missing");
   P2P_ASSIGN(const std::string text, read_link_text(argument));
   if (const auto id = id_of_hex<ContentId>(std::string(absl::StripAsciiWhitespace(text))))
     return NamedRelease{*id, std::nullopt};
-  P2P_ASSIGN(const Link link, read_link(text));
+
+  // Tables show only the first digits of an id.
+  const bool is_prefix = looks_like_id(text);
+  if (is_prefix && folder.exists()) {
+    P2P_ASSIGN(auto kept, folder.kept());
+    std::erase_if(kept, [&](const ContentId& id) { return !id.hex().starts_with(text); });
+    if (kept.size() == 1) return NamedRelease{kept.front(), std::nullopt};
+  }
+  P2P_ASSIGN(const Link link, is_prefix ? link_or_content(text, options.agent) : read_link(text));
   return NamedRelease{link.content, link};
 }
 
@@ -78,6 +89,7 @@ class DeployRun {
       return chosen.error();
     release::DeployOptions how = options_.for_deployment();
     how.overwrite = options_.overwrite;
+    how.may_skip_store = !options_.pin;
     how.prune = chosen.has_value();
     if (!chosen)
       net::log_warn("keeping old releases, because they cannot be unpinned: " +
@@ -197,7 +209,7 @@ Result<int> deploy(const DeployCommandOptions& options) {
     return usage_error(
         "the link or id of a release is missing: rollback takes the bad release, not the "
         "one to return to; `p2p deploy DIR status` lists the ids");
-  P2P_ASSIGN(const NamedRelease named, read_release(options.link));
+  P2P_ASSIGN(const NamedRelease named, read_release(options, folder));
   if (options.action == "path") {
     const std::string path = folder.path_of(named.id).string();
     prints_only_json(options) ? print_json({{"id", named.id.hex()}, {"path", path}})
@@ -241,7 +253,7 @@ void add_deploy(CommandSpec& app, Run& run) {
       ->inherits("fetch")
       ->group(FlagGroup::kWriting);
   add_flag_option(*command, "--pin", options->pin,
-                  "Require the agent, which pins every kept release")
+                  "Require the agent, and space in its store, where it pins every kept release")
       ->inherits("fetch")
       ->group(FlagGroup::kAgent);
   add_json_flag(*command, options->json)->from_environment()->inherits("fetch");

@@ -1,0 +1,78 @@
+"""Agents as a service has them: with a small store, a private /tmp, and seeds on disks that come and go."""
+
+import contextlib
+import subprocess
+
+from data import CHUNK, CONTENTS, FOLDERS, noise, remove, write_tree
+from host import HOSTS
+from plan import YES_NO, step
+from processes import Daemon
+from steps.fetch import check_target
+from steps.only_copies import small_disk
+from steps.prefixes import can_fetch
+from verdict import LIVENESS, SILENT, check, eventually, require
+
+
+@contextlib.contextmanager
+def running(host, arguments, ready, launcher=()):
+    daemon = Daemon(host, lambda: [*arguments, *host.world.key_flags], ready)
+    host.launcher = list(launcher)
+    daemon.start()
+    host.launcher = []
+    try:
+        yield
+        check(daemon.process.code is None, LIVENESS, "a daemon ends by itself", daemon.process)
+    finally:
+        daemon.stop()
+
+
+def own_agent(host, *flags, launcher=()):
+    return running(host, ["agent", "--store", host.store, "--socket", host.socket, "--listen", host.listen, *flags], "an agent with", launcher)
+
+
+@step(0.7, item=FOLDERS, command=("fetch", "deploy"), part=YES_NO)
+def fetch_past_small_store(world, item, command, part):
+    model = world.model
+    require(item in model.links and not world.outsider.released and model.keys_settled())
+    host, link = world.new_host(), model.links[item]
+    must = model.must_get(host, item, "alone") and model.serves(model.seeder(item), item) and (model.seeder(item), item) in model.seeded
+    target = host.disk / "app"
+    arguments = ["fetch", link, "-o", target] if command == "fetch" else ["deploy", target, "release", link]
+    with own_agent(host, "--max-size", CHUNK // 2):
+        process = host.transfer(*arguments, "--agent", host.socket, *["--only", "main.*"] * (part == "yes"), must=must)
+
+    tree = {"main.bin": CONTENTS[item]["main.bin"]} if part == "yes" else CONTENTS[item]
+    check_target(host, process, target if command == "fetch" else (target / "current").resolve(), [tree], "a small store")
+    check(not must or "only to the target" in process.err, SILENT, "a fetch skips the store silently", process)
+    remove(target)
+
+
+@step(0.3, host=HOSTS)
+def unmount_seeded_disk(world, host):
+    require(world.has_tmpfs and can_fetch(host, "agent"))
+    with small_disk(world.new_path(host.folder), 4) as disk:
+        write_tree(disk / "data", tree := {"main.bin": noise(disk.name)})
+        link = host.succeed("seed", disk / "data").out.decode().strip()
+        process = host.transfer("fetch", link, "-o", disk / "copy", must=True)
+        check_target(host, process, disk / "copy", [tree], "a seeded path")
+        check(eventually(lambda: subprocess.run(["umount", disk], capture_output=True).returncode == 0), LIVENESS,
+              "the agent keeps the disk of an idle seed busy")
+        host.succeed("rm", link)
+
+
+@step(0.3, sees=("nothing", "other"))
+def publish_from_private_folder(world, sees):
+    require(world.has_tmpfs and not world.outsider.released and world.model.keys_settled())
+    host, tracker = world.new_host(), world.new_address()
+    ours, theirs, key, target = (host.disk / name for name in ("tmp", "private", "publisher.key", "got"))
+    write_tree(ours / "build", tree := {"main.bin": noise(host.name)})
+    write_tree(theirs / ("build" if sees == "other" else "unrelated"), {"main.bin": b"another build"})
+    host.env["P2P_TEST_RECONNECT_TIME"] = "0"
+    host.succeed("keygen", "--publisher", "-o", key)
+
+    sandbox = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" "$1" && shift && exec "$@"', theirs, ours]
+    with running(host, ["tracker", "--listen", tracker], "tracking on"), own_agent(host, "--tracker", tracker, launcher=sandbox):
+        name = host.succeed("publish", "private", ours / "build", "--key", key).out.decode().strip()
+        remove(ours / "build")
+        process = host.transfer("fetch", name, "-o", target, *host.via("alone"), must=True)
+    check_target(host, process, target, [tree], "a release that the agent cannot read")
