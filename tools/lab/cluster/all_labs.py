@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs every lab at its smallest size, one after the other, and prints a table of the results.
+"""Runs every lab but `guest`, `large` and `soak` at its smallest size, one after the other, and prints a table of the results.
 
 This shows that the labs and what they test still work; figures at these sizes mean little. Needs root.
 Exit code 0: all passed. 1: a lab failed. 77: none failed, but one could not run here.

@@ -82,7 +82,7 @@ class Testbed:
     def log_of(self, name: str) -> str:
         return (self.folder / f"{name}.log").read_text(errors="replace")
 
-    def wait_until(self, name: str, condition: Callable[[], object], timeout_s: float = START_TIMEOUT_S) -> None:
+    def wait_until(self, name: str, condition: Callable[[], object], timeout_s: float = START_TIMEOUT_S, pause_s: float = 0.02) -> None:
         """Fails early if the process `name` exits."""
         deadline = time.monotonic() + timeout_s
         while not condition():
@@ -90,7 +90,7 @@ class Testbed:
                 raise Failed(f"{name} exited with code {code}: {self.log_of(name)[-800:]}")
             if time.monotonic() > deadline:
                 raise Failed(f"timed out after {timeout_s:.0f} s waiting for {name}: {self.log_of(name)[-800:]}")
-            time.sleep(0.02)
+            time.sleep(pause_s)
 
     def run_on(self, host: str, *words: object, variables: Mapping[str, str] = {}) -> subprocess.CompletedProcess[bytes]:
         with network.inside(self.network.namespace(host)):

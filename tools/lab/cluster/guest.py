@@ -1,0 +1,108 @@
+#!/usr/bin/env python3
+"""Boots Debian under qemu, installs the package, uses it as a new administrator would, and prints a table of the results.
+
+{steps}
+
+Each step sets the cluster up first if it needs it. Every run starts with fresh disks, and the guest has no route out of the lab.
+Needs root. Exit code 0: all passed. 1: a step failed. 77: the lab cannot run here.
+"""
+
+import argparse
+import contextlib
+import os
+import pathlib
+import platform
+import shutil
+import signal
+import sys
+import time
+from collections.abc import Callable
+
+sys.dont_write_bytecode = True
+
+import network  # noqa: E402
+from guest_image import ROOT, USER, cached_image  # noqa: E402
+from guest_machine import OTHER, Machine  # noqa: E402
+from guest_steps import STEPS, Lab  # noqa: E402
+from scenario import Link  # noqa: E402
+from testbed import Failed, Testbed, run_lab  # noqa: E402
+
+IMAGES, LOGS = ROOT / "build/lab/guest", ROOT / "build/lab/guest-logs"
+PROGRAMS = ("dpkg-deb", "mkfs.ext4", "mmdebstrap", "qemu-img", "qemu-system-x86_64", "ssh")
+GIGABIT = 125e6
+
+
+def check_possible() -> None:
+    if platform.machine() != "x86_64":
+        raise network.CannotRun("the guest needs an x86-64 machine")
+    if missing := [program for program in PROGRAMS if not shutil.which(program)]:
+        raise network.CannotRun(f"these programs are missing: {', '.join(missing)}")
+
+
+def run_step(lab: Lab, step: Callable[[Lab], str]) -> bool:
+    start = time.monotonic()
+    try:
+        result, passed = f"passed: {step(lab)}", True
+    except Failed as problem:
+        result, passed = f"FAILED: {problem}", False
+    print(f"{step.__name__:9} {time.monotonic() - start:5.0f}  {result}", flush=True)
+    return passed
+
+
+def hold(lab: Lab) -> None:
+    print(f"""
+The guest runs until process {os.getpid()} gets Ctrl-C or SIGTERM. As root:
+
+  {lab.guest.door} guest [COMMAND]    ssh to the guest as {USER}, who may use sudo; also USER@guest
+  {lab.other_door} COMMAND          runs a command, such as p2p, as an ordinary user of the second host
+
+The guest has a large second disk at /mnt/data. If it shuts down, it is booted again.""", flush=True)
+    while True:
+        if lab.bed.processes["console"].wait() not in (0, -signal.SIGKILL):
+            raise Failed(f"qemu failed: {lab.bed.log_of('console')[-800:]}")
+        lab.guest.cut_power()
+        with contextlib.suppress(Failed):  # the user may want to examine a service that failed
+            lab.guest.boot()
+
+
+def run(options: argparse.Namespace) -> int:
+    check_possible()
+    os.umask(0o022)
+    image = cached_image(IMAGES)
+    steps = [STEPS[name] for name in options.steps or ([] if options.hold else STEPS)]
+
+    with Testbed(network.Network({OTHER: Link(GIGABIT, GIGABIT)}), None, LOGS) as bed:
+        lab = Lab(bed, Machine(bed, image), options.package)
+        try:
+            print("STEP    SECONDS  RESULT", flush=True)
+            if not run_step(lab, Lab.boot):
+                return 1
+            results = [run_step(lab, step) for step in steps]
+
+            if not all(results):
+                (bed.folder / "journal.log").write_text(lab.guest.attempt("sudo journalctl --unit 'p2p-*'").stdout)
+                print(f"The logs will be in {LOGS}.", flush=True)
+            if options.hold:
+                hold(lab)
+            return int(not all(results))
+        finally:
+            lab.guest.log_out()
+
+
+def main() -> int:
+    steps = "\n".join(f"  {name:9} {step.__doc__}" for name, step in STEPS.items())
+    parser = argparse.ArgumentParser(description=__doc__.format(steps=steps), formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("steps", nargs="*", metavar="STEP", help="only these, in this order")
+    parser.add_argument("--package", type=pathlib.Path, default=max(ROOT.glob("build/deb/p2p_*_amd64.deb"), default=None),
+                        help="the Debian package to install; by default `./dev` builds one")
+    parser.add_argument("--hold", action="store_true", help="keep the guest up after the named steps, if any, and print how to log in")
+    options = parser.parse_args()
+    if unknown := set(options.steps) - set(STEPS):
+        parser.error(f"there is no step {', '.join(sorted(unknown))}")
+    if not options.package or not options.package.is_file():
+        parser.error("there is no such package; make one with `./dev deb`")
+    return run_lab("guest", lambda: run(options))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
