@@ -315,6 +315,13 @@ class Recovery(Cluster):
         self.assertIn(f"stay in {store}", host.run("join", self.invite, "--store", "empty").error_text())
         self.assertEqual(len(self.run_agent(host).run("hosts", "--json").json_lines()), 2)
 
+    def test_a_store_that_was_set_by_hand_keeps_the_identity(self):
+        self.run_agent(self.first).agent.stop()
+        with open(self.first.config / "agent.toml", "a") as config:
+            config.write(f'\nstore = "{self.folder}/new"\n')
+        self.first.run("set-store")
+        self.assertEqual(len(self.run_agent(self.first).run("hosts", "--json").json_lines()), 1)
+
     def test_a_new_key_shuts_out_a_stolen_host(self):
         self.run_agent(self.first)
         stolen, other = self.worker("stolen"), self.worker("other")

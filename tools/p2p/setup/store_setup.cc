@@ -25,18 +25,26 @@ struct SetStoreOptions {
   bool json = false;
 };
 
-fs::path store_in_use(const HostSetup& setup, const ServiceConfig& agent) {
-  if (const std::string store = agent.first("store"); !store.empty()) return store;
+fs::path default_store_of(const HostSetup& setup) {
   const auto state = state_folder();
   if (setup.has_services() || !state) return fs::path(kServiceStateFolder) / "store";
   return *state / "agent" / "store";
+}
+
+fs::path store_in_use(const HostSetup& setup, const ServiceConfig& agent) {
+  if (const std::string store = agent.first("store"); !store.empty()) return store;
+  return default_store_of(setup);
 }
 
 // Otherwise the cluster would list a host with a new store twice, once as down. A copy of the old
 // store has the file already.
 Status pass_on_identity(const HostSetup& setup, const fs::path& store) {
   P2P_ASSIGN(const ServiceConfig saved, setup.read_config("agent"));
-  const fs::path before = store_in_use(setup, saved), file = store / replica::kFirstPathName;
+  fs::path before = store_in_use(setup, saved);
+  // The configuration was edited by hand or by Ansible, and no longer names the old store.
+  if (before == store && !is_store(store)) before = default_store_of(setup);
+
+  const fs::path file = store / replica::kFirstPathName;
   if (before == store || !is_store(before) || may_exist(file)) return {};
 
   P2P_ASSIGN(const auto first, read_replaceable_file(before / replica::kFirstPathName, PATH_MAX));
