@@ -316,6 +316,13 @@ class TargetWriter final : public engine::ProxyHandle {
     return {};
   }
 
+  bool shares_disk_with_store() const {
+    const auto place = intended_place(request_.target->output, *manifest_);
+    const auto disk = disk_space_at(place.parent_path() / "."),
+               store = disk_space_at(source_.folder);
+    return disk && store && disk->device == store->device;
+  }
+
   Status on_copied(Result<engine::FetchProgress> done) {
     is_copying_ = false;
     has_failed_at_target_ = !done && done.error().code == ErrorCode::kDiskFull;
@@ -331,6 +338,11 @@ class TargetWriter final : public engine::ProxyHandle {
     }
     if (lost_) return *lost_;
     if (done) return {};
+    if (has_failed_at_target_ && may_skip_store() && shares_disk_with_store())
+      return done.error().reworded(
+          done.error().message,
+          ". The agent's store has it on the same disk; to keep only one copy, run `p2p rm ",
+          content_.short_hex(), "` and pass --copy none");
     if (done.error().code == ErrorCode::kUsage && !request_.present.empty()) {
       // The copy has read outside the selection, so the target lacks files that its record lists.
       request_.present.clear();

@@ -196,13 +196,16 @@ Finding judge_space(const DiskFacts& facts, std::uint64_t bytes, std::uint64_t p
         Level::kProblem, "max_size",
         absl::StrCat(size, ", but the agent's --max-size is ", format_bytes(facts.max_bytes),
                      ", of which ", format_bytes(facts.fixed_bytes), " are pinned or in use"),
-        "raise --max-size, `p2p unpin` a content, or fetch with --no-agent");
+        "raise --max-size, or `p2p unpin` a content. Otherwise a fetch writes only its target, and "
+        "--pin fails");
   if (facts.free_bytes && missing > *facts.free_bytes + facts.evictable_bytes)
     return finding(
         facts.is_store ? Level::kProblem : Level::kWarning, "full",
         absl::StrCat(size, ", but the disk of ", facts.path, " has room for only ",
                      format_bytes(*facts.free_bytes + facts.evictable_bytes + present_bytes)),
-        "free some space, or fetch a part by --only");
+        facts.is_store ? "free some space, or move the store. Otherwise a fetch writes only its "
+                         "target, and --pin fails"
+                       : "free some space, or fetch a part by --only");
   return finding(
       Level::kOk, "",
       absl::StrCat(size, missing == 0 ? ", and needs no more room in " : ", and fits into ",
