@@ -89,7 +89,10 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
     if (std::error_code ignored;
         std::distance(std::filesystem::directory_iterator(folder, ignored), {}) == 1)
       (void)remove_tree(folder);  // it has only the lock
-    return fetched.error();
+    const Error& why = fetched.error();
+    if (why.code != ErrorCode::kDiskFull) return why;
+    return why.reworded(
+        why.message, ". cp downloads to this host first; set TMPDIR to a folder on a larger disk");
   }
   return Stage{folder, *std::move(lock)};
 }
