@@ -217,9 +217,10 @@ void Coordinator::on_frame(std::size_t number, Frame frame, Time now) {
   if (frame.type != Frame::Type::kMessage) return forward(number, std::move(frame));
   const auto handle = [&](const auto& message) { on_message(number, message, now); };
   const Status handled =
-      number == 0 ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Failed>(frame, handle)
-                  : dispatch<Progress, Listening, Probed, Marker, PendingChange, Done, Failed>(
-                        frame, handle);
+      number == 0
+          ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Failed>(frame, handle)
+          : dispatch<Progress, Listening, Probed, Marker, PendingChange, Shrunk, Done, Failed>(
+                frame, handle);
   if (!handled) on_closed(number, handled.error());
 }
 
@@ -256,6 +257,11 @@ void Coordinator::on_message(std::size_t, const Vanished&, Time now) {
 
 void Coordinator::on_message(std::size_t, const Stale& stale, Time now) {
   if (stale.index < seeded_.size()) seeded_[stale.index].on_stale();
+  advance_rounds(now);
+}
+
+void Coordinator::on_message(std::size_t, const Shrunk& shrunk, Time now) {
+  if (shrunk.index < seeded_.size()) seeded_[shrunk.index].on_shrunk(shrunk);
   advance_rounds(now);
 }
 

@@ -103,6 +103,7 @@ class Coordinator {
   void on_message(std::size_t number, const Seeding& seeding, Time now);
   void on_message(std::size_t number, const Vanished& vanished, Time now);
   void on_message(std::size_t number, const Stale& stale, Time now);
+  void on_message(std::size_t number, const Shrunk& shrunk, Time now);
   void on_message(std::size_t number, const Progress& progress, Time now);
   void on_message(std::size_t number, const Listening& listening, Time now);
   void on_message(std::size_t number, const Probed& probed, Time now);

@@ -100,21 +100,33 @@ Result<LiveSource::Offer> LiveSource::first() {
     return scan;
   };
   P2P_ASSIGN(Scan scan, engine::scan_with_kept_hashes({path}, how, use, scan_live));
-
-  // A checkpoint that is being saved looks like a log.
-  std::vector<std::string> growing;
-  for (const LiveScan::File& file : whole_->files())
-    if (file.is_log && !file.is_dropped())
-      growing.push_back(shown(scan.manifest->entries[file.entry].path));
-  if (!growing.empty())
-    net::log_warn("still growing, and copied at the present length: ", name_files(growing));
   return offer(std::move(scan));
 }
 
-Result<LiveSource::Offer> LiveSource::revise() {
+Result<LiveSource::Offer> LiveSource::revise(const FileSizes& earlier_sizes) {
   if (!first_revision_) first_revision_ = content_id_of(encode_manifest(latest_->manifest()));
-  P2P_ASSIGN(Scan scan, latest_->revise(hashing_));
+  P2P_ASSIGN(Scan scan, latest_->revise(hashing_, earlier_sizes));
   return offer(std::move(scan));
+}
+
+bool LiveSource::is_selected(const std::string& path) {
+  return path.empty() || selection_.selects(path, false);
+}
+
+// Also warns, since a checkpoint that is being saved cannot be told from a binary log.
+FileSizes LiveSource::find_half_saved() {
+  FileSizes found;
+  std::vector<std::string> names;
+  for (const LiveScan::File& file : latest_->files()) {
+    const Entry& entry = latest_->manifest().entries[file.entry];
+    if (!file.may_be_half_saved || file.is_dropped() || !is_selected(entry.path)) continue;
+    found.emplace(entry.path, entry.size_bytes);
+    if (entry.size_bytes > 0) names.push_back(shown(entry.path));
+  }
+
+  if (!names.empty())
+    net::log_warn("still being written, and so perhaps incomplete: ", name_files(names));
+  return found;
 }
 
 Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
@@ -124,6 +136,7 @@ Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
       (is_file || round_ > 0) && std::ranges::all_of(latest_->files(), &LiveScan::File::is_dropped);
   if (has_nothing) return next();
 
+  round.half_saved = find_half_saved();
   const bool is_whole = round_ == 0 && round.skipped.empty() && vanished_.empty();
   round.kind = is_whole ? Round::Kind::kWhole : Round::Kind::kPartial;
   return Offer{std::move(scan), std::move(round)};
@@ -133,7 +146,7 @@ Result<LiveSource::Offer> LiveSource::next() {
   std::vector<LiveScan::File> again;
   for (const LiveScan::File& file : latest_->files()) {
     const std::string& path = latest_->manifest().entries[file.entry].path;
-    if (!file.is_dropped() || !(path.empty() || selection_.selects(path, false))) continue;
+    if (!file.is_dropped() || !is_selected(path)) continue;
 
     // A file that was missing only in the first round has been replaced.
     if (file.state == LiveScan::State::kGone && round_ > 0)
@@ -180,7 +193,9 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
 }
 
 void warn_of_vanished(const std::string& paths) {
-  net::log_warn("leaving out ", paths, ", which vanished during the copy");
+  net::log_warn(
+      "leaving out ", paths,
+      ", which vanished during the copy; a run with --update brings files that are new since");
 }
 
 }  // namespace p2p::copy

@@ -24,12 +24,14 @@ class LiveSource {
 
   Result<Offer> first();
   bool is_stale() const { return latest_ && latest_->is_stale(); }
-  Result<Offer> revise();
+  Result<Offer> revise(const FileSizes& earlier_sizes);
   Result<Offer> next();
 
  private:
   Result<Offer> offer(Scan scan);
   Result<Offer> close(const std::vector<LiveScan::File>& left);
+  FileSizes find_half_saved();
+  bool is_selected(const std::string& path);
   std::string shown(const std::string& path) const;
 
   const SeedJob job_;

@@ -12,6 +12,7 @@
 // Rescan asks for the next round, or after Stale for a revision of this one that skips more files.
 #pragma once
 
+#include <map>
 #include <utility>
 #include <vector>
 
@@ -45,6 +46,8 @@ struct SeedJob {
   }
 };
 
+using FileSizes = std::map<std::string, std::uint64_t>;  // by path within a content
+
 struct Round {
   // The numbers are sent.
   enum class Kind {
@@ -57,12 +60,13 @@ struct Round {
   Kind kind = Kind::kWhole;
   EntryRanges skipped = {};
   std::optional<ContentId> resumes = std::nullopt;  // the content that this one is a revision of
-  std::string failure = {};  // in the last round: names the files that could not be copied
+  std::string failure = {};   // in the last round: names the files that could not be copied
+  FileSizes half_saved = {};  // possibly so; they must not replace longer files
 
   bool is_last() const { return kind != Kind::kPartial; }
   bool has_files() const { return kind == Kind::kWhole || kind == Kind::kPartial; }
   friend void json_fields(auto& f, Round& r) {
-    P2P_KEYS(kOptional, number, kind, skipped, resumes, failure);
+    P2P_KEYS(kOptional, number, kind, skipped, resumes, failure, half_saved);
   }
 };
 
@@ -109,11 +113,25 @@ struct Stale {
   friend void json_fields(auto& f, Stale& r) { P2P_KEYS(kRequired, index); }
 };
 
+// A host has longer copies of files in Round::half_saved, and waits for another job.
+struct Shrunk {
+  static constexpr const char* kOp = "shrunk";
+  std::size_t index = 0;
+  ContentId content;
+  FileSizes earlier_sizes;
+  friend void json_fields(auto& f, Shrunk& r) {
+    P2P_KEYS(kRequired, index, content, earlier_sizes);
+  }
+};
+
 struct Rescan {
   static constexpr const char* kOp = "rescan";
   std::size_t index = 0;
   bool is_round_done = false;
-  friend void json_fields(auto& f, Rescan& r) { P2P_KEYS(kRequired, index, is_round_done); }
+  FileSizes earlier_sizes = {};
+  friend void json_fields(auto& f, Rescan& r) {
+    P2P_KEYS(kRequired, index, is_round_done, earlier_sizes);
+  }
 };
 
 struct FetchJob {

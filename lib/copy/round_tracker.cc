@@ -30,6 +30,13 @@ void RoundTracker::on_stale() {
   if (source_ == Source::kServing) source_ = Source::kStale;
 }
 
+// The host checks each later offer again, so an outdated report can be ignored.
+void RoundTracker::on_shrunk(const Shrunk& shrunk) {
+  if (source_ == Source::kScanning || shrunk.content != offer_.link.content) return;
+  earlier_sizes_.insert(shrunk.earlier_sizes.begin(), shrunk.earlier_sizes.end());
+  on_stale();
+}
+
 void RoundTracker::on_done(std::size_t number, const Done& done) {
   Host& host = hosts_[number];
   if (!host.is_pending() || done.round != offer_.round.number) return;
@@ -63,12 +70,13 @@ std::optional<Rescan> RoundTracker::take_rescan(bool is_stalled) {
 
   const bool is_round_done = std::ranges::none_of(hosts_, &Host::is_pending);
   // A host that is done can supply the version that the source has lost.
-  const bool may_get_on = !is_stalled && std::ranges::count(hosts_, Step::kDone, &Host::step) > 0;
+  const bool may_get_on = !is_stalled && earlier_sizes_.empty() &&
+                          std::ranges::count(hosts_, Step::kDone, &Host::step) > 0;
   const bool is_due = is_round_done ? !is_last : source_ == Source::kStale && !may_get_on;
   if (!is_due) return std::nullopt;
 
   source_ = Source::kScanning;
-  return Rescan{offer_.index, is_round_done};
+  return Rescan{offer_.index, is_round_done, std::exchange(earlier_sizes_, {})};
 }
 
 bool RoundTracker::is_complete(std::size_t host) const {

@@ -1,7 +1,7 @@
 // RoundTracker: decides which host gets which round of one source, and when the source scans again.
 // It has no sockets, threads or clock. Hosts are numbered from 1.
 //
-// Feed it on_offer(), on_stale(), on_done() and on_lost(). Then send the offer to each host for
+// Feed it the events. Then send the offer to each host for
 // which take_job() is true, and the result of take_rescan() to the source.
 #pragma once
 
@@ -18,6 +18,7 @@ class RoundTracker {
 
   void on_offer(Seeding offer);
   void on_stale();
+  void on_shrunk(const Shrunk& shrunk);
   void on_done(std::size_t host, const Done& done);
   void on_lost(std::size_t host);
 
@@ -43,6 +44,7 @@ class RoundTracker {
 
   Seeding offer_;
   enum class Source { kServing, kStale, kScanning } source_ = Source::kServing;
+  FileSizes earlier_sizes_;  // for the next Rescan
   std::vector<Host> hosts_;
   std::size_t pending_writers_ = 0;  // hosts that have written in an earlier round
 };

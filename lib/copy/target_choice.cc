@@ -36,6 +36,7 @@ struct TargetFacts {
   bool leads_to_folder = false, is_empty_folder = false;
   bool has_shown_marker = false;  // the source has found this target's Marker in itself
   bool is_under_sudo = false, starts_at_home = false;
+  FileSizes longer_copies = {};
   LevelVerdict level = LevelVerdict::kProceed;
 };
 
@@ -89,6 +90,17 @@ LevelVerdict find_level(const FetchJob& job, const fs::path& path) {
   return is_harmless ? LevelVerdict::kProceed : verdict;
 }
 
+FileSizes find_longer_copies(const FileSizes& files, const fs::path& place) {
+  FileSizes longer;
+  for (const auto& [path, bytes] : files) {
+    struct stat copy {};
+    if (lstat((path.empty() ? place : place / path).c_str(), &copy) != 0) continue;
+    if (S_ISREG(copy.st_mode) && std::cmp_greater(copy.st_size, bytes))
+      longer.emplace(path, copy.st_size);
+  }
+  return longer;
+}
+
 Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
                                  const std::string& seen_in) {
   const Seeding& source = job.source;
@@ -115,6 +127,7 @@ Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
   facts.has_shown_marker = !seen_in.empty() && marked == source.path;
   facts.is_under_sudo = home != own_home();
   facts.starts_at_home = fs::equivalent(".", home, ignored);
+  facts.longer_copies = find_longer_copies(source.round.half_saved, place);
   facts.level = find_level(job, facts.path);
   return facts;
 }
@@ -237,6 +250,10 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
     placement.deletes |= job.overwrite && choice.only_compares;
   }
   placement.updates |= !placement.skipped.empty();
+
+  const bool may_be_source = choice.is_source || (is_shared && choice.has_source_inode);
+  if ((may_replace(job) || job.has_written) && !may_be_source)
+    choice.longer_copies = facts.longer_copies;
 
   // With -L, the source lacks the files that replace its symlinks in a copy.
   const bool is_proven_source = choice.is_source && (facts.has_shown_marker || !is_shared);

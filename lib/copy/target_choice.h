@@ -18,6 +18,7 @@ struct TargetChoice {
   std::string backing = {};  // for that Marker
   bool has_source_inode = false;
   bool has_no_work = false;
+  FileSizes longer_copies = {};  // of the files in Round::half_saved, which the job would replace
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without

@@ -33,6 +33,10 @@ std::string head_of(const Fd& file) {
   return head;
 }
 
+bool has_text_lines(const std::string& head) {
+  return head.find('\0') == head.npos && head.find_first_of("\r\n") != head.npos;
+}
+
 bool still_holds(const Fd& file, const CaughtFile& caught) {
   struct stat status {};
   if (fstat(file.get(), &status) != 0) return false;
@@ -54,13 +58,19 @@ class FileCatcher {
     CaughtFile caught{.stamp = stamp_of(file.status)};
     // A lease says nothing about the programs of other hosts.
     if (is_local(file.status.st_dev, shown)) caught.writers = writers_of(file.fd);
+    const std::string head = head_of(file.fd);
     const auto verdict =
         watch.on_look({std::chrono::steady_clock::now().time_since_epoch(),
                        std::chrono::nanoseconds(file_clock_ns() - caught.stamp.ctime_ns),
-                       caught.stamp, caught.writers, head_of(file.fd)});
+                       caught.stamp, caught.writers, head});
     if (verdict == WriteWatch::Verdict::kUnfinished) return CaughtFile{kChanging};
 
     caught.outcome = verdict == WriteWatch::Verdict::kWhole ? kWhole : kGrowing;
+    const bool has_writer = caught.writers == Writers::kSome || caught.outcome == kGrowing;
+    caught.may_be_half_saved = has_writer && !has_text_lines(head);
+    if (caught.may_be_half_saved && caught.stamp.size_bytes < wanted.earlier_bytes)
+      return CaughtFile{kChanging};
+
     P2P_SET(caught.metadata, read_metadata(file.fd.get(), file.status, shown));
     if (wanted.snapshot) {
       const auto snapshot = space_.add(file.fd, caught.stamp.size_bytes, *wanted.snapshot);

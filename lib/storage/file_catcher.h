@@ -13,6 +13,7 @@ struct WantedFile {
   std::size_t file = 0;   // its number in the FileSet
   bool may_grow = false;  // see WriteWatch
   std::optional<SnapshotSpace::Medium> snapshot = std::nullopt;
+  std::uint64_t earlier_bytes = 0;  // a file that may be half saved is not taken below this size
 };
 
 struct CaughtFile {
@@ -22,6 +23,7 @@ struct CaughtFile {
   FileStamp stamp = {};
   Metadata metadata = {};
   Writers writers = Writers::kUnknown;
+  bool may_be_half_saved = false;  // it has a writer, and does not begin like a text log
   std::optional<FileSet::Substitute> snapshot = std::nullopt;
 };
 

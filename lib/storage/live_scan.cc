@@ -70,6 +70,7 @@ std::unique_ptr<LiveScan> LiveScan::retry(const std::vector<File>& dropped) cons
   for (std::size_t i = 0; i < dropped.size(); ++i) {
     scan->files_[i].link_group = dropped[i].link_group;
     scan->files_[i].is_log = dropped[i].is_log;
+    scan->files_[i].earlier_bytes = std::max(dropped[i].earlier_bytes, dropped[i].stamp.size_bytes);
   }
   return scan;
 }
@@ -99,7 +100,7 @@ Result<std::vector<WantedFile>> LiveScan::choose_watched(const FileSet& reader) 
   std::vector<WantedFile> wanted;
   if (is_retry_) {
     for (std::size_t i = 0; i < files_.size(); ++i)
-      wanted.push_back({i, files_[i].is_log, Medium::kMemoryOrDisk});
+      wanted.push_back({i, files_[i].is_log, Medium::kMemoryOrDisk, files_[i].earlier_bytes});
     return wanted;
   }
 
@@ -152,7 +153,8 @@ Status LiveScan::catch_versions(SnapshotSpace& space) {
     entry.kind =
         (caught.metadata.mode & S_IXUSR) != 0 ? Entry::Kind::kExecutable : Entry::Kind::kFile;
     manifest_->archive->entries[file.entry] = std::move(caught.metadata);
-    file.is_log |= caught.outcome == kGrowing;
+    file.may_be_half_saved = caught.may_be_half_saved;
+    file.is_log |= caught.outcome == kGrowing && !caught.may_be_half_saved;
     file.is_open = caught.writers == Writers::kSome;
     if (caught.snapshot) {
       file.state = State::kSnapshot;
@@ -208,7 +210,7 @@ std::vector<std::size_t> LiveScan::in_place_within(const Bitfield& chunks) const
 Bitfield LiveScan::drop(const std::vector<std::size_t>& files) {
   for (const std::size_t i : files) {
     File& file = files_[i];
-    file.state = State::kDropped;
+    if (std::exchange(file.state, State::kDropped) == State::kDropped) continue;
     file.stamp = {file.stamp.size_bytes};
     substitutes_[i] = {};
     // The content needs a new id even if the file held only zeros.
@@ -281,11 +283,19 @@ Result<Scan> LiveScan::hash(const ScanOptions& options, SnapshotSpace& space) {
   return scan;
 }
 
-Result<Scan> LiveScan::revise(const HashJob& job) {
+Result<Scan> LiveScan::revise(const HashJob& job,
+                              const std::map<std::string, std::uint64_t>& earlier_sizes) {
   // The earlier content is still being served.
   manifest_ = std::make_shared<Manifest>(*manifest_);
   const ChunkIndex count = manifest_->layout().chunk_count();
   P2P_ASSIGN(std::vector<std::size_t> changed, find_changed(Bitfield(count, true), job));
+
+  for (std::size_t i = 0; i < files_.size(); ++i)
+    if (const auto earlier = earlier_sizes.find(manifest_->entries[files_[i].entry].path);
+        earlier != earlier_sizes.end()) {
+      files_[i].earlier_bytes = earlier->second;
+      changed.push_back(i);
+    }
 
   // If no change explains the failure, a retry shows whether it lasts.
   if (const ReadErrors errors = failures_->get(); changed.empty() && !errors.empty()) {

@@ -35,8 +35,10 @@ class LiveScan {
     std::uint32_t entry = 0;
     std::uint32_t link_group = 0;  // equal for the names of one file
     State state = State::kInPlace;
-    bool is_log = false;   // it was seen to grow
-    bool is_open = false;  // a writer may have mapped it, so its stamp proves nothing
+    bool is_log = false;              // text that was seen to grow
+    bool is_open = false;             // a writer may have mapped it, so its stamp proves nothing
+    bool may_be_half_saved = false;   // see CaughtFile
+    std::uint64_t earlier_bytes = 0;  // see WantedFile
     FileStamp stamp = {};
     bool is_dropped() const { return state == State::kDropped || state == State::kGone; }
   };
@@ -46,7 +48,9 @@ class LiveScan {
   Result<Scan> hash(const ScanOptions& options, SnapshotSpace& space);
   // Whether a read of the latest content has failed.
   bool is_stale() const { return !failures_->get().empty(); }
-  Result<Scan> revise(const HashJob& job);
+  // Also drops the files of `earlier_sizes`, by path, which are shorter than an earlier version.
+  Result<Scan> revise(const HashJob& job,
+                      const std::map<std::string, std::uint64_t>& earlier_sizes = {});
   // The latest content again.
   Result<Scan> content();
   // `dropped`: some of files(), in their order.

@@ -133,7 +133,7 @@ class Writers(Jobs):
             with running(step, 0.02):
                 at_start = self.checkpoint.stat().st_size
                 results = self.cp("model", "a,b:", "--up-limit", "5MB/s")
-                self.assertRegex(self.process.error_text(), r"\A.*still growing.*: model/a.ckpt\Z")
+                self.assertRegex(self.process.error_text(), r"\A.*still being written.*: model/a.ckpt\Z")
                 self.cp("model", f"a:{self.folder}")  # the source itself
 
         self.assert_same(copy := self.hosts / "a/model", self.hosts / "b/model")
@@ -152,6 +152,19 @@ class Writers(Jobs):
         self.checkpoint.unlink()
         for host in "bc":
             self.assert_same(self.source, self.hosts / host / "model")
+
+    def test_a_half_saved_file_replaces_no_longer_copy_but_a_restarted_log_does(self):
+        (log := self.source / "train.log").write_text("step\n" * 100)
+        self.cp("model", "a:")
+        copy, whole = self.hosts / "a/model", self.checkpoint.read_bytes()
+        with open(self.checkpoint, "wb", buffering=0) as file, open(log, "wb", buffering=0) as restarted:
+            file.write(bytes(MIB))
+            restarted.write(b"start\n")
+            for arguments in (["model", "a:", "--overwrite"], [self.checkpoint, "a:model/", "--update"]):
+                self.assertIn("a.ckpt", self.cp(*arguments, code=CORRUPT)["a"]["message"])
+                self.assertEqual(((copy / "a.ckpt").read_bytes() == whole, (copy / log.name).read_text()), (True, "start\n"))
+        self.cp("model", "a:", "--update")
+        self.assert_same(self.source, copy)
 
     def test_a_write_through_a_mapping_is_noticed(self):
         with open(self.checkpoint, "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:

@@ -109,7 +109,8 @@ void CopySources::on_message(const copy::Rescan& rescan) {
     net::run_job(
         loop_, source.seeding.path, net::Loop::Job::kLong,
         [&source, rescan] {
-          return rescan.is_round_done ? source.live.next() : source.live.revise();
+          return rescan.is_round_done ? source.live.next()
+                                      : source.live.revise(rescan.earlier_sizes);
         },
         [this, &source](Result<Offer> offer) { serve(source, std::move(offer)); });
   });

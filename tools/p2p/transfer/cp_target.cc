@@ -85,6 +85,9 @@ void CopyTarget::attempt() {
 void CopyTarget::on_chosen(const copy::TargetChoice& choice) {
   if (!choice.warning.empty()) net::log_warn(choice.warning);
   if (choice.has_no_work) return end(copy::Done{*choice.target.output, 0, UpdateCounts()});
+  if (!choice.longer_copies.empty())
+    return handlers_.send(
+        copy::Shrunk{job_.source.index, job_.source.link.content, choice.longer_copies});
 
   const bool only_reports =
       job_.dry_run || job_.source.round.kind == copy::Round::Kind::kWithheldDeletions;
