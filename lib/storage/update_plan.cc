@@ -410,8 +410,18 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   }
   files_->expect_stamps(std::move(stamps));
   // Before the new hashes are saved, since those are right.
-  if (Bitfield differing = hashed_; placement_.rehashes)
-    report_suspects(files_->suspects_in(differing -= present_));
+  if (placement_.rehashes) {
+    Bitfield differing = hashed_;
+    differing -= present_;
+    // An object that is a suspect loses its record, and may have to be downloaded again. So
+    // decide() finds out which file of a shared chunk differs.
+    for (ChunkIndex i = differing.next_set(0); placement_.url_copy && i < count;
+         i = differing.next_set(i + 1))
+      for_files_in(i, [&](std::size_t, std::uint64_t, std::uint64_t, std::uint64_t bytes) {
+        if (bytes < layout_.length_of(i)) differing.reset(i);
+      });
+    report_suspects(files_->suspects_in(differing));
+  }
   if (!unhashed.none()) save_target_hashes(target_, layout_, record);
   return {};
 }
@@ -476,7 +486,8 @@ Status UpdatePlan::decide(const ChunkReader& content, const Bitfield& at_hand) {
           if (is_kept)
             kept = corrupt_error((shown_root() / path_of(entry)).string(),
                                  " is corrupt; run the same command again to repair it");
-          if (is_kept || (placement_.rehashes && !hashed_.test(i)))
+          const bool is_reported = hashed_.test(i) && !placement_.url_copy;
+          if (is_kept || (placement_.rehashes && !is_reported))
             suspects.push_back(stamp_of(file.status));
         });
   }

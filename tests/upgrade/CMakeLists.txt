@@ -19,6 +19,6 @@ if(NOT P2P_SANITIZE)
                    55:95243c0:releases 1:95243c0:copies 3:95243c0:reserve
                    36:724bd89:replicated-releases 40:724bd89:replicas 112:724bd89:deployments 144:724bd89:copies
                    456:6581126:releases 168:6581126:dry-runs 196:6581126:deployments 711:6581126:copies 4823:6581126:grants
-                   2:e5ca2ea:releases 74:e5ca2ea:dry-runs 5:e5ca2ea:cp 2:e5ca2ea:syncs 5:e5ca2ea:syncs
+                   2:e5ca2ea:releases 74:e5ca2ea:dry-runs 5:e5ca2ea:cp 2:e5ca2ea:syncs 5:e5ca2ea:syncs 1248
                    369:2c84110:replicated-releases 101:2c84110:cp 100:2c84110:syncs)
 endif()
