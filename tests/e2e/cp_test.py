@@ -479,7 +479,8 @@ class Habits(Copies):
 
     def test_a_pattern_that_matches_nothing_is_never_refused(self):
         self.random_file("web/file", 10)
-        patterns = ("~/none", "~/model/none", "/none", "model/none", "/model/*.none", "+ none", f"{self.source}/*.none", f"{self.hosts}/a/model/*.none")
+        patterns = ("~/none", "~/model/none", "/none", "model/none", "/model/*.none", "+ none",
+                    f"{self.source}/*.none", f"{self.hosts}/a/model/*.none")
         for sources in (["model"], ["model/"], ["model", "web"]):
             old = self.random_file("hosts/a/model/old", 10)
             self.cp(*sources, f"a:{self.hosts}/a", "--update", "--delete", *(f"--exclude={each}" for each in patterns))
