@@ -153,7 +153,9 @@ node::SessionHandlers Download::session_handlers() {
     is_expected ? net::log_debug(why.message) : net::log_warn(why.message);
   };
   handlers.on_problem = [this](const std::string& who, peer::Problem problem, ChunkIndex chunk) {
-    if (problem == peer::Problem::kUnreadable && context_.network.config().expects_changes) return;
+    const bool is_read_failure =
+        problem == peer::Problem::kUnreadable || problem == peer::Problem::kSourceChanged;
+    if (is_read_failure && context_.network.config().expects_changes) return;
     const std::string text = node::problem_text(who, problem, chunk);
     net::log_warn(problem == peer::Problem::kCorruptChunk ? text + "; banning this peer" : text);
     if (problem != peer::Problem::kStuck && problem != peer::Problem::kUnreadable)
