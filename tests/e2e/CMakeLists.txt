@@ -99,7 +99,7 @@ add_library(loop_watch MODULE loop_watch.cc)
 # They are preloaded into the shell of a --then command too, which has no sanitizer runtime.
 set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
 add_e2e_classes(cloud_store GoogleStorage AzureStorage Beside6581126 Besidee5ca2ea Beside2c84110)
-add_e2e_classes(cp Targets Habits Mounts Sources Sudo Failures Tunnels Ssh Besidee5ca2ea Beside2c84110)
+add_e2e_classes(cp Targets Habits Permissions Excludes Mounts Sources Sudo Failures Tunnels Ssh Besidee5ca2ea Beside2c84110)
 add_e2e_classes(cp_live Changes Writers)
 add_e2e_classes(manual Pages Files Clusters Mounts)
 add_e2e_classes(cp_rsync BesideRsync BesideRsyncWithAWriter)

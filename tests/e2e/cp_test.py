@@ -56,6 +56,11 @@ class Copies(EndToEnd):
             self.assertLessEqual(keys_in(self.process.json_lines()), documented("cp"))
         return {event["host"]: event for event in self.process.json_lines() if event["event"] == "host"}
 
+    def said(self, *arguments, code=OK):
+        process = self.run_p2p("cp", *arguments, "--rsh", self.rsh)
+        self.assertEqual(process.wait(), code, process.error_text())
+        return process.error_text()
+
     def login(self, host, script):
         (self.hosts / host).mkdir(parents=True, exist_ok=True)
         (self.hosts / host / "login").write_text(script)
@@ -195,11 +200,6 @@ class Targets(Copies):
 
 
 class Habits(Copies):
-    def said(self, *arguments, code=OK):
-        process = self.run_p2p("cp", *arguments, "--rsh", self.rsh)
-        self.assertEqual(process.wait(), code, process.error_text())
-        return process.error_text()
-
     def test_a_target_that_is_one_level_off_is_refused(self):
         self.said("-rpa", "model", "a:srv/")
         self.assertIn("Pass -T", self.said("model/", "a:srv/model/", "--update", code=USAGE))
@@ -210,6 +210,122 @@ class Habits(Copies):
         self.assertIn("only ~/ is expanded", self.said("model", "a:$HOME/srv", code=USAGE))
         self.assert_same(self.source, self.hosts / "a/srv/model")
 
+    def test_a_file_is_closed_before_it_is_replaced(self):
+        """libfuse would delete an open file even if the rename failed."""
+        unlinked, closed = 0x4, 0x10  # IN_ATTRIB and IN_CLOSE_NOWRITE
+        (copy := self.random_file("hosts/a/model/weights", 1)).write_bytes(b"x" * 3 * MIB)
+        libc = ctypes.CDLL(None)
+        with open(libc.inotify_init1(os.O_NONBLOCK), "rb", buffering=0) as watch:
+            libc.inotify_add_watch(watch.fileno(), bytes(copy), unlinked | closed)
+            self.cp("model", "a:", "--update")
+            events = [mask for _, mask, _, _ in struct.iter_unpack("iIII", watch.read()) if mask in (unlinked, closed)]
+        self.assertEqual(events[-2:], [closed, unlinked])
+
+    def test_no_file_becomes_a_symlink_to_itself(self):
+        (self.source / "data").symlink_to(real := self.random_file("hosts/a/model/data", 10))
+        for flag in ("--update", "--overwrite"):
+            self.assertIn("symlink to itself", self.said("model", "a:", flag, code=USAGE))
+        self.assertEqual(real.stat().st_size, 10)
+
+    def test_a_copy_that_is_moved_or_closed_during_an_update_stays_as_it_is(self):
+        extras = [self.random_file(f"hosts/{host}/model/extra", 10) for host in "ab"]
+        process = self.start_cp("model", "a,b:", "--update", "--delete", "--up-limit", "600kB/s")
+        wait_until(lambda: len(list(self.hosts.glob("*/model/*.p2p-partial/data"))) == 2, "both have made their plans")
+        backup = extras[0].parent.rename(self.hosts / "backup")
+        extras[1].parent.chmod(0o700)
+        self.assertEqual(process.wait(), CORRUPT)
+        self.assertEqual(((backup / "extra").exists(), extras[1].parent.stat().st_mode & 0o777), (True, 0o700))
+
+    def test_a_home_is_copied_without_the_hash_cache(self):
+        self.env["XDG_STATE_HOME"] = str(self.source / "state")
+        for _ in range(2):
+            self.cp("model", "a:", "--update")
+        self.assertEqual([(each / "state/p2p/hashes").exists() for each in (self.source, self.hosts / "a/model")], [True, False])
+
+    def test_a_file_without_a_size_is_not_copied_empty(self):
+        self.assertIn("has data but no size", self.said("/proc/version", "a:", code=FAILED))
+
+    def test_a_place_that_scp_would_not_choose_gets_a_warning(self):
+        self.assertIn("pass -T", self.said("model/.", "a:app"))
+        self.login("a", "cd tmp")
+        self.assertIn("a/tmp/model, since the shell", self.said("model", "a:"))
+
+    def test_the_flags_and_destinations_of_other_tools_get_advice(self):
+        for words, advice in ((["-z"], "compresses"), (["-avzP"], "compresses"), (["--progress"], "terminal"), (["-e", "ssh -p 23"], "--rsh")):
+            self.assertIn(advice, self.said(*words, "model", "a:", code=USAGE))
+        for destination in ("s3://b/", "gs://b", "https://127.0.0.1/b"):
+            self.assertIn("cannot upload", self.said("model", destination, code=USAGE))
+        self.assertFalse(self.hosts.exists())
+
+    def test_a_path_for_each_host_is_refused(self):
+        for destination in ("a:dir,b:dir", "a:,b:", "a:dir,b:/dir"):
+            self.cp("model", destination, code=USAGE)
+        self.cp("model", "a:monday,10:30")
+
+    def test_a_new_folder_is_added_beside_files_of_the_same_names(self):
+        self.cp("model", "a:run", "-T")
+        self.said("model/", "a:run/", "--update", code=USAGE)
+        for flags in ([], [], ["--update", "--delete"]):
+            self.assertIn("pass -T to update those", self.said("model/", "a:run/", *flags))
+        self.assert_same(self.source, self.hosts / "a/run/model")
+        self.said("model/", "a:run/model/", code=USAGE)
+
+    def test_a_target_is_not_too_high_if_no_file_would_be_deleted(self):
+        (self.hosts / "a/srv/model").mkdir(parents=True)
+        self.cp("model", "a:srv", "-T", "--update", "--delete")
+        built, other = self.random_file("hosts/b/srv/model/weights", 10), self.random_file("hosts/b/srv/other", 10)
+        self.cp("model", "b:srv", "-T", "--overwrite", "--exclude", "/model", code=USAGE)
+        other.unlink()
+        self.cp("model", "b:srv", "-T", "--overwrite", "--exclude", "/model")
+        self.assertTrue(built.exists())
+
+    def test_a_copy_at_the_documented_place_is_updated_after_a_file_has_moved_into_its_namesake(self):
+        self.random_file("model/main.py", 10)
+        self.cp("model", "a:srv")
+        (self.source / "model").mkdir()
+        (self.source / "main.py").rename(self.source / "model/main.py")
+        self.cp("model/", "a:srv", "--update", "--delete")
+        self.assert_same(self.source, self.hosts / "a/srv/model")
+
+    def test_the_summary_has_the_path_and_the_changes(self):
+        self.assertRegex(self.said("model", "a:srv"), "to srv/model on 1 host in .*: 2 added, 0 replaced, 0 deleted")
+        extra = self.random_file("hosts/a/srv/model/checkpoint", 10)
+        self.random_file("model/sub/token", 101)
+        self.assertNotIn("--overwrite", self.said("model", "a:srv", code=EXISTS))
+        self.assertIn("0 added, 1 replaced, 1 deleted", self.said("model", "a:srv", "--overwrite", "--dry-run"))
+        self.assertTrue(extra.exists())
+        self.assertRegex(self.said("model", "a:srv", "--overwrite", "-v"), "(?s)a: delete +checkpoint.*0 added, 1 replaced, 1 deleted")
+
+    def test_only_a_source_on_a_host_may_be_copied_to_this_one(self):
+        shutil.copytree(self.source, self.hosts / "a/remote")
+        self.said("a:remote", ".")
+        self.assert_same(self.source, self.folder / "remote")
+        self.said("model", "gpu01", code=USAGE)
+        (self.folder / "nodes").write_text("b")
+        self.said("a:remote", "here", "--hosts", "nodes", code=USAGE)
+
+    def test_a_terminal_shows_the_limited_rate_and_the_slowest_host(self):
+        ours, theirs = pty.openpty()
+        self.addCleanup(os.close, ours)
+        with subprocess.Popen([BINARY, "cp", "model", "a,b:", "--rsh", self.rsh, "--up-limit", "1MB/s"], env=self.env, cwd=self.folder,
+                              stdin=subprocess.DEVNULL, stderr=theirs) as process:
+            os.close(theirs)
+            shown = b""
+            with contextlib.suppress(OSError):
+                while more := os.read(ours, 4096):
+                    shown += more
+        self.assertEqual(process.returncode, OK, shown)
+        self.assertRegex(shown.decode(), r"model \[[#.]+\] \d+ % [\d.]+ [kM]B/s, .* left; 0 of 2 done; slowest: [ab]")
+        self.assertRegex(shown.decode(), r"on 2 hosts in ([2-9]|\d\d)")
+
+    def test_a_shell_that_never_starts_is_quoted(self):
+        self.assertIn("s: queued and waiting", self.said("model", "stuck:", "--stall-timeout", "3", code=UNREACHABLE))
+
+    def test_failed_hosts_can_be_pasted(self):
+        self.assertIn("3 of 4 hosts failed: 'dead[08-10]'", self.said("model", "dead[08-10],a:", code=UNREACHABLE))
+
+
+class Permissions(Copies):
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
     def test_the_group_of_a_replaced_file_gains_no_access(self):
         self.cp("model", "a:")
@@ -269,17 +385,6 @@ class Habits(Copies):
         self.set_acl(self.source / "weights", ACCESS_ACL, acl(34, 0))
         self.assertIn("an ACL restricts", self.said("model", "a:"))
 
-    def test_a_file_is_closed_before_it_is_replaced(self):
-        """libfuse would delete an open file even if the rename failed."""
-        unlinked, closed = 0x4, 0x10  # IN_ATTRIB and IN_CLOSE_NOWRITE
-        (copy := self.random_file("hosts/a/model/weights", 1)).write_bytes(b"x" * 3 * MIB)
-        libc = ctypes.CDLL(None)
-        with open(libc.inotify_init1(os.O_NONBLOCK), "rb", buffering=0) as watch:
-            libc.inotify_add_watch(watch.fileno(), bytes(copy), unlinked | closed)
-            self.cp("model", "a:", "--update")
-            events = [mask for _, mask, _, _ in struct.iter_unpack("iIII", watch.read()) if mask in (unlinked, closed)]
-        self.assertEqual(events[-2:], [closed, unlinked])
-
     def test_folders_inherit_and_keep_the_setgid_bit(self):
         (team := self.hosts / "a/team").mkdir(parents=True)
         team.chmod(0o2770)
@@ -323,55 +428,12 @@ class Habits(Copies):
         self.assertIn("stricter modes", self.said("model/weights", "a:", "--update"))
         self.assertEqual((copy.stat().st_size, copy.stat().st_mode & 0o77), (3 * MIB, 0))
 
-    def test_an_exclude_with_a_whole_path_deletes_nothing(self):
-        result = self.random_file("hosts/a/model/results/one", 10)
-        for start in ("~/model", self.source, self.hosts / "*/model"):
-            self.assertIn("would protect nothing", self.said("model", "a:", "--overwrite", f"--exclude={start}/results", code=USAGE))
-        self.assertTrue(result.exists())
-        self.assertIn("protects nothing", self.said("model", "a:", "--overwrite", "--exclude=other/results"))
-
-    def test_no_file_becomes_a_symlink_to_itself(self):
-        (self.source / "data").symlink_to(real := self.random_file("hosts/a/model/data", 10))
-        for flag in ("--update", "--overwrite"):
-            self.assertIn("symlink to itself", self.said("model", "a:", flag, code=USAGE))
-        self.assertEqual(real.stat().st_size, 10)
-
-    def test_a_copy_that_is_moved_or_closed_during_an_update_stays_as_it_is(self):
-        extras = [self.random_file(f"hosts/{host}/model/extra", 10) for host in "ab"]
-        process = self.start_cp("model", "a,b:", "--update", "--delete", "--up-limit", "600kB/s")
-        wait_until(lambda: len(list(self.hosts.glob("*/model/*.p2p-partial/data"))) == 2, "both have made their plans")
-        backup = extras[0].parent.rename(self.hosts / "backup")
-        extras[1].parent.chmod(0o700)
-        self.assertEqual(process.wait(), CORRUPT)
-        self.assertEqual(((backup / "extra").exists(), extras[1].parent.stat().st_mode & 0o777), (True, 0o700))
-
-    def test_a_home_is_copied_without_the_hash_cache(self):
-        self.env["XDG_STATE_HOME"] = str(self.source / "state")
-        for _ in range(2):
-            self.cp("model", "a:", "--update")
-        self.assertEqual([(each / "state/p2p/hashes").exists() for each in (self.source, self.hosts / "a/model")], [True, False])
-
     def test_a_url_opens_no_private_file(self):
         origin = Origin(self.source / "weights")
         self.addCleanup(origin.close)
         (copy := self.random_file("hosts/a/tool", 10)).chmod(0o700)
         self.assertIn("no longer be executable", self.said(origin.url, "a:tool", "--overwrite"))
         self.assertEqual((copy.stat().st_mode & 0o777, copy.stat().st_size), (0o600, 3 * MIB))
-
-    def test_a_file_without_a_size_is_not_copied_empty(self):
-        self.assertIn("has data but no size", self.said("/proc/version", "a:", code=FAILED))
-
-    def test_an_absolute_exclude_lets_no_file_through(self):
-        (self.folder / "link").symlink_to("model")
-        for source, start in (("model", self.source), (f"b:{self.source}/", self.folder / "link"), ("model", self.folder / "m*")):
-            (self.folder / "list").write_text(f"{start}/sub/to*\n")
-            self.assertIn("write '/sub/to*'", self.said(source, "a:", "--exclude-from", "list", code=USAGE))
-        self.assertFalse((self.hosts / "a/model").exists())
-
-    def test_a_place_that_scp_would_not_choose_gets_a_warning(self):
-        self.assertIn("pass -T", self.said("model/.", "a:app"))
-        self.login("a", "cd tmp")
-        self.assertIn("a/tmp/model, since the shell", self.said("model", "a:"))
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
     def test_a_replaced_file_keeps_its_group_and_is_opened_only_with_a_warning(self):
@@ -399,18 +461,6 @@ class Habits(Copies):
         (self.source / "sub").chmod(0o755)
         (self.hosts / "a/model/sub").chmod(0o700)
         self.assertIn("sub will be readable by all users", self.said("model", "a:", "--update"))
-
-    def test_the_flags_and_destinations_of_other_tools_get_advice(self):
-        for words, advice in ((["-z"], "compresses"), (["-avzP"], "compresses"), (["--progress"], "terminal"), (["-e", "ssh -p 23"], "--rsh")):
-            self.assertIn(advice, self.said(*words, "model", "a:", code=USAGE))
-        for destination in ("s3://b/", "gs://b", "https://127.0.0.1/b"):
-            self.assertIn("cannot upload", self.said("model", destination, code=USAGE))
-        self.assertFalse(self.hosts.exists())
-
-    def test_a_path_for_each_host_is_refused(self):
-        for destination in ("a:dir,b:dir", "a:,b:", "a:dir,b:/dir"):
-            self.cp("model", destination, code=USAGE)
-        self.cp("model", "a:monday,10:30")
 
     def test_an_existing_top_folder_keeps_its_group_and_is_never_opened(self):
         top = self.hosts / "a/project"
@@ -446,30 +496,21 @@ class Habits(Copies):
             self.assertIn("more closed than its source (mode 700, not 755)", self.said("model", "a:", *flags))
         self.assertEqual((self.hosts / "a/model").stat().st_mode & 0o777, 0o700)
 
-    def test_a_new_folder_is_added_beside_files_of_the_same_names(self):
-        self.cp("model", "a:run", "-T")
-        self.said("model/", "a:run/", "--update", code=USAGE)
-        for flags in ([], [], ["--update", "--delete"]):
-            self.assertIn("pass -T to update those", self.said("model/", "a:run/", *flags))
-        self.assert_same(self.source, self.hosts / "a/run/model")
-        self.said("model/", "a:run/model/", code=USAGE)
 
-    def test_a_target_is_not_too_high_if_no_file_would_be_deleted(self):
-        (self.hosts / "a/srv/model").mkdir(parents=True)
-        self.cp("model", "a:srv", "-T", "--update", "--delete")
-        built, other = self.random_file("hosts/b/srv/model/weights", 10), self.random_file("hosts/b/srv/other", 10)
-        self.cp("model", "b:srv", "-T", "--overwrite", "--exclude", "/model", code=USAGE)
-        other.unlink()
-        self.cp("model", "b:srv", "-T", "--overwrite", "--exclude", "/model")
-        self.assertTrue(built.exists())
+class Excludes(Copies):
+    def test_an_exclude_with_a_whole_path_deletes_nothing(self):
+        result = self.random_file("hosts/a/model/results/one", 10)
+        for start in ("~/model", self.source, self.hosts / "*/model"):
+            self.assertIn("would protect nothing", self.said("model", "a:", "--overwrite", f"--exclude={start}/results", code=USAGE))
+        self.assertTrue(result.exists())
+        self.assertIn("protects nothing", self.said("model", "a:", "--overwrite", "--exclude=other/results"))
 
-    def test_a_copy_at_the_documented_place_is_updated_after_a_file_has_moved_into_its_namesake(self):
-        self.random_file("model/main.py", 10)
-        self.cp("model", "a:srv")
-        (self.source / "model").mkdir()
-        (self.source / "main.py").rename(self.source / "model/main.py")
-        self.cp("model/", "a:srv", "--update", "--delete")
-        self.assert_same(self.source, self.hosts / "a/srv/model")
+    def test_an_absolute_exclude_lets_no_file_through(self):
+        (self.folder / "link").symlink_to("model")
+        for source, start in (("model", self.source), (f"b:{self.source}/", self.folder / "link"), ("model", self.folder / "m*")):
+            (self.folder / "list").write_text(f"{start}/sub/to*\n")
+            self.assertIn("write '/sub/to*'", self.said(source, "a:", "--exclude-from", "list", code=USAGE))
+        self.assertFalse((self.hosts / "a/model").exists())
 
     def test_an_exclude_of_the_name_of_the_source_spares_only_what_it_matches_inside(self):
         for pattern in ("/model", "model/", "mod*"):
@@ -497,48 +538,11 @@ class Habits(Copies):
             file.write_text("other")
             self.assertEqual(self.cp(source, "a:", "--exclude-from", "ignored", "--overwrite")["a"]["updated"]["replaced"], 1)
 
-    def test_the_summary_has_the_path_and_the_changes(self):
-        self.assertRegex(self.said("model", "a:srv"), "to srv/model on 1 host in .*: 2 added, 0 replaced, 0 deleted")
-        extra = self.random_file("hosts/a/srv/model/checkpoint", 10)
-        self.random_file("model/sub/token", 101)
-        self.assertNotIn("--overwrite", self.said("model", "a:srv", code=EXISTS))
-        self.assertIn("0 added, 1 replaced, 1 deleted", self.said("model", "a:srv", "--overwrite", "--dry-run"))
-        self.assertTrue(extra.exists())
-        self.assertRegex(self.said("model", "a:srv", "--overwrite", "-v"), "(?s)a: delete +checkpoint.*0 added, 1 replaced, 1 deleted")
-
     def test_an_exclude_that_starts_with_the_name_ships_and_deletes_nothing(self):
         self.assertIn("write '/sub/token'", self.said("model", "a:", "--exclude", "/model/sub/token", code=USAGE))
         own = self.random_file("hosts/a/model/logs/own", 10)
         self.assertIn("not deleting", self.said("model", "a:", "--update", "--delete", "--exclude", "/model/logs"))
         self.assertTrue(own.exists())
-
-    def test_only_a_source_on_a_host_may_be_copied_to_this_one(self):
-        shutil.copytree(self.source, self.hosts / "a/remote")
-        self.said("a:remote", ".")
-        self.assert_same(self.source, self.folder / "remote")
-        self.said("model", "gpu01", code=USAGE)
-        (self.folder / "nodes").write_text("b")
-        self.said("a:remote", "here", "--hosts", "nodes", code=USAGE)
-
-    def test_a_terminal_shows_the_limited_rate_and_the_slowest_host(self):
-        ours, theirs = pty.openpty()
-        self.addCleanup(os.close, ours)
-        with subprocess.Popen([BINARY, "cp", "model", "a,b:", "--rsh", self.rsh, "--up-limit", "1MB/s"], env=self.env, cwd=self.folder,
-                              stdin=subprocess.DEVNULL, stderr=theirs) as process:
-            os.close(theirs)
-            shown = b""
-            with contextlib.suppress(OSError):
-                while more := os.read(ours, 4096):
-                    shown += more
-        self.assertEqual(process.returncode, OK, shown)
-        self.assertRegex(shown.decode(), r"model \[[#.]+\] \d+ % [\d.]+ [kM]B/s, .* left; 0 of 2 done; slowest: [ab]")
-        self.assertRegex(shown.decode(), r"on 2 hosts in ([2-9]|\d\d)")
-
-    def test_a_shell_that_never_starts_is_quoted(self):
-        self.assertIn("s: queued and waiting", self.said("model", "stuck:", "--stall-timeout", "3", code=UNREACHABLE))
-
-    def test_failed_hosts_can_be_pasted(self):
-        self.assertIn("3 of 4 hosts failed: 'dead[08-10]'", self.said("model", "dead[08-10],a:", code=UNREACHABLE))
 
 
 @unittest.skipIf(subprocess.run(["unshare", "-m", "true"], capture_output=True).returncode, "needs mount namespaces")

@@ -65,6 +65,9 @@ FILES = [File(*each) for each in (  # `row` is how its row in docs/formats.md be
 OTHER_ROWS = ("models of the Helm chart",  # kubernetes_test.Volumes
               "manifest with", "manifest of an [archive]", "key `", "keys `", "the blob kind", "a mount's cache", "marker of", "a user's grants",
               "the mirror's second entry",  # images_setup_test
+              "replaced folders",  # placeholders_test
+              "the path of a store",  # init_test.Recovery
+              "the service's access",  # service_store_test
               "signature of", "a turn of `cp`", "a user's key",
               "the address of a host's own", "the name of the host")  # init_test.Invites
 
