@@ -30,6 +30,10 @@ def judge(plan, client, second, direct, through, right, first_was_ok):
     other_host = plan["forwarded"] or plan["gateway"] or (plan["private"] != "basic" and not plan["own-realm"])
     if client.name.startswith("crane") and needs_login and other_host and through.status == "failed":
         return True, "crane's password was not sent to another host"
+    # An agent that holds a public file with the given SHA-256, in its store or at a target, does not contact the server.
+    is_held = second and first_was_ok and plan["sha256"] == "right" and not (plan["private"] or plan["no-agent"])
+    if is_held and plan["then"] == "deleted" and through == right(first=True):
+        return True, "served by its SHA-256"
     # curl gets the old file in one request. p2p may need several, and then gives the new file or fails, but never gives a mixture.
     if plan["replaced"] and (through.status == "failed" or through.data == sha256(main_file(plan, 1 + (second and plan["then"] == "moved"))[::-1])):
         return True, "the file was replaced meanwhile"
