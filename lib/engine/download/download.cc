@@ -254,7 +254,8 @@ void Download::open_store() {
       search_older(std::move(older), OldSearch::Need::kOptional);
   if (older_) older_->on_manifest(entry_.manifest, swarm_->session());
   const Selection& selection = reservation_.selection();
-  if (evictor_ != nullptr && !selection.whole && !selection.on_read) {
+  const bool is_for_store = context_.cache && !keeper_;
+  if (is_for_store && !selection.whole && !selection.on_read) {
     selected_ = Bitfield(meter_.layout().chunk_count());
     selected_ |= selection.chunks;
   }
