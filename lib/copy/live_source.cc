@@ -171,7 +171,7 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
   }
 
   std::ranges::sort(vanished_);
-  vanished_.erase(std::ranges::unique(vanished_).begin(), vanished_.end());
+  vanished_.erase(std::unique(vanished_.begin(), vanished_.end()), vanished_.end());
   const bool is_only_file =
       whole_->manifest().root == Manifest::Root::kFile && !job_.is_one_of_several;
   if (!vanished_.empty()) warn_of_vanished(name_files(vanished_));

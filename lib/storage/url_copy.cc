@@ -119,14 +119,15 @@ Status UrlCopy::check_emptying() const {
 }
 
 UrlCopy::Record UrlCopy::find_record(const FileStamp& stamp, const Digest& key) const {
-  const auto find = [&](std::uint64_t hash) {
-    return std::ranges::equal_range(earlier_, hash, {}, &IndexedFile::stamp);
+  const auto find = [&](std::uint64_t hash) -> const IndexedFile* {
+    const auto found = std::ranges::lower_bound(earlier_, hash, {}, &IndexedFile::stamp);
+    return found != earlier_.end() && found->stamp == hash ? &*found : nullptr;
   };
 
-  if (const auto proven = find(indexed_stamp(stamp)); !proven.empty())
-    return proven.front().key == key ? Record::kSame : Record::kOther;
-  if (const auto unproven = find(stamp_hash(stamp)); !unproven.empty())
-    return unproven.front().key == key ? Record::kUnprovenSame : Record::kUnprovenOther;
+  if (const IndexedFile* const proven = find(indexed_stamp(stamp)))
+    return proven->key == key ? Record::kSame : Record::kOther;
+  if (const IndexedFile* const unproven = find(stamp_hash(stamp)))
+    return unproven->key == key ? Record::kUnprovenSame : Record::kUnprovenOther;
   return Record::kNone;
 }
 
