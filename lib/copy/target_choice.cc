@@ -328,6 +328,7 @@ bool has_wrong_modes(const UpdatePlan& plan) {
   const auto& archive = plan.manifest().archive;
   if (!archive) return false;
   const auto is_wrong = [&](const struct stat& found, const Metadata& wanted) {
+    if (found.st_mode == 0) return false;  // it is missing
     return (wanted.mode & ~found.st_mode & S_IXUSR) != 0 ||
            (plan.placement().restore == Restore::kAll &&
             (found.st_uid != wanted.uid || found.st_gid != wanted.gid)) ||

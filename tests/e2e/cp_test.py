@@ -150,6 +150,11 @@ class Targets(Copies):
             self.cp(self.source, "a:", "--overwrite", flag, "*.log")
             self.assertEqual((log.exists(), surplus.exists()), (True, False))
 
+    def test_a_missing_file_is_no_matter_of_modes(self):
+        self.cp(self.source, "a:")
+        (self.source / "latest").symlink_to("weights")
+        self.assertIn("already exists, and differs", self.cp(self.source, "a:", code=EXISTS)["a"]["message"])
+
     def test_a_program_that_is_not_executable_differs(self):
         self.cp(self.source, "a:")
         (self.source / "weights").chmod(0o755)
