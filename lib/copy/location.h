@@ -1,4 +1,4 @@
-// Where a source or target of `p2p cp` really is, across mounts and hosts, and whether they
+// Locates the source and the target of `p2p cp` across mounts and hosts, and checks whether they
 // overlap. These functions block on the disk.
 #pragma once
 

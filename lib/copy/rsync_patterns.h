@@ -46,7 +46,7 @@ Result<std::vector<std::string>> patterns_within(const std::vector<std::string>&
 std::vector<std::string> stray_patterns(const std::vector<std::string>& patterns,
                                         const std::vector<std::string>& sources,
                                         const std::string& destination);
-// What such a pattern may mean within one source, if anything.
+// Returns the likely meaning of such a pattern within one source, if it has one.
 std::optional<DoubtfulExclude> stray_meaning(const std::string& pattern, const std::string& source,
                                              bool deletes);
 

@@ -49,7 +49,7 @@ Fd open_subfolder(int parent, const std::string& path) {
   return folder && !is_mount_point(folder.get()) ? std::move(folder) : Fd();
 }
 
-// What cannot be listed stays, and the removal of its folder then fails.
+// Entries that cannot be listed stay, and the removal of their folder then fails.
 std::vector<Listed> listable_names(const Fd& folder) {
   return list_folder(folder, {}).value_or({});
 }

@@ -73,7 +73,7 @@ class UrlCopy {
                 const std::vector<FileStamp>& now) const;
 
  private:
-  // What the index says about an unchanged file. The records that 0.4.0 has made for a store with
+  // The index's record of an unchanged file. The records that 0.4.0 has made for a store with
   // weak checksums are unproven; see kProvenStampBit.
   enum class Record : std::uint8_t { kNone, kSame, kOther, kUnprovenSame, kUnprovenOther };
 

@@ -252,7 +252,7 @@ bool accepts_connections(const HostPort& address) {
   return endpoint && net::connect_tcp(*endpoint, kJoinTimeout);
 }
 
-// Of a tracker's addresses, keeps the one that this host has already, or else the first that works.
+// Keeps the tracker's address that this host has already, or else the first that works.
 void choose_alternative(Invite& invite, const std::vector<HostPort>& known) {
   const std::vector<HostPort>& addresses = invite.alternatives;
   auto chosen = std::ranges::find_first_of(addresses, known);
