@@ -99,6 +99,17 @@ class Publishing(Paths):
         self.start_cluster(key=True)
         self.start_blind_agent(MISSING, "--max-size", "512KiB")
         self.assert_refused(self.host.start("publish", "app", self.build, "--key", "publisher.key"), (LIMIT, "cannot copy .* --max-size"))
+        self.assertEqual(self.host.listed(), {})
+
+    @cases((0,), (1,))
+    def test_seed_works_from_a_private_home_too(self, copies):
+        self.start_cluster(key=True)
+        self.start_blind_agent(DENIED)
+        Host(self, "holder").start_agent(*self.network_flags, "--replica-space", "8MiB")
+        link = self.host.run("seed", self.build, *["--copies", 1] * copies).first_line()
+        self.host.run("gc")
+        self.assertEqual(len(self.host.listed()), 1 - copies)
+        self.assert_served(link, self.build)
 
 
 if __name__ == "__main__":

@@ -183,6 +183,10 @@ class SeedRun {
                                        " into the agent's store: ");
     stored_ = *std::move(imported);
 
+    // A release and a request for replicas make their own references.
+    if (!options_.on_link && !wants_copies(options_))
+      P2P_TRY(agent::set_pinned(*callee_.agent, stored_->content().hex(), {true}));
+
     P2P_ASSIGN(const Link link, agent::link_of(*callee_.agent, stored_->content().hex()));
     seeded_ = engine::Seeded{link, true};
     engine_ = std::make_unique<agent::AgentEngine>(loop_, *callee_.agent);
@@ -201,10 +205,11 @@ class SeedRun {
     if (stays_) return serve();
     const std::string paths = absl::StrJoin(options_.paths, ", ");
     if (!options_.on_link)
-      net::log_info(seeded_->in_store ? "the agent has " + paths +
-                                            " in its store already, and seeds it from there; it is "
-                                            "pinned until `p2p unpin` or `p2p rm`"
-                                      : "the agent seeds " + paths + " in place, until `p2p rm`");
+      net::log_info(seeded_->in_store
+                        ? "the agent has " + paths + " in its store" + (stored_ ? "" : " already") +
+                              ", and seeds it from there; it is "
+                              "pinned until `p2p unpin` or `p2p rm`"
+                        : "the agent seeds " + paths + " in place, until `p2p rm`");
     return kOk;
   }
 
@@ -411,10 +416,11 @@ Result<int> seed_what_is_there(const SeedOptions& given) {
   const bool needs_store = options.on_link && !wants_copies(options);
   if (!needs_store && take_cluster_of(*agent, options)) {
     net::log_info("seeding from this process, since the agent cannot read the files");
-  } else if (options.on_link) {
+  } else if (options.on_link || (why.cause == Cause::kPermissionDenied && !stays)) {
     net::log_info("copying the files into the agent's store, since it cannot read them");
     run = std::make_unique<SeedRun>(options, agent, stays);
-    P2P_TRY(run->start_from_store());
+    if (const Status stored = run->start_from_store(); !stored)
+      return stored.error().cause == Cause::kPermissionDenied ? why : stored.error();
     return run->finish();
   } else if (stays) {
     warn_of_bypass(why.message);

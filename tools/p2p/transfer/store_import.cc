@@ -3,6 +3,8 @@
 #include <utility>
 
 #include "agent/agent_engine.h"
+#include "agent/store_client.h"
+#include "base/units.h"
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
 #include "engine/network.h"
@@ -12,6 +14,8 @@
 
 namespace p2p::cli {
 namespace {
+
+constexpr double kRepairSeconds = 30;
 
 Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop,
                                                          const agent::Client& agent,
@@ -33,12 +37,20 @@ Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop,
   return handle;
 }
 
+// A refused fetch leaves an empty entry, which would be listed as open to anyone with its link.
+void remove_if_empty(const agent::Client& agent, const ContentId& content) {
+  for (const engine::ListedContent& each : agent::list_contents(agent).value_or({}))
+    if (each.id == content.hex() && each.bytes_verified == 0 && !each.pinned)
+      (void)agent::remove_content(agent, each.id);
+}
+
 }  // namespace
 
 Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
                                                           const agent::Client& agent,
                                                           engine::SeedRequest request) {
   const std::optional<Secret> given = request.link ? request.link->secret : std::nullopt;
+  const std::uint64_t bytes = request.scan->manifest->layout().total_bytes;
   const Link closed{content_id_of(encode_manifest(*request.scan->manifest)),
                     std::exchange(request.trackers, {})};
   request.link = Link{.content = closed.content, .secret = given.value_or(Secret::random())};
@@ -54,13 +66,24 @@ Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
   open.trackers = closed.trackers;
   open.seeders = local.network().addresses();
   auto stored = fetch_into_store(loop, agent, open);
+  // A copy that the store had already may be the very thing that the agent cannot read.
+  if (stored && seeding->uploads().sent_bytes == 0)
+    if (const auto intact = agent::verify_stored(agent, closed.content.hex(), kRepairSeconds);
+        !intact)
+      stored = intact.error();
   // An agent puts a stored content under its key when it is requested without a secret.
   if (stored && !given && !agent.status().key_hints().empty())
     stored = fetch_into_store(loop, agent, closed);
 
   local.stop(Duration::zero(), [&] { loop.stop(); });
   loop.run();
-  return stored;
+  if (stored || !engine::may_be_lack_of_space(stored.error())) return stored;
+
+  remove_if_empty(agent, closed.content);
+  return stored.error().reworded(
+      "it has no space for ", format_bytes(bytes),
+      ". Move the files to a folder that the agent can read, which needs no copy. Or enlarge the "
+      "store: see `p2p status`, the agent's --max-size and `p2p set-store`");
 }
 
 }  // namespace p2p::cli
