@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "agent/agent_engine.h"
+#include "agent/socket_path.h"
 #include "agent/store_client.h"
 #include "base/exit_code.h"
 #include "engine/network.h"
@@ -12,8 +13,10 @@
 #include "origin/caller.h"
 #include "origin/url.h"
 #include "os/key_file.h"
+#include "os/state_folder.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/grant_port.h"
+#include "tools/p2p/host_setup.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
 
@@ -88,6 +91,23 @@ void check_agent(Job& job, AgentUse use) {
     job.bypass_agent("it is not a member of the link's gossip cluster");
 }
 
+// The error that follows could only blame the link.
+void warn_of_stopped_agent(const engine::Request& request, const NetworkOptions& options) {
+  const auto* const link = std::get_if<Link>(&request.source);
+  const bool needs_key = link != nullptr && !link->secret && options.cluster_key.empty();
+  if (!needs_key || options.agent.never || agent_listens(options.agent)) return;
+
+  const auto is_left_behind = [](const std::filesystem::path& socket) {
+    std::error_code ignored;
+    return std::filesystem::is_socket(socket, ignored);
+  };
+  const bool has_had_agent =
+      joined_folder() || std::ranges::any_of(agent::default_sockets(), is_left_behind);
+  if (has_had_agent && !agent::forbidden_socket())
+    net::log_warn("this host's agent is not running; start `", service_command("agent"),
+                  "`, or see its log");
+}
+
 }  // namespace
 
 void add_source_options(CommandSpec& command, SourceOptions& options,
@@ -139,7 +159,10 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
     job.may_bypass_agent = use != AgentUse::kRequired && !demands_agent(options.agent);
   }
   P2P_TRY(check_request(job.request, job.is_blob));
-  if (!job.agent) return job;
+  if (!job.agent) {
+    warn_of_stopped_agent(job.request, options);
+    return job;
+  }
   P2P_ASSIGN(job.request.trackers, parse_trackers(options.trackers));
   check_agent(job, use);
   return job;

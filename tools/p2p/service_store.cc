@@ -262,6 +262,7 @@ std::optional<std::string> larger_disk_advice(const fs::path& folder) {
       std::max(own->free_bytes * kLargerDiskFactor, own->free_bytes + kLargerDiskMargin);
   for (const auto& [point, disk] : mounted_disks()) {
     std::error_code ignored;
+    if (point == "/") continue;  // the system disk is no place to advise
     if (!is_writable_local_disk(disk) || !fs::is_directory(point, ignored)) continue;
     const std::uint64_t bytes = disk_space_at(point).value_or(DiskSpace()).free_bytes;
     if (bytes <= most) continue;
