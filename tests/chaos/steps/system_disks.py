@@ -1,6 +1,7 @@
 """Agents as a service has them: with a small store, a private /tmp, and seeds on disks that come and go."""
 
 import contextlib
+import shutil
 import subprocess
 
 from data import CHUNK, CONTENTS, FOLDERS, noise, remove, write_tree
@@ -58,6 +59,31 @@ def unmount_seeded_disk(world, host):
         check(eventually(lambda: subprocess.run(["umount", disk], capture_output=True).returncode == 0), LIVENESS,
               "the agent keeps the disk of an idle seed busy")
         host.succeed("rm", link)
+
+
+@step(0.3, host=HOSTS, flags=("update", "overwrite"))
+def replace_open_files(world, host, flags):
+    """bindfs keeps a deleted file that is open under a hidden name, as NFS does."""
+    require(world.has_fuse and world.has_tmpfs and shutil.which("bindfs") and can_fetch(host, "agent"))
+    folder = world.new_path(host.folder)
+    export, view = folder / "export", folder / "view"
+    write_tree(export / "app", {"main.bin": b"old", "gone/file": b"old"})
+    write_tree(folder / "app", tree := {"main.bin": noise(folder.name)})
+    link = host.succeed("seed", folder / "app").out.decode().strip()
+    fetch = ["fetch", link, "-o", view / "app", *(["--update", "--delete"] if flags == "update" else ["--overwrite"])]
+
+    view.mkdir()
+    subprocess.run(["bindfs", "-o", "attr_timeout=0,entry_timeout=0", export, view], check=True)
+    try:
+        with open(view / "app/main.bin"), open(view / "app/gone/file"):
+            host.transfer(*fetch, must=True)
+            host.succeed("verify", link, view / "app")
+        eventually(lambda: not list(export.rglob(".fuse_hidden*")))
+        check_target(host, host.transfer(*fetch, must=True), export / "app", [tree], "a target with open files")
+    finally:
+        subprocess.run(["umount", "--lazy", view])
+    host.succeed("rm", link)
+    remove(folder)
 
 
 @step(0.3, sees=("nothing", "other"))
