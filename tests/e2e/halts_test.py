@@ -36,7 +36,7 @@ class Outages(Checked):
         self.assertIn("its check failed", self.halt())
         job.wait_line(job.err, lambda line: "halted, waiting for" in line)
         self.assertIn("stuck", self.rollout_findings("b"))
-        self.assertIn('"halted":true', json.dumps(json.loads(http_get(self.tracker_http, "/api/names")[1]), separators=",:"))
+        wait_until(lambda: json.loads(http_get(self.tracker_http, "/api/names")[1])["names"][0]["rollout"]["halted"], "the page shows the halt")
         self.end_outage(3)
         self.assert_ends(job, OK, "3 of 3")
         self.assertEqual((self.runs(*"abc"), self.halt()), (["two"] * 3, ""))
