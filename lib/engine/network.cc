@@ -5,6 +5,7 @@
 #include "net/lane.h"
 #include "net/log.h"
 #include "node/own_address.h"
+#include "os/resources.h"
 
 namespace p2p::engine {
 namespace {
@@ -88,6 +89,7 @@ node::SessionConfig Network::session_config(const EntryRecord& record) const {
     session.advertised = node::own_endpoints(config_.advertised, local);
   }
   session.book.zone = config_.zone;
+  session.schedule.max_window_bytes = pool_sizes().window_bytes;
   if (record.is_blob()) {
     session.may_read_origin = false;
     session.shown_name = record.name;

@@ -43,6 +43,7 @@ void Lane::stop() {
   }
   readers_.stop();
   writers_.stop();
+  file_writers_.stop();
 }
 
 // Their close callbacks, which free them, may run after the lane is gone.

@@ -25,6 +25,7 @@
 #include "net/events.h"
 #include "net/loop.h"
 #include "net/parallel_connections.h"
+#include "os/resources.h"
 
 namespace p2p::net {
 
@@ -91,7 +92,12 @@ class Lane {
   // For the content. Jobs may outlast their connection, and where their disk hangs the lane: what
   // uses the lane follows a job, see DiskThread::post().
   DiskThread& reader_of(const ContentIo& io) { return readers_.on(io.reader->mount()); }
-  DiskThread& writer_of(const ContentIo& io) { return writers_.on(io.reader->mount()); }
+  // Writes to one file take turns in the kernel, but different files can be created side by side.
+  DiskThread& writer_of(const ContentIo& io) {
+    const bool has_small_files =
+        io.manifest->entries.size() > 2 * std::size_t{io.layout.chunk_count()};
+    return (has_small_files ? file_writers_ : writers_).on(io.reader->mount());
+  }
   void forget(ConnectionId id);
   // Closes it for good at kCloseTimeout, if it is still there.
   void close_soon(std::weak_ptr<Connection> connection);
@@ -143,7 +149,7 @@ class Lane {
   Loop& loop_;
   std::unique_ptr<Timer> sweep_timer_, bandwidth_timer_;
   std::thread thread_;
-  DiskThreads readers_, writers_;
+  DiskThreads readers_, writers_, file_writers_{pool_sizes().file_writers};
   std::unique_ptr<DrainWatch> drain_watch_;
 };
 

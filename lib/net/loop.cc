@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "net/waker.h"
+#include "os/resources.h"
 
 namespace p2p::net {
 namespace {
@@ -25,7 +26,7 @@ std::string uv_text(int status) { return uv_strerror(status); }
 
 Loop::Loop() : waker_(std::make_shared<Waker>()) {
   lookups_.emplace([this](std::function<void()> task) { post(std::move(task)); });
-  for (auto& threads : jobs_) threads.emplace(kJobsAtOnce);
+  for (auto& threads : jobs_) threads.emplace(pool_sizes().disk_jobs());
   P2P_CHECK(uv_loop_init(&loop_) == 0);
   wake_.data = this;
   P2P_CHECK(uv_poll_init(&loop_, &wake_, waker_->fd()) == 0);

@@ -22,8 +22,6 @@
 
 namespace p2p::net {
 
-// Jobs of a kind that run at once for one file system.
-inline constexpr unsigned kJobsAtOnce = 4;
 // At the end a loop waits so long for short jobs, which may keep something.
 inline constexpr std::chrono::seconds kLastJobsTime{5};
 

@@ -4,7 +4,7 @@ add_library(p2p_os STATIC
   descriptor_passing.cc
   disk_space.cc
   key_file.cc
-  memory_limit.cc
+  resources.cc
   mounts.cc
   on_threads.cc
   private_file.cc

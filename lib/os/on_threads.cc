@@ -6,12 +6,13 @@
 #include <vector>
 
 #include "crypto/digest.h"
+#include "os/resources.h"
 
 namespace p2p {
 
 void on_threads(unsigned threads, std::size_t jobs, const std::function<void()>& work) {
   if (jobs <= 1) return work();
-  if (threads == 0) threads = std::max(1u, std::thread::hardware_concurrency());
+  if (threads == 0) threads = own_resources().cores;
   threads = static_cast<unsigned>(std::min<std::size_t>(threads, jobs));
   // BLAKE3 notes what the processor can do when it is first used, and takes no care of threads.
   if (threads > 1) chunk_digest({});

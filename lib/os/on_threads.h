@@ -29,7 +29,7 @@ void for_each_index(unsigned threads, std::size_t count, const auto& each) {
 // there are many. Returns the error of the first range that failed; later ones may be skipped.
 template <typename Each>
 Status in_batches(std::size_t count, const Each& each) {
-  constexpr std::size_t kBatch = 1024;
+  constexpr std::size_t kBatch = 128;
   std::vector<Status> outcomes((count + kBatch - 1) / kBatch);
   for_each_index(0, outcomes.size(), [&](std::size_t batch) {
     outcomes[batch] = each(batch * kBatch, std::min(count, (batch + 1) * kBatch));

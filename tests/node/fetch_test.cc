@@ -1,6 +1,7 @@
 // What hostile and missing seeders do to a fetch, and when it gives up.
 #include <future>
 
+#include "os/resources.h"
 #include "tests/net/hostile_peer.h"
 #include "tests/node/honest_side.h"
 
@@ -417,7 +418,7 @@ TEST_CASE("a fetch begins while others read whole contents on the same file syst
   std::promise<void> over;
   const std::shared_future<void> ends = over.get_future().share();
   net::Loop loop;
-  for (unsigned i = 0; i < 2 * net::kJobsAtOnce; ++i)
+  for (unsigned i = 0; i < 2 * pool_sizes().disk_jobs(); ++i)
     loop.work(
         content.folder.path(), net::Loop::Job::kLong, [ends] { ends.wait(); }, [] {});
   bool was_held_up = false;

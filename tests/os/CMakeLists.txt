@@ -4,7 +4,7 @@ p2p_test(
   ../support/failing_syncs.cc
   atomic_file_test.cc
   child_process_test.cc
-  memory_limit_test.cc
+  resources_test.cc
   mounts_test.cc
   private_file_test.cc
   remove_tree_test.cc

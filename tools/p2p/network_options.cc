@@ -172,7 +172,7 @@ void add_zone_option(CommandSpec& command, NetworkOptions& options) {
 
 void add_threads_option(CommandSpec& command, NetworkOptions& options) {
   add_flag_option(command, "--threads", options.threads,
-                  "Worker threads, 1 to 64; by default half of the cores, at most 4")
+                  "Worker threads, 1 to 64; by default half of the usable cores, at most 16")
       ->formerly("--lanes")
       ->range(1, 64)
       ->group(FlagGroup::kLimits);

@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <cstdint>
 #include <nlohmann/json.hpp>
-#include <thread>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
@@ -21,6 +20,7 @@
 #include "node/node.h"
 #include "origin/url.h"
 #include "os/private_file.h"
+#include "os/resources.h"
 #include "release/name_link.h"
 #include "storage/scan.h"
 #include "tools/p2p/commands.h"
@@ -272,6 +272,6 @@ Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_si
   return options;
 }
 
-unsigned default_threads() { return std::clamp(std::thread::hardware_concurrency() / 2, 1u, 4u); }
+unsigned default_threads() { return pool_sizes().workers; }
 
 }  // namespace p2p::cli

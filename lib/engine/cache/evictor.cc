@@ -10,7 +10,7 @@
 #include "engine/contents.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
-#include "os/memory_limit.h"
+#include "os/resources.h"
 
 namespace p2p::engine {
 namespace {
@@ -89,7 +89,7 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
       cache_(cache),
       limits_(limits),
       reclaim_(std::move(reclaim)),
-      max_listing_memory_(memory_limit() / 100 * kMaxListingMemoryPercent),
+      max_listing_memory_(own_resources().memory_bytes / 100 * kMaxListingMemoryPercent),
       measured_{disk_space_at(cache.catalog()->folder())},
       thread_(loop, 1) {}
 

@@ -14,6 +14,7 @@
 #include "net/jobs.h"
 #include "origin/bucket.h"
 #include "origin/object_checksums.h"
+#include "os/resources.h"
 
 namespace p2p::engine {
 namespace {
@@ -26,8 +27,6 @@ constexpr std::uint64_t kMaxRuns = 256;
 constexpr std::size_t kMaxNamedMismatches = 100;
 // A server with this many made-up ETags is not asked for further objects twice.
 constexpr unsigned kMaxRandomEtags = 2;
-// One thread of the disk is left for other contents.
-constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
 
 // --sha256 skips the stored MD5, and a second download with that hash rules out damage in transit.
@@ -244,7 +243,7 @@ void BlobCheck::finish(bool doubts_etags, std::function<void(const Status&)> don
 void BlobCheck::step() {
   const Layout& layout = config_->layout;
   for (const auto& run : runs_) {
-    if (running_ == kMaxHashJobs || !failure_) break;
+    if (running_ == pool_sizes().checksum_jobs || !failure_) break;
     if (!run->is_busy && doubts_etags_) run->doubt_etags();
     if (run->is_busy || run->is_done()) continue;
     const ChunkIndex missing =

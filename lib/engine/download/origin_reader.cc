@@ -51,7 +51,8 @@ constexpr unsigned kMaxOtherEtags = 16;
 struct OriginReader::Job : std::enable_shared_from_this<Job> {
   struct Lease {
     peer::OriginRanges::Range range;
-    bool is_open_ended = false;  // its request goes to the object's end, and the range grows
+    bool is_open_ended = false;      // its request goes to the object's end, and the range grows
+    std::uint64_t buffer_bytes = 0;  // that it fills at one time
   };
 
   Job(net::Loop& its_loop, OriginReader& its_reader, Config its_config)
@@ -99,7 +100,20 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   std::optional<Lease> lease() {
     const auto range = ranges.take(range_bytes(window.expected_rate()));
     if (!range) return std::nullopt;
-    return Lease{*range, ranges.is_in_order() || (window.size() == 1 && connections <= 1)};
+
+    // Connections to small objects share a chunk's buffer, so each counts only with its own bytes.
+    const std::uint64_t chunk_bytes = config.layout.chunk_bytes;
+    const std::uint64_t bytes = std::min(ranges.end_of(range->object) - range->first, chunk_bytes);
+    const bool has_buffer = buffers.contains(static_cast<ChunkIndex>(range->first / chunk_bytes));
+    const std::uint64_t needed =
+        std::max(leased_buffer_bytes + bytes, has_buffer ? 0 : buffers.size() * chunk_bytes);
+    if (needed > max_buffer_bytes && connections > 1) {
+      ranges.give_back(range->first, range->end);
+      return std::nullopt;
+    }
+
+    leased_buffer_bytes += bytes;
+    return Lease{*range, ranges.is_in_order() || (window.size() == 1 && connections <= 1), bytes};
   }
 
   const Config config;
@@ -122,6 +136,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   unsigned connections = 0, other_etags = 0;
   const std::shared_ptr<net::BufferPool> pool = std::make_shared<net::BufferPool>();
   std::map<ChunkIndex, net::BufferRef> buffers;
+  std::uint64_t leased_buffer_bytes = 0, max_buffer_bytes = 0;
   // By object. Further ranges go there directly, since hubs and registries limit their requests.
   std::map<std::size_t, std::string> redirects;
   bool keeps_redirects = true;
@@ -185,6 +200,7 @@ void OriginReader::Connection::run() {
                          ? io_error("cannot start a thread to read from the origin")
                          : read_range();
     const std::lock_guard lock(job_->mutex);
+    job_->leased_buffer_bytes -= lease_.buffer_bytes;
     if (!outcome && cut_ != Cut::kStoreFailed &&
         (cut_ != Cut::kNone || can_recover(outcome.error())))
       outcome = {};
@@ -474,10 +490,8 @@ OriginReader::~OriginReader() {
 
 unsigned OriginReader::limit() const {
   const OriginHost& host = *job_->config.host;
-  const auto by_memory =
-      static_cast<unsigned>(kMaxOriginBufferBytes / job_->config.layout.chunk_bytes);
   const unsigned free = host.connections - std::min(host.connections, host.forwarded->load());
-  const unsigned share = std::max(std::min(free, by_memory) / host.readers, 1U);
+  const unsigned share = std::max(free / host.readers, 1U);
   return static_cast<unsigned>(
       net::lower_limit(share, job_->config.bandwidth->limits().origin_connections));
 }
@@ -486,6 +500,7 @@ void OriginReader::tick(Time now) {
   const auto rate_limit = static_cast<double>(job_->throttle.limit());
   {
     const std::lock_guard lock(job_->mutex);
+    job_->max_buffer_bytes = job_->config.host->buffer_bytes / job_->config.host->readers;
     const peer::OriginWindow& window = job_->window;
     const bool can_split =
         job_->has_ranges && (window.size() > 1 || job_->ranges.unleased_bytes() >= kMinSplitBytes);

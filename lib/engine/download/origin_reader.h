@@ -20,18 +20,17 @@
 #include "net/disk_thread.h"
 #include "net/loop.h"
 #include "origin/listing.h"
+#include "os/resources.h"
 #include "storage/reuse_plan.h"
 
 namespace p2p::engine {
-
-// Each connection fills one chunk in memory. This bounds those of a host together.
-inline constexpr std::uint64_t kMaxOriginBufferBytes = 64 * 1024 * 1024;
 
 // The state that the readers of one process share. Used on the loop only, but for `forwarded`.
 struct OriginHost {
   std::shared_ptr<origin::Client> client;
   unsigned connections = 1;  // divided among the readers, but each gets at least one
   unsigned readers = 0;
+  std::uint64_t buffer_bytes = pool_sizes().origin_buffer_bytes;  // also divided among them
   // Files that a mirror streams past the store. Each takes one of the connections.
   std::shared_ptr<std::atomic<unsigned>> forwarded = std::make_shared<std::atomic<unsigned>>();
 };
