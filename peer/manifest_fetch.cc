@@ -3,12 +3,13 @@
 #include <algorithm>
 
 #include "base/take_front.h"
+#include "content/manifest.h"
 #include "crypto/digest.h"
 
 namespace p2p::peer {
 
-ManifestFetch::ManifestFetch(const ContentId& content, bool checks)
-    : content_(content), checks_(checks) {}
+ManifestFetch::ManifestFetch(const ContentId& content, bool checks, std::uint64_t memory_bytes)
+    : content_(content), checks_(checks), memory_bytes_(memory_bytes) {}
 
 void ManifestFetch::on_connected(ConnectionId connection, Time now) {
   if (done_) return;
@@ -88,6 +89,10 @@ void ManifestFetch::on_part(ConnectionId connection, const ManifestPart& part, T
       !part.data.empty();
   if (!fits)
     return disconnect(connection, ByeReason::kViolation, "invalid manifest part", false, now);
+  if (Status room = check_manifest_memory(0, part.total_bytes, memory_bytes_); !room) {
+    actions_.push_back(ManifestTooLarge{std::move(room).error()});
+    return disconnect(connection, ByeReason::kStopping, "no memory for the manifest", false, now);
+  }
   total_bytes_ = part.total_bytes;
   collected_.insert(collected_.end(), part.data.begin(), part.data.end());
   if (collected_.size() < total_bytes_) return request(now);

@@ -11,6 +11,7 @@
 
 #include "base/bytes.h"
 #include "base/id.h"
+#include "base/result.h"
 #include "base/time.h"
 #include "peer/messages.h"
 #include "peer/swarm.h"
@@ -28,12 +29,17 @@ inline constexpr Duration kLongestManifestPart = std::chrono::minutes(5);
 struct ManifestDone {
   Bytes encoded;  // matches the content id; not yet decoded
 };
-using ManifestAction = std::variant<SendMessage, Disconnect, ManifestDone>;
+// By the size that the neighbour claims. A Disconnect follows.
+struct ManifestTooLarge {
+  Error why;
+};
+using ManifestAction = std::variant<SendMessage, Disconnect, ManifestDone, ManifestTooLarge>;
 
 class ManifestFetch {
  public:
   // `checks` is false where the id is of no manifest (a blob's): then whoever gets it judges it.
-  explicit ManifestFetch(const ContentId& content, bool checks = true);
+  explicit ManifestFetch(const ContentId& content, bool checks = true,
+                         std::uint64_t memory_bytes = UINT64_MAX);
 
   // It is here already: nobody is asked. Before anything else.
   void set_known() { done_ = true; }
@@ -70,6 +76,7 @@ class ManifestFetch {
 
   ContentId content_;
   bool checks_;
+  std::uint64_t memory_bytes_;
   std::vector<Neighbour> waiting_;  // not being asked; the one to ask first is at the front
   std::optional<ConnectionId> asked_;
   unsigned owes_ = 0;                         // parts that the one asked owes from before

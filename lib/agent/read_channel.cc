@@ -1,5 +1,6 @@
 #include "agent/read_channel.h"
 
+#include <absl/strings/ascii.h>
 #include <sys/socket.h>
 
 #include <array>
@@ -93,8 +94,19 @@ Result<Bytes> receive_greeting(const Fd& socket, std::size_t max_bytes) {
   std::array<std::uint8_t, 4> length{};
   if (!net::receive_all(socket, length) || get_u32(length.data()) > max_bytes)
     return channel_ended();
-  Bytes greeting(get_u32(length.data()));
-  if (!net::receive_all(socket, greeting)) return channel_ended();
+  // A refusal is a JSON object, whose start would pass for a length of nearly 2 GiB.
+  if (text_of(length).starts_with("{\"") && absl::ascii_islower(length[2]) &&
+      absl::ascii_islower(length[3]))
+    return channel_ended();
+
+  // Memory is taken only as the bytes arrive.
+  constexpr std::size_t kStepBytes = std::size_t{8} * 1024 * 1024;
+  Bytes greeting;
+  for (std::size_t left = get_u32(length.data()), step = 0; left > 0; left -= step) {
+    step = std::min(left, kStepBytes);
+    greeting.resize(greeting.size() + step);
+    if (!net::receive_all(socket, MutableBytes(greeting).last(step))) return channel_ended();
+  }
   return greeting;
 }
 

@@ -32,6 +32,8 @@ enum class Ability : std::uint8_t {
   kConnectsBack = 9,
   // Understands Join::extra.
   kExtraConnections = 10,
+  // Accepts manifests above kMaxSmallManifestBytes and kMaxSmallEntries.
+  kLargeManifests = 11,
 };
 
 // Also holds those that only a later version has a name for.
@@ -45,11 +47,12 @@ class Abilities {
   }
   // All of this version.
   static Abilities own() {
-    return {Ability::kSkipsUnknown, Ability::kParallelConnections,
-            Ability::kUnpacks,      Ability::kHeedsWanted,
-            Ability::kSites,        Ability::kUnpacksRanges,
-            Ability::kReplicas,     Ability::kRepeats,
-            Ability::kConnectsBack, Ability::kExtraConnections};
+    return {Ability::kSkipsUnknown,  Ability::kParallelConnections,
+            Ability::kUnpacks,       Ability::kHeedsWanted,
+            Ability::kSites,         Ability::kUnpacksRanges,
+            Ability::kReplicas,      Ability::kRepeats,
+            Ability::kConnectsBack,  Ability::kExtraConnections,
+            Ability::kLargeManifests};
   }
 
   // From 1 to kHighest; another is ignored.

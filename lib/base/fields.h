@@ -206,6 +206,12 @@ class FieldReader {
   bool has_more(std::uint32_t elements, bool = true) const { return !error_ && left_ >= elements; }
   bool is_next(FieldType type, bool) const;
   bool is_next_tuple(std::uint32_t elements, bool) const;
+  // The number of elements that the next field claims; 0 unless it is a list of at most `most`.
+  std::uint32_t next_list_size(std::size_t most) const {
+    FieldReader ahead = *this;
+    ahead.open(most, "");
+    return ahead.left_;
+  }
   template <typename Value>
   static Value& present(std::optional<Value>& optional) {
     return optional ? *optional : optional.emplace(Value());

@@ -11,11 +11,13 @@ namespace p2p {
 // Chunks.
 inline constexpr std::uint32_t kMinChunkBytes = 64 * 1024;
 inline constexpr std::uint32_t kMaxChunkBytes = 4 * 1024 * 1024;
-// 2^21 hashes of 32 bytes are 64 MiB: no manifest can name more chunks.
+// Their hashes take 64 MiB of a manifest.
 inline constexpr std::uint32_t kMaxChunks = 1u << 21;
 
 // Encoded sizes.
-inline constexpr std::size_t kMaxManifestBytes = 64 * 1024 * 1024;
+inline constexpr std::size_t kMaxManifestBytes = std::size_t{2048} * 1024 * 1024;
+// The limit of versions up to 0.5.0; see Ability::kLargeManifests.
+inline constexpr std::size_t kMaxSmallManifestBytes = 64 * 1024 * 1024;
 inline constexpr std::size_t kMaxMessageBytes = 1024 * 1024;
 inline constexpr std::size_t kMaxNesting = 32;
 

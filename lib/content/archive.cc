@@ -81,7 +81,7 @@ std::uint32_t plain_mode(const Metadata& metadata) {
 }
 
 // Unsigned LEB128.
-void put_number(Bytes& out, std::uint64_t value) {
+inline void put_number(Bytes& out, std::uint64_t value) {
   for (; value >= 0x80; value >>= 7) out.push_back(static_cast<std::uint8_t>(value | 0x80));
   out.push_back(static_cast<std::uint8_t>(value));
 }
@@ -229,7 +229,9 @@ Status validate_archive(const Manifest& manifest) {
 }
 
 Bytes encode_archive(const Archive& archive) {
+  constexpr std::size_t kUsualEntryBytes = 20;
   Bytes out;
+  out.reserve((archive.folders.size() + archive.entries.size()) * kUsualEntryBytes);
   for (const Metadata& folder : archive.folders) put_metadata(out, folder);
   for (std::size_t i = 0; i < archive.entries.size(); ++i) {
     put_number(out, i - archive.first_names[i]);

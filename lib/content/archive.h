@@ -18,9 +18,9 @@ struct Manifest;
 inline constexpr std::size_t kMaxXattrNameBytes = 255;
 inline constexpr std::size_t kMaxXattrValueBytes = 64 * 1024;
 // In one content. SELinux gives each file one.
-inline constexpr std::size_t kMaxXattrs = 4'000'000;
+inline constexpr std::size_t kMaxXattrs = 20'000'000;
 // Folders that hold something; they are no entries.
-inline constexpr std::size_t kMaxArchiveFolders = 1'000'000;
+inline constexpr std::size_t kMaxArchiveFolders = 10'000'000;
 
 struct Xattr {
   std::string name, value;

@@ -8,6 +8,7 @@
 #include "content/zeros.h"
 #include "crypto/digest.h"
 #include "os/on_threads.h"
+#include "os/resources.h"
 
 namespace p2p {
 namespace {
@@ -15,6 +16,10 @@ namespace {
 // What is read at once: it is still in the core's own cache when it is hashed, and so many times
 // larger than a call costs. (On 5 GiB in the page cache a whole chunk at once took twice as long.)
 constexpr std::size_t kReadBytes = 128 * 1024;
+
+// A disk needs several reads in flight for its full rate, however few cores there are.
+constexpr unsigned kMinReaders = 4;
+constexpr std::uint64_t kLargeHashBytes = std::uint64_t{256} * 1024 * 1024;
 
 // The kernel copies to it faster than to one that lies between cache lines.
 struct alignas(kCacheLineBytes) ReadBuffer {
@@ -62,7 +67,9 @@ Status hash_chunks(const Layout& layout, const ChunkReader& reader, const Bitfie
       if (job.progress) job.progress(done, total);
     }
   };
-  on_threads(job.threads, which.count(), work);
+  const bool may_be_cold = job.threads == 0 && total >= kLargeHashBytes;
+  on_threads(may_be_cold ? std::max(own_resources().cores, kMinReaders) : job.threads,
+             which.count(), work);
   if (job.stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted while hashing"};
   return {};
 }

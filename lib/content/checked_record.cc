@@ -21,12 +21,20 @@ Error malformed_record(const RecordKind& kind, const std::string& problem) {
 }
 
 Bytes wrap_record(const RecordKind& kind, ByteView subject, ByteView body) {
+  return wrap_record(kind, subject, body.size(), [&](MutableBytes place) {
+    std::copy(body.begin(), body.end(), place.begin());
+  });
+}
+
+Bytes wrap_record(const RecordKind& kind, ByteView subject, std::size_t body_bytes,
+                  const std::function<void(MutableBytes)>& write_body) {
   P2P_CHECK(subject.size() == kSubjectBytes);
-  Bytes bytes(kBodyAt + body.size() + Digest::kSize);
+  Bytes bytes(kBodyAt + body_bytes + Digest::kSize);
   std::copy(kind.magic.begin(), kind.magic.end(), bytes.begin());
   put_u32(bytes.data() + kVersionAt, kind.version);
   std::copy(subject.begin(), subject.end(), bytes.begin() + kSubjectAt);
-  const auto checksum_at = std::copy(body.begin(), body.end(), bytes.begin() + kBodyAt);
+  write_body(MutableBytes(bytes).subspan(kBodyAt, body_bytes));
+  const auto checksum_at = bytes.end() - Digest::kSize;
   const Digest checksum = chunk_digest(ByteView(bytes.begin(), checksum_at));
   std::copy(checksum.bytes.begin(), checksum.bytes.end(), checksum_at);
   return bytes;

@@ -7,6 +7,7 @@
 
 #include <array>
 #include <cstdint>
+#include <functional>
 
 #include "base/bytes.h"
 #include "base/result.h"
@@ -22,6 +23,9 @@ struct RecordKind {
 
 // `subject` has 32 bytes.
 Bytes wrap_record(const RecordKind& kind, ByteView subject, ByteView body);
+// The same without a second copy of a large body, which `write_body` writes in place.
+Bytes wrap_record(const RecordKind& kind, ByteView subject, std::size_t body_bytes,
+                  const std::function<void(MutableBytes)>& write_body);
 // The body, within `bytes`. kMalformed for anything that is not a whole, unharmed record of this
 // kind and subject.
 Result<ByteView> unwrap_record(const RecordKind& kind, ByteView subject, ByteView bytes);

@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "absl/strings/str_cat.h"
+#include "base/units.h"
 #include "content/path_rules.h"
 
 namespace p2p {
@@ -150,6 +151,20 @@ Status validate_manifest(const Manifest& manifest) {
   const std::uint64_t bytes = encoded_manifest_bytes(manifest);
   if (bytes > kMaxManifestBytes) return over_limit("bytes", bytes, kMaxManifestBytes);
   return {};
+}
+
+Status check_manifest_memory(std::size_t entries, std::uint64_t encoded_bytes,
+                             std::uint64_t memory_bytes, std::uint64_t bytes_per_entry) {
+  // The encoding for peers, the decoded paths, and one copy while it is saved or sent.
+  constexpr std::uint64_t kCopies = 3;
+  const std::uint64_t needed = entries * bytes_per_entry + encoded_bytes * kCopies;
+  if (needed <= memory_bytes || !is_large_manifest(entries, encoded_bytes)) return {};
+
+  return limit_error(Cause::kOutOfResources, "a file list of ",
+                     entries > 0 ? absl::StrCat(entries, " entries") : format_bytes(encoded_bytes),
+                     " needs at least ", format_bytes(needed),
+                     " of memory, but the memory limit here is ", format_bytes(memory_bytes),
+                     "; raise that limit, or split the content");
 }
 
 std::pair<std::string, std::string> first_colliding_paths(const Manifest& manifest) {

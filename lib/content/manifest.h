@@ -18,7 +18,9 @@ namespace p2p {
 
 // The newest version of the format that this program reads and writes.
 inline constexpr std::uint32_t kManifestVersion = 3;
-inline constexpr std::size_t kMaxEntries = 1'000'000;
+inline constexpr std::size_t kMaxEntries = 10'000'000;
+// The limit of versions up to 0.5.0.
+inline constexpr std::size_t kMaxSmallEntries = 1'000'000;
 inline constexpr std::uint64_t kMaxContentBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
 
 struct Entry {
@@ -54,8 +56,7 @@ struct Manifest {
 // refuses; else 1.
 std::uint32_t version_of(const Manifest& manifest);
 
-// Everything the format demands; decode_manifest has called it, and encode_manifest checks it (a
-// bug otherwise).
+// Everything the format demands; decode_manifest has called it, and encode_manifest relies on it.
 Status validate_manifest(const Manifest& manifest);
 
 // Canonical msgpack, specified in docs/protocol.md: a manifest has exactly one encoding.
@@ -65,6 +66,20 @@ Bytes encode_manifest(const Manifest& manifest);
 std::uint64_t encoded_manifest_bytes(const Manifest& manifest);
 // Refuses whatever is not the canonical encoding of a valid manifest.
 Result<Manifest> decode_manifest(ByteView bytes);
+// Looks only at the version.
+bool may_be_archive(ByteView encoded);
+
+// Whether versions up to 0.5.0 refuse a manifest of this size.
+inline bool is_large_manifest(std::size_t entries, std::uint64_t encoded_bytes) {
+  return entries > kMaxSmallEntries || encoded_bytes > kMaxSmallManifestBytes;
+}
+// Beside the decoded entry, a transfer keeps each file's offset and stamps.
+inline constexpr std::uint64_t kMemoryPerEntry = 300;
+// Refuses a large manifest that a transfer could not keep in `memory_bytes`, as kLimit with
+// Cause::kOutOfResources. A size that is not known yet is 0.
+Status check_manifest_memory(std::size_t entries, std::uint64_t encoded_bytes,
+                             std::uint64_t memory_bytes,
+                             std::uint64_t bytes_per_entry = kMemoryPerEntry);
 
 // The first pair of paths that some file systems cannot hold side by side (case, Unicode
 // normalisation), or two empty strings. Not an error in itself: real trees have such names; the

@@ -1,13 +1,18 @@
+#include <functional>
+
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "base/fields.h"
 #include "content/manifest.h"
 #include "content/path_rules.h"
+#include "os/resources.h"
 
 namespace p2p {
 namespace {
 
 constexpr std::uint32_t kKeys = 6;
+// An array of three values of one byte.
+constexpr std::size_t kMinEntryBytes = 4;
 
 // The keys are exactly these, in this order. Returns the name of the value for errors.
 std::string key_field(auto& fields, const std::string& key) {
@@ -28,7 +33,8 @@ void entry_fields(auto& fields, auto& entry) {
 }
 
 // `archive` is the encoding of the manifest's.
-void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive) {
+void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive,
+                     const auto& before_entries) {
   fields.map(kKeys, "manifest");
   fields.numbers(key_field(fields, "v"), version);
   fields.check(version >= 1 && version <= kManifestVersion, "manifest",
@@ -46,17 +52,18 @@ void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive)
   else
     fields.number(manifest.root, Manifest::Root::kFolder, root);
   fields.number(manifest.chunk_bytes, kMaxChunkBytes, key_field(fields, "chunk"));
-  fields.list(manifest.entries, kMaxEntries, key_field(fields, "entries"), [&](auto& entry) {
+  const std::string entries = key_field(fields, "entries");
+  before_entries(entries);
+  fields.list(manifest.entries, kMaxEntries, entries, [&](auto& entry) {
     fields.tuple("manifest entry", [&] { entry_fields(fields, entry); });
   });
   fields.packed(manifest.chunk_hashes, kMaxChunks, key_field(fields, "hashes"));
 }
 
 auto fields_to_write(const Manifest& manifest, std::uint64_t version) {
-  return [&manifest, version](FieldWriter& fields) {
-    const auto archive =
-        manifest.archive ? std::optional(encode_archive(*manifest.archive)) : std::nullopt;
-    manifest_fields(fields, manifest, version, archive);
+  auto archive = manifest.archive ? std::optional(encode_archive(*manifest.archive)) : std::nullopt;
+  return [&manifest, version, archive = std::move(archive)](FieldWriter& fields) {
+    manifest_fields(fields, manifest, version, archive, [](const std::string&) {});
   };
 }
 
@@ -68,10 +75,15 @@ std::uint64_t encoded_manifest_bytes(const Manifest& manifest) {
 }
 
 Bytes encode_manifest(const Manifest& manifest) {
-  P2P_CHECK(validate_manifest(manifest).has_value());
+  const auto fields = fields_to_write(manifest, version_of(manifest));
   Bytes bytes;
-  bytes.reserve(encoded_manifest_bytes(manifest));
-  return FieldWriter::encode(fields_to_write(manifest, version_of(manifest)), std::move(bytes));
+  bytes.reserve(FieldWriter::measure(std::cref(fields)));
+  return FieldWriter::encode(std::cref(fields), std::move(bytes));
+}
+
+bool may_be_archive(ByteView encoded) {
+  const std::string_view text = text_of(encoded);
+  return !text.starts_with("\x86\xa1v\x01") && !text.starts_with("\x86\xa1v\x02");
 }
 
 Result<Manifest> decode_manifest(ByteView bytes) {
@@ -81,9 +93,17 @@ Result<Manifest> decode_manifest(ByteView bytes) {
   Manifest manifest;
   std::uint64_t version = 0;
   std::optional<ByteView> archive;
-  P2P_TRY(FieldReader::decode(bytes, "manifest", [&](FieldReader& fields) {
-    manifest_fields(fields, manifest, version, archive);
-  }));
+  Status fits;
+  const Status decoded = FieldReader::decode(bytes, "manifest", [&](FieldReader& fields) {
+    manifest_fields(fields, manifest, version, archive, [&](const std::string& field) {
+      const std::size_t entries = fields.next_list_size(kMaxEntries);
+      fits = check_manifest_memory(entries, bytes.size(), own_resources().memory_bytes);
+      fields.check(fits && entries * kMinEntryBytes <= bytes.size(), field, "truncated");
+    });
+  });
+  P2P_TRY(fits);
+  P2P_TRY(decoded);
+
   if (archive) P2P_SET(manifest.archive, decode_archive(*archive, manifest));
   P2P_TRY(validate_manifest(manifest));
   // The hash of these bytes is the content id, so a content must have one encoding.

@@ -13,8 +13,8 @@ namespace p2p {
 struct FileId {
   // Files with equal keys have equal bytes. All zeros: nothing identifies the file.
   Digest key;
-  // A file with this hash has the right bytes. It may be an ETag, so a mismatch proves nothing. An
-  // agent of 0.4.0 also sends CRCs and Azure's Content-MD5, which are no such evidence.
+  // A file with this hash has the right bytes. It may be an ETag, so a mismatch proves nothing. A
+  // CRC or Azure's Content-MD5 is weaker; docs/architecture.md says when it counts.
   Checksum checksum = {};
   std::int64_t modified = 0;  // Unix time; the checksum does not count for an older file
 

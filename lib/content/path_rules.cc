@@ -23,6 +23,7 @@ bool is_control(utf8proc_int32_t point) {
 
 // What is wrong with the characters, or null.
 const char* character_problem(std::string_view text, Bidi bidi) {
+  if (std::ranges::all_of(text, [](char c) { return c >= ' ' && c <= '~'; })) return nullptr;
   while (!text.empty()) {
     const std::int32_t point = take_character(text).point;
     if (point < 0) return "is not valid UTF-8";

@@ -1,6 +1,7 @@
 #include "content/repeats.h"
 
 #include <algorithm>
+#include <cmath>
 #include <numeric>
 #include <optional>
 #include <utility>
@@ -8,6 +9,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/flat_hash_set.h"
 #include "absl/hash/hash.h"
+#include "base/random.h"
 #include "content/outline.h"
 
 namespace p2p {
@@ -20,6 +22,12 @@ constexpr std::uint64_t kSampleCount = 16;
 constexpr std::uint64_t kMinSavedBytes = std::uint64_t{128} * 1024;
 constexpr std::uint64_t kMinSavedShare = 64;
 constexpr std::uint64_t kMinSavedPerFile = 128;
+// A sample of this times the square root of n files is expected to have 16 equal pairs, if one file
+// in kMinSavedShare repeats another.
+constexpr double kSampleFactor = 32;
+constexpr std::size_t kMinSampledFiles = 20'000;
+// A file above this multiple of the mean size may matter alone, so it is always compared.
+constexpr std::uint64_t kLargeFileFactor = 4;
 
 class RepeatFinder {
  public:
@@ -37,12 +45,31 @@ class RepeatFinder {
     for (std::uint32_t entry = 0; entry < entries_.size(); ++entry)
       if (entries_[entry].size_bytes > 0) keys.emplace_back(entry, entries_[entry].size_bytes);
     keep_shared(keys);
+    if (keys.size() >= kMinSampledFiles && !has_repeats_in_sample(keys)) {
+      const std::uint64_t large = layout_.total_bytes / keys.size() * kLargeFileFactor;
+      std::erase_if(keys, [&](const auto& each) { return each.second <= large; });
+    }
+    return with_equal_bytes(std::move(keys));
+  }
+
+ private:
+  Keys with_equal_bytes(Keys keys) {
     refine(keys, &RepeatFinder::add_head);
     refine(keys, &RepeatFinder::add_rest);
     return keys;
   }
 
- private:
+  // In a dataset nearly every file shares its size with another, and fetchers wait for the list.
+  bool has_repeats_in_sample(const Keys& keys) {
+    const double share = kSampleFactor / std::sqrt(static_cast<double>(keys.size()));
+    Random random(keys.size());
+    Keys sample;
+    for (const auto& each : keys)
+      if (random.chance(share)) sample.push_back(each);
+    keep_shared(sample);
+    return !with_equal_bytes(std::move(sample)).empty();
+  }
+
   static void keep_shared(Keys& keys) {
     absl::flat_hash_map<std::uint64_t, std::uint32_t> counts;
     for (const auto& each : keys) ++counts[each.second];

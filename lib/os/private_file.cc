@@ -39,6 +39,8 @@ Result<std::string> read_whole_file(const std::filesystem::path& path, std::uint
   if (!file) return system_error("read", path, errno);
   // To its end, and not as long as it says to be: files in /proc say nothing.
   std::string text;
+  if (struct stat status{}; fstat(file.get(), &status) == 0)
+    text.reserve(std::min(static_cast<std::uint64_t>(status.st_size), max_bytes) + kReadBytes);
   for (std::size_t held = 0;;) {
     text.resize(held + kReadBytes);
     const ssize_t count = read(file.get(), text.data() + held, kReadBytes);

@@ -274,21 +274,26 @@ Result<FileStatus> stat_at(int folder, const std::string& path, const fs::path& 
   return absent_or_error(errno, shown, path);
 }
 
-Result<FileStatus> Looker::look(const std::string& path) {
+std::pair<int, const char*> Looker::locate(const std::string& path) {
   const std::size_t slash = path.rfind('/');
-  const char* name = path.c_str() + (slash == std::string::npos ? 0 : slash + 1);
-  int folder = root_;
-  if (slash != std::string::npos) {
-    const std::string_view parent = std::string_view(path).substr(0, slash);
-    if (!parent_ || parent_path_ != parent) {
-      parent_path_ = parent;
-      parent_ =
-          Fd(open_resolved(root_, parent_path_, O_PATH | O_DIRECTORY | O_CLOEXEC, /*mode=*/0));
-      if (!parent_) return absent_or_error(errno, shown_, path);
-    }
-    folder = parent_.get();
+  if (slash == std::string::npos) return {root_, path.c_str()};
+  const std::string_view parent = std::string_view(path).substr(0, slash);
+  if (!parent_ || parent_path_ != parent) {
+    parent_path_ = parent;
+    parent_ = Fd(open_resolved(root_, parent_path_, O_PATH | O_DIRECTORY | O_CLOEXEC, /*mode=*/0));
   }
-  if (struct stat status{}; fstatat(folder, name, &status, AT_SYMLINK_NOFOLLOW) == 0)
+  return {parent_.get(), path.c_str() + slash + 1};
+}
+
+Fd Looker::open(const std::string& path, int flags) {
+  const auto [folder, name] = locate(path);
+  return Fd(folder == -1 ? -1 : openat(folder, name, O_RDONLY | O_NOFOLLOW | kFileFlags | flags));
+}
+
+Result<FileStatus> Looker::look(const std::string& path) {
+  const auto [folder, name] = locate(path);
+  if (struct stat status{};
+      folder != -1 && fstatat(folder, name, &status, AT_SYMLINK_NOFOLLOW) == 0)
     return FileStatus(status);
   return absent_or_error(errno, shown_, path);
 }

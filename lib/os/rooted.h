@@ -74,8 +74,13 @@ class Looker {
  public:
   Looker(int folder, std::filesystem::path shown) : root_(folder), shown_(std::move(shown)) {}
   Result<FileStatus> look(const std::string& path);
+  // Opens it for reading, with these further flags, or sets errno. It may be no regular file.
+  Fd open(const std::string& path, int flags = 0);
 
  private:
+  // The folder that has the path, or -1 with errno set, and the path's name in it.
+  std::pair<int, const char*> locate(const std::string& path);
+
   int root_;
   std::filesystem::path shown_;
   std::string parent_path_;

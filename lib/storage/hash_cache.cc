@@ -59,7 +59,7 @@ std::optional<Bytes> HashCache::read(const fs::path& path) const {
   struct stat status {};
   if (!file || fstat(file.get(), &status) != 0) return std::nullopt;
   if (!S_ISREG(status.st_mode) || status.st_uid != geteuid() ||
-      static_cast<std::uint64_t>(status.st_size) > limits_.bytes)
+      static_cast<std::uint64_t>(status.st_size) > limits_.record_bytes)
     return std::nullopt;
   Bytes bytes(static_cast<std::size_t>(status.st_size));
   if (!read_all(file.get(), bytes.data(), bytes.size(), 0, path)) return std::nullopt;
@@ -122,7 +122,7 @@ void HashCache::distrust(const Suspects& suspects) const {
 }
 
 Status HashCache::write(const fs::path& path, ByteView bytes) const {
-  if (bytes.size() > limits_.bytes) return {};
+  if (bytes.size() > limits_.record_bytes) return {};
   P2P_TRY(make_folder(folder_, 0700));
   // Not synced: the checksum reveals a file that a crash has damaged.
   Status written = write_file_atomically(path, text_of(bytes), {.sync = false});
@@ -141,7 +141,8 @@ void HashCache::make_room() const {
   std::uint64_t bytes = 0;
   for (std::size_t i = 0; i < all.size(); ++i) {
     bytes += all[i].bytes;
-    if (i >= limits_.records || bytes > limits_.bytes) unlink(all[i].path.c_str());
+    if (i >= limits_.records || (bytes > limits_.bytes && i >= limits_.recent_records))
+      unlink(all[i].path.c_str());
   }
 }
 

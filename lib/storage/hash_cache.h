@@ -19,6 +19,10 @@ struct HashCacheLimits {
   // Past either, the records that were used longest ago go.
   std::uint64_t bytes = 256 * 1024 * 1024;
   std::size_t records = 1000;
+  // A content of millions of files has several records, which must not evict each other. So the
+  // most recent ones stay even beyond `bytes`.
+  std::size_t recent_records = 4;
+  std::uint64_t record_bytes = kMaxManifestBytes;  // a larger one is not kept
 };
 
 class HashCache {

@@ -411,7 +411,7 @@ TEST_CASE("huge claims are refused at once") {
 TEST_CASE("a manifest that would become many times larger in memory is refused before it does") {
   // Nulls, each claimed and there: 24 bytes of memory for each byte.
   Bytes nulls = {0xdd, 0x03, 0xff, 0xff, 0xfb};
-  nulls.resize(kMaxManifestBytes, 0xc0);
+  nulls.resize(kMaxSmallManifestBytes, 0xc0);
   CHECK(says(nulls, "map of 6 keys"));
   // The same in pairs.
   nulls[0] = 0xdf;
@@ -419,20 +419,31 @@ TEST_CASE("a manifest that would become many times larger in memory is refused b
   CHECK(says(nulls, "map of 6 keys"));
 }
 
-TEST_CASE("a manifest over the size limit is refused, and the largest is read") {
-  CHECK(decode_manifest(Bytes(kMaxManifestBytes + 1)).error().code == ErrorCode::kLimit);
+TEST_CASE("a manifest over the size limit is refused, and one with the most chunks is read") {
+  const auto untouched = std::make_unique_for_overwrite<std::uint8_t[]>(kMaxManifestBytes + 1);
+  CHECK(decode_manifest({untouched.get(), kMaxManifestBytes + 1}).error().code ==
+        ErrorCode::kLimit);
+
   Manifest manifest = single_file("a", 0);
   manifest.chunk_bytes = kMaxChunkBytes;
-  manifest.entries[0].size_bytes = (std::uint64_t{kMaxChunks} - 4) * kMaxChunkBytes;
-  manifest.chunk_hashes.resize(kMaxChunks - 4);
-  // The name fills it up to the limit.
-  REQUIRE(encoded_manifest_bytes(manifest) < kMaxManifestBytes);
-  while (encoded_manifest_bytes(manifest) < kMaxManifestBytes) manifest.name += 'n';
+  manifest.entries[0].size_bytes = kMaxContentBytes;
+  manifest.chunk_hashes.resize(kMaxChunks);
   const Bytes bytes = encode_manifest(manifest);
-  CHECK(bytes.size() == kMaxManifestBytes);
+  CHECK(is_large_manifest(1, bytes.size()));
+  CHECK_FALSE(may_be_archive(bytes));
   const auto decoded = decode_manifest(bytes);
   REQUIRE(decoded.has_value());
   CHECK(*decoded == manifest);
-  manifest.name += 'n';
-  CHECK(validate_manifest(manifest).error().code == ErrorCode::kLimit);
+}
+
+TEST_CASE("only a manifest above the limits of 0.5.0 is refused for its memory") {
+  constexpr std::uint64_t kMemory = std::uint64_t{512} << 20;
+  CHECK(check_manifest_memory(kMaxSmallEntries, kMaxSmallManifestBytes, 1).has_value());
+  CHECK(check_manifest_memory(1'280'000, 50'000'000, kMemory).has_value());
+  CHECK_FALSE(check_manifest_memory(0, kMaxManifestBytes, kMemory).has_value());
+
+  const Error why = check_manifest_memory(kMaxEntries, 0, kMemory).error();
+  CHECK(why.code == ErrorCode::kLimit);
+  CHECK(why.cause == Cause::kOutOfResources);
+  CHECK_THAT(why.message, Catch::Contains("10000000 entries") && Catch::Contains("512"));
 }

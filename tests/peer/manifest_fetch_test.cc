@@ -356,3 +356,15 @@ TEST_CASE("when the one that is asked goes, the next starts from the beginning")
   fetcher.honest(2, manifest, kMaxManifestPartBytes);
   CHECK(fetcher.done == manifest);
 }
+
+TEST_CASE("a manifest that would not fit into memory is refused at its first part") {
+  ManifestFetch fetch(ContentId(), true, kMaxSmallManifestBytes);
+  fetch.on_connected(1, Time());
+  fetch.on_connected(2, Time());
+  fetch.poll_action();
+
+  fetch.on_part(1, {kMaxSmallManifestBytes + 1, 0, Bytes(kMaxManifestPartBytes)}, Time());
+  CHECK(std::get<ManifestTooLarge>(fetch.poll_action().value()).why.code == ErrorCode::kLimit);
+  CHECK_FALSE(std::get<Disconnect>(fetch.poll_action().value()).ban);
+  CHECK(std::get<SendMessage>(fetch.poll_action().value()).connection == 2);  // the first may lie
+}

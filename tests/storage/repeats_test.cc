@@ -217,3 +217,15 @@ TEST_CASE("only equal sizes in enough missing chunks are worth a list") {
   CHECK(candidates({1 << 30, 1 << 20, 1 << 20}).none());
   CHECK(candidates(std::vector<std::uint64_t>(50'000, 4096), 3100).none());
 }
+
+TEST_CASE("among very many small files, repeats are searched only if a sample has some") {
+  Random random(3);
+  Files files;
+  for (int i = 0; i < 30'000; ++i) files.push_back(random_text(random, 16));
+  files[20'000] = files[10'000];
+  files[500] = files[100] = random_text(random, 10'000);
+  CHECK(Tree(files).list() == RepeatList{{500, 1, 400}});
+
+  std::copy_n(files.begin() + 1000, 500, files.begin() + 2000);
+  CHECK(Tree(files).list() == RepeatList{{500, 1, 400}, {2000, 500, 1000}, {20'000, 1, 10'000}});
+}

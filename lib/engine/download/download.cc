@@ -19,6 +19,8 @@ using DiskState = Checkpointer::State;
 constexpr Duration kProgressInterval = std::chrono::milliseconds(100);
 // Beside on-demand readers, a part is fetched through a sliding window of this many chunks.
 constexpr std::size_t kPartWindow = 256;
+// A larger manifest would stall all other transfers for over a tenth of a second.
+constexpr std::size_t kMaxDecodedOnLoopBytes = 8 * kMiB;
 constexpr Duration kTargetTimeout = std::chrono::seconds(10);
 
 bool offers_origin(const Consumer& consumer) {
@@ -179,7 +181,20 @@ void Download::search_older(OlderVersions older, OldSearch::Need need) {
 
 void Download::on_manifest(Bytes encoded) {
   if (disk_.is_closed()) return;
-  auto decoded = decode_manifest(encoded);
+  if (blob_ || encoded.size() <= kMaxDecodedOnLoopBytes) {
+    auto decoded = decode_manifest(encoded);
+    return on_decoded(std::move(decoded), std::move(encoded));
+  }
+
+  const auto bytes = std::make_shared<Bytes>(std::move(encoded));
+  const auto decoded = std::make_shared<Result<Manifest>>(Manifest());
+  disk_.run(
+      net::Loop::Job::kOpen, [=] { *decoded = decode_manifest(*bytes); },
+      [=, this] { on_decoded(std::move(*decoded), std::move(*bytes)); });
+}
+
+void Download::on_decoded(Result<Manifest> decoded, Bytes encoded) {
+  if (!decoded && decoded.error().cause == Cause::kOutOfResources) return end(decoded.error());
   if (!decoded)
     return end(malformed_error("the content has an invalid manifest: " + decoded.error().message));
   const EntryRecord& record = entry_.record;
@@ -496,6 +511,10 @@ void Download::apply_timeout(Consumer& consumer) {
   if (may_fail) {
     const bool is_resumable = keeps_data() && (context_.cache || consumer.request.target);
     const auto why = stalls_.verdict(timeout, consumer.since, is_resumable);
+    if (const auto& refusal = swarm_->session().manifest_refusal();
+        refusal && phase_ == Phase::kManifest)
+      if (why || (timeout > Duration::zero() && net::Loop::now() - consumer.since >= timeout))
+        return give_up(consumer, *refusal);
     // The rejection of another request's link says nothing about this one.
     const auto* const link = std::get_if<Link>(&consumer.request.source);
     if (why &&

@@ -77,6 +77,7 @@ class Download {
  private:
   node::SessionHandlers session_handlers();
   void on_manifest(Bytes encoded);
+  void on_decoded(Result<Manifest> decoded, Bytes encoded);
   void share_files();
   void hash_held_files();
   void open_store();

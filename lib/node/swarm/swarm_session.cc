@@ -7,6 +7,7 @@
 #include "net/jobs.h"
 #include "net/log.h"
 #include "net/message_part.h"
+#include "os/resources.h"
 
 namespace p2p::node {
 namespace {
@@ -18,6 +19,8 @@ constexpr Duration kMinPeersInterval = std::chrono::seconds(5);
 constexpr std::size_t kMaxFailures = 100;
 // A source that gave no trouble for so long was well.
 constexpr Duration kCalmTime = std::chrono::minutes(10);
+// A peer sends only a few messages before it gets a response.
+constexpr std::size_t kMaxDeferredMessages = 32;
 // Peers are counted up to this many.
 constexpr std::size_t kMaxMet = 100'000;
 // Between two looks for chunks of a blob that neither this host nor a neighbour has.
@@ -96,7 +99,7 @@ SwarmSession::SwarmSession(net::Loop& loop, net::Transport& transport, SessionSc
       handlers_(std::move(handlers)),
       random_(random),
       book_(with_self(config_.book, transport.self()), random.fork("peer book"), net::Loop::now()),
-      manifest_fetch_(config_.content, !config_.may_read_origin),
+      manifest_fetch_(config_.content, !config_.may_read_origin, own_resources().memory_bytes),
       outlines_(loop, transport),
       timer_(loop, [this] {
         const Time now = net::Loop::now();
@@ -192,6 +195,42 @@ void SwarmSession::start(std::shared_ptr<const net::ContentIo> io, Bitfield have
   for (auto& [id, neighbour] : neighbours_)
     if (neighbour.joined && !neighbour.closing) enter_swarm(id, neighbour);
   drain();
+}
+
+void SwarmSession::unload() {
+  // Reports to trackers need the name and the size.
+  const auto named = std::make_shared<const Manifest>(Manifest{.name = io_->manifest->name});
+  io_ = std::make_shared<const net::ContentIo>(net::ContentIo{named, io_->layout});
+  outlines_.set_complete(nullptr);
+  is_unloaded_ = true;
+  has_asked_for_reload_ = false;
+}
+
+void SwarmSession::defer(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message) {
+  if (neighbour.deferred.size() == kMaxDeferredMessages)
+    return say_bye(id, {peer::ByeReason::kFull, "it is loading the file list"});
+  neighbour.deferred.push_back(message);
+  if (!std::exchange(has_asked_for_reload_, true)) handlers_.on_needed();
+}
+
+void SwarmSession::reload(std::shared_ptr<const net::ContentIo> io) {
+  io_ = std::move(io);
+  is_unloaded_ = false;
+  if (swarm_->complete()) outlines_.set_complete(io_);
+  for (auto& [id, neighbour] : neighbours_)
+    for (const peer::Message& message : std::exchange(neighbour.deferred, {}))
+      on_message(id, neighbour.opened, message);
+}
+
+// Such a peer would take the manifest's size for a protocol violation, and not tell its user.
+bool SwarmSession::refuse_if_too_old(net::ConnectionId id, const Neighbour& neighbour) {
+  if (!io_ || io_->encoded_manifest.size() <= kMaxSmallManifestBytes ||
+      neighbour.opened.abilities.has(Ability::kLargeManifests))
+    return false;
+  say_bye(id,
+          {peer::ByeReason::kVersion, absl::StrCat("a content of ", io_->manifest->entries.size(),
+                                                   " files needs p2p 0.6.0 or later")});
+  return true;
 }
 
 void SwarmSession::on_done() {
@@ -442,6 +481,8 @@ void SwarmSession::on_message(net::ConnectionId id, const net::Opened& from,
   if (neighbour.closing) return;
   if (const auto* bye = std::get_if<peer::Bye>(&message)) {
     on_bye(id, neighbour, *bye);
+  } else if (is_unloaded_) {
+    defer(id, neighbour, message);
   } else if (const auto* join = std::get_if<peer::Join>(&message)) {
     if (limits_ != net::BandwidthLimits()) transport_.limit(id, bandwidth_);
     on_join(id, neighbour, *join);
@@ -499,6 +540,7 @@ void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const pee
       ((join.edition != 0 || !config_.keeps_chunks) && config_.edition != 0 &&
        join.edition != config_.edition))
     return say_bye(id, {peer::ByeReason::kNotServed, ""});
+  if (refuse_if_too_old(id, neighbour)) return;
   if (extras_.contains(id) || (join.extra && !neighbour.dialled))
     return on_extra_join(id, neighbour);
   has_met_undated_peer_ |= join.edition == 0;
@@ -838,6 +880,8 @@ void SwarmSession::act(peer::ManifestAction action) {
     if (found == neighbours_.end()) return;
     if (disconnect->ban) book_.ban(found->second.opened.peer);
     say_bye(disconnect->connection, std::move(disconnect->bye));
+  } else if (auto* large = std::get_if<peer::ManifestTooLarge>(&action)) {
+    manifest_refusal_ = std::move(large->why);
   } else if (auto* done = std::get_if<peer::ManifestDone>(&action)) {
     handlers_.on_manifest(std::move(done->encoded));
   }

@@ -82,6 +82,8 @@ struct SessionHandlers {
   std::function<void()> on_alone = nullptr;
   // Optional. A neighbour claims that this host has sent it corrupt data.
   std::function<void()> on_banned = nullptr;
+  // After unload(): a peer waits for reload(). It must post its work.
+  std::function<void()> on_needed = nullptr;
 };
 
 // For who has an older version.
@@ -123,6 +125,12 @@ class SwarmSession {
   void add_found(const std::vector<tracker::PeerRecord>& found);
   // `wanted`: see Swarm().
   void start(std::shared_ptr<const net::ContentIo> io, Bitfield have, Bitfield wanted = {});
+  // For a session that is done and has no connections: frees what start() was given. The content
+  // stays announced, and peers that connect wait until reload().
+  void unload();
+  void reload(std::shared_ptr<const net::ContentIo> io);
+  bool is_unloaded() const { return is_unloaded_; }
+  bool has_connections() const { return !neighbours_.empty(); }
   // As Swarm::drop_chunks().
   void drop_chunks(const Bitfield& chunks);
 
@@ -193,6 +201,8 @@ class SwarmSession {
   bool awaits_reads() const { return only_reading_ && reading_.empty(); }
 
   std::uint64_t manifest_bytes() const { return manifest_bytes_; }
+  // Set if a neighbour has offered a manifest that would not fit into memory. It may have lied.
+  const std::optional<Error>& manifest_refusal() const { return manifest_refusal_; }
   // Of segment indexes and details.
   std::uint64_t outline_bytes() const { return outline_bytes_; }
   // Of the chunks that came in, what was not sent since older contents had it.
@@ -224,6 +234,7 @@ class SwarmSession {
     bool fetches = false;           // it lacks some of what it wants
     peer::Swarm::Progress progress;
     std::uint64_t received_bytes = 0;
+    std::vector<peer::Message> deferred = {};  // until reload()
   };
 
   peer::Join our_join(const net::Opened& to, bool is_extra = false) const {
@@ -236,6 +247,8 @@ class SwarmSession {
             is_extra};
   }
   void on_join(net::ConnectionId id, Neighbour& neighbour, const peer::Join& join);
+  void defer(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message);
+  bool refuse_if_too_old(net::ConnectionId id, const Neighbour& neighbour);
   void on_extra_join(net::ConnectionId id, Neighbour& neighbour);
   void steer_extras(Time now);
   void ban(const PeerId& peer);
@@ -310,10 +323,12 @@ class SwarmSession {
   std::map<net::ConnectionId, Neighbour> neighbours_;
   std::map<Endpoint, std::string> failures_;
   std::string unreadable_peer_;
+  std::optional<Error> manifest_refusal_;
   std::map<std::string, Time> unreadable_;  // what was told of sources, and when it was so last
   std::uint64_t received_bytes_ = 0, manifest_bytes_ = 0, outline_bytes_ = 0, known_bytes_ = 0;
   std::size_t unwritten_ = 0;  // whole chunks that wait for their verdict
   std::set<PeerId> met_;
+  bool is_unloaded_ = false, has_asked_for_reload_ = false;
   bool draining_ = false;
   bool stopped_ = false;
 };
