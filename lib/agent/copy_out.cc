@@ -21,6 +21,7 @@
 #include "os/mounts.h"
 #include "os/on_threads.h"
 #include "os/private_file.h"
+#include "os/resources.h"
 #include "storage/file_set.h"
 #include "storage/part_record.h"
 #include "storage/place.h"
@@ -35,6 +36,9 @@ constexpr unsigned kRemoteCopyThreads = 8;
 // A thread copies up to this much in a row. In a folder, threads then seldom spin on one file's
 // lock.
 constexpr std::uint64_t kMaxCopyRunBytes = std::uint64_t{16} * 1024 * 1024;
+
+// A copy of up to this share of the memory stays in the page cache for the program that needs it.
+constexpr std::uint64_t kCachedCopyShare = 4;
 
 // Thread-safe.
 class StoredChunks {
@@ -222,6 +226,9 @@ Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_t
   options.resume_job.stop = stop;
   options.resumes = false;
   options.checks_space = false;  // clones and links need none
+  // Peers are served from the store, whose pages a second large copy would push out of the cache.
+  options.drops_written_pages =
+      job.manifest->layout().total_bytes > own_resources().memory_bytes / kCachedCopyShare;
   P2P_ASSIGN(auto store, engine::open_target(job.target, job.manifest, job.content, options));
   return std::shared_ptr<Store>(std::move(store));
 }

@@ -275,6 +275,7 @@ void Coordinator::on_later_offer(const Seeding& offer, Time now) {
     --member.complete_sources;
     ended_ -= std::exchange(member.is_done, false);
   }
+  source_->bytes -= std::min(source_->bytes, offer.round.vanished_bytes);
   source.on_offer(offer);
   advance_rounds(now);
 }

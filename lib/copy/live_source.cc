@@ -137,6 +137,7 @@ Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
   if (has_nothing) return next();
 
   round.half_saved = find_half_saved();
+  round.kept = std::move(scan.kept);
   const bool is_whole = round_ == 0 && round.skipped.empty() && vanished_.empty();
   round.kind = is_whole ? Round::Kind::kWhole : Round::Kind::kPartial;
   return Offer{std::move(scan), std::move(round)};
@@ -184,6 +185,11 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
       .kind = is_complete ? Round::Kind::kDeletions : Round::Kind::kWithheldDeletions,
       .skipped = {{0, scan.manifest->entries.size()}},
   };
+  for (const LiveScan::File& file : whole_->files()) {
+    const Entry& entry = whole_->manifest().entries[file.entry];
+    if (file.is_dropped() && std::ranges::binary_search(vanished_, shown(entry.path)))
+      round.vanished_bytes += entry.size_bytes;
+  }
   if (!uncaught.empty())
     round.failure = "all files arrived except " + name_files(uncaught) + ", which kept changing";
   if (is_only_file && !is_complete)

@@ -21,6 +21,13 @@
 #include "copy/frames.h"
 #include "copy/rsync_patterns.h"
 
+namespace p2p {
+
+void json_fields(auto& f, KeptRange& r) { P2P_KEYS(kRequired, offset, earlier_offset, bytes); }
+void json_fields(auto& f, KeptRanges& r) { P2P_KEYS(kRequired, earlier, ranges); }
+
+}  // namespace p2p
+
 namespace p2p::copy {
 
 void json_fields(auto& f, DoubtfulExclude& r) { P2P_KEYS(kRequired, meant, refusal); }
@@ -63,10 +70,13 @@ struct Round {
   std::string failure = {};   // in the last round: names the files that could not be copied
   FileSizes half_saved = {};  // possibly so; they must not replace longer files
 
+  std::uint64_t vanished_bytes = 0;  // in the last round: of the first round's content
+  KeptRanges kept = {};
+
   bool is_last() const { return kind != Kind::kPartial; }
   bool has_files() const { return kind == Kind::kWhole || kind == Kind::kPartial; }
   friend void json_fields(auto& f, Round& r) {
-    P2P_KEYS(kOptional, number, kind, skipped, resumes, failure, half_saved);
+    P2P_KEYS(kOptional, number, kind, skipped, resumes, failure, half_saved, vanished_bytes, kept);
   }
 };
 

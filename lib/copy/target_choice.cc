@@ -200,6 +200,7 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.updates |= job.has_written;
   placement.skipped = round.skipped;
   placement.resumes = round.resumes;
+  placement.kept_at_source = round.kept;
 
   const bool patterns_start_inside = (job.has_slash && job.is_copy_itself) || job.is_one_of_several;
   P2P_SET(placement.spared,

@@ -5,10 +5,12 @@ add_library(p2p_storage STATIC
   file_catcher.cc
   file_index.cc
   file_set.cc
+  file_source.cc
   hash_cache.cc
   hash_record.cc
   holes.cc
   journal.cc
+  kept_ranges.cc
   folders.cc
   live_scan.cc
   metadata.cc
@@ -31,6 +33,7 @@ add_library(p2p_storage STATIC
   store_part.cc
   surplus.cc
   suspects.cc
+  sync_set.cc
   target_folders.cc
   target_probe.cc
   update.cc

@@ -64,14 +64,15 @@ std::uint64_t stamp_hash(const FileStamp& stamp) {
 }
 
 Bytes encode_file_index(const FileIndex& index, ByteView subject) {
-  Bytes body(index.size() * kIndexedFileBytes);
-  std::uint8_t* at = body.data();
-  for (const IndexedFile& file : index) {
-    put_u64(at, file.stamp);
-    put_u64(at + 8, file.bytes);
-    at = std::copy(file.key.bytes.begin(), file.key.bytes.end(), at + 16);
-  }
-  return wrap_record(kIndexRecord, subject, body);
+  return wrap_record(kIndexRecord, subject, index.size() * kIndexedFileBytes,
+                     [&](MutableBytes body) {
+                       std::uint8_t* at = body.data();
+                       for (const IndexedFile& file : index) {
+                         put_u64(at, file.stamp);
+                         put_u64(at + 8, file.bytes);
+                         at = std::copy(file.key.bytes.begin(), file.key.bytes.end(), at + 16);
+                       }
+                     });
 }
 
 Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject) {

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sched.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -24,6 +25,7 @@
 #include "storage/folders.h"
 #include "storage/holes.h"
 #include "storage/open_files.h"
+#include "storage/sync_set.h"
 
 namespace p2p {
 namespace {
@@ -102,6 +104,13 @@ using SteadyTime = std::chrono::steady_clock::time_point;
 
 // The disk starts on a file's data after this much, and does not wait for the next sync.
 constexpr std::uint64_t kWritebackBytes = std::uint64_t{16} * 1024 * 1024;
+// A write of this size starts its own writeback. That is cheaper than a search of its whole file
+// for dirty pages, and keeps the disk busy.
+constexpr std::size_t kLargeWriteBytes = std::size_t{1024} * 1024;
+// After so many further large writes, the pages of one are most likely clean.
+constexpr std::size_t kWritesBeforeDrop = 128;
+// Reads and chunks with fewer files go through the cache of descriptors, and are not prefetched.
+constexpr std::size_t kManyFiles = 3;
 // About as long as a write to the page cache takes. Waking a sleeping writer leaves a core idle.
 constexpr int kWriteLockTries = 100;
 
@@ -129,8 +138,6 @@ struct FileSet::Impl {
     std::uint64_t start;  // within the content
     std::uint64_t size;
     std::size_t entry;  // index into the manifest's entries
-    // As this set has found or last written it; guarded by its mutex in `writing`.
-    std::optional<FileStamp> written = std::nullopt;
   };
 
   // A file whose stamp is not the expected one.
@@ -156,6 +163,10 @@ struct FileSet::Impl {
   std::string name;  // of the single file within the folder
   Parts parts;
   std::vector<File> files;  // in the order of the content
+  // For Mode::kWrite: each file as this set has found or last written it; guarded by its mutex in
+  // `writing`.
+  std::vector<std::optional<FileStamp>> written_stamps;
+  mutable std::atomic<bool> may_keep_atimes = true, can_probe_cache = true;
   std::vector<FileStamp> stamps;
   OnChange on_change = OnChange::kHash;
   std::chrono::nanoseconds settle_time = kSettleTime;
@@ -175,6 +186,9 @@ struct FileSet::Impl {
   // By file. The kernel serialises buffered writes to a file too, but spins without a limit.
   std::array<std::mutex, 16> writing;
   std::atomic<std::uint64_t> written_bytes = 0;
+  bool drops_written_pages = false;
+  std::mutex large_writes_mutex;
+  std::list<Span> large_writes;  // the oldest first; guarded by large_writes_mutex
 
   std::vector<std::atomic<bool>> shared;  // by file; empty unless keep_shared() has found one
   std::string spare;
@@ -185,6 +199,7 @@ struct FileSet::Impl {
   Status unshare(std::size_t file, bool keeps_bytes);
   Result<bool> needs_write(const Span& span, const std::uint8_t* bytes);
   Status write(const Span& span, const std::uint8_t* bytes);
+  void start_writeback(const Fd& file, const Span& span);
   bool is_single() const { return manifest->root == Manifest::Root::kFile; }
   std::string path_of(std::size_t file) const {
     if (is_single()) return name;
@@ -211,6 +226,8 @@ struct FileSet::Impl {
   Error waits(std::size_t file, const char* how) const;
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const;
   Status read_substitute(const Span& span, std::uint8_t* to) const;
+  void prefetch(ChunkIndex chunk) const;
+  bool try_read_whole(Looker& looker, const Span& span, std::uint8_t* to) const;
   Status read_plain(const Span& span, std::uint8_t* to) const;
   Result<bool> read_expected(ChunkIndex chunk, const Span& span, std::uint8_t* to) const;
   bool is_proven(std::size_t file, ChunkIndex chunk, const FileStamp& stamp) const;
@@ -471,6 +488,7 @@ std::unique_ptr<FileSet> FileSet::open_at(std::shared_ptr<const Manifest> manife
   impl->name = std::move(name);
   impl->mount = mount_of_descriptor(folder.get());
   impl->held_folder = std::make_shared<const Fd>(std::move(folder));
+  impl->files.reserve(manifest->entries.size());
   std::uint64_t start = 0;
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
     const Entry& entry = manifest->entries[i];
@@ -478,6 +496,7 @@ std::unique_ptr<FileSet> FileSet::open_at(std::shared_ptr<const Manifest> manife
     impl->files.push_back({start, entry.size_bytes, i});
     start += entry.size_bytes;
   }
+  if (mode == Mode::kWrite) impl->written_stamps.resize(impl->files.size());
   impl->manifest = std::move(manifest);
   return std::unique_ptr<FileSet>(new FileSet(std::move(impl)));
 }
@@ -495,11 +514,56 @@ std::function<void()> FileSet::take_idle_descriptors() const { return impl_->ope
 
 const MountPoint& FileSet::mount() const { return impl_->mount; }
 
+// The kernel reads ahead only within a file, so small cold files would be read one at a time.
+void FileSet::Impl::prefetch(ChunkIndex chunk) const {
+  if (files.size() < kManyFiles || !can_probe_cache) return;
+  const std::vector<Span> all = spans(layout.offset_of(chunk), layout.length_of(chunk));
+  if (all.size() < kManyFiles) return;
+  const auto above = folder();
+  if (!above) return;
+  Looker opener((*above)->get(), {});
+
+  // The first and the last file may have been read with another chunk.
+  const Fd probe = opener.open(path_of(all[all.size() / 2].file));
+  char byte = 0;
+  const iovec first{&byte, 1};
+  if (!probe || preadv2(probe.get(), &first, 1, 0, RWF_NOWAIT) >= 0) return;
+  if (errno != EAGAIN) {
+    can_probe_cache = false;
+    return;
+  }
+
+  for (const Span& span : all)
+    if (const Fd file = opener.open(path_of(span.file)))
+      posix_fadvise(file.get(), static_cast<off_t>(span.offset), static_cast<off_t>(span.bytes),
+                    POSIX_FADV_WILLNEED);
+}
+
+// A small file costs little but its system calls, so this makes as few as it can. False if anything
+// is unusual; the other reads then find out what.
+bool FileSet::Impl::try_read_whole(Looker& looker, const Span& span, std::uint8_t* to) const {
+  if (span.bytes < files[span.file].size) return false;
+  const bool is_served = !stamps.empty() && on_change == OnChange::kHash;
+
+  // A mere comparison should not write each inode. Only a file's owner can prevent that.
+  const Fd file = looker.open(path_of(span.file), !is_served && may_keep_atimes ? O_NOATIME : 0);
+  if (!file && errno == EPERM) may_keep_atimes = false;
+  if (!file || try_read_all(file.get(), to, span.bytes, 0) != 0) return false;
+  return !is_served || stamp_of_open(file) == stamps[span.file];
+}
+
 Status FileSet::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
+  if (offset == 0) prefetch(chunk);
+  const std::vector<Span> all = spans(layout.offset_of(chunk) + offset, out.size());
+  const auto above = all.size() >= kManyFiles ? folder().value_or(nullptr) : nullptr;
+  Looker opener(above ? above->get() : -1, {});
+
   std::uint8_t* to = out.data();
-  for (const Span& span : spans(layout.offset_of(chunk) + offset, out.size())) {
+  for (const Span& span : all) {
     if (substitutes.contains(span.file)) {
       P2P_TRY(read_substitute(span, to));
+    } else if (above && try_read_whole(opener, span, to)) {
+      // Done.
     } else if (stamps.empty()) {
       P2P_TRY(read_plain(span, to));
     } else {
@@ -601,7 +665,7 @@ Status FileSet::Impl::write(const Span& span, const std::uint8_t* bytes) {
   std::unique_lock lock(writing[span.file % writing.size()], std::defer_lock);
   for (int tries = 0; tries < kWriteLockTries && !lock.try_lock(); ++tries) sched_yield();
   if (!lock) lock.lock();
-  std::optional<FileStamp>& written = files[span.file].written;
+  std::optional<FileStamp>& written = written_stamps[span.file];
   const FileStamp before = written ? cached_stamp(*fd) : FileStamp();
   if (before.inode != 0 && before.size_bytes < written->size_bytes)
     return changed_during_fetch(shown_path(span.file));
@@ -616,29 +680,52 @@ Status FileSet::Impl::write(const Span& span, const std::uint8_t* bytes) {
   if (after.inode != 0 && after.size_bytes < std::max(before.size_bytes, span.offset + span.bytes))
     return changed_during_fetch(shown_path(span.file));
   lock.unlock();
-  // Without a WAIT flag it leaves write errors for the next sync to report.
-  if (bytes != nullptr && (written_bytes += span.bytes) % kWritebackBytes < span.bytes)
-    sync_file_range(fd->get(), 0, 0, SYNC_FILE_RANGE_WRITE);
+  if (bytes != nullptr) start_writeback(*fd, span);
   return {};
 }
 
+// Without a WAIT flag, sync_file_range() leaves write errors for the next sync to report.
+void FileSet::Impl::start_writeback(const Fd& file, const Span& span) {
+  if (span.bytes < kLargeWriteBytes) {
+    if ((written_bytes += span.bytes) % kWritebackBytes < span.bytes)
+      sync_file_range(file.get(), 0, 0, SYNC_FILE_RANGE_WRITE);
+    return;
+  }
+  sync_file_range(file.get(), static_cast<off_t>(span.offset), static_cast<off_t>(span.bytes),
+                  SYNC_FILE_RANGE_WRITE);
+  if (!drops_written_pages) return;
+
+  std::unique_lock lock(large_writes_mutex);
+  large_writes.push_back(span);
+  if (large_writes.size() <= kWritesBeforeDrop) return;
+  const Span old = large_writes.front();
+  large_writes.pop_front();
+  lock.unlock();
+  if (const auto fd = descriptor(old.file, false))
+    posix_fadvise((*fd)->get(), static_cast<off_t>(old.offset), static_cast<off_t>(old.bytes),
+                  POSIX_FADV_DONTNEED);
+}
+
+void FileSet::drop_written_pages() { impl_->drops_written_pages = true; }
+
 Status FileSet::check_written_stamps() const {
   P2P_ASSIGN(const auto folder, impl_->folder());
-  return in_batches(impl_->files.size(), [&](std::size_t first, std::size_t end) -> Status {
-    Looker looker = impl_->looker(*folder);
-    for (std::size_t i = first; i < end; ++i) {
-      std::unique_lock lock(impl_->writing[i % impl_->writing.size()]);
-      const std::optional<FileStamp> written = impl_->files[i].written;
-      lock.unlock();
-      if (!written) continue;
-      P2P_ASSIGN(const FileStatus status, looker.look(impl_->path_of(i)));
-      // A file that is too long was there before the first write.
-      if (!status || written->size_bytes > impl_->files[i].size ||
-          !is_untouched(stamp_of(*status), *written))
-        return changed_during_fetch(impl_->shown_path(i));
-    }
-    return {};
-  });
+  return in_batches(impl_->written_stamps.size(),
+                    [&](std::size_t first, std::size_t end) -> Status {
+                      Looker looker = impl_->looker(*folder);
+                      for (std::size_t i = first; i < end; ++i) {
+                        std::unique_lock lock(impl_->writing[i % impl_->writing.size()]);
+                        const std::optional<FileStamp> written = impl_->written_stamps[i];
+                        lock.unlock();
+                        if (!written) continue;
+                        P2P_ASSIGN(const FileStatus status, looker.look(impl_->path_of(i)));
+                        // A file that is too long was there before the first write.
+                        if (!status || written->size_bytes > impl_->files[i].size ||
+                            !is_untouched(stamp_of(*status), *written))
+                          return changed_during_fetch(impl_->shown_path(i));
+                      }
+                      return {};
+                    });
 }
 
 Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
@@ -650,25 +737,12 @@ Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
 }
 
 Status FileSet::sync(const Bitfield& chunks) const {
-  std::set<std::string> paths;  // a folder's ends in a slash
+  SyncSet paths(SIZE_MAX);
   for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1))
-    for (const Span& span : impl_->spans(impl_->layout.offset_of(i), impl_->layout.length_of(i))) {
-      const std::string path = impl_->path_of(span.file);
-      if (!paths.insert(path).second) continue;
-      for (auto slash = path.find('/'); slash != path.npos; slash = path.find('/', slash + 1))
-        paths.insert(path.substr(0, slash + 1));
-    }
+    for (const Span& span : impl_->spans(impl_->layout.offset_of(i), impl_->layout.length_of(i)))
+      paths.add_with_parents(impl_->path_of(span.file));
   P2P_ASSIGN(const auto folder, impl_->folder());
-  for (const std::string& path : paths) {
-    const bool is_folder = path.ends_with('/');
-    const Opened each = try_open_beneath(folder->get(), path.substr(0, path.size() - is_folder),
-                                         O_RDONLY | (is_folder ? O_DIRECTORY : 0), 0);
-    if (each.fd) P2P_TRY(sync_fd(each.fd.get(), impl_->root / path));
-    // The commit reports a file that was removed.
-    if (!each.fd && !is_missing_or_other(each.error_number))
-      return open_error(impl_->root / path, each.error_number);
-  }
-  return sync_fd(folder->get(), impl_->root);
+  return paths.sync(folder->get(), impl_->root);
 }
 
 Status FileSet::write_zeros(const Bitfield& chunks) {
@@ -724,7 +798,7 @@ Result<bool> FileSet::keep_only(const Bitfield& kept) {
     }
     P2P_ASSIGN(const FileStatus status, looker.look(impl_->path_of(i)));
     if (!status) continue;
-    impl_->files[i].written.reset();
+    impl_->written_stamps[i].reset();
     impl_->open.close(i);  // an open file keeps its blocks
     P2P_TRY(unlink_beneath(folder->get(), impl_->path_of(i), impl_->root));
   }
@@ -826,7 +900,7 @@ Status FileSet::check_lengths(std::size_t most) const {
 }
 
 Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found) {
-  File& file = files[index];
+  const File& file = files[index];
   const std::uint32_t chunk_bytes = layout.chunk_bytes;
   const auto each_chunk = [&](std::uint64_t from, std::uint64_t to, auto&& change) {
     if (from >= to) return;
@@ -842,7 +916,8 @@ Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found)
   // What is no file is found when it is written to.
   if (!opened.fd && !is_missing_or_other(opened.error_number))
     return open_error(shown_path(index), opened.error_number);
-  if (opened.fd && !is_shared(index)) file.written = stamp_of(opened.status);
+  if (mode == Mode::kWrite && opened.fd && !is_shared(index))
+    written_stamps[index] = stamp_of(opened.status);
   const auto size = std::min(
       file.size, opened.fd ? static_cast<std::uint64_t>(opened.status.st_size) : std::uint64_t{0});
   each_chunk(size, file.size, [&](ChunkIndex c) { found.whole.reset(c); });

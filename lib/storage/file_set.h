@@ -76,6 +76,8 @@ class FileSet : public ChunkReader {
   // Writes a whole chunk at its place, with holes for runs of zeros. Errors: kDiskFull, kIo, with
   // the path. Thread-safe.
   Status write(ChunkIndex chunk, ByteView bytes);
+  // From now on, large writes leave the page cache soon after they have reached the disk.
+  void drop_written_pages();
   // Fails for a file whose stamp shows another change than this set's own writes. Its data may be
   // intact: on a network file system, the server sets a file's time when a write reaches it.
   Status check_written_stamps() const;
@@ -102,7 +104,9 @@ class FileSet : public ChunkReader {
     // has
     // not been written to for a while; else kIo, and it may be read later.
     kHash,
-    kFail,  // kCorrupt, also where it is gone: for who only makes the hashes
+    // kCorrupt, also if it is gone. This ends a hashing early, but may miss a change of a small
+    // file, so the caller must compare the stamps or the hashes afterwards.
+    kFail,
   };
   // One stamp for each file entry, in order. Not while others read.
   void expect_stamps(std::vector<FileStamp> stamps, OnChange on_change = OnChange::kHash,

@@ -18,10 +18,6 @@ constexpr std::size_t kStampBytes = 4 * 8;
 
 Error malformed(const char* problem) { return malformed_record(kHashRecord, problem); }
 
-bool is_unchanged(const FileStamp& then, const FileStamp& now) {
-  return then.inode != 0 && then == now && then.ctime_ns == now.ctime_ns;
-}
-
 // A run of bytes within the content.
 struct Range {
   std::uint64_t from, to;
@@ -77,22 +73,23 @@ Bitfield unchanged_chunks(const HashRecord& record, const Layout& layout,
 }
 
 Bytes encode_hash_record(const HashRecord& record, const Digest& key) {
-  Bytes body(kStampsAt + record.stamps.size() * kStampBytes +
-             record.chunk_hashes.size() * Digest::kSize);
-  put_u32(body.data() + kChunkBytesAt, record.chunk_bytes);
-  put_u32(body.data() + kFilesAt, static_cast<std::uint32_t>(record.stamps.size()));
-  put_u32(body.data() + kChunksAt, static_cast<std::uint32_t>(record.chunk_hashes.size()));
-  std::uint8_t* at = body.data() + kStampsAt;
-  for (const FileStamp& stamp : record.stamps) {
-    put_u64(at, stamp.size_bytes);
-    put_u64(at + 8, static_cast<std::uint64_t>(stamp.mtime_ns));
-    put_u64(at + 16, static_cast<std::uint64_t>(stamp.ctime_ns));
-    put_u64(at + 24, stamp.inode);
-    at += kStampBytes;
-  }
-  for (const Digest& digest : record.chunk_hashes)
-    at = std::copy(digest.bytes.begin(), digest.bytes.end(), at);
-  return wrap_record(kHashRecord, key.view(), body);
+  const std::size_t bytes =
+      kStampsAt + record.stamps.size() * kStampBytes + record.chunk_hashes.size() * Digest::kSize;
+  return wrap_record(kHashRecord, key.view(), bytes, [&](MutableBytes body) {
+    put_u32(body.data() + kChunkBytesAt, record.chunk_bytes);
+    put_u32(body.data() + kFilesAt, static_cast<std::uint32_t>(record.stamps.size()));
+    put_u32(body.data() + kChunksAt, static_cast<std::uint32_t>(record.chunk_hashes.size()));
+    std::uint8_t* at = body.data() + kStampsAt;
+    for (const FileStamp& stamp : record.stamps) {
+      put_u64(at, stamp.size_bytes);
+      put_u64(at + 8, static_cast<std::uint64_t>(stamp.mtime_ns));
+      put_u64(at + 16, static_cast<std::uint64_t>(stamp.ctime_ns));
+      put_u64(at + 24, stamp.inode);
+      at += kStampBytes;
+    }
+    for (const Digest& digest : record.chunk_hashes)
+      at = std::copy(digest.bytes.begin(), digest.bytes.end(), at);
+  });
 }
 
 Result<HashRecord> decode_hash_record(ByteView bytes, const Digest& key) {

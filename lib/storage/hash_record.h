@@ -37,6 +37,10 @@ struct HashRecord {
   bool operator==(const HashRecord&) const = default;
 };
 
+inline bool is_unchanged(const FileStamp& then, const FileStamp& now) {
+  return then.inode != 0 && then == now && then.ctime_ns == now.ctime_ns;
+}
+
 // Which chunks of a content of these files have the hash that the record has for them: each that
 // lies in files alone which are as they were, at the place where they were.
 Bitfield unchanged_chunks(const HashRecord& record, const Layout& layout,

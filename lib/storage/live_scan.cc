@@ -16,13 +16,6 @@ bool may_have_same_start(const FileStamp& now, const FileStamp& then) {
   return now == then || (now.inode == then.inode && now.size_bytes > then.size_bytes);
 }
 
-bool is_as_walked(const FileStamp& stamp, const Entry& entry, const Metadata& metadata) {
-  struct stat walked {};
-  walked.st_mtim = {metadata.mtime_seconds, metadata.mtime_nanoseconds};
-  return stamp != FileStamp() && stamp.size_bytes == entry.size_bytes &&
-         stamp.mtime_ns == stamp_of(walked).mtime_ns;
-}
-
 // The manifest of these files and the folders above them, without hashes.
 Manifest manifest_of_some(const Manifest& all, const std::vector<LiveScan::File>& files) {
   Manifest some{.root = all.root, .name = all.name, .archive = Archive()};
@@ -57,9 +50,12 @@ LiveScan::LiveScan(Walked walked, FileSet::Mode mode)
     : manifest_(std::make_shared<Manifest>(std::move(walked.manifest))),
       root_(std::move(walked.root)),
       devices_(std::move(walked.devices)),
-      mode_(mode) {
+      mode_(mode),
+      walked_ns_(walked.began_ns) {
+  files_.reserve(manifest_->entries.size());
   for (std::uint32_t i = 0; i < manifest_->entries.size(); ++i)
     if (manifest_->entries[i].is_file()) files_.push_back({i, manifest_->archive->first_names[i]});
+  for (std::size_t i = 0; i < walked.stamps.size(); ++i) files_[i].stamp = walked.stamps[i];
 }
 
 std::unique_ptr<LiveScan> LiveScan::retry(const std::vector<File>& dropped) const {
@@ -94,8 +90,8 @@ std::vector<FileStamp> LiveScan::reliable_stamps() const {
   });
 }
 
-// Takes the stamps of all files, and returns those that may be in the middle of a change.
-Result<std::vector<WantedFile>> LiveScan::choose_watched(const FileSet& reader) {
+// Returns the files that may be in the middle of a change.
+std::vector<WantedFile> LiveScan::choose_watched() const {
   using Medium = SnapshotSpace::Medium;
   std::vector<WantedFile> wanted;
   if (is_retry_) {
@@ -104,29 +100,19 @@ Result<std::vector<WantedFile>> LiveScan::choose_watched(const FileSet& reader) 
     return wanted;
   }
 
-  const std::int64_t now = file_clock_ns();
-  P2P_ASSIGN(const std::vector<FileStamp> found, reader.present_stamps());
   const auto age_of = [&](std::size_t i) {
-    return std::chrono::nanoseconds(now - found[i].ctime_ns);
+    return std::chrono::nanoseconds(walked_ns_ - files_[i].stamp.ctime_ns);
   };
-  const auto is_hot = [&](std::size_t i) {
-    const std::size_t entry = files_[i].entry;
-    return age_of(i) < kQuietTime ||
-           !is_as_walked(found[i], manifest_->entries[entry], manifest_->archive->entries[entry]);
-  };
+  std::vector<std::pair<std::chrono::nanoseconds, std::size_t>> recent;
+  for (std::size_t i = 0; i < files_.size(); ++i)
+    if (age_of(i) < kRecentChange) recent.emplace_back(age_of(i), i);
+  std::ranges::sort(recent);
 
-  std::vector<std::size_t> recent;
-  for (std::size_t i = 0; i < files_.size(); ++i) {
-    files_[i].stamp = found[i];
-    if (age_of(i) < kRecentChange || is_hot(i)) recent.push_back(i);
-  }
-  std::ranges::stable_sort(recent, {}, age_of);
-
-  for (std::size_t snapshots = 0; const std::size_t i : recent) {
-    const bool is_small = found[i].size_bytes <= kMaxEarlySnapshotBytes;
+  for (std::size_t snapshots = 0; const auto& [age, i] : recent) {
+    const bool is_small = files_[i].stamp.size_bytes <= kMaxEarlySnapshotBytes;
     if (is_small && ++snapshots <= kMaxEarlySnapshots)
       wanted.push_back({i, true, Medium::kMemory});
-    else if (!is_small || is_hot(i))
+    else if (!is_small || age < kQuietTime)
       wanted.push_back({i, true});
   }
   return wanted;
@@ -136,7 +122,7 @@ Result<std::vector<WantedFile>> LiveScan::choose_watched(const FileSet& reader) 
 Status LiveScan::catch_versions(SnapshotSpace& space) {
   using enum CaughtFile::Outcome;
   P2P_ASSIGN(const auto reader, open_files());
-  P2P_ASSIGN(const std::vector<WantedFile> wanted, choose_watched(*reader));
+  const std::vector<WantedFile> wanted = choose_watched();
   P2P_ASSIGN(std::vector<CaughtFile> all, catch_files(*reader, wanted, space));
 
   for (std::size_t i = 0; i < wanted.size(); ++i) {
@@ -234,6 +220,8 @@ Result<std::vector<std::size_t>> LiveScan::find_changed(const Bitfield& chunks,
       doubtful.push_back(i);
   }
   if (doubtful.empty()) return changed;
+  // Their hashes may be of a later version than their stamps, which must now match no record.
+  for (const std::size_t i : doubtful) files_[i].stamp.ctime_ns = 0;
 
   // The chunks of the changed files are about to be hashed again, which leads back here.
   Bitfield differing = chunks_of(doubtful) -= chunks_of(changed);
@@ -266,7 +254,6 @@ Status LiveScan::hash_until_consistent(Bitfield chunks, const HashJob& job) {
 }
 
 Result<Scan> LiveScan::hash(const ScanOptions& options, SnapshotSpace& space) {
-  const std::int64_t first_look_ns = file_clock_ns();
   P2P_TRY(catch_versions(space));
   P2P_TRY(prepare_for_hashing(*manifest_, root_, options));
 
@@ -275,8 +262,10 @@ Result<Scan> LiveScan::hash(const ScanOptions& options, SnapshotSpace& space) {
 
   P2P_ASSIGN(Scan scan, content());
   const std::vector<FileStamp> stamps = reliable_stamps();
-  scan.record = record_of(*manifest_, stamps, stamps, first_look_ns);
+  scan.record = record_of(*manifest_, stamps, stamps, walked_ns_);
   scan.hashed_bytes = bytes_of_chunks(manifest_->layout(), unknown);
+  if (options.known && !options.rehashes)
+    scan.kept = kept_since(*options.known, trusted_on(devices_, stamps));
   if (options.known && options.rehashes)
     scan.suspects =
         scan.files->suspects_in(contradicted_chunks(*options.known, *manifest_, stamps));

@@ -73,7 +73,7 @@ class LiveScan {
   };
 
   Result<std::unique_ptr<FileSet>> open_files() const;
-  Result<std::vector<WantedFile>> choose_watched(const FileSet& reader);
+  std::vector<WantedFile> choose_watched() const;
   Status catch_versions(SnapshotSpace& space);
   Status hash_until_consistent(Bitfield chunks, const HashJob& job);
   Result<std::vector<std::size_t>> find_changed(const Bitfield& chunks, const HashJob& job);
@@ -87,6 +87,7 @@ class LiveScan {
   std::filesystem::path root_;
   std::map<dev_t, std::filesystem::path> devices_;
   FileSet::Mode mode_;
+  std::int64_t walked_ns_;
   bool is_retry_ = false;
   std::vector<File> files_;
   FileSet::Substitutes substitutes_;

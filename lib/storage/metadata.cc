@@ -110,6 +110,13 @@ Result<Metadata> read_metadata(int fd, const struct stat& status, const fs::path
   return metadata;
 }
 
+bool lacks_xattrs(const std::string& file) { return listxattr(file.c_str(), nullptr, 0) == 0; }
+
+bool is_own_and_readable(const struct stat& status) {
+  static const uid_t user = geteuid();
+  return status.st_uid == user && (status.st_mode & S_IRUSR) != 0;
+}
+
 Result<std::string> read_acl(int folder, const std::string& name, const fs::path& shown) {
   const fs::path path = shown.native().size() < PATH_MAX
                             ? shown.string()
@@ -140,6 +147,11 @@ std::string metadata_difference(const Metadata& archived, const Metadata& found,
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job, const fs::path& shown) {
   struct stat status {};
   if (fstat(fd, &status) != 0) return system_error("stat", shown, errno);
+  return restore_metadata(fd, status, archived, job, shown);
+}
+
+Status restore_metadata(int fd, const struct stat& status, const Metadata& archived,
+                        RestoreJob& job, const fs::path& shown) {
   const bool is_folder = S_ISDIR(status.st_mode);
   P2P_ASSIGN(const Metadata found, read_metadata(fd, status, shown));
   if (metadata_difference(archived, found, is_folder, job.restore).empty()) return {};

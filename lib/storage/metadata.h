@@ -19,6 +19,12 @@ namespace p2p {
 Result<Metadata> read_metadata(int fd, const struct stat& status,
                                const std::filesystem::path& shown);
 
+// Few files have extended attributes, and opening each file would take longer than all else. So
+// read_metadata() needs no descriptor if this is true. False also if that cannot be told.
+bool lacks_xattrs(const std::string& file);
+// True means that this process can read the file, and needs no system call.
+bool is_own_and_readable(const struct stat& status);
+
 inline constexpr const char* kAccessAcl = "system.posix_acl_access";
 // Empty if there is none. Needs no permission to read the file, and follows no final symlink.
 Result<std::string> read_acl(int folder, const std::string& name,
@@ -43,6 +49,8 @@ struct RestoreJob {
 };
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,
                         const std::filesystem::path& shown);
+Status restore_metadata(int fd, const struct stat& status, const Metadata& archived,
+                        RestoreJob& job, const std::filesystem::path& shown);
 Status restore_symlink_metadata(int folder, const std::string& name, const Metadata& archived,
                                 const RestoreJob& job, const std::filesystem::path& shown);
 // Only an owner can set times and modes. A best-effort policy only notes such a failure in `job`,

@@ -51,16 +51,14 @@ Error changed_while_hashed(const fs::path& root, const ChangedPaths& changed,
       excludes.empty() ? "" : ", or pass", excludes);
 }
 
-// The files whose stamps are not as the walk or the first look saw them.
+// The files whose stamps are not as the walk saw them.
 ChangedPaths compare_stamps(const Manifest& manifest, const std::vector<FileStamp>& before,
                             const std::vector<FileStamp>& after) {
   ChangedPaths changed;
   std::size_t file = 0;
   for (const Entry& entry : manifest.entries) {
     if (!entry.is_file()) continue;
-    const bool is_missing = after[file] == FileStamp();
-    if (is_missing || before[file] != after[file] || before[file].size_bytes != entry.size_bytes)
-      changed.entries.insert(entry.path);
+    if (before[file] != after[file]) changed.entries.insert(entry.path);
     ++file;
   }
   return changed;
@@ -134,13 +132,10 @@ Status prepare_for_hashing(Manifest& manifest, const std::string& given,
     return limit_error(given, " would have more than ", kMaxChunks,
                        " chunks; choose a larger --chunk-size");
   manifest.chunk_hashes.resize(chunks);
-  if (encoded_manifest_bytes(manifest) > kMaxManifestBytes)
-    return limit_error("the manifest of ", given, " is over the limit of ", kMaxManifestBytes,
-                       " bytes; ",
-                       manifest.chunk_bytes < kMaxChunkBytes && chunks > kMaxChunks / 2
-                           ? "choose a larger --chunk-size"
-                           : "seed it in parts, or as a tar file");
-  return validate_manifest(manifest);
+  const Status valid = validate_manifest(manifest);
+  if (valid || valid.error().code != ErrorCode::kLimit) return valid;
+  return valid.error().reworded(given, ": ", valid.error().message,
+                                "; seed it in parts, or as a tar file");
 }
 
 HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
@@ -154,15 +149,20 @@ HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
   return {manifest.chunk_bytes, std::move(before), manifest.chunk_hashes};
 }
 
+std::vector<FileStamp> trusted_on(const std::map<dev_t, fs::path>& devices,
+                                  std::vector<FileStamp> stamps) {
+  for (const auto& [device, file] : devices) stamps = trusted_stamps(std::move(stamps), file);
+  return stamps;
+}
+
 Bitfield take_known(Manifest& manifest, const ScanOptions& options,
                     const std::vector<FileStamp>& stamps,
                     const std::map<dev_t, fs::path>& devices) {
   Bitfield unknown(manifest.layout().chunk_count(), true);
   if (!options.known || options.rehashes) return unknown;
 
-  std::vector<FileStamp> trusted = stamps;
-  for (const auto& [device, file] : devices) trusted = trusted_stamps(std::move(trusted), file);
-  const Bitfield same = unchanged_chunks(*options.known, manifest.layout(), trusted);
+  const Bitfield same =
+      unchanged_chunks(*options.known, manifest.layout(), trusted_on(devices, stamps));
   for (ChunkIndex i = same.next_set(0); i < same.size(); i = same.next_set(i + 1))
     manifest.chunk_hashes[i] = options.known->chunk_hashes[i];
   return unknown -= same;
@@ -189,23 +189,20 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   P2P_ASSIGN(auto files,
              FileSet::open(manifest, walked.root, read_mode(options.tree), walked.parts));
   const std::int64_t first_look_ns =
-      options.wall_clock_ns ? options.wall_clock_ns() : file_clock_ns();
-  P2P_ASSIGN(const auto stamps, files->present_stamps());
+      options.wall_clock_ns ? options.wall_clock_ns() : walked.began_ns;
+  const std::vector<FileStamp> stamps = std::move(walked.stamps);
   // From here on a file that changes is noticed by the reads themselves, and after the last by a
   // second look.
   files->expect_stamps(stamps, FileSet::OnChange::kFail);
   const Layout layout = manifest->layout();
   const Bitfield unknown = take_known(*manifest, options, stamps, walked.devices);
-  const bool is_as_walked = compare_stamps(*manifest, stamps, stamps).empty();
   const auto keep = [&](ChunkIndex chunk, const Digest& digest) {
     manifest->chunk_hashes[chunk] = digest;
   };
-  const Status hashed =
-      is_as_walked ? hash_readable_chunks(layout, *files, unknown, options.job, keep) : Status();
+  const Status hashed = hash_readable_chunks(layout, *files, unknown, options.job, keep);
   if (!hashed && hashed.error().code != ErrorCode::kCorrupt) return hashed.error();
 
-  auto stamps_after = stamps;
-  if (unknown.count() > 0) P2P_SET(stamps_after, files->present_stamps());
+  P2P_ASSIGN(const auto stamps_after, unknown.none() ? stamps : files->present_stamps());
   ChangedPaths changed = compare_stamps(*manifest, stamps, stamps_after);
   if (manifest->archive && unknown.count() > 0) {
     const Result<Walked> again = walk_as_archive(paths, options);
@@ -218,6 +215,8 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   P2P_TRY(hashed);
 
   add_expected_archive(paths, options, *manifest, walked.notes);
+  if (is_large_manifest(manifest->entries.size(), encoded_manifest_bytes(*manifest)))
+    walked.notes.emplace_back("versions of p2p before 0.6 cannot fetch this many files");
   files->expect_stamps(stamps);  // now there are hashes to check it by
   HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns);
   std::vector<FileStamp> suspects;

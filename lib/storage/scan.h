@@ -11,6 +11,7 @@
 #include "content/manifest.h"
 #include "storage/file_set.h"
 #include "storage/hash_record.h"
+#include "storage/kept_ranges.h"
 #include "storage/walk.h"
 
 namespace p2p {
@@ -40,6 +41,7 @@ struct Scan {
   std::filesystem::path root = {};  // these two as in Walked
   FileSet::Parts parts = {};
   std::vector<FileStamp> suspects = {};  // see storage/suspects.h
+  KeptRanges kept = {};                  // since ScanOptions::known; only from LiveScan::hash()
 };
 
 // Walks (storage/walk.h) and hashes `path`, a file or a folder. Errors beside those of the walk:

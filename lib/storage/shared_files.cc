@@ -140,7 +140,7 @@ class FileSharer {
     std::set<std::uint64_t> listed;
     for (const Entry& entry : entries_) by_size[entry.size_bytes];
     by_size.erase(0);
-    for (const FileSource& source : job_.sources)
+    for (const FileSource& source : sources_)
       for (Candidate one{&source}; one.entry < source.index->size(); ++one.entry) {
         const auto alike = by_size.find(one.file().size_bytes);
         if (alike == by_size.end()) continue;
@@ -323,6 +323,7 @@ class FileSharer {
 
   const SharingJob& job_;
   const std::stop_token& stop_;
+  const std::vector<FileSource> sources_ = load_sources_for(job_.sources, *job_.manifest, job_.ids);
   const std::vector<Entry>& entries_ = job_.manifest->entries;
   const Layout layout_ = job_.manifest->layout();
   const std::uint64_t chunk_bytes_ = layout_.chunk_bytes;

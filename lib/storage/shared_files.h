@@ -11,24 +11,11 @@
 #include <vector>
 
 #include "storage/file_index.h"
+#include "storage/file_source.h"
 #include "storage/reuse_plan.h"
 #include "storage/suspects.h"
 
 namespace p2p {
-
-// A complete entry of the store, or an earlier download.
-struct FileSource {
-  std::filesystem::path data;
-  std::shared_ptr<const Manifest> manifest;
-  std::shared_ptr<const FileIndex> index;  // by entry
-  // How its files may be found: by the two kinds of keys, and by reading them.
-  bool by_version = false, by_digest = false, by_bytes = false;
-  bool is_partial = false;  // it lacks chunks, and has not passed its final check
-
-  bool offers(const Digest& key) const {
-    return key != Digest() && (FileId::is_of_version(key) ? by_version : by_digest);
-  }
-};
 
 struct SharedFiles {
   FileIndex index;             // by entry; the stamp is 0 unless the file is shared

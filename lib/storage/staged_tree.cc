@@ -3,11 +3,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cerrno>
 #include <numeric>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "os/on_threads.h"
 #include "storage/partial_folder.h"
 
 namespace p2p {
@@ -44,7 +46,22 @@ Status StagedTree::restore(std::size_t entry) {
   const Opened file = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
   if (!file.fd) return open_error(shown_ / path, file.error_number);
   job_.keeps_access = false;
-  return restore_metadata(file.fd.get(), metadata, job_, shown_ / path);
+  return restore_metadata(file.fd.get(), file.status, metadata, job_, shown_ / path);
+}
+
+Status StagedTree::restore_all(const std::function<bool(std::size_t)>& selects) {
+  std::atomic<bool> lacks_xattrs = job_.lacks_xattrs;
+  Status restored =
+      in_batches(manifest_.entries.size(), [&](std::size_t first, std::size_t end) -> Status {
+        RestoreJob job = job_;
+        StagedTree own(manifest_, root_, shown_, job);
+        for (std::size_t i = first; i < end; ++i)
+          if (selects(i)) P2P_TRY(own.restore(i));
+        if (job.lacks_xattrs) lacks_xattrs = true;
+        return {};
+      });
+  job_.lacks_xattrs = lacks_xattrs;
+  return restored;
 }
 
 Status StagedTree::link(std::size_t entry, int from, const std::string& path) {

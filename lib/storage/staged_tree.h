@@ -3,6 +3,7 @@
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -26,14 +27,16 @@ class StagedTree {
   int root() const { return root_; }
   std::string path_of(std::size_t entry) const;
 
-  // For a file or symlink that is staged.
-  Status restore(std::size_t entry);
+  // Gives the selected entries their metadata. They must be staged files or symlinks.
+  Status restore_all(const std::function<bool(std::size_t entry)>& selects);
   // Makes the entry another name of `path` beneath `from`.
   Status link(std::size_t entry, int from, const std::string& path);
   // Makes the files that an interrupted commit has restored writable again, and removes its links.
   Status reopen();
 
  private:
+  Status restore(std::size_t entry);
+
   const Manifest& manifest_;
   int root_;
   std::filesystem::path shown_;

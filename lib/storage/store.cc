@@ -33,6 +33,7 @@
 #include "storage/shared_files.h"
 #include "storage/store_impl.h"
 #include "storage/surplus.h"
+#include "storage/sync_set.h"
 #include "storage/target_probe.h"
 #include "storage/url_copy.h"
 
@@ -182,6 +183,11 @@ Status Store::Impl::salvage() {
 }
 
 Status Store::Impl::check_names() const {
+  // For many entries, the probe costs less than the search.
+  constexpr std::size_t kManyEntries = 10'000;
+  if (manifest->entries.size() >= kManyEntries && !options.tells_names_apart &&
+      partial.tells_names_apart().value_or(false))
+    return {};
   const auto [first, second] = first_colliding_paths(*manifest);
   if (first.empty() && second.empty()) return {};
   const auto& test = options.tells_names_apart;
@@ -216,6 +222,7 @@ Result<bool> Store::Impl::open_data() {
   P2P_ASSIGN(Fd root, duplicate(staged_root(), shown_staged_root()));
   files = FileSet::open_at(staged_manifest, std::move(root), PartialFolder::kData,
                            partial.data_path(), FileSet::Mode::kWrite);
+  if (options.drops_written_pages) files->drop_written_pages();
   return found;
 }
 
@@ -371,6 +378,13 @@ Status Store::Impl::try_sync_data(const Bitfield* chunks) const {
   if (is_folder()) {
     if (chunks != nullptr && chunks_in_few_files(*manifest, *chunks) == *chunks)
       return files->sync(*chunks);
+    if (is_verified) {
+      SyncSet all;
+      all.add("");
+      for (std::size_t i = 0; i < manifest->entries.size(); ++i)
+        if (chosen(i)) all.add_with_parents(staged_manifest->entries[i].path);
+      if (!all.needs_file_system()) return all.sync(data.get(), partial.data_path());
+    }
     // One call for the file system, however many thousand files have been written.
     P2P_TRY(sync_file_system(partial.fd().get(), partial.path()));
     return syncfs_tells_errors() ? Status() : files->check_written();
@@ -502,11 +516,13 @@ Status Store::Impl::restore_staged() {
   if (update) return finish_staged(*update, staged);
   const std::vector<bool> entries = chosen_entries();
   const std::vector<std::size_t> first_names = first_chosen_names(*manifest, entries);
-  for (std::size_t i = 0; i < entries.size(); ++i) {
-    if (!entries[i] || manifest->entries[i].kind == Entry::Kind::kEmptyFolder) continue;
-    P2P_TRY(first_names[i] == i ? staged.restore(i)
-                                : staged.link(i, staged.root(), staged.path_of(first_names[i])));
-  }
+  P2P_TRY(staged.restore_all([&](std::size_t i) {
+    return entries[i] && first_names[i] == i &&
+           manifest->entries[i].kind != Entry::Kind::kEmptyFolder;
+  }));
+  for (std::size_t i = 0; i < entries.size(); ++i)
+    if (entries[i] && first_names[i] != i)
+      P2P_TRY(staged.link(i, staged.root(), staged.path_of(first_names[i])));
   // Moving a folder needs write permission for it.
   return TargetFolders(folders_of(*manifest, entries, restore_job.restore), staged.root(),
                        partial.data_path(), restore_job)
@@ -763,7 +779,12 @@ Status Store::Impl::place() {
                          : PartRecord::remove(parent, target_name, beside));
   P2P_TRY(move_into_place());
   if (!adds && part && old) P2P_TRY(record.save(parent, target_name, beside));
-  if (options.placement.updates || options.placement.url_copy)
+  const Placement& how = options.placement;
+  const bool needs_record = how.updates || how.url_copy || how.kept_at_source;
+  // The rename of a folder changes no file in it.
+  if (needs_record && is_folder() && !is_volume && !adds && !how.url_copy)
+    P2P_TRY(record_placed(stamps, stamps));
+  else if (needs_record)
     if (auto now = at_target->take_stamps(part ? &part->chosen : nullptr))
       P2P_TRY(record_placed(stamps, *now));
   at_target->release_folder();

@@ -62,6 +62,7 @@ struct StoreOptions {
   // Called before the check of space, with the bytes that the target still needs. May block.
   std::function<void(const std::filesystem::path& target, std::uint64_t bytes)> make_space =
       nullptr;
+  bool drops_written_pages = false;  // see FileSet
 };
 
 // How the files of a copy come to be. kClone: they share their data until one is written to

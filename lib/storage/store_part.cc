@@ -13,6 +13,7 @@
 #include "content/hash_chunks.h"
 #include "content/part.h"
 #include "storage/store_impl.h"
+#include "storage/sync_set.h"
 
 namespace p2p {
 
@@ -155,8 +156,10 @@ Status Store::Impl::add_to_target() {
   P2P_TRY(record.save(parent, target_name, folder));
   P2P_TRY(target_folders->prepare(false));
   FolderCursor staging(data.get());
+  SyncSet changed;
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
     const Entry& entry = manifest->entries[i];
+    if (chosen(i)) changed.add_with_parents(entry.is_file() ? folder_part(entry.path) : entry.path);
     if (!chosen(i) || entry.kind == Entry::Kind::kEmptyFolder) continue;
     P2P_ASSIGN(const int above, target_folders->open_for_change(folder_part(entry.path)));
     const int source = staging.open(folder_part(entry.path));
@@ -164,7 +167,7 @@ Status Store::Impl::add_to_target() {
     if (errno != EEXIST) return system_error("move into place", target / entry.path, errno);
     return created_during_fetch(target / entry.path);
   }
-  P2P_TRY(sync_file_system(old_target.get(), target));
+  P2P_TRY(changed.sync(old_target.get(), target));
   return is_whole_now() ? PartRecord::remove(parent, target_name, folder) : Status();
 }
 

@@ -8,46 +8,19 @@
 #include <cerrno>
 #include <cstdio>
 #include <optional>
-#include <set>
 #include <utility>
 
 #include "storage/metadata.h"
 #include "storage/placeholders.h"
+#include "storage/sync_set.h"
 
 namespace p2p {
 namespace {
 
-// Up to this many files are synced one by one, so that a small update does not wait for all that
-// other programs have written to the file system.
-constexpr std::size_t kMaxSingleSyncs = 32;
-
 bool is_staged(Change change) { return change == Change::kAdd || change == Change::kReplace; }
-
-void add_for_sync(std::set<std::string>& paths, std::string_view path) {
-  if (paths.size() <= kMaxSingleSyncs) paths.emplace(path);
-}
 
 int try_unlink(int folder, const std::string& name) {
   return unlinkat(folder, name.c_str(), 0) == 0 ? 0 : errno;
-}
-
-// `paths` are files and folders beneath `root`.
-Status sync_paths(int root, const std::set<std::string>& paths,
-                  const std::filesystem::path& shown) {
-  if (paths.size() > kMaxSingleSyncs) return sync_file_system(root, shown);
-  for (const std::string& path : paths) {
-    if (path.empty()) {
-      P2P_TRY(sync_fd(root, shown));
-      continue;
-    }
-    Opened opened = try_open_beneath(root, path, O_RDONLY, 0);
-    if (opened.error_number == EISDIR)
-      opened = try_open_beneath(root, path, O_RDONLY | O_DIRECTORY, 0);
-    if (is_missing_or_other(opened.error_number)) continue;  // deleted with its folder
-    // syncfs() does not report an error that fsync() has reported.
-    P2P_TRY(opened.fd ? sync_fd(opened.fd.get(), shown) : sync_file_system(root, shown));
-  }
-  return {};
 }
 
 // Moves staged entries into the target.
@@ -189,12 +162,13 @@ std::vector<bool> entries_to_stage(const UpdatePlan& plan) {
 }
 
 Status finish_staged(const UpdatePlan& plan, StagedTree& staged) {
+  P2P_TRY(staged.restore_all(
+      [&](std::size_t i) { return is_staged(plan.change_of(i)) && plan.first_name(i) == i; }));
+
   for (std::size_t i = 0; i < plan.manifest().entries.size(); ++i) {
-    if (!is_staged(plan.change_of(i))) continue;
     const std::size_t first = plan.first_name(i);
-    if (first == i)
-      P2P_TRY(staged.restore(i));
-    else if (is_staged(plan.change_of(first)))
+    if (!is_staged(plan.change_of(i)) || first == i) continue;
+    if (is_staged(plan.change_of(first)))
       P2P_TRY(staged.link(i, staged.root(), staged.path_of(first)));
     else
       P2P_TRY(staged.link(i, plan.root().get(), plan.path_of(first)));
@@ -203,15 +177,15 @@ Status finish_staged(const UpdatePlan& plan, StagedTree& staged) {
 }
 
 Status sync_staged(const UpdatePlan& plan, const StagedTree& staged) {
-  std::set<std::string> files;
+  SyncSet files;
   for (std::size_t i = 0; i < plan.manifest().entries.size(); ++i)
     if (is_staged(plan.change_of(i)) && plan.manifest().entries[i].is_file())
-      add_for_sync(files, staged.path_of(i));
-  return sync_paths(staged.root(), files, plan.shown_root());
+      files.add(staged.path_of(i));
+  return files.sync(staged.root(), plan.shown_root());
 }
 
 Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::string_view prefix) {
-  std::set<std::string> changed;
+  SyncSet changed;
   FolderCursor cursor(plan.root().get());
   for (std::string_view path : plan.surplus().all) {
     if (!path.starts_with(prefix)) continue;
@@ -224,9 +198,9 @@ Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::strin
     const bool has_new_entries = failure == ENOTEMPTY || failure == EEXIST;
     if (failure != 0 && !is_missing_or_other(failure) && !has_new_entries)
       return system_error("remove", plan.shown_root() / path, failure);
-    add_for_sync(changed, folder_part(path));
+    changed.add(folder_part(path));
   }
-  return sync_paths(plan.root().get(), changed, plan.shown_root());
+  return changed.sync(plan.root().get(), plan.shown_root());
 }
 
 Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan) {
@@ -244,7 +218,8 @@ Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan) {
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
                     RestoreJob& job) {
   const std::vector<Entry>& entries = plan.manifest().entries;
-  std::set<std::string> changed{""};
+  SyncSet changed;
+  changed.add("");
   P2P_TRY(folders.prepare(!plan.placement().only_adds));
   Mover mover(plan, staged, folders, job);
   FolderCursor target(plan.root().get());
@@ -256,13 +231,13 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
     else if (plan.first_name(i) == i)
       P2P_TRY(change_in_place(plan, target, i, job));
     const bool is_in_inode = change == Change::kMetadata && entries[i].is_file();
-    add_for_sync(changed, is_in_inode ? plan.path_of(i) : folder_part(plan.path_of(i)));
+    changed.add(is_in_inode ? plan.path_of(i) : folder_part(plan.path_of(i)));
   }
   // Those of a client that has crashed do not go by themselves.
   for (const std::string& path : plan.surplus().placeholders)
     (void)unlink_beneath(plan.root().get(), path, plan.shown_root());
   P2P_TRY(delete_surplus(plan, folders));
-  return sync_paths(plan.root().get(), changed, plan.shown_root());
+  return changed.sync(plan.root().get(), plan.shown_root());
 }
 
 Result<std::vector<FileStamp>> check_kept_files(const UpdatePlan& plan,

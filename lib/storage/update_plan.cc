@@ -51,16 +51,6 @@ bool leads_to_itself(const fs::path& link, const fs::path& target) {
          fs::equivalent(end.parent_path(), link.parent_path(), ignored);
 }
 
-bool is_own_and_readable(const struct stat& status) {
-  static const uid_t user = geteuid();
-  return status.st_uid == user && (status.st_mode & S_IRUSR) != 0;
-}
-
-// False also if that cannot be told.
-bool lacks_xattrs(const fs::path& root, const std::string& path) {
-  return llistxattr((root.empty() ? path : root.native() + "/" + path).c_str(), nullptr, 0) == 0;
-}
-
 Error differs(const fs::path& path) {
   return exists_error(path.string() + " already exists, and differs; pass --update to replace it");
 }
@@ -269,17 +259,18 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
   if (folder < 0 || fstatat(folder, name.c_str(), &found.status, AT_SYMLINK_NOFOLLOW) != 0)
     return is_missing_or_other(errno) ? Status() : system_error("stat", shown_root_ / path, errno);
   found.change = Change::kReplace;
-  if (keeps_groups(placement_) && (restores_ || rules_.policy.inherits) &&
-      S_ISREG(found.status.st_mode)) {
+  const bool keeps_acl = keeps_groups(placement_) && (restores_ || rules_.policy.inherits);
+  const bool has_xattrs =
+      (restores_ || keeps_acl) && S_ISREG(found.status.st_mode) &&
+      !lacks_xattrs(shown_root_.empty() ? path : absl::StrCat(shown_root_.native(), "/", path));
+  if (keeps_acl && has_xattrs) {
     P2P_ASSIGN(const std::string acl, read_acl(folder, name, shown_root_ / path));
     found.has_acl = !acl.empty();
   }
   if (entry.is_file() ? !has_size(found.status, entry) : !links_to(folder, name, entry.target))
     return {};
   if (restores_) {
-    // Few files have attributes, and opening each would take longer than all else.
-    const bool opens =
-        entry.is_file() && !(is_own_and_readable(found.status) && lacks_xattrs(shown_root_, path));
+    const bool opens = entry.is_file() && (has_xattrs || !is_own_and_readable(found.status));
     const Opened file = opens ? try_open_beneath(folder, name, O_RDONLY, 0) : Opened();
     if (opens && !file.fd) return {};
     P2P_ASSIGN(const Metadata metadata,
@@ -371,6 +362,8 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   // `record` has the content's sizes, and inode 0 for a file that it says nothing about.
   HashRecord record{layout_.chunk_bytes, {}, std::vector<Digest>(count)};
   std::vector<FileStamp> stamps;
+  stamps.reserve(entries_.size());
+  record.stamps.reserve(entries_.size());
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     const Entry& entry = manifest_->entries[i];
     if (!entry.is_file()) continue;
@@ -393,7 +386,14 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   }
   if (const auto known =
           placement_.rehashes ? std::nullopt : load_target_hashes(target_, layout_)) {
-    const Bitfield same = unchanged_chunks(*known, layout_, trusted_stamps(record.stamps, target_));
+    const std::vector<FileStamp> trusted = trusted_stamps(record.stamps, target_);
+    if (const auto& source = placement_.kept_at_source; source && !source->ranges.empty()) {
+      const Bitfield kept = chunks_kept_by_both(*source, kept_since(*known, trusted), layout_);
+      for (ChunkIndex i = kept.next_set(0); i < count; i = kept.next_set(i + 1))
+        record.chunk_hashes[i] = manifest_->chunk_hashes[i];
+      unhashed -= kept;
+    }
+    const Bitfield same = unchanged_chunks(*known, layout_, trusted);
     for (ChunkIndex i = same.next_set(0); i < count; i = same.next_set(i + 1))
       if ((record.chunk_hashes[i] = known->chunk_hashes[i]) != Digest()) unhashed.reset(i);
   }

@@ -9,7 +9,9 @@
 #include <array>
 #include <cerrno>
 #include <map>
+#include <numeric>
 #include <optional>
+#include <span>
 #include <unordered_map>
 #include <utility>
 
@@ -19,8 +21,11 @@
 #include "base/counted.h"
 #include "content/name_pattern.h"
 #include "content/path_rules.h"
+#include "os/on_threads.h"
+#include "os/resources.h"
 #include "os/rooted.h"
 #include "storage/folders.h"
+#include "storage/hash_record.h"
 #include "storage/metadata.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
@@ -184,6 +189,18 @@ Error too_many_entries(const fs::path& folder) {
                      " entries; seed it in parts, or as a tar file");
 }
 
+// A folder's names are examined in groups of this size, each on several threads.
+constexpr std::size_t kExaminedAtOnce = 8192;
+
+template <typename Item>
+void reorder(std::vector<Item>& items, const std::vector<std::uint32_t>& order) {
+  if (items.empty()) return;
+  std::vector<Item> ordered;
+  ordered.reserve(items.size());
+  for (const std::uint32_t i : order) ordered.push_back(std::move(items[i]));
+  items = std::move(ordered);
+}
+
 // Its functions return an error only where it makes no sense to go on. Other errors are collected,
 // so that the user hears of all at once. `path` is always the path within the content.
 class Walk {
@@ -195,43 +212,39 @@ class Walk {
   Status add_root(const fs::path& root, Manifest& manifest) {
     struct stat status {};
     if (lstat(root.c_str(), &status) != 0) return system_error("stat", root, errno);
-    if (S_ISREG(status.st_mode)) return add_file(AT_FDCWD, root.string(), "", status, root);
+    if (S_ISREG(status.st_mode)) {
+      Child file{root, "", root, status};
+      examine_file(AT_FDCWD, file);
+      return add_file(file);
+    }
     if (!S_ISDIR(status.st_mode)) return special_file(root);
     manifest.root = Manifest::Root::kFolder;
     return add_folder(AT_FDCWD, root.string(), "", status, root);
   }
 
-  Status add(int folder, const Listed& listed, const std::string& path, const fs::path& shown) {
-    const std::string& name = listed.name;
-    if (is_deleted(folder, name, path)) return {};
-    if (!excludes_.empty() && excludes_.match_itself(path, is_folder(folder, listed))) return {};
-    if (Status sound = check_path(path); !sound)
-      return refuse(bad_name(shown, sound.error()), path);
-    struct stat status {};
-    if (fstatat(folder, name.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0)
-      return unless_vanished("stat", shown, errno, path);
-    if (S_ISLNK(status.st_mode) && options_.tree.dereference &&
-        fstatat(folder, name.c_str(), &status, 0) != 0)
-      return refuse(system_error("follow the symlink", shown, errno), path);
-    if (const auto kind = left_out_kind(fs::path(name).filename().string(), status.st_mode)) {
-      report_.note(*kind,
-                   *kind == WalkReport::kUnfinished ? PartialFolder::target_name_of(path) : path);
-      return {};
-    }
-    if (S_ISDIR(status.st_mode)) return add_folder(folder, name, path, status, shown);
-    if (S_ISLNK(status.st_mode)) return add_symlink(folder, name, path, status, shown);
-    return add_file(folder, name, path, status, shown);
+  // One of several paths.
+  Status add_part(const fs::path& real, const std::string& path, const fs::path& shown) {
+    if (is_skipped(AT_FDCWD, {real}, path)) return {};
+    Child child{real, path, shown};
+    examine(AT_FDCWD, child);
+    return add(AT_FDCWD, child);
   }
 
   Status finish(Walked& walked) {
     P2P_TRY(report_.verdict(walked.root));
-    std::ranges::sort(entries_, {}, &Entry::path);
+    sort_entries();
     Manifest& manifest = walked.manifest;
     manifest.entries = std::move(entries_);
     if (options_.tree.archive)
       manifest.archive = archive_of(manifest);
     else
       note_newer_paths(manifest);
+
+    std::size_t files = 0;
+    for (std::size_t i = 0; i < stamps_.size(); ++i)
+      if (manifest.entries[i].is_file()) stamps_[files++] = stamps_[i];
+    stamps_.resize(files);
+    walked.stamps = std::move(stamps_);
     walked.notes = report_.notes();
     walked.vanished = std::move(vanished_);
     walked.devices = std::move(devices_);
@@ -239,10 +252,114 @@ class Walk {
   }
 
  private:
-  struct Archived {
-    Metadata metadata;
-    std::optional<FileId> linked;  // of a file with several names
+  // A name in a folder, and what examine() has found there.
+  struct Child {
+    std::string name, path, shown;
+    struct stat status {};
+    Status usable = {};  // an error refuses it, unless it has vanished
+    bool has_vanished = false;
+    Result<Metadata> metadata = Metadata();  // of a file of an archive
+
+    void fail(const char* action, int error_number) {
+      usable = system_error(action, shown, error_number);
+      has_vanished = error_number == ENOENT && !path.empty();
+    }
   };
+
+  bool is_skipped(int folder, const Listed& listed, const std::string& path) {
+    return is_deleted(folder, listed.name, path) ||
+           (!excludes_.empty() && excludes_.match_itself(path, is_folder(folder, listed)));
+  }
+
+  // Makes all system calls that a file needs. Thread-safe.
+  void examine(int folder, Child& child) const {
+    const char* const name = child.name.c_str();
+    if (const Status sound = check_path(child.path); !sound)
+      child.usable = bad_name(child.shown, sound.error());
+    else if (fstatat(folder, name, &child.status, AT_SYMLINK_NOFOLLOW) != 0)
+      child.fail("stat", errno);
+    else if (S_ISLNK(child.status.st_mode) && options_.tree.dereference &&
+             fstatat(folder, name, &child.status, 0) != 0)
+      child.usable = system_error("follow the symlink", child.shown, errno);
+    else if (S_ISREG(child.status.st_mode))
+      examine_file(folder, child);
+  }
+
+  void examine_file(int folder, Child& child) const {
+    // The effective user's rights, which are those that count when it is opened.
+    const bool needs_access = options_.refuses || options_.tree.archive;
+    if (needs_access && !is_own_and_readable(child.status))
+      if (faccessat(folder, child.name.c_str(), R_OK, AT_EACCESS) != 0 && errno == EACCES)
+        return child.fail("open", EACCES);
+
+    // O_NONBLOCK: it may be a FIFO by now.
+    const auto open = [&] { return open_in(folder, child.name, O_NONBLOCK | O_NOCTTY); };
+    if (options_.refuses && child.status.st_size == 0 && hides_size(open()))
+      child.usable = io_error(child.shown, " has data but no size; save it with cat first");
+
+    if (!options_.tree.archive) return;
+    if (lacks_xattrs(child.shown))
+      child.metadata = read_metadata(-1, child.status, {});
+    else if (const Fd file = open())
+      child.metadata = read_metadata(file.get(), child.status, child.shown);
+    else
+      child.fail("open", errno);
+  }
+
+  Status add(int folder, Child& child) {
+    const std::string& path = child.path;
+    const mode_t mode = child.status.st_mode;
+    if (const auto kind = left_out_kind(name_part(child.name), mode)) {
+      report_.note(*kind,
+                   *kind == WalkReport::kUnfinished ? PartialFolder::target_name_of(path) : path);
+      return {};
+    }
+
+    if (!child.usable || S_ISREG(mode)) return add_file(child);
+    if (S_ISDIR(mode)) return add_folder(folder, child.name, path, child.status, child.shown);
+    return add_symlink(folder, child.name, path, child.status, child.shown);
+  }
+
+  Status add_children(int folder, std::span<const Listed> names, const std::string& path,
+                      const fs::path& shown) {
+    const std::string prefix = path.empty() ? path : path + "/", shown_prefix = shown / "";
+    std::vector<Child> children;
+    children.reserve(names.size());
+    for (const Listed& each : names)
+      if (std::string below = prefix + each.name; !is_skipped(folder, each, below))
+        children.push_back({each.name, std::move(below), shown_prefix + each.name});
+
+    P2P_TRY(in_batches(children.size(), [&](std::size_t first, std::size_t end) {
+      for (std::size_t i = first; i < end; ++i) examine(folder, children[i]);
+      return Status();
+    }));
+
+    for (Child& child : children) P2P_TRY(add(folder, child));
+    if (found() > kMaxEntries) return too_many_entries(shown);
+    return check_manifest_memory(found(), 0, own_resources().memory_bytes);
+  }
+
+  void add_entry(Entry entry, const struct stat& status, Metadata metadata) {
+    if (options_.tree.archive) {
+      metadata_.push_back(std::move(metadata));
+      if (S_ISREG(status.st_mode) && status.st_nlink > 1) linked_[entry.path] = id_of(status);
+    }
+    entries_.push_back(std::move(entry));
+    stamps_.push_back(stamp_of(status));
+  }
+
+  // They are in order already, but for names such as "a/b" and "a.txt".
+  void sort_entries() {
+    if (std::ranges::is_sorted(entries_, {}, &Entry::path)) return;
+    std::vector<std::uint32_t> order(entries_.size());
+    std::iota(order.begin(), order.end(), 0);
+    std::ranges::stable_sort(order, [&](std::uint32_t a, std::uint32_t b) {
+      return entries_[a].path < entries_[b].path;
+    });
+    reorder(entries_, order);
+    reorder(stamps_, order);
+    reorder(metadata_, order);
+  }
 
   bool is_deleted(int folder, const std::string& name, const std::string& path) const {
     if (!is_placeholder(folder, name)) return is_trash_name(name);
@@ -287,39 +404,38 @@ class Walk {
     if (!names) return refuse(names.error(), path);
     if (names->size() > kMaxEntries) return too_many_entries(shown);
     if (name != kLostAndFound || !names->empty()) note_lost_mode(path, status, shown);
-    P2P_TRY(keep_metadata(folder.get(), path, status, shown));
+    P2P_ASSIGN(Metadata metadata,
+               read_metadata(options_.tree.archive ? folder.get() : -1, status, shown));
     const std::size_t found_before = found();
-    const std::string prefix = path.empty() ? path : path + "/";
     ancestors_.push_back(id_of(status));
-    for (const Listed& each : *names) {
-      P2P_TRY(add(folder.get(), each, prefix + each.name, shown / each.name));
-      if (found() > kMaxEntries) return too_many_entries(shown);
+    for (std::span<const Listed> rest = *names; !rest.empty();) {
+      const std::size_t count = std::min(rest.size(), kExaminedAtOnce);
+      P2P_TRY(add_children(folder.get(), rest.first(count), path, shown));
+      rest = rest.subspan(count);
     }
     ancestors_.pop_back();
+
     if (found() == found_before && !path.empty())
-      entries_.push_back({Entry::Kind::kEmptyFolder, path, 0, ""});
+      add_entry({Entry::Kind::kEmptyFolder, path, 0, ""}, status, std::move(metadata));
+    else if (options_.tree.archive)
+      folders_[path] = std::move(metadata);
     return {};
   }
 
-  Status add_file(int folder, const std::string& name, const std::string& path,
-                  const struct stat& status, const fs::path& shown) {
-    if (options_.tree.archive) {
-      // O_NONBLOCK: it may be a FIFO by now.
-      const Fd file = open_in(folder, name, O_NONBLOCK | O_NOCTTY);
-      if (!file) return unless_vanished("open", shown, errno, path);
-      P2P_TRY(keep_metadata(file.get(), path, status, shown));
-    } else if (options_.refuses && faccessat(folder, name.c_str(), R_OK, AT_EACCESS) != 0 &&
-               errno == EACCES) {
-      // The effective user's rights, which are those that count when it is opened.
-      return refuse(system_error("open", shown, EACCES), path);
+  Status add_file(Child& file) {
+    if (file.has_vanished) {
+      vanished_.push_back(file.path);
+      return {};
     }
-    if (options_.refuses && status.st_size == 0 && hides_size(open_in(folder, name, O_NONBLOCK)))
-      return refuse(io_error(shown.string(), " has data but no size; save it with cat first"),
-                    path);
-    note_lost_mode(path, status, shown);
-    devices_.try_emplace(status.st_dev, shown);
-    entries_.push_back({(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
-                        path, static_cast<std::uint64_t>(status.st_size), ""});
+    if (!file.usable) return refuse(file.usable.error(), file.path);
+    P2P_ASSIGN(Metadata metadata, std::move(file.metadata));
+
+    const struct stat& status = file.status;
+    note_lost_mode(file.path, status, file.shown);
+    devices_.try_emplace(status.st_dev, file.shown);
+    add_entry({(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
+               std::move(file.path), static_cast<std::uint64_t>(status.st_size), ""},
+              status, std::move(metadata));
     return {};
   }
 
@@ -333,25 +449,17 @@ class Walk {
       return refuse(bad_name(shown, sound.error()), path);
     if (leaves_content(link))
       report_.note(WalkReport::kOutsideLink, absl::StrCat(path, " -> ", link.target));
-    entries_.push_back(std::move(link));
-    return keep_metadata(-1, path, status, shown);
-  }
-
-  Status keep_metadata(int fd, const std::string& path, const struct stat& status,
-                       const fs::path& shown) {
-    if (!options_.tree.archive) return {};
-    P2P_ASSIGN(Metadata metadata, read_metadata(fd, status, shown));
-    const bool is_linked = S_ISREG(status.st_mode) && status.st_nlink > 1;
-    archived_[path] = {std::move(metadata),
-                       is_linked ? std::optional(id_of(status)) : std::nullopt};
+    P2P_ASSIGN(Metadata metadata, read_metadata(-1, status, shown));
+    add_entry(std::move(link), status, std::move(metadata));
     return {};
   }
 
-  void note_lost_mode(const std::string& path, const struct stat& status, const fs::path& shown) {
+  void note_lost_mode(const std::string& path, const struct stat& status,
+                      const std::string& shown) {
     if (options_.tree.archive) return;
     const mode_t needed = S_ISDIR(status.st_mode) ? S_IROTH | S_IXOTH : S_IROTH;
     const auto note = [&](WalkReport::Topic topic) {
-      report_.note(topic, path.empty() ? shown.string() : path);
+      report_.note(topic, path.empty() ? shown : path);
     };
     if ((status.st_mode & needed) != needed) note(WalkReport::kPrivate);
     if (S_ISREG(status.st_mode) && (status.st_mode & (S_ISUID | S_ISGID)) != 0)
@@ -372,21 +480,21 @@ class Walk {
   }
 
   Archive archive_of(const Manifest& manifest) {
-    Archive archive;
+    Archive archive{std::move(metadata_)};
     // The folder that stands for several paths exists nowhere.
-    archived_.try_emplace("", Archived{Metadata{0755}, std::nullopt});
+    folders_.try_emplace("", Metadata{0755});
     for (const std::string_view folder : parent_folders(manifest, true))
-      archive.folders.push_back(std::move(archived_.at(std::string(folder)).metadata));
+      archive.folders.push_back(std::move(folders_.at(std::string(folder))));
     std::map<FileId, std::uint32_t> first_names;
     for (std::uint32_t i = 0; i < manifest.entries.size(); ++i) {
-      Archived& found = archived_.at(manifest.entries[i].path);
-      std::uint32_t first = found.linked ? first_names.emplace(*found.linked, i).first->second : i;
+      const auto linked = linked_.find(manifest.entries[i].path);
+      std::uint32_t first =
+          linked == linked_.end() ? i : first_names.emplace(linked->second, i).first->second;
       // The file has changed between its two names. A scan notices that by its second walk.
-      if (first != i && (archive.entries[first] != found.metadata ||
+      if (first != i && (archive.entries[first] != archive.entries[i] ||
                          manifest.entries[first].size_bytes != manifest.entries[i].size_bytes))
         first = i;
       archive.first_names.push_back(first);
-      archive.entries.push_back(std::move(found.metadata));
     }
     return archive;
   }
@@ -413,7 +521,11 @@ class Walk {
   std::vector<std::string> vanished_;
   std::vector<FileId> ancestors_;
   std::map<dev_t, fs::path> devices_;
-  std::unordered_map<std::string, Archived> archived_;  // by path, of entries and folders
+  std::vector<FileStamp> stamps_;  // by entry
+  // These are only for an archive.
+  std::vector<Metadata> metadata_;  // by entry
+  std::unordered_map<std::string, Metadata> folders_;
+  std::unordered_map<std::string, FileId> linked_;  // the files with several names
 };
 
 Status set_name(Manifest& manifest, const fs::path& path, const WalkOptions& options) {
@@ -452,7 +564,7 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
       return usage_error("both ", other->second.string(), " and ", given[i].string(), " would be '",
                          name, "' in the content; rename one of them, or seed their parent folder");
     walked.parts.emplace(name, real[i].lexically_relative(walked.root).string());
-    P2P_TRY(walk.add(AT_FDCWD, {real[i].string()}, name, given[i]));
+    P2P_TRY(walk.add_part(real[i], name, given[i]));
   }
   return {};
 }
@@ -462,7 +574,7 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
 Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions& options) {
   std::vector<fs::path> real;
   for (const fs::path& path : paths) P2P_SET(real.emplace_back(), real_path(path));
-  Walked walked;
+  Walked walked{.began_ns = file_clock_ns()};
   const bool single = paths.size() == 1;
   walked.root = single ? real.front() : common_folder(real);
   if (!single && options.name.empty() && !walked.root.has_filename())

@@ -34,6 +34,8 @@ struct Walked {
   std::vector<std::string> notes;
   std::map<dev_t, std::filesystem::path> devices;  // a file on each of its file systems
   std::vector<std::string> vanished = {};  // paths that were listed, and gone a moment later
+  std::vector<FileStamp> stamps = {};      // one for each file
+  std::int64_t began_ns = 0;               // file_clock_ns() before the first of them
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,

@@ -9,7 +9,7 @@ import time
 
 from cp_test import Copies
 from harness import CORRUPT, EXISTS, OK
-from hosts import MIB, wait_until
+from hosts import MIB, files_in, wait_until
 
 
 @contextlib.contextmanager
@@ -62,8 +62,7 @@ class Changes(Jobs):
         self.source.chmod(0o750)
         for flags in ([], ["--update", "--delete"], ["--overwrite"]):
             self.copy_with_change(self.rewrite, "model", "a,b:", *flags)
-            # A host may give up on the segment index of a stale content before its revision arrives.
-            self.assertEqual([line for line in self.process.error_text().splitlines() if "no peer sent the segment index" not in line], [])
+            self.assertEqual(self.process.error_text(), "")
             for host in "ab":
                 self.assert_same(self.source, copy := self.hosts / host / "model")
                 self.assertEqual((copy.stat().st_mode & 0o777, (copy / "a.ckpt").stat().st_nlink), (0o750, 2))
@@ -93,6 +92,7 @@ class Changes(Jobs):
     def test_a_vanished_file_is_left_out_and_nothing_is_deleted(self):
         self.copy_with_change(self.checkpoint.unlink, "model", "a,b:", "--update", "--delete")
         self.assertIn("leaving out model/a.ckpt", self.process.error_text())
+        self.assertEqual(self.process.json_lines()[-1]["bytes"], sum(path.stat().st_size for path in files_in(self.source) if not path.is_symlink()))
         self.assert_same(self.source, self.hosts / "a/model")
 
         kept = self.random_file("hosts/a/model/best.ckpt", 10)

@@ -4,6 +4,9 @@ p2p_test(
   ../support/failing_stats.cc
   ../support/failing_syncs.cc
   file_set_test.cc
+  file_source_test.cc
+  kept_ranges_test.cc
+  sync_set_test.cc
   hash_cache_test.cc
   journal_test.cc
   live_scan_test.cc

@@ -89,8 +89,9 @@ void OldSearch::on_outline(std::optional<Outline> outline) {
   if (outline) {
     outline_ = std::make_shared<const Outline>(*std::move(outline));
   } else {
-    net::log_warn(
-        "cannot reuse the older version, fetching everything: no peer sent the segment index");
+    const std::string text =
+        "cannot reuse the older version, fetching everything: no peer sent the segment index";
+    need_ == Need::kRequired ? net::log_warn(text) : net::log_info(text);
     stop_indexing_.request_stop();
   }
   search();
