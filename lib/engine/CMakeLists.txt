@@ -35,6 +35,7 @@ add_library(p2p_engine STATIC
   entry_editor.cc
   fetch_progress.cc
   http_body.cc
+  idle_list.cc
   kept_hashes.cc
   local_engine.cc
   network.cc
@@ -50,6 +51,7 @@ add_library(p2p_engine STATIC
   seeded_chunks.cc
   seeder.cc
   storage.cc
+  stored_list.cc
   stored_trees.cc
   stream.cc
   siblings.cc

@@ -10,6 +10,7 @@
 #include "content/chunk_proofs.h"
 #include "content/manifest.h"
 #include "content/object_list.h"
+#include "engine/idle_list.h"
 #include "engine/report.h"
 
 namespace p2p::engine {
@@ -18,6 +19,7 @@ struct CacheEntry {
   EntryRecord record;                        // the part that is saved
   std::shared_ptr<const Manifest> manifest;  // null until it is known
   std::shared_ptr<ChunkProofs> proofs;       // of a complete blob
+  std::optional<UnloadedList> unloaded;      // in place of those two, while the content is idle
   Problem problem;
   Time touched = {};  // the last use in this process; the saved times have whole seconds
   // The saved record is unusable. It is overwritten only by a new fetch or seed of the content.
@@ -39,6 +41,13 @@ struct CacheEntry {
 
   bool is_complete() const { return record.is_complete(); }
   std::string title() const { return record.title(); }
+  // These two also work while the list is unloaded.
+  const Manifest* manifest_or_sample() const {
+    return unloaded ? unloaded->sample.get() : manifest.get();
+  }
+  std::size_t listed_entries() const {
+    return unloaded ? unloaded->entries : manifest ? manifest->entries.size() : 0;
+  }
   // As the cache's size limit counts it.
   std::uint64_t counted_bytes() const {
     if (record.target() != nullptr) return 0;

@@ -98,6 +98,11 @@ void Consumer::report(const FetchWait& wait) {
   if (events_.on_waiting) post([wait](const Events& events) { events.on_waiting(wait); });
 }
 
+void Consumer::forget_list() {
+  manifest_ = nullptr;
+  if (auto* const blob = std::get_if<BlobSource>(&request.source)) blob->folder = nullptr;
+}
+
 void Consumer::warn(const std::string& text) {
   post([text](const Events& events) {
     events.on_warning ? events.on_warning(text) : net::log_warn(text);

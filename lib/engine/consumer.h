@@ -36,7 +36,10 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   bool is_admitted() const {
     return is_complete() || (is_waiting() && (has_space || !wants_files()));
   }
-  bool is_open() const { return manifest_ != nullptr; }
+  bool is_open() const { return swarm_.has_value(); }
+  // A replica's handle stays open only to keep the content.
+  bool needs_list() const { return !(request.is_replica && is_complete()) || reader_; }
+  void forget_list();
   // It keeps the content from being evicted.
   bool is_active() const;
   // It reads what others fetch, as a client of the agent's HTTP server does.

@@ -211,7 +211,7 @@ Reader::Need Consumers::need(bool on_demand) {
 
 std::vector<ChunkIndex> Consumers::evictable() const {
   if (!any() || have_.all() || entry_.record.is_pinned()) return {};
-  if (entry_.record.target() != nullptr) return {};
+  if (entry_.record.target() != nullptr || !entry_.manifest) return {};
   Bitfield needed =
       entry_.record.hole_bytes > 0 ? zero_chunks(*entry_.manifest) : Bitfield(have_.size());
   for (const auto& consumer : all()) {

@@ -13,6 +13,8 @@
 #include "engine/cache/evictor.h"
 #include "engine/cache/older.h"
 #include "engine/network.h"
+#include "engine/siblings.h"
+#include "engine/stored_list.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
 #include "origin/url.h"
@@ -52,6 +54,45 @@ bool is_earlier_listing(const CacheEntry& earlier, const BlobSource& blob) {
   for (std::size_t i = 0; i < earlier.ids->size(); ++i)
     if (keys.contains((*earlier.ids)[i].key)) common += earlier.manifest->entries[i].size_bytes;
   return earlier.record.bytes <= kMaxOlderRatio * common;
+}
+
+// Decides which unloaded lists a download searches for its files. It must not take much longer to
+// load them than to download the files.
+class SearchBudget {
+ public:
+  SearchBudget(const EntryRecord& wanted, std::size_t wanted_entries)
+      : name_(wanted.name),
+        entries_(kLeastEntries + wanted.bytes / kBytesPerEntry + wanted_entries * kVersions) {}
+
+  // Call it for the newest entries first.
+  bool admits(const CacheEntry& stored) {
+    const bool is_newest_relative =
+        is_related(stored.record.name) && seen_.insert(stored.record.name).second;
+    if (is_newest_relative) return true;
+    if (stored.listed_entries() > entries_) return false;
+    entries_ -= stored.listed_entries();
+    return true;
+  }
+
+ private:
+  static constexpr std::uint64_t kLeastEntries = 50'000, kBytesPerEntry = 16'384, kVersions = 4;
+
+  // Another version, or a prefix above or below the wanted one.
+  bool is_related(const std::string& name) const {
+    const std::vector<std::string> own = topics_of(name_), other = topics_of(name);
+    if (own.empty() || other.empty()) return name == name_;
+    return std::ranges::count(own, other.front()) > 0 || std::ranges::count(other, own.front()) > 0;
+  }
+
+  std::string name_;
+  std::uint64_t entries_;
+  std::set<std::string> seen_;
+};
+
+// It may be loading its list.
+bool is_served(const Transfer& transfer) {
+  return transfer.step() == Step::kServing ||
+         (transfer.entry().unloaded && transfer.entry().is_complete());
 }
 
 void warn_about_access(const Contents& contents, const Network& network) {
@@ -97,9 +138,13 @@ void Contents::restore(Left left) {
       // At once, so that even the first request may take a missing manifest for lost.
       if (const auto held = catalog->load_manifest(entry.record))
         transfer.edit().set_manifest(held->manifest, false);
+      if (entry.listed_entries() >= kMinUnloadedEntries) transfer.edit().unload_list();
     } else if (entry.is_complete()) {
       // At once, or an early request would evict entries for files that are counted twice.
-      context_.cache->files().set(entry.record.content, catalog->load_index(entry.record));
+      const auto index = catalog->load_index(entry.record);
+      context_.cache->files().set(entry.record.content, index);
+      if (index && index->size() >= kMinUnloadedEntries)
+        context_.cache->files().unload(entry.record.content);
     }
     transfer.restore();
   }
@@ -269,7 +314,7 @@ std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const
   EntryRecord wanted;
   wanted.kind = StoredBlob{digest};
   const Digest key = FileId::of_digest(digest).key;
-  for (const FileSource& source : sources_for(wanted))
+  for (const FileSource& source : load_sources_by_key(sources_for(wanted), {key}))
     for (std::size_t i = 0; source.by_digest && i < source.index->size(); ++i)
       if ((*source.index)[i].key == key) return source.manifest->entries[i].size_bytes;
   return std::nullopt;
@@ -278,7 +323,7 @@ std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const
 std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool with_targets) const {
   std::vector<const CacheEntry*> served;
   for (const auto& [id, transfer] : transfers_)
-    if (context_.cache && id != record.content && transfer->step() == Step::kServing &&
+    if (context_.cache && id != record.content && is_served(*transfer) &&
         (transfer->entry().record.in_store() ||
          (with_targets && transfer->entry().record.target() != nullptr)))
       served.push_back(&transfer->entry());
@@ -287,8 +332,8 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool wi
   if (const auto wanted = own != nullptr ? own->entry().manifest : nullptr;
       wanted && wanted->entries.size() == 1)
     std::erase_if(served, [&](const CacheEntry* each) {
-      const Manifest& other = *each->manifest;
-      return other.entries.size() == 1 &&
+      const Manifest& other = *each->manifest_or_sample();
+      return each->listed_entries() == 1 &&
              (each->record.bytes != record.bytes ||
               (!record.is_blob() && other.chunk_bytes == wanted->chunk_bytes &&
                other.chunk_hashes != wanted->chunk_hashes));
@@ -299,11 +344,17 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool wi
     return std::tuple(is_repair ? each->repairs : 0, each->record.added, each->touched);
   });
   std::vector<FileSource> sources;
+  SearchBudget budget(record, own != nullptr ? own->entry().listed_entries() : 0);
   for (const CacheEntry* const entry : served) {
-    const auto index = context_.cache->files().index_of(entry->record.content);
-    if (!index || index->size() != entry->manifest->entries.size()) continue;
-    sources.push_back({context_.cache->data_of(entry->record), entry->manifest, index});
-    allow_sharing(sources.back(), entry->record, record, context_.network);
+    FileSource source =
+        StoredList(context_.cache.get(), *entry).as_source(context_.cache->data_of(entry->record));
+    allow_sharing(source, entry->record, record, context_.network);
+
+    const bool may_share = source.by_version || source.by_digest || source.by_bytes;
+    const bool is_usable = source.is_loaded()
+                               ? source.index && source.index->size() == entry->listed_entries()
+                               : may_share && (is_repair || budget.admits(*entry));
+    if (is_usable) sources.push_back(std::move(source));
   }
   return sources;
 }

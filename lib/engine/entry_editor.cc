@@ -53,6 +53,7 @@ void EntryEditor::begin_look() {
 }
 
 bool EntryEditor::on_found(const Found& found) {
+  entry_.unloaded.reset();
   entry_.has_damaged = found.has_damaged;
   entry_.partial_bytes = found.partial_bytes;
   if (const auto& manifest = found.held.manifest ? found.held.manifest : entry_.manifest)
@@ -71,6 +72,7 @@ void EntryEditor::begin_repair() {
 }
 
 void EntryEditor::begin_download(bool into_target) {
+  entry_.unloaded.reset();
   into_target ? record().move_to_target("") : record().move_to_store();
 }
 
@@ -146,9 +148,16 @@ void EntryEditor::describe(const BlobSource& blob, bool is_hosted) {
 
 void EntryEditor::set_manifest(std::shared_ptr<const Manifest> manifest, bool is_new) {
   entry_.manifest = std::move(manifest);
+  entry_.unloaded.reset();
   if (!is_new) return;
   record().name = entry_.manifest->name;
   record().bytes = entry_.manifest->layout().total_bytes;
+}
+
+void EntryEditor::unload_list() {
+  entry_.unloaded = UnloadedList::of(*std::exchange(entry_.manifest, nullptr));
+  entry_.proofs = nullptr;
+  entry_.ids = nullptr;
 }
 
 Bytes EntryEditor::set_proofs(std::shared_ptr<ChunkProofs> proofs) {

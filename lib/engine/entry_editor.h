@@ -48,6 +48,8 @@ class EntryEditor {
   void describe(const BlobSource& blob, bool is_hosted);
   // `is_new`: the record takes its name and size.
   void set_manifest(std::shared_ptr<const Manifest> manifest, bool is_new);
+  // The store must have the manifest. on_found() and set_manifest() undo this.
+  void unload_list();
   // Gives a blob's manifest its hashes. Returns it encoded.
   Bytes set_proofs(std::shared_ptr<ChunkProofs> proofs);
   void set_holes(std::uint64_t bytes) { record().hole_bytes = bytes; }

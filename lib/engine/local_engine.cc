@@ -27,6 +27,8 @@ namespace {
 constexpr Duration kTickInterval = std::chrono::seconds(1);
 constexpr std::uint64_t kTicksPerTidy = 10;
 constexpr std::uint64_t kTicksPerTargetCheck = 30;
+// Such a check loads the file list, and a target may be that of many versions.
+constexpr std::uint64_t kTicksPerIdleTargetCheck = 600;
 // A crash loses at most this much of the cache's clock.
 constexpr std::uint64_t kTicksPerClockSave = 600;
 constexpr Duration kDrainPoll = std::chrono::milliseconds(20);
@@ -203,7 +205,7 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   if (known != nullptr && !request.local_copy) known->paths().return_to_path();
   // The lost manifest of a seeded path can be made again from the path.
   if (known != nullptr && known->entry().record.is_seeded() && !known->entry().is_unknown &&
-      !known->entry().manifest && known->entry().record.parts().empty()) {
+      known->entry().manifest_or_sample() == nullptr && known->entry().record.parts().empty()) {
     const EntryRecord& record = known->entry().record;
     return seeder_->seed(
         {{record.source()}, *link, record.trackers, std::nullopt, record.name, record.tree()},
@@ -622,7 +624,9 @@ void LocalEngine::tidy() {
   for (const auto& [id, transfer] : contents_->all()) {
     if (transfer->entry().is_unreadable) unreadable.push_back(id);
     transfer->edit().flush();
-    if (transfer->entry().record.target() != nullptr && ticks_ % kTicksPerTargetCheck == 0)
+    const std::uint64_t period =
+        transfer->entry().unloaded ? kTicksPerIdleTargetCheck : kTicksPerTargetCheck;
+    if (transfer->entry().record.target() != nullptr && ticks_ % period == 0)
       transfer->check_files();
   }
   for (const ContentId& id : unreadable) static_cast<void>(contents_->reread(id));

@@ -65,6 +65,7 @@ struct ContentReport {
   bool is_repairing = false;
   // The problem only says why a fetch ended, and no pin or replica still needs the content.
   bool is_problem_over = false;
+  bool has_unloaded_list = false;  // `manifest` is null, but the store has it
 };
 
 // Since the engine started.

@@ -10,6 +10,7 @@
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/storage.h"
+#include "engine/stored_list.h"
 #include "net/jobs.h"
 #include "net/log.h"
 #include "os/private_file.h"
@@ -39,11 +40,14 @@ std::string user_path_of(const EntryRecord& record) {
   return record.target() != nullptr ? record.target()->path : record.source();
 }
 
-// Reads no data. `manifest` may be null.
-Status check_path(const EntryRecord& record, std::shared_ptr<const Manifest> manifest) {
+// Reads no data.
+Status check_path(const CacheEntry& entry, const StoredList& list) {
+  const EntryRecord& record = entry.record;
   const std::string path = user_path_of(record);
   P2P_ASSIGN(const bool exists, path_exists(path));
   if (!exists) return io_error(Cause::kNotFound, path + " no longer exists");
+  const bool is_sampled = entry.unloaded && entry.unloaded->entries > kMaxCheckedFiles;
+  auto manifest = is_sampled ? entry.unloaded->sample : list.manifest().value_or(nullptr);
   if (!manifest) return {};
   P2P_ASSIGN(const auto files,
              FileSet::open(std::move(manifest), path, read_mode(record.tree()), record.parts()));
@@ -126,18 +130,20 @@ bool may_be_same(const EntryRecord& record, const std::vector<std::filesystem::p
 
 bool has_same_options(const CacheEntry& earlier, const SeedRequest& request,
                       const Manifest& manifest) {
+  const Manifest* const known = earlier.manifest_or_sample();
   return earlier.record.tree() == request.tree && earlier.record.name == manifest.name &&
-         (!earlier.manifest || earlier.manifest->chunk_bytes == manifest.chunk_bytes);
+         (known == nullptr || known->chunk_bytes == manifest.chunk_bytes);
 }
 
 bool may_be_intact(const Catalog& catalog, const CacheEntry& seeded, const HashJob& job) {
-  if (!seeded.manifest) return true;
   const EntryRecord& record = seeded.record;
+  const auto manifest =
+      seeded.unloaded ? catalog.load_manifest(record).value_or({}).manifest : seeded.manifest;
+  if (!manifest) return true;
   const FileSet::Mode mode = read_mode(record.tree());
-  const auto files = FileSet::open(seeded.manifest, record.source(), mode, record.parts());
+  const auto files = FileSet::open(manifest, record.source(), mode, record.parts());
   if (files && catalog.is_unchanged(record.content, **files)) return true;
-  const auto checked =
-      open_checked_source(seeded.manifest, record.source(), job, mode, record.parts());
+  const auto checked = open_checked_source(manifest, record.source(), job, mode, record.parts());
   return checked || !proves_loss(checked.error());
 }
 
@@ -286,14 +292,14 @@ void Seeder::carry_out(const SeedPlan& plan, bool is_transient, Scanned scanned,
   transfer.edit().touch(context_.store_time());
   if (context_.cache)
     context_.cache->change(
-        [record = entry.record, encoded = std::move(scanned.encoded),
+        [record = entry.record, encoded = scanned.encoded,
          hashes = std::move(scanned.scan.record)](const Catalog& catalog) -> Status {
           P2P_TRY(catalog.save_manifest(record.content, encoded));
           P2P_TRY(catalog.save_hashes(record.content, hashes));
           return catalog.save(record);
         },
         is_transient ? OnDone() : link_when_saved());
-  transfer.serve(std::move(scanned.scan.files));
+  transfer.serve(std::move(scanned.scan.files), std::move(scanned.encoded));
   if (context_.cache && is_known && !before.record.is_seeded()) context_.cache->remove_data(before);
   // A transient entry needs its consumer before the loop turns.
   if (is_transient || !context_.cache) link_when_saved()(Status());
@@ -317,13 +323,15 @@ Status Seeder::begin_copy(const ContentId& id) {
   Transfer* const transfer = contents_.get(id);
   if (transfer == nullptr || !transfer->entry().record.is_seeded()) return removed_during_copy();
   const CacheEntry& entry = transfer->entry();
-  if (!entry.manifest) return io_error(entry.title() + " cannot be read yet");
+  if (entry.manifest_or_sample() == nullptr) return io_error(entry.title() + " cannot be read yet");
   P2P_TRY(context_.evictor->reserve(transfer->edit(), entry.record.bytes));
   run_job(
       context_.loop, entry.record.source(), net::Loop::Job::kLong,
       [catalog = context_.cache->catalog(), entry, sources = contents_.sources_for(entry.record),
-       stop = context_.stop.get_token()] {
-        return copy_into(*catalog, entry.record, entry.manifest, sources, stop);
+       list = StoredList(context_.cache.get(), entry),
+       stop = context_.stop.get_token()]() -> Status {
+        P2P_ASSIGN(const auto manifest, list.manifest());
+        return copy_into(*catalog, entry.record, manifest, sources, stop);
       },
       lifetime_.guard(std::bind_front(&Seeder::on_copied, this, entry)));
   return {};
@@ -380,7 +388,7 @@ void Seeder::check_paths(std::function<void()> done) {
     if (!done && entry.problem.kind == Problem::Kind::kDamaged && entry.manifest)
       check_damaged(id, entry);
     run_job(context_.loop, user_path_of(entry.record), net::Loop::Job::kShort,
-            std::bind_front(check_path, entry.record, entry.manifest),
+            std::bind_front(check_path, entry, StoredList(context_.cache.get(), entry)),
             lifetime_.guard([this, id = id](const Status& seen) {
               on_path_checked(id, seen);
               // The check ends after the removal of a lost target's entry, which is posted too.

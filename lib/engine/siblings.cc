@@ -11,6 +11,7 @@
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
 #include "engine/url_blob.h"
+#include "net/jobs.h"
 #include "origin/url.h"
 
 namespace p2p::engine {
@@ -22,19 +23,26 @@ ContentId note_id_of(const std::string& topic) {
 
 bool is_offered_folder(const Transfer& transfer, const Network& network) {
   const CacheEntry& entry = transfer.entry();
-  return entry.record.is_blob() && transfer.swarm() != nullptr && entry.manifest &&
-         entry.manifest->root == Manifest::Root::kFolder &&
-         entry.record.psk == network.public_psk();
+  const Manifest* const manifest = entry.manifest_or_sample();
+  return entry.record.is_blob() && transfer.swarm() != nullptr && manifest != nullptr &&
+         manifest->root == Manifest::Root::kFolder && entry.record.psk == network.public_psk();
 }
 
-// Returns a key for each entry of a blob's manifest, or nothing while the keys are unknown.
-std::vector<Digest> file_keys(const Context& context, const Transfer& transfer) {
-  const Download* const download = transfer.last_download();
-  if (const FileIds ids = download && download->blob() ? download->blob()->ids() : nullptr)
-    return transformed(*ids, &FileId::key);
-  if (!context.cache || !transfer.entry().is_complete()) return {};
-  const auto index = context.cache->files().index_of(transfer.entry().record.content);
-  return index ? transformed(*index, &IndexedFile::key) : std::vector<Digest>();
+// Empty if no table has an object.
+Bytes note_of(const std::vector<TableMaker>& entries, const std::vector<ObjectTable>& taps) {
+  std::vector<ObjectTable> tables;
+  std::size_t space = kMaxNoteObjects;
+  const auto add = [&](ObjectTable table) {
+    if (table.offsets.empty() || table.offsets.size() > space || tables.size() == kMaxNoteTables)
+      return;
+    space -= table.offsets.size();
+    tables.push_back(std::move(table));
+  };
+
+  add(entries.front().make(space));
+  for (const ObjectTable& tap : taps) add(tap);
+  for (std::size_t i = 1; i < entries.size() && space > 0; ++i) add(entries[i].make(space));
+  return tables.empty() ? Bytes() : encode_object_tables(tables);
 }
 
 }  // namespace
@@ -55,20 +63,35 @@ std::vector<std::string> topics_of(const std::string& name) {
   return topics;
 }
 
-ObjectTable table_of(const Context& context, const Transfer& transfer, std::size_t most_objects) {
+TableMaker::TableMaker(const Context& context, const Transfer& transfer)
+    : list_(context.cache.get(), transfer.entry()), is_complete_(transfer.entry().is_complete()) {
   const CacheEntry& entry = transfer.entry();
   const StoredBlob& blob = *entry.record.blob();
-  ObjectTable table{blob.digest,
-                    blob.kind,
-                    entry.record.bytes,
-                    blob.edition,
-                    entry.is_complete() ? 0 : entry.started_ms,
-                    blob.is_public};
-  const std::vector<Digest> keys = file_keys(context, transfer);
-  if (!entry.manifest || keys.size() != entry.manifest->entries.size()) return table;
+  head_ = {blob.digest,
+           blob.kind,
+           entry.record.bytes,
+           blob.edition,
+           entry.is_complete() ? 0 : entry.started_ms,
+           blob.is_public};
+  if (const Download* const download = transfer.last_download(); download && download->blob())
+    ids_ = download->blob()->ids();
+}
+
+// One for each entry of the manifest, or none while they are unknown.
+std::vector<Digest> TableMaker::keys() const {
+  if (ids_) return transformed(*ids_, &FileId::key);
+  const auto index = is_complete_ ? list_.index() : nullptr;
+  return index ? transformed(*index, &IndexedFile::key) : std::vector<Digest>();
+}
+
+ObjectTable TableMaker::make(std::size_t most_objects) const {
+  ObjectTable table = head_;
+  const std::vector<Digest> keys = this->keys();
+  const auto manifest = list_.manifest().value_or(nullptr);
+  if (!manifest || keys.size() != manifest->entries.size()) return table;
   std::vector<std::tuple<std::uint64_t, std::size_t, std::uint64_t>> files;  // size, entry, offset
   for (std::uint64_t i = 0, offset = 0; i < keys.size(); ++i) {
-    const std::uint64_t size = entry.manifest->entries[i].size_bytes;
+    const std::uint64_t size = manifest->entries[i].size_bytes;
     if (size > 0 && keys[i] != Digest()) files.emplace_back(size, i, offset);
     offset += size;
   }
@@ -111,20 +134,28 @@ void Siblings::offer(const std::string& topic, const Offer& offer) {
   for (const Transfer* const each : offer.entries)
     blobs.emplace_back(each->entry().record.content, each->entry().is_complete());
   for (const auto& tap : offer.taps) blobs.emplace_back(tap->table().content(), false);
-  if (std::exchange(offered_[topic], blobs) == blobs && notes_.is_offering(id)) return;
-  std::vector<ObjectTable> tables;
-  std::size_t space = kMaxNoteObjects;
-  const auto add = [&](ObjectTable table) {
-    if (table.offsets.empty() || table.offsets.size() > space || tables.size() == kMaxNoteTables)
-      return;
-    space -= table.offsets.size();
-    tables.push_back(std::move(table));
+  Offered& offered = offered_[topic];
+  const bool is_same = std::exchange(offered.blobs, blobs) == blobs;
+  if (is_same && notes_.is_offering(id)) return;
+
+  std::vector<TableMaker> makers;
+  for (std::size_t i = 0; i < std::min(offer.entries.size(), kMaxNoteTables); ++i)
+    makers.emplace_back(context_, *offer.entries[i]);
+  if (is_same && offered.awaits_lists && !makers.front().is_loaded()) return;
+  const auto make = std::bind_front(
+      note_of, makers, transformed(offer.taps, [](const auto& tap) { return tap->table(); }));
+
+  const auto publish = [this, id, topic, blobs](Bytes note) {
+    const auto current = offered_.find(topic);
+    if (current == offered_.end() || current->second.blobs != blobs) return;
+    current->second.awaits_lists &= note.empty();
+    if (notes_.is_asking(id)) return current->second.blobs.clear();  // it is made again later
+    note.empty() ? notes_.withdraw(id) : notes_.offer(id, std::move(note));
   };
-  add(table_of(context_, *offer.entries.front(), space));
-  for (const auto& tap : offer.taps) add(tap->table());
-  for (std::size_t i = 1; i < std::min(offer.entries.size(), kMaxNoteTables); ++i)
-    add(table_of(context_, *offer.entries[i], space));
-  tables.empty() ? notes_.withdraw(id) : notes_.offer(id, encode_object_tables(tables));
+  offered.awaits_lists = !std::ranges::all_of(makers, &TableMaker::is_loaded);
+  if (!offered.awaits_lists) return publish(make());
+  net::run_job(context_.loop, context_.cache->catalog()->folder(), net::Loop::Job::kSearch, make,
+               lifetime_.guard(publish));
 }
 
 void Siblings::ask(const std::string& topic, std::function<void(std::vector<ObjectTable>)> done) {

@@ -8,7 +8,9 @@
 #include <vector>
 
 #include "engine/notes.h"
+#include "engine/stored_list.h"
 #include "engine/swarm_tap.h"
+#include "net/lifetime.h"
 
 namespace p2p::engine {
 
@@ -18,8 +20,24 @@ inline constexpr std::size_t kMaxOfferedTopics = 256, kMaxAskedTopics = 8, kMaxT
 // Empty unless it is from a bucket or a hub.
 std::vector<std::string> topics_of(const std::string& name);
 
-// The entry's largest objects; none while their keys are not known.
-ObjectTable table_of(const Context& context, const Transfer& transfer, std::size_t most_objects);
+// Makes the table of a blob's objects. It is created on the loop, and may be used on any thread.
+class TableMaker {
+ public:
+  TableMaker(const Context& context, const Transfer& transfer);
+
+  // Unless this is true, make() blocks.
+  bool is_loaded() const { return list_.is_loaded(); }
+  // The largest objects; none while their keys are not known.
+  ObjectTable make(std::size_t most_objects) const;
+
+ private:
+  std::vector<Digest> keys() const;
+
+  ObjectTable head_;
+  StoredList list_;
+  FileIds ids_;  // of its download; may be null
+  bool is_complete_;
+};
 
 class Siblings {
  public:
@@ -45,8 +63,13 @@ class Siblings {
   Context& context_;
   Contents& contents_;
   Notes& notes_;
-  // By topic: the blobs in its note, and whether each is complete.
-  std::map<std::string, std::vector<std::pair<ContentId, bool>>> offered_;
+  struct Offered {
+    std::vector<std::pair<ContentId, bool>> blobs;  // in its note, and whether each is complete
+    // A worker is loading the lists, or has found no keys in them.
+    bool awaits_lists = false;
+  };
+  std::map<std::string, Offered> offered_;  // by topic
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

@@ -39,12 +39,12 @@ PublicEntries::PublicEntries(Cache& cache, const Contents& contents) : catalog_(
   for (const auto& [id, transfer] : contents.all())
     if (const CacheEntry& entry = transfer->entry();
         entry.is_complete() && entry.record.is_blob() && entry.record.blob()->is_public)
-      if (auto index = cache.files().index_of(id)) indexes_.emplace(id, std::move(index));
+      if (cache.files().contains(id)) lists_.try_emplace(id, &cache, entry);
 }
 
 std::optional<std::string> PublicEntries::tree(const std::string& name) const {
   const Sha256 key = sha256_of(bytes_of(name));
-  for (const auto& [id, index] : indexes_) {
+  for (const auto& [id, list] : lists_) {
     const auto record = read_state_file(tree_path(*catalog_, id, key), kMaxTreeRecordBytes);
     if (record && !*record) continue;
     const auto files =
@@ -59,8 +59,9 @@ bool PublicEntries::have_files(const origin::Listing& listing) const {
   std::set<Digest> missing;
   for (const origin::Object& object : listing.objects)
     if (object.bytes() > 0) missing.insert(FileId::of_digest(digest_of(object)).key);
-  for (const auto& [id, index] : indexes_)
-    for (const IndexedFile& file : *index) missing.erase(file.key);
+  for (const auto& [id, list] : lists_)
+    if (const auto index = missing.empty() ? nullptr : list.index())
+      for (const IndexedFile& file : *index) missing.erase(file.key);
   return missing.empty();
 }
 

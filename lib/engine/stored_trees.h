@@ -12,6 +12,7 @@
 
 #include "engine/cache/cache.h"
 #include "engine/contents.h"
+#include "engine/stored_list.h"
 #include "origin/listing.h"
 
 namespace p2p::engine {
@@ -27,11 +28,12 @@ class PublicEntries {
   // For ListOptions::stored_tree. Blocks.
   std::optional<std::string> tree(const std::string& name) const;
   // Whether they have all files of the listing. A tree also names the files that were not selected.
+  // Blocks.
   bool have_files(const origin::Listing& listing) const;
 
  private:
   std::shared_ptr<const Catalog> catalog_;
-  std::map<ContentId, std::shared_ptr<const FileIndex>> indexes_;  // never null
+  std::map<ContentId, StoredList> lists_;
 };
 
 }  // namespace p2p::engine

@@ -1,6 +1,7 @@
 #include "engine/transfer.h"
 
 #include <fcntl.h>
+#include <malloc.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -9,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "content/verified_chunks.h"
+#include "content/zeros.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "net/jobs.h"
@@ -43,7 +45,21 @@ Status check_access(const Manifest& manifest, const std::filesystem::path& root)
 }
 
 bool serves_data(const node::HostedSwarm* swarm) {
-  return swarm != nullptr && swarm->session().running();
+  return swarm != nullptr && swarm->session().running() && !swarm->session().is_unloaded();
+}
+
+// Opens the chunks of a download that has ended. Blocks.
+Result<std::shared_ptr<net::ContentIo>> open_part(const Catalog& catalog,
+                                                  const EntryRecord& record) {
+  P2P_ASSIGN(Held held, catalog.load_manifest(record));
+  P2P_ASSIGN(auto files, FileSet::open(held.manifest, catalog.partial_data_of(record.content),
+                                       FileSet::Mode::kRead));
+  const Layout layout = held.manifest->layout();
+  auto verified = std::make_shared<VerifiedChunks>(VerifiedChunks::Config{
+      layout, [manifest = held.manifest](ChunkIndex i) { return manifest->chunk_hashes[i]; },
+      std::move(files)});
+  return std::make_shared<net::ContentIo>(net::ContentIo{
+      held.manifest, layout, std::move(verified), nullptr, std::move(held.encoded_manifest)});
 }
 
 std::shared_ptr<Consumer> detached(Context& context, const EntryRecord& record, PartPatterns part) {
@@ -106,7 +122,7 @@ Transfer::~Transfer() { unhost(); }
 void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   const Request& request = consumer->request;
   const bool wants_data = request.demand != Demand::kManifest;
-  const bool needs_work = wants_data || !entry_.manifest;
+  const bool needs_work = wants_data || entry_.manifest_or_sample() == nullptr;
   const bool has_new_peers = needs_work && choice_.adopt(request);
   consumer->on_close = [this] { update(); };
   consumer->on_interrupt = [this, &self = *consumer] {
@@ -117,6 +133,8 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   };
   is_only_for_replicas_ = request.is_replica && (is_only_for_replicas_ || !consumers_.any());
   consumers_.add(consumer);
+  list_timer_.on_used();
+  if (!needs_work || stage_.is(Step::kServing)) load_list();
   if (!needs_work) return update();
 
   if (entry_.is_complete() && !unverified_.empty())
@@ -189,6 +207,11 @@ void Transfer::tick() {
   remove_if_disposable();
   paths_.return_to_path();
   close_idle_files();
+
+  if (list_timer_.has_expired(is_list_idle(), entry_.listed_entries(), net::Loop::now()))
+    unload_list();
+  // The cache indexes in the background, and may finish later.
+  if (entry_.unloaded) context_.cache->files().unload(entry_.record.content);
 }
 
 // An open file would keep its disk from being unmounted. Closing it may wait for that disk.
@@ -240,8 +263,13 @@ void Transfer::look() {
   unhost();
   edit_.begin_look();
   if (entry_.is_complete()) host();  // peers wait for a slow disk, and are not refused
-  storage_->look(entry_.record, net::guarded(stage_.begin(Step::kLooking),
-                                             [this](Found found) { on_looked(std::move(found)); }));
+  storage_->look(entry_.record, net::guarded(stage_.begin(Step::kLooking), [this](Found found) {
+                   // At the start, the lists of all entries would otherwise be in memory together.
+                   context_.loop.post(lifetime_.guard([this] {
+                     if (!list_timer_.expects_more_uses() && is_list_idle()) unload_list();
+                   }));
+                   on_looked(std::move(found));
+                 }));
 }
 
 void Transfer::on_looked(Found found) {
@@ -249,13 +277,13 @@ void Transfer::on_looked(Found found) {
   const EntryRecord& record = entry_.record;
   const bool has_completed = edit_.on_found(found);
   if (found.files) {
-    if (has_completed || !context_.cache->files().index_of(record.content))
+    if (has_completed || !context_.cache->files().contains(record.content))
       context_.cache->index(entry_, nullptr);
     if (has_completed) edit_.save();
     // A seeded path is never repaired, so its intact chunks are served in any case.
     if (std::exchange(must_check_, false) || (found.has_suspects && !record.is_seeded()))
       return check();
-    serve(std::move(found.files));
+    serve(std::move(found.files), std::move(found.held.encoded_manifest));
     return found.has_suspects ? verify() : void();
   }
   update();
@@ -280,6 +308,10 @@ void Transfer::on_looked(Found found) {
 
 // The swarm goes on meanwhile: it hashes each chunk of a changed file before it sends it.
 void Transfer::check() {
+  if (entry_.unloaded) {
+    must_check_ = true;
+    return load_list();
+  }
   for (const auto& consumer : consumers_.all()) consumer->request.verifies = false;
   stop_check_ = std::stop_source();
   const HashJob job{.stop = stop_check_.get_token()};
@@ -509,6 +541,7 @@ void Transfer::on_downloaded(bool is_part) {
   const FetchProgress done = download_->progress();
   ++context_.counters.fetched;
   repairs_ = 0;
+  older_bytes_ = done.bytes_older;
   context_.counters.older_bytes += done.bytes_older;
   if (context_.is_daemon)
     net::log_info("fetched ", is_part ? "a part of " : "", done.name, " (",
@@ -526,6 +559,7 @@ void Transfer::on_downloaded(bool is_part) {
 }
 
 void Transfer::on_download_failed(const Download::Outcome& outcome) {
+  list_timer_.expect_more_uses();
   const Error why = storage_->explain(outcome.error);
   const BlobFetch* const blob = download_->blob();
   const auto recovery = [&](Situation::Event event) {
@@ -623,7 +657,8 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   // A swarm never offers a chunk again that it once found changed.
   if (*sealed && (is_suspect_ || !serves_data(swarm_) || !swarm_->session().swarm().complete())) {
     edit_.save();
-    return context_.is_stopping() ? fail({}, context_.stopping_error()) : serve(*std::move(sealed));
+    return context_.is_stopping() ? fail({}, context_.stopping_error())
+                                  : serve(*std::move(sealed), encode_manifest(*entry_.manifest));
   }
   stage_.begin(Step::kServing);
   complete_consumers(until);
@@ -660,8 +695,11 @@ void Transfer::complete_consumers(std::uint64_t until) {
   }));
 }
 
-void Transfer::serve(std::shared_ptr<const FileSet> files) {
-  if (swarm_ == nullptr || download_ || serves_data(swarm_)) {  // else look() has hosted it
+void Transfer::serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifest) {
+  // Peers may be waiting in the swarm of look() or load_list().
+  const bool is_reloaded =
+      stage_.is(Step::kLooking) && swarm_ != nullptr && swarm_->session().is_unloaded();
+  if (!is_reloaded && (swarm_ == nullptr || download_ || swarm_->session().running())) {
     unhost();
     host();
   }
@@ -682,13 +720,89 @@ void Transfer::serve(std::shared_ptr<const FileSet> files) {
                     {is_cached, nullptr, context_.mismatches.count(entry_.record.content)});
   std::shared_ptr<const ChunkReader> uploaded = verified;
   if (seeded_chunks_) uploaded = seeded_chunks_;
-  node::start_offer(context_.network.node(), *swarm_,
-                    {entry_.manifest, layout, std::move(uploaded), nullptr,
-                     encode_manifest(*entry_.manifest), nullptr, entry_.proofs},
-                    context_.network.owners_of(entry_.record));
+  net::ContentIo io{
+      entry_.manifest, layout,       std::move(uploaded), nullptr, std::move(encoded_manifest),
+      nullptr,         entry_.proofs};
+  if (is_reloaded)
+    swarm_->session().reload(std::make_shared<net::ContentIo>(std::move(io)));
+  else
+    node::start_offer(context_.network.node(), *swarm_, std::move(io),
+                      context_.network.owners_of(entry_.record));
   stage_.begin(Step::kServing);
   update();
   if (consumers_.any(awaits_result)) check_stamps();
+}
+
+// ---- the file list ----
+
+bool Transfer::is_list_idle() const {
+  if (!context_.is_daemon || !context_.cache || context_.is_stopping()) return false;
+  if (!entry_.manifest || entry_.manifest->entries.size() < kMinUnloadedEntries) return false;
+  if (consumers_.any(&Consumer::needs_list) || is_suspect_) return false;
+  if (swarm_ != nullptr && swarm_->session().has_connections()) return false;
+
+  // A content with a problem needs its list to recover.
+  if (stage_.is(Step::kServing))
+    return entry_.problem.kind == Problem::Kind::kNone && swarm_->session().swarm().complete();
+  if (entry_.is_complete() || entry_.is_repairing) return false;
+  return stage_.is(Step::kIdle) || (stage_.is(Step::kServingPart) && !entry_.record.is_blob());
+}
+
+void Transfer::unload_list() {
+  net::log_debug("unloading the file list of ", entry_.title());
+  // A download holds the list in many places, and its swarm ends with it.
+  if (download_) {
+    Bitfield have = swarm_->session().swarm().have();
+    if (!entry_.is_complete()) have -= zero_chunks(*entry_.manifest);  // they are not stored
+    unhost();
+    host();
+    swarm_->session().start(std::make_shared<net::ContentIo>(
+                                net::ContentIo{entry_.manifest, entry_.manifest->layout()}),
+                            have, have.all() ? Bitfield() : have);
+    context_.network.node().announce(*swarm_, context_.network.owners_of(entry_.record));
+    if (entry_.is_complete()) stage_.begin(Step::kServing);
+  }
+
+  if (swarm_ != nullptr) swarm_->session().unload();
+  for (const auto& consumer : consumers_.all()) consumer->forget_list();
+  consumers_.suspend();
+  damage_watch_.reset();
+  blob_attempts_.reset();
+  edit_.unload_list();
+  context_.cache->files().unload(entry_.record.content);
+
+  // Closing seeded files may wait for their disk. glibc keeps small freed blocks unless it is
+  // asked.
+  context_.loop.work(
+      storage_->data_of(entry_.record), net::Loop::Job::kShort,
+      [seeded = std::move(seeded_chunks_)]() mutable {
+        seeded.reset();
+        malloc_trim(0);
+      },
+      [] {});
+}
+
+void Transfer::load_list() {
+  if (!entry_.unloaded || stage_.is(Step::kLooking)) return;
+  net::log_debug("loading the file list of ", entry_.title());
+  list_timer_.expect_more_uses();
+  if (swarm_ == nullptr) return look();
+  if (entry_.is_complete())
+    return storage_->look(entry_.record, net::guarded(stage_.begin(Step::kLooking),
+                                                      std::bind_front(&Transfer::on_looked, this)));
+
+  run_job(
+      context_.loop, storage_->data_of(entry_.record), net::Loop::Job::kShort,
+      [catalog = context_.cache->catalog(), record = entry_.record] {
+        return open_part(*catalog, record);
+      },
+      net::guarded(stage_.begin(Step::kIdle),
+                   [this](const Result<std::shared_ptr<net::ContentIo>>& io) {
+                     if (!io) return look();
+                     edit_.set_manifest((*io)->manifest, false);
+                     swarm_->session().reload(*io);
+                     update();
+                   }));
 }
 
 // ---- the swarm ----
@@ -704,6 +818,7 @@ void Transfer::host() {
   handlers.on_banned = [this] {
     if (seeded_chunks_) seeded_chunks_->verify_uploads();
   };
+  handlers.on_needed = posting(context_.loop, lifetime_.guard([this] { load_list(); }));
   swarm_ = &node::host_offer(context_.network.node(),
                              context_.network.session_config(entry_.record), std::move(handlers));
   swarm_->session().set_limits(consumers_.limits());

@@ -8,6 +8,9 @@
 // Each request for a served content compares its file stamps, and each read is verified. A change
 // or a failed read leads to checking. A failure leads to idle, with the verified chunks kept. A
 // consumer completes only when its result, and its pin, survive a crash.
+//
+// An agent unloads the file list of an idle content, which stays announced. A request or a peer
+// leads back through looking. A part without requests has no download: it is idle, but hosted.
 #pragma once
 
 #include <memory>
@@ -65,6 +68,8 @@ class Transfer final : private Steps {
   node::HostedSwarm* swarm() const { return swarm_; }
   // Null without a download. One that has ended goes on serving.
   const Download* last_download() const { return download_.get(); }
+  // That the last download has taken from older versions.
+  std::uint64_t older_bytes() const { return older_bytes_; }
   bool is_replica() const { return context_.replicas.contains(entry_.record.content); }
 
   // `is_new`: the storage is known to have nothing of the content.
@@ -72,7 +77,7 @@ class Transfer final : private Steps {
   // Serves what the storage has, and resumes the detached requests of the record.
   void restore();
   // Serves these complete files, in place of whatever it did.
-  void serve(std::shared_ptr<const FileSet> files);
+  void serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifest);
   // Evicts the less recently used half of Consumers::evictable(). False if
   // there are none.
   bool evict_chunks();
@@ -111,6 +116,10 @@ class Transfer final : private Steps {
   void on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> sealed);
   void complete_consumers(std::uint64_t until);
 
+  bool is_list_idle() const;
+  void unload_list();
+  void load_list();
+
   void host();
   void unhost() override;
   void fail(Problem problem, const Error& why);
@@ -140,6 +149,8 @@ class Transfer final : private Steps {
   std::shared_ptr<SeededChunks> seeded_chunks_;  // null unless a seeded path is offered
   std::weak_ptr<const FileSet> seeded_files_;    // of these chunks
   unsigned repairs_ = 0;                         // of the running download
+  std::uint64_t older_bytes_ = 0;
+  ListTimer list_timer_;
   BlobAttempts blob_attempts_;
   std::string unverified_;  // the download's warning, for later requests
 };

@@ -5,7 +5,9 @@
 namespace p2p::engine {
 
 bool is_needed_by_peers(const Transfer& transfer) {
-  return (transfer.step() == Step::kServing || transfer.step() == Step::kServingPart) &&
+  const bool is_idle_part = transfer.step() == Step::kIdle && transfer.swarm() != nullptr;
+  return (transfer.step() == Step::kServing || transfer.step() == Step::kServingPart ||
+          is_idle_part) &&
          transfer.swarm()->session().swarm().has_incomplete_neighbour();
 }
 
@@ -40,6 +42,8 @@ ContentReport report_of(const Context& context, const Transfer& transfer) {
   const CacheEntry& entry = transfer.entry();
   ContentReport report{entry.record, activity_of(transfer), entry.problem.text, entry.problem.kind};
   report.manifest = entry.manifest;
+  report.bytes_older = transfer.older_bytes();
+  report.has_unloaded_list = entry.unloaded.has_value();
   report.repairs = entry.repairs;
   report.is_repairing = entry.is_repairing;
   report.is_problem_over = !entry.is_complete() && !context.is_kept(entry.record) &&

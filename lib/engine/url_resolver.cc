@@ -23,6 +23,7 @@
 #include "origin/url.h"
 #include "origin/web.h"
 #include "os/disk_space.h"
+#include "os/resources.h"
 #include "os/temp_folder.h"
 #include "storage/url_copy.h"
 
@@ -58,6 +59,9 @@ std::uint64_t selection_of(const UrlSource& source, const PartPatterns& part) {
   return get_u64(chunk_digest(bytes_of(text)).bytes.data()) | 1;
 }
 
+// Measured during the download of a prefix with keys of 70 bytes.
+constexpr std::uint64_t kMemoryPerObject = 2048;
+
 struct Comparison {
   Bitfield held;           // the objects that the target has
   bool is_cached = false;  // the cache has all of those too, or `held_files` has the others
@@ -72,10 +76,13 @@ Bitfield missing_in(const std::vector<FileSource>& sources, const FileIds& ids, 
   for (ChunkIndex i = which.next_set(0); i < which.size() && !sources.empty();
        i = which.next_set(i + 1))
     missing.emplace((*ids)[i].key, i);
-  for (const FileSource& source : sources)
-    for (std::size_t i = 0; i < source.index->size() && !missing.empty(); ++i)
-      if (const Digest& key = (*source.index)[i].key; source.offers(key))
+  for (const FileSource& source : sources) {
+    if (missing.empty()) break;
+    const auto index = source.is_loaded() ? source.index : source.index_loader();
+    for (std::size_t i = 0; index && i < index->size(); ++i)
+      if (const Digest& key = (*index)[i].key; source.offers(key))
         while (const auto found = missing.extract(key)) which.reset(found.mapped());
+  }
   return which;
 }
 
@@ -130,7 +137,8 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
     if (path.empty()) return part.empty();
     unmatched.add(path, is_folder);
     if (!filter.selects(path, is_folder)) return false;
-    if (++kept <= kMaxEntries) return true;
+    P2P_TRY(check_manifest_memory(++kept, 0, own_resources().memory_bytes, kMemoryPerObject));
+    if (kept <= kMaxEntries) return true;
     return limit_error(source.url, " has more than ", kMaxEntries,
                        " objects; select fewer with --only or --except");
   };
@@ -413,6 +421,8 @@ class UrlResolver::Resolution {
   void compare(const BlobSource& blob) {
     activity_ = "comparing the target with ";
     EntryRecord wanted{.kind = StoredBlob{.kind = blob.kind(), .is_public = !blob.is_closed}};
+    wanted.name = blob.name;
+    wanted.bytes = blob.bytes;
     set_access(wanted, blob, context_.network);
     const auto find_sources = [this, wanted] {
       return resolver_.contents_.sources_for(wanted, consumer_->wants_only_copy());
@@ -488,7 +498,8 @@ class UrlResolver::Resolution {
       return check_access(blob, found.held);
     if (request_.pin) return check_access(blob, Bitfield(found.held.size()));
     *listing_ = *blob.listing;
-    listing_->objects.clear();
+    // A stored entry keeps its listing, which must not have the capacity of the whole.
+    listing_->objects = std::vector<origin::Object>();
     for (ChunkIndex i = 0; i < found.held.size(); ++i)
       if (!found.held.test(i)) listing_->objects.push_back(blob.listing->objects[i]);
     is_delta_ = true;

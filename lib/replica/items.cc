@@ -8,6 +8,7 @@
 #include "content/path_rules.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
+#include "engine/cache/cache.h"
 #include "engine/notes.h"
 #include "engine/seeder.h"
 #include "engine/url_blob.h"
@@ -19,8 +20,14 @@ Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content
   if (!found)
     return limit_error("content " + content.short_hex() +
                        " was evicted from this host's store; raise its --max-size");
-  const engine::ContentReport& entry = *found;
+  engine::ContentReport entry = *found;
   const engine::EntryRecord& record = entry.record;
+  if (!record.is_blob() && entry.has_unloaded_list) return Item{content, record.bytes};
+  // Only a request by id finds a URL's folder idle, which is rare enough to read on the loop.
+  if (entry.has_unloaded_list && record.is_complete()) {
+    P2P_ASSIGN(const engine::Held held, engine.cache().catalog()->load_manifest(record));
+    entry.manifest = held.manifest;
+  }
   if (!record.is_blob() && entry.manifest) return Item{content, record.bytes};
   if (!entry.record.is_complete() || !entry.manifest)
     return usage_error("this host has only a part of " + entry.record.title() +

@@ -115,6 +115,8 @@ add_e2e_classes(sync Prefixes RightBytes Store Beside724bd89 Beside6581126 Besid
 add_e2e_classes(live_objects Peers Changes Damage Missing Producers Resume AccessChecks Beside6581126 Besidee5ca2ea Beside2c84110)
 add_e2e_classes(evidence Checksums Advice Refusals RememberedState Workers Besidee5ca2ea)
 add_e2e_classes(own_target OnlyCopy Confirmed Links Turns SmallDisks)
+add_e2e_classes(idle_lists Peers Requests Versions)
+add_e2e_classes(real_sizes SystemCalls Connections Beside2c84110)
 add_e2e_classes(small_store Fetches Releases Beside2c84110)
 add_e2e_classes(user_paths Unmounting Publishing)
 add_e2e_classes(service_store Service)

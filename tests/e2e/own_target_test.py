@@ -266,16 +266,14 @@ class Confirmed(Sources):
         self.assertEqual(host.got.read_bytes(), self.files["d/3.bin"])
         wait_until((host.store / "suspects").exists, "the suspect is recorded")
 
-    @cases(((),), (NONE,))
-    def test_an_agent_that_lacks_memory_serves_only_the_last_version(self, flags):
-        limited = ("unshare", "-m", "sh", "-ec", 'mount -t tmpfs none "$0"; echo 1000 >"$0/memory.max"; exec "$@"', "/sys/fs/cgroup")
-        if subprocess.run([*limited, "grep", "^0::", "/proc/self/cgroup"], capture_output=True).returncode:
-            self.skipTest("cannot mount a tmpfs in place of cgroup v2")
+    def test_an_agent_that_lacks_space_for_their_lists_serves_only_the_last_version(self):
+        for number in range(100):
+            self.put(f"empty/{number}", b"")
         self.start_cluster(key=True)
-        host = self.host().start_agent(*self.network_flags, binary=Builds.launcher(self, "limited", *limited, BINARY))
+        host = self.host().start_agent(*self.network_flags, "--max-size", "20KiB")
         for number in range(3):
             self.put(f"new-{number}", b"appended")
-            last = self.sync(host, "--update", *flags)["id"]
+            last = self.sync(host, "--update", *NONE)["id"]
         wait_until(lambda: [each["id"] for each in host.run("list", "--json").json_lines()] == [last], "the others are evicted")
         self.assert_has(host.got, self.files)
         self.assert_serves(PREFIX)

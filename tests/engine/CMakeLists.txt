@@ -13,6 +13,7 @@ p2p_test(engine
   recovery_test.cc
   fetch_wait_test.cc
   file_ledger_test.cc
+  idle_list_test.cc
   local_engine_test.cc
   older_test.cc
   rate_history_test.cc

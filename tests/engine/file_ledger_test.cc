@@ -29,6 +29,12 @@ TEST_CASE("shared files count once, and an eviction frees what it has promised")
         index->push_back({file, file * 1000});
       }
     ledger.set(changed, index);
+    if (random.chance(0.5)) ledger.unload(changed);
+    for (const std::uint64_t file : model[changed])
+      REQUIRE(
+          std::cmp_equal(ledger.names_of(file), std::ranges::count_if(model, [&](const auto& each) {
+                           return each.second.contains(file);
+                         })));
 
     std::vector<Kept> kept;
     std::uint64_t sum = 0;

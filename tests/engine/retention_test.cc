@@ -152,15 +152,19 @@ TEST_CASE(
   CHECK(to_restore_reserve(all, 1000, 0) == std::vector{id(5), id(4)});
 }
 
-TEST_CASE("a lack of memory evicts only earlier versions of a prefix") {
+TEST_CASE("the overhead evicts only superseded versions without a reference") {
   std::vector<Kept> all;
   for (std::uint8_t number = 0; number < 6; ++number) {
     all.push_back(kept(number, 10, 100 - number));
     all.back().series = std::min<std::uint64_t>(number, 2);
-    all.back().memory_bytes = number == 0 ? 0 : 10;
+    all.back().overhead_bytes = number == 0 ? 0 : 10;
   }
   all[2].pinned = true;
-  CHECK(to_free_memory(all, 50).empty());
-  CHECK(to_free_memory(all, 49) == std::vector{id(3)});
-  CHECK(to_free_memory(all, 0) == std::vector{id(3), id(4)});
+  CHECK(to_limit_overhead(all, 0).empty());
+  CHECK(to_limit_overhead(all, 110).empty());
+  CHECK(to_limit_overhead(all, 109) == std::vector{id(3)});
+  CHECK(to_limit_overhead(all, 1) == std::vector{id(3), id(4)});
+
+  for (Kept& one : all) one.disk_bytes = 0;  // the pinned version has all files
+  CHECK(to_restore_reserve(with_freed_overhead(all), 100, 0) == std::vector{id(3), id(4)});
 }

@@ -3,6 +3,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "engine/context.h"
+#include "engine/stored_list.h"
 #include "net/jobs.h"
 #include "net/log.h"
 #include "storage/walk.h"
@@ -117,9 +118,11 @@ void Cache::seal(const CacheEntry& entry, std::optional<std::vector<FileStamp>> 
 }
 
 void Cache::check_stamps(const CacheEntry& entry, std::function<void(bool)> done) {
-  const auto job = [catalog = catalog_, record = entry.record, manifest = entry.manifest] {
-    const auto files =
-        FileSet::open(manifest, catalog->data_of(record), read_mode(record.tree()), record.parts());
+  const auto job = [catalog = catalog_, record = entry.record, list = StoredList(this, entry)] {
+    const auto manifest = list.manifest();
+    if (!manifest) return false;
+    const auto files = FileSet::open(*manifest, catalog->data_of(record), read_mode(record.tree()),
+                                     record.parts());
     return files && catalog->is_unchanged(record.content, **files);
   };
   run_job(loop_, data_of(entry.record), net::Loop::Job::kShort, job, std::move(done));
@@ -192,9 +195,10 @@ void Cache::index(const CacheEntry& entry, FileIds ids) {
   if (!keeps_records_ || entry.record.is_seeded()) return;
   const auto made = std::make_shared<std::shared_ptr<const FileIndex>>();
   change(
-      [made, record = entry.record, manifest = entry.manifest,
+      [made, record = entry.record, list = StoredList(this, entry),
        ids = std::move(ids)](const Catalog& catalog) {
-        *made = catalog.update_index(record, *manifest, ids);
+        if (const auto manifest = list.manifest())
+          *made = catalog.update_index(record, **manifest, ids);
         return Status();
       },
       [this, made, id = entry.record.content](const Status&) {

@@ -16,6 +16,7 @@
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
+#include "os/on_threads.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "storage/partial_folder.h"
@@ -36,9 +37,9 @@ constexpr const char* kIndex = "index";
 constexpr const char* kProofs = "proofs";
 constexpr const char* kData = "data";
 constexpr const char* kDamaged = "damaged";
-constexpr const char* kPartial = ".data.p2p-partial";         // storage/partial_folder.h
-constexpr std::uint64_t kMaxRecordBytes = 2 * 1024 * 1024;    // has the escaped exclude patterns
-constexpr std::uint64_t kMaxHashesBytes = 256 * 1024 * 1024;  // a million files, and all chunks
+constexpr const char* kPartial = ".data.p2p-partial";          // storage/partial_folder.h
+constexpr std::uint64_t kMaxRecordBytes = 2 * 1024 * 1024;     // has the escaped exclude patterns
+constexpr std::uint64_t kMaxHashesBytes = 1024 * 1024 * 1024;  // kMaxEntries, and all chunks
 
 // Joins strings, since each operator/ of a path copies all its components.
 fs::path path_in(const fs::path& store, const ContentId& content, absl::string_view name) {
@@ -63,24 +64,40 @@ Status make_read_only(const Manifest& manifest, const fs::path& parent, const st
   const Fd root(::open(shown.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW));
   if (!root) return system_error("open the folder", shown, errno);
   const std::vector<bool> is_private = private_entries(manifest);
-  for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
-    const p2p::Entry& entry = manifest.entries[i];
-    if (!entry.is_file()) continue;
-    const std::string& path = folder ? entry.path : name;
-    P2P_ASSIGN(const Fd file, open_beneath(root.get(), path, O_RDONLY, 0, shown));
-    // A file with a second name is also a user's copy, and keeps the mode that the user gave it.
-    if (struct stat status{}; fstat(file.get(), &status) == 0 && status.st_nlink > 1) continue;
-    if (fchmod(file.get(), stored_mode(entry, is_private[i])) != 0)
-      return system_error("set the mode of", shown / path, errno);
-  }
-  return {};
+  return in_batches(manifest.entries.size(), [&](std::size_t first, std::size_t end) -> Status {
+    for (std::size_t i = first; i < end; ++i) {
+      const p2p::Entry& entry = manifest.entries[i];
+      if (!entry.is_file()) continue;
+      const std::string& path = folder ? entry.path : name;
+      const Opened file = try_open_beneath(root.get(), path, O_RDONLY, 0);
+      if (!file.fd) return open_error(shown / path, file.error_number);
+      // A file with a second name is also a user's copy, and keeps the mode that the user gave it.
+      if (file.status.st_nlink > 1) continue;
+      if (fchmod(file.fd.get(), stored_mode(entry, is_private[i])) != 0)
+        return system_error("set the mode of", shown / path, errno);
+    }
+    return {};
+  });
+}
+
+bool may_have_private_files(ByteView encoded_manifest) {
+  if (!may_be_archive(encoded_manifest)) return false;
+  const auto manifest = decode_manifest(encoded_manifest);
+  return !manifest || std::ranges::count(private_entries(*manifest), true) > 0;
+}
+
+Result<Bytes> read_manifest(const fs::path& path, const EntryRecord& record) {
+  const auto id = record.is_blob() ? record.blob()->manifest : record.content;
+  if (!id) return io_error(Cause::kNotFound, "this file was never fetched completely");
+  P2P_ASSIGN(const std::string text, read_whole_file(path, kMaxManifestBytes));
+  if (content_id_of(bytes_of(text)) != id) return malformed_error(path.string() + " is corrupt");
+  return Bytes(text.begin(), text.end());
 }
 
 // A content's folder starts closed to other users. It gets the mode of its parent once the manifest
 // shows that no file is private. Names, attributes and hashes of private files stay hidden too.
 Status set_folder_access(const fs::path& folder, ByteView encoded_manifest) {
-  const auto manifest = decode_manifest(encoded_manifest);
-  const bool is_open = manifest && std::ranges::count(private_entries(*manifest), true) == 0;
+  const bool is_open = !may_have_private_files(encoded_manifest);
   struct stat parent {};
   if (stat(folder.parent_path().c_str(), &parent) != 0 ||
       chmod(folder.c_str(), parent.st_mode & (is_open ? 02777 : 02700)) != 0)
@@ -219,17 +236,10 @@ Status Catalog::save_proofs(const ContentId& content, const ChunkProofs& proofs)
   return write_file_atomically(path_in(folder_, content, kProofs), text_of(proofs.encode()));
 }
 
-// `manifest_id` is that of the content, unless this is a blob.
 Result<Held> Catalog::load_manifest(const EntryRecord& record) const {
   const ContentId& content = record.content;
-  const auto manifest_id = record.is_blob() ? record.blob()->manifest : content;
-  if (!manifest_id) return io_error(Cause::kNotFound, "this file was never fetched completely");
-  const fs::path path = manifest_path(content);
-  P2P_ASSIGN(const std::string text, read_whole_file(path, kMaxManifestBytes));
   Held held;
-  held.encoded_manifest.assign(text.begin(), text.end());
-  if (content_id_of(held.encoded_manifest) != manifest_id)
-    return malformed_error(path.string() + " is corrupt");
+  P2P_SET(held.encoded_manifest, read_manifest(manifest_path(content), record));
   P2P_ASSIGN(Manifest manifest, decode_manifest(held.encoded_manifest));
   held.manifest = std::make_shared<const Manifest>(std::move(manifest));
   if (!record.is_blob()) return held;
@@ -244,7 +254,8 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
     const EntryRecord& record, std::shared_ptr<const Manifest> manifest,
     const std::optional<std::vector<FileStamp>>& as_checked) const {
   // Without it nobody could read what is sealed here after a restart.
-  if (!load_manifest(record)) P2P_TRY(save_manifest(record.content, encode_manifest(*manifest)));
+  if (!read_manifest(manifest_path(record.content), record))
+    P2P_TRY(save_manifest(record.content, encode_manifest(*manifest)));
   if (record.in_store()) P2P_TRY(make_read_only(*manifest, folder_of(record.content), kData));
   P2P_ASSIGN(auto files,
              FileSet::open(manifest, data_of(record), read_mode(record.tree()), record.parts()));
@@ -278,11 +289,11 @@ std::shared_ptr<const FileIndex> Catalog::load_index(const EntryRecord& record) 
 std::shared_ptr<const FileIndex> Catalog::update_index(const EntryRecord& record,
                                                        const Manifest& manifest,
                                                        FileIds ids) const {
-  const auto hashes = load_hashes(record.content);
+  auto hashes = load_hashes(record.content);
   if (!hashes) return nullptr;
   // The files of a target take no space here, and only their keys count.
-  FileIndex index =
-      index_of_stored(manifest, record.in_store() ? hashes->stamps : std::vector<FileStamp>());
+  FileIndex index = index_of_stored(
+      manifest, record.in_store() ? std::move(hashes->stamps) : std::vector<FileStamp>());
   const auto old = load_index(record);
   if (const StoredBlob* const blob = record.blob();
       blob != nullptr && blob->kind <= BlobKind::kClosed)
@@ -408,6 +419,10 @@ Status Catalog::empty_removed(const OnFreed& on_freed) const {
   const Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW));
   if (!folder) return system_error("open the folder", path, errno);
   return empty_folder(folder, path, on_freed);
+}
+
+fs::path Catalog::partial_data_of(const ContentId& content) const {
+  return path_in(folder_, content, kPartial) / PartialFolder::kData;
 }
 
 fs::path Catalog::damaged_of(const ContentId& content) const {

@@ -129,6 +129,7 @@ class Catalog {
 
   // Where its data is when it is complete: in the store, or where its source lies.
   std::filesystem::path data_of(const EntryRecord& record) const;
+  std::filesystem::path partial_data_of(const ContentId& content) const;
   std::filesystem::path damaged_of(const ContentId& content) const;
   std::filesystem::path manifest_path(const ContentId& content) const;
   const std::filesystem::path& folder() const { return folder_; }

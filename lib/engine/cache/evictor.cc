@@ -10,7 +10,6 @@
 #include "engine/contents.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
-#include "os/resources.h"
 
 namespace p2p::engine {
 namespace {
@@ -21,10 +20,8 @@ constexpr std::uint64_t kGrowthBytes = 64 * 1024 * 1024;
 constexpr std::uint64_t kMaxDiskMargin = 256 * 1024 * 1024;
 // Recently used entries may take a fifth of the reserve. Of the default, that leaves 16 % free.
 constexpr std::uint64_t kReserveToSparedRatio = 5;
-// The measured memory for an object with a key of 70 bytes. An entry keeps its finished download
-// until the agent restarts.
-constexpr std::uint64_t kObjectMemory = 640, kDownloadedObjectMemory = 2048;
-constexpr std::uint64_t kMaxListingMemoryPercent = 60;
+// A file's directory entry, and its records in the manifest, the stamps and the index.
+constexpr std::uint64_t kOverheadPerEntry = 160;
 
 std::uint64_t minus(std::uint64_t a, std::uint64_t b) { return a - std::min(a, b); }
 
@@ -35,6 +32,11 @@ std::uint64_t least_free(std::uint64_t reserve) {
 
 Version version_of(const EntryRecord& record) {
   return {record.content, record.name, record.bytes, record.added};
+}
+
+bool resembles_stored(const Manifest& wanted, const CacheEntry& stored) {
+  if (stored.unloaded) return resembles(*stored.unloaded->sample, wanted);
+  return stored.manifest && resembles(wanted, *stored.manifest);
 }
 
 std::uint64_t evictable_bytes(Transfer& transfer) {
@@ -89,7 +91,6 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
       cache_(cache),
       limits_(limits),
       reclaim_(std::move(reclaim)),
-      max_listing_memory_(own_resources().memory_bytes / 100 * kMaxListingMemoryPercent),
       measured_{disk_space_at(cache.catalog()->folder())},
       thread_(loop, 1) {}
 
@@ -159,31 +160,34 @@ void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
 
 void Evictor::find_links(std::function<void()> then) {
   // The first file of an entry tells whether a user's copy has hard links to it.
-  std::vector<std::tuple<ContentId, std::filesystem::path, std::size_t>> stored;
+  std::vector<std::pair<ContentId, std::filesystem::path>> stored;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
-    if (!entry.record.in_store() || !entry.is_complete() || !entry.manifest) continue;
-    const auto& files = entry.manifest->entries;
-    const auto first = std::ranges::find_if(files, &p2p::Entry::size_bytes);
-    if (first == files.end()) continue;
-    const auto index = cache_.files().index_of(id);
-    const auto number = static_cast<std::size_t>(first - files.begin());
+    const Manifest* const manifest = entry.manifest_or_sample();
+    if (!entry.record.in_store() || !entry.is_complete() || manifest == nullptr) continue;
+    const auto first = std::ranges::find_if(manifest->entries, &p2p::Entry::size_bytes);
+    if (first == manifest->entries.end()) continue;
     const std::filesystem::path data = cache_.data_of(entry.record);
-    stored.emplace_back(
-        id, first->path.empty() ? data : data / first->path,
-        index && number < index->size() ? cache_.files().names_of((*index)[number]) : 1);
+    stored.emplace_back(id, first->path.empty() ? data : data / first->path);
   }
-  const auto on_found = [this, then = std::move(then)](const auto& linked) {
-    for (const auto& [id, transfer] : contents_.all())
-      transfer->edit().set_linked(linked.contains(id));
-    if (then) then();
-  };
+
+  using Linked = std::map<ContentId, struct stat>;
   auto find = [stored = std::move(stored)] {
-    std::set<ContentId> linked;
-    for (const auto& [id, path, names] : stored)
-      if (struct stat status{}; lstat(path.c_str(), &status) == 0 && status.st_nlink > names)
-        linked.insert(id);
+    Linked linked;
+    for (const auto& [id, path] : stored)
+      if (struct stat status{}; lstat(path.c_str(), &status) == 0 && status.st_nlink > 1)
+        linked[id] = status;
     return linked;
+  };
+  const auto on_found = [this, then = std::move(then)](const Linked& linked) {
+    const auto has_other_names = [this](const struct stat& status) {
+      FileStamp stamp = stamp_of(status);
+      stamp.ctime_ns = 0;
+      return status.st_nlink > cache_.files().names_of(stamp_hash(stamp));
+    };
+    for (const auto& [id, transfer] : contents_.all())
+      transfer->edit().set_linked(linked.contains(id) && has_other_names(linked.at(id)));
+    if (then) then();
   };
   run_job(thread_, std::move(find), lifetime_.guard(on_found));
 }
@@ -255,12 +259,12 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
     one.in_use = is_in_use(*transfer) || is_growing(*transfer) || lent.contains(id);
     one.growing = view != View::kSizes && is_growing(*transfer);
     one.is_blob = entry.record.is_blob();
-    if (one.is_blob && entry.record.blob()->selection != 0 && entry.manifest) {
+    if (!entry.record.is_seeded() && entry.is_complete() &&
+        entry.listed_entries() >= kMinUnloadedEntries) {
       // The name sets the changed files of an update apart from whole versions.
-      one.series = entry.record.blob()->selection ^ std::hash<std::string>()(entry.record.name);
-      one.memory_bytes =
-          entry.manifest->entries.size() *
-          (transfer->last_download() != nullptr ? kDownloadedObjectMemory : kObjectMemory);
+      one.series = std::hash<std::string>()(entry.record.name) ^
+                   (one.is_blob ? entry.record.blob()->selection : 0);
+      one.overhead_bytes = entry.listed_entries() * kOverheadPerEntry;
     }
     all.push_back(one);
   }
@@ -347,7 +351,8 @@ Status Evictor::grow(EntryEditor& edit, std::uint64_t taken, std::uint64_t wante
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& other = transfer->entry();
     const std::uint64_t unused = minus(other.read_bytes, other.partial_bytes);
-    if (&other == &entry || unused == 0 || unused < 2 * std::uint64_t{other.manifest->chunk_bytes})
+    if (&other == &entry || unused == 0 ||
+        unused < 2 * std::uint64_t{other.manifest_or_sample()->chunk_bytes})
       continue;
     limit_reads(*transfer, other.partial_bytes + unused / 2);
     return grow(edit, taken, wanted);
@@ -421,7 +426,8 @@ Status Evictor::admit(bool is_blob) {
 
 void Evictor::enforce_limits() {
   evict(to_remove(kept(View::kSizes), retention()), "");
-  evict(to_free_memory(kept(View::kSizes), max_listing_memory_), " to free memory");
+  evict(to_limit_overhead(kept(View::kSizes), limits_.max_bytes),
+        " for the file lists of later versions");
   if (limits_.max_bytes > 0 && contents_.stored_bytes() > limits_.max_bytes) evict_chunks();
   if (!std::exchange(is_checking_reserve_, true)) measure(0, [this] { check_reserve(); });
 }
@@ -459,7 +465,8 @@ Shortage Evictor::keep_reserve(std::uint64_t more_bytes) {
   const Shortage shortage = reserve_shortage(*disk(), limits_.min_free, incoming);
   if (shortage.bytes == 0) return shortage;
   if (reclaim_ && !is_checking_reserve_) measure(0, nullptr);
-  evict(to_restore_reserve(kept(View::kDisk), shortage.bytes, *shortage.spared_bytes),
+  evict(to_restore_reserve(with_freed_overhead(kept(View::kDisk)), shortage.bytes,
+                           *shortage.spared_bytes),
         shortage.reason);
   return reserve_shortage(*disk(), limits_.min_free, incoming);
 }
@@ -505,7 +512,7 @@ void Evictor::borrow_older(EntryEditor& edit) {
     if (const CacheEntry& other = transfer->entry();
         !other.record.is_seeded() && other.is_complete())
       complete.emplace_back(version_of(other.record)).resembles =
-          other.manifest && !other.record.is_blob() && resembles(*entry.manifest, *other.manifest);
+          !other.record.is_blob() && resembles_stored(*entry.manifest, other);
   edit.set_borrowed(older_versions(version_of(entry.record), std::move(complete)));
 }
 

@@ -94,7 +94,6 @@ class Evictor {
   Cache& cache_;
   CacheLimits limits_;
   const Reclaim reclaim_;
-  const std::uint64_t max_listing_memory_;
   struct Measurement {
     std::optional<DiskSpace> disk;
     std::uint64_t freed_bytes = 0;  // by removals until then

@@ -1,6 +1,7 @@
 #include "engine/cache/retention.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace p2p::engine {
 namespace {
@@ -16,6 +17,18 @@ std::vector<Kept> candidates_of(const std::vector<Kept>& kept) {
     return a.last_used != b.last_used ? a.last_used < b.last_used : a.content < b.content;
   });
   return candidates;
+}
+
+std::set<ContentId> superseded_in(std::vector<Kept> kept) {
+  std::erase_if(kept, [](const Kept& one) { return one.overhead_bytes == 0; });
+  for (Kept& one : kept) one.pinned = one.in_use = false;
+
+  std::set<ContentId> superseded;
+  std::map<std::uint64_t, ContentId> last;
+  for (const Kept& one : candidates_of(kept))
+    if (const auto [earlier, is_first] = last.try_emplace(one.series, one.content); !is_first)
+      superseded.insert(std::exchange(earlier->second, one.content));
+  return superseded;
 }
 
 // How far the store is from its limits, and the disk from being full.
@@ -114,20 +127,26 @@ std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
   return removed;
 }
 
-std::vector<ContentId> to_free_memory(const std::vector<Kept>& kept, std::uint64_t memory_bytes) {
+std::vector<ContentId> to_limit_overhead(const std::vector<Kept>& kept, std::uint64_t max_bytes) {
   std::uint64_t used = 0;
-  for (const Kept& one : kept) used += one.memory_bytes;
-  if (used <= memory_bytes) return {};
-  const std::vector<Kept> candidates = candidates_of(kept);
-  std::map<std::uint64_t, ContentId> last;
-  for (const Kept& one : candidates) last[one.series] = one.content;
+  for (const Kept& one : kept) used += one.bytes + one.overhead_bytes;
+  if (max_bytes == 0 || used <= max_bytes) return {};
+
+  const std::set<ContentId> superseded = superseded_in(kept);
   std::vector<ContentId> removed;
-  for (const Kept& one : candidates) {
-    if (used <= memory_bytes || one.memory_bytes == 0 || last[one.series] == one.content) continue;
+  for (const Kept& one : candidates_of(kept)) {
+    if (used <= max_bytes || !superseded.contains(one.content)) continue;
     removed.push_back(one.content);
-    used -= one.memory_bytes;
+    used -= one.bytes + one.overhead_bytes;
   }
   return removed;
+}
+
+std::vector<Kept> with_freed_overhead(std::vector<Kept> kept) {
+  const std::set<ContentId> superseded = superseded_in(kept);
+  for (Kept& one : kept)
+    if (superseded.contains(one.content)) one.disk_bytes += one.overhead_bytes;
+  return kept;
 }
 
 std::vector<ContentId> to_restore_reserve(const std::vector<Kept>& kept, std::uint64_t bytes,

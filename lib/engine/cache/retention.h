@@ -24,8 +24,9 @@ struct Kept {
   bool growing = false;  // being fetched: it is going to take all of its bytes
   bool is_blob = false;  // its number has a limit of its own
   Time touched = {};     // orders the uses within one second
-  // Only for a listing of a URL: what all its versions share, and an estimate of its memory.
-  std::uint64_t series = 0, memory_bytes = 0;
+  // Only for a folder of many files: what all its versions have in common, and the size of its
+  // directory entries and lists, which `bytes` leaves out.
+  std::uint64_t series = 0, overhead_bytes = 0;
 };
 
 // The bytes of the files that exactly these entries have.
@@ -59,10 +60,12 @@ std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
                                                  const RetentionLimits& limits,
                                                  const SpaceNeed& need);
 
-// Versions of a prefix share their files, so no limit on the disk bounds their number. Returns
-// those to evict until the listings fit into `memory_bytes`. The last one used of each series
-// stays.
-std::vector<ContentId> to_free_memory(const std::vector<Kept>& kept, std::uint64_t memory_bytes);
+// Versions of a folder share their files, so only their overhead bounds their number. A version is
+// superseded if another of its series was used later. Returns the superseded versions to evict so
+// that all entries fit into `max_bytes` with their overhead.
+std::vector<ContentId> to_limit_overhead(const std::vector<Kept>& kept, std::uint64_t max_bytes);
+// Adds their overhead to what the superseded versions free on the disk.
+std::vector<Kept> with_freed_overhead(std::vector<Kept> kept);
 
 // An entry counts as recently used for this long.
 inline constexpr std::int64_t kRecentSeconds = 600;

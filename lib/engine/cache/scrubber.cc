@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "engine/cache/cache.h"
+#include "engine/stored_list.h"
 #include "net/log.h"
 #include "origin/retry.h"
 #include "storage/scan.h"
@@ -19,7 +20,7 @@ constexpr Duration kScrubRetry = std::chrono::minutes(1);
 constexpr int kIoprioWhoProcess = 1;
 constexpr int kIoprioIdle = 3 << 13;
 
-Status scrub(const std::shared_ptr<const Manifest>& manifest, const std::filesystem::path& path,
+Status scrub(const StoredList& list, const std::filesystem::path& path,
              const std::stop_token& stop) {
   // This affects only the calling thread, and those that it starts. Some I/O schedulers ignore it.
   syscall(SYS_ioprio_set, kIoprioWhoProcess, 0, kIoprioIdle);
@@ -27,6 +28,7 @@ Status scrub(const std::shared_ptr<const Manifest>& manifest, const std::filesys
     const Time due = began + from_seconds(static_cast<double>(done) / kScrubBytesPerSecond);
     origin::pause_for(due - net::Loop::now(), stop);
   };
+  P2P_ASSIGN(const auto manifest, list.manifest());
   P2P_TRY(open_checked_source(manifest, path, {1, pace, stop}));
   return {};
 }
@@ -50,11 +52,12 @@ void Scrubber::tick(std::int64_t interval_seconds) {
   }
   if (oldest == nullptr) return;
   next_ = kNever;
-  const auto job = [manifest = oldest->manifest, path = context_.cache->data_of(oldest->record),
-                    stop = stop_.get_token(), loop_thread = std::this_thread::get_id()] {
+  const auto job = [list = StoredList(context_.cache.get(), *oldest),
+                    path = context_.cache->data_of(oldest->record), stop = stop_.get_token(),
+                    loop_thread = std::this_thread::get_id()] {
     // Without a thread to spare, a DiskThread runs the job in place.
     return std::this_thread::get_id() != loop_thread
-               ? scrub(manifest, path, stop)
+               ? scrub(list, path, stop)
                : io_error(Cause::kOutOfResources, "no thread is available");
   };
   run_job(thread_, job,

@@ -2,10 +2,14 @@
 
 #include <algorithm>
 
+#include "base/transformed.h"
+#include "content/verified_chunks.h"
 #include "engine/access.h"
+#include "engine/cache/cache.h"
 #include "engine/download/old_search.h"
 #include "engine/network.h"
 #include "engine/siblings.h"
+#include "net/jobs.h"
 
 namespace p2p::engine {
 namespace {
@@ -27,6 +31,35 @@ std::shared_ptr<ObjectSource> open_entry(net::Loop& loop, Transfer& transfer) {
                                                              const std::stop_token& stop) {
         return BlockingRead(*reader, offset, out).wait(kTapTimeout, stop).value_or(Error{});
       });
+}
+
+using Places = std::map<std::size_t, ObjectPlace>;  // by object
+
+// Reads the files directly, so that the entries stay idle. An eviction only fails the read. Blocks.
+Places places_in(std::vector<FileSource> sources, std::multimap<Digest, std::size_t> wanted) {
+  Places places;
+  const auto keys = transformed(wanted, [](const auto& each) { return each.first; });
+  for (const FileSource& source : load_sources_by_key(std::move(sources), keys)) {
+    const auto manifest = source.manifest;
+    auto files = FileSet::open(manifest, source.data, FileSet::Mode::kRead);
+    if (!files) continue;
+
+    const Layout layout = manifest->layout();
+    const auto verified = std::make_shared<VerifiedChunks>(VerifiedChunks::Config{
+        layout, [manifest](ChunkIndex i) { return manifest->chunk_hashes[i]; }, *std::move(files)});
+    const auto reader = std::make_shared<ObjectSource>(
+        ObjectSource::Kind::kStore,
+        [layout, verified](std::uint64_t offset, MutableBytes out, const std::stop_token&) {
+          return read_run(layout, *verified, offset, out);
+        });
+
+    for (std::uint64_t i = 0, offset = 0; i < source.index->size(); ++i) {
+      if (const Digest& key = (*source.index)[i].key; source.offers(key))
+        while (const auto object = wanted.extract(key)) places[object.mapped()] = {reader, offset};
+      offset += manifest->entries[i].size_bytes;
+    }
+  }
+  return places;
 }
 
 }  // namespace
@@ -51,6 +84,7 @@ bool SiblingSearch::update(Time now) {
   first_search_ = std::min(first_search_, now);
   if (context_.is_daemon && !search_store(objects, now - first_search_ < kMaxSearchPause))
     return is_ready_;
+  if (!std::exchange(has_searched_unloaded_, true) && search_unloaded(objects)) return false;
   next_search_ = now + pause_;
   pause_ = std::min(2 * pause_, kMaxSearchPause);
   const Network& network = context_.network;
@@ -97,7 +131,9 @@ bool SiblingSearch::search_store(Wanted& wanted, bool may_wait) {
   for (const auto& [id, transfer] : context_.siblings->contents().all()) {
     const EntryRecord& other = transfer->entry().record;
     if (wanted.empty() || !other.is_blob() || transfer->swarm() == nullptr) continue;
-    ObjectTable table = table_of(context_, *transfer, SIZE_MAX);
+    const TableMaker maker(context_, *transfer);
+    if (!maker.is_loaded()) continue;
+    ObjectTable table = maker.make(SIZE_MAX);
     FileSource rights;
     allow_sharing(rights, other, entry_.record, context_.network);
     std::erase_if(table.offsets, [&](const auto& each) {
@@ -108,6 +144,24 @@ bool SiblingSearch::search_store(Wanted& wanted, bool may_wait) {
       return false;
     if (const auto source = open_entry(context_.loop, *transfer)) assign(table, source, wanted);
   }
+  return true;
+}
+
+// False if there is nothing to wait for.
+bool SiblingSearch::search_unloaded(const Wanted& wanted) {
+  if (wanted.empty()) return false;
+  std::vector<FileSource> sources = context_.siblings->contents().sources_for(entry_.record, true);
+  std::erase_if(sources, [](const FileSource& source) { return source.is_loaded(); });
+  if (sources.empty()) return false;
+
+  ++questions_;
+  net::run_job(context_.loop, context_.cache->catalog()->folder(), net::Loop::Job::kSearch,
+               std::bind_front(places_in, std::move(sources), wanted),
+               lifetime_.guard([this](const Places& places) {
+                 --questions_;
+                 for (const auto& [object, place] : places) sources_->set(object, place);
+                 if (update(net::Loop::now())) on_ready_();
+               }));
   return true;
 }
 

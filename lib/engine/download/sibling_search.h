@@ -39,6 +39,7 @@ class SiblingSearch {
   std::uint64_t bytes_of(const Wanted& objects) const;
   bool is_usable(const ObjectTable& table) const;
   bool search_store(Wanted& wanted, bool may_wait);
+  bool search_unloaded(const Wanted& wanted);
   void use_peers(std::vector<ObjectTable> tables);
   void assign(const ObjectTable& table, const std::shared_ptr<ObjectSource>& source, Wanted& wanted,
               SwarmTap* tap = nullptr);
@@ -53,7 +54,7 @@ class SiblingSearch {
   std::set<ContentId> tried_;
   std::vector<std::shared_ptr<SwarmTap>> taps_;
   std::size_t questions_ = 0;
-  bool is_ready_ = false;
+  bool is_ready_ = false, has_searched_unloaded_ = false;
   Duration pause_;
   Time first_search_ = kNever, next_search_ = Time::min();
   net::Lifetime lifetime_;
