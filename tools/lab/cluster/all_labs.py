@@ -24,6 +24,7 @@ LABS = {
     "gossip": [*SWARM, "--gossip"],
     "busy": ["busy.py", "--hosts=2", "--contents=2", "--mib=1", "--rounds=1", "--random=1", "--libtorrent", "all"],
     "cp": ["cp.py", "--hosts=2", "--mib=2", "--files=200", "--rounds=1"],
+    "disk": ["disk.py", "--hosts=2", "--mib=64", "--files=200", "--rounds=1"],
     "images": ["images.py", "--hosts=2", "--layers=2", "--layer-mib=8"],
     "clients": ["image_clients.py"],
     "s3": ["s3.py", "--hosts=2", "--mib=4", "--objects=3", "--rounds=1"],

@@ -23,7 +23,7 @@ sys.dont_write_bytecode = True
 import network  # noqa: E402
 from guest_image import ROOT, USER, cached_image  # noqa: E402
 from guest_machine import OTHER, Machine  # noqa: E402
-from guest_steps import STEPS, Lab  # noqa: E402
+from guest_steps import DEFAULT_STEPS, STEPS, Lab  # noqa: E402
 from scenario import Link  # noqa: E402
 from testbed import Failed, Testbed, run_lab  # noqa: E402
 
@@ -69,7 +69,7 @@ def run(options: argparse.Namespace) -> int:
     check_possible()
     os.umask(0o022)
     image = cached_image(IMAGES)
-    steps = [STEPS[name] for name in options.steps or ([] if options.hold else STEPS)]
+    steps = [STEPS[name] for name in options.steps or ([] if options.hold else DEFAULT_STEPS)]
 
     with Testbed(network.Network({OTHER: Link(GIGABIT, GIGABIT)}), None, LOGS) as bed:
         lab = Lab(bed, Machine(bed, image), options.package)

@@ -20,7 +20,8 @@ from testbed import Command, Failed, Testbed
 
 MIB = 1 << 20
 NOBODY = 65534
-TIMEOUT_S = 120
+TIMEOUT_S, LARGE_FETCH_TIMEOUT_S = 120, 3600
+CHART_MEMORY = 512 * MIB
 WORK = f"/mnt/data/{USER}"  # the user's folder on the large disk
 CONFIG = "/etc/p2p/agent.toml"
 
@@ -399,6 +400,28 @@ class Lab:
         self.guest.run("p2p doctor")
         return f"the service writes to {store}"
 
+    def memory(self) -> str:
+        """only if named, since it takes long: a content of ten times the chart's memory limit"""
+        self.make_cluster(f"--store /mnt/data/{self.unique('store')}")
+        self.guest.run(f"sudo systemctl set-property --runtime p2p-agent MemoryMax={CHART_MEMORY} MemorySwapMax=0; sudo systemctl restart p2p-agent")
+        self.wait_for_both_hosts()
+        group = "/sys/fs/cgroup/system.slice/p2p-agent.service"
+        agent = self.guest.run(f"cat {group}/cgroup.procs")
+
+        content = self.offer({f"shard-{number}": CHART_MEMORY // 2 for number in range(20)})
+        began = time.monotonic()
+        self.guest.run(f"p2p fetch {content.link} --store-only --detach")
+        while [row["state"] for row in self.query("list")] != ["complete"]:
+            check(time.monotonic() - began < LARGE_FETCH_TIMEOUT_S, "the fetch did not end")
+            time.sleep(20)
+
+        check(self.guest.run(f"cat {group}/cgroup.procs") == agent, "the agent has been restarted")
+        events = dict(map(str.split, self.guest.run(f"cat {group}/memory.events").splitlines()))
+        check(int(events["max"]) > 0, "the agent has not reached its limit")
+        peak_kib = int(self.guest.run(f"grep VmHWM /proc/{agent}/status").split()[1])
+        return f"{10 * CHART_MEMORY // MIB} MiB arrived in {time.monotonic() - began:.0f} s; the peak without page cache was {peak_kib >> 10} MiB"
+
 
 STEPS = {step.__name__: step for step in (Lab.init, Lab.group, Lab.seed, Lab.publish, Lab.large, Lab.unmount, Lab.nfs, Lab.job,
-                                          Lab.sandbox, Lab.move, Lab.reboot, Lab.power, Lab.store)}
+                                          Lab.sandbox, Lab.move, Lab.reboot, Lab.power, Lab.store, Lab.memory)}
+DEFAULT_STEPS = [name for name in STEPS if name != "memory"]

@@ -4,6 +4,7 @@
   agents     3 hosts with agents, 20 objects of 2 MiB
   alone      the same on one host without an agent
   many       one host without an agent, 100,000 objects of 1 KiB
+  nightly    the memory of an agent over 30 syncs of 20,000 objects, each with one new object
   hub        a model of 20 files on a mock hub, through an agent, beside `hf download`
   readme     3 hosts fetch a prefix one after another, and its README changes in between
   log        a prefix with a log that is rewritten twice a second, over a link of 100 Mbit/s
@@ -23,6 +24,7 @@ import pathlib
 import shutil
 import statistics
 import sys
+import time
 from collections.abc import Callable
 
 sys.dont_write_bytecode = True
@@ -37,7 +39,9 @@ from sync_histories import compare_histories  # noqa: E402
 from sync_origin import ORDERS, measure_again, measure_log, measure_readme, measure_urls  # noqa: E402
 from testbed import Command, Failed, executable, positive, run_lab  # noqa: E402
 
+NIGHTS, IDLE_S = 30, 3
 ROWS = {"agents": Load(20, 40, hosts=3, uses_agents=True), "alone": Load(20, 40), "many": Load(100_000, 100_000 / 1024),
+        "nightly": Load(20_000, 20_000 / 1024, uses_agents=True),
         "hub": Load(1, 1, uses_agents=True), "readme": Load(20, 40, hosts=3, uses_agents=True),
         "log": Load(20, 40, mbit=100, uses_agents=True), "again": Load(1000, 1000 / 1024, uses_agents=True),
         "urls": Load(100, 100 / 16, hosts=3, uses_agents=True), "histories": Load(1, 1, hosts=2, uses_agents=True)}
@@ -66,6 +70,23 @@ def start_updates(bed: S3Testbed, binary: str) -> dict[str, list[object]]:
     """Returns each host's command, without the URL."""
     flags = start_agents(bed, binary) if bed.load.uses_agents else {}
     return {host: [binary, "fetch", "-o", bed.copy_on(host), "--update", "--delete", *flags.get(host, ["--no-agent"])] for host in bed.hosts}
+
+
+def measure_nightly(bed: S3Testbed, options: argparse.Namespace) -> None:
+    host, prefix = bed.hosts[0], f"s3://{BUCKET}/data/"
+    command = Command(host, [*start_updates(bed, options.binary)[host], prefix])
+    expected = read_tree(bed.sources)
+    for night in range(1, NIGHTS + 1):
+        added = {f"night-{night}": os.urandom(1000)}
+        bed.change_objects(prefix, added)
+        expected |= added
+        seconds = bed.run_together([command], TIMEOUT_S)[0]
+        if night in (1, 2, NIGHTS // 2, NIGHTS):
+            time.sleep(IDLE_S)
+            print(f"  sync {night:2}: {seconds:5.1f} s; then the agent has {bed.memory_mib(host, 'VmRSS'):.0f} MiB, "
+                  f"after a peak of {bed.memory_mib(host, 'VmHWM'):.0f} MiB", flush=True)
+    if read_tree(bed.copy_on(host)) != expected:
+        raise Failed("the copy differs from the objects")
 
 
 def measure_prefix(bed: S3Testbed, options: argparse.Namespace) -> None:
@@ -125,7 +146,7 @@ def run(options: argparse.Namespace) -> int:
                 continue
             with bed.trial():
                 {"hub": measure_hub, "readme": measure_readme, "log": measure_log, "again": measure_again,
-                 "histories": compare_histories}.get(row, measure_prefix)(bed, options)
+                 "nightly": measure_nightly, "histories": compare_histories}.get(row, measure_prefix)(bed, options)
     return 0
 
 

@@ -82,6 +82,11 @@ class Testbed:
     def log_of(self, name: str) -> str:
         return (self.folder / f"{name}.log").read_text(errors="replace")
 
+    def memory_mib(self, name: str, field: str) -> float:
+        """`field` is one of /proc/PID/status, such as VmRSS."""
+        words = pathlib.Path(f"/proc/{self.processes[name].pid}/status").read_text().split()
+        return int(words[words.index(f"{field}:") + 1]) / 1024
+
     def wait_until(self, name: str, condition: Callable[[], object], timeout_s: float = START_TIMEOUT_S, pause_s: float = 0.02) -> None:
         """Fails early if the process `name` exits."""
         deadline = time.monotonic() + timeout_s
