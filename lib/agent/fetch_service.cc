@@ -15,8 +15,8 @@
 #include "agent/read_channel.h"
 #include "agent/requests.h"
 #include "engine/cache/cache.h"
-#include "engine/checksum_comparison.h"
 #include "engine/network.h"
+#include "engine/sync/checksum_comparison.h"
 #include "net/inbox.h"
 #include "net/log.h"
 

@@ -12,8 +12,8 @@ add_library(p2p_engine STATIC
   cache/retention.cc
   cache/scrubber.cc
   cache/store_suspects.cc
-  changed_objects.cc
-  checksum_comparison.cc
+  sync/changed_objects.cc
+  sync/checksum_comparison.cc
   consumer.cc
   consumers.cc
   contents.cc
@@ -52,14 +52,14 @@ add_library(p2p_engine STATIC
   seeder.cc
   storage.cc
   stored_list.cc
-  stored_trees.cc
+  sync/stored_trees.cc
   stream.cc
   siblings.cc
   swarm_choice.cc
   swarm_tap.cc
   transfer.cc
   transfer_queries.cc
-  url_blob.cc
-  url_resolver.cc
+  sync/url_blob.cc
+  sync/url_resolver.cc
 )
 target_link_libraries(p2p_engine PUBLIC p2p_node PRIVATE nlohmann_json::nlohmann_json)

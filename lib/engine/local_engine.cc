@@ -16,9 +16,9 @@
 #include "engine/network.h"
 #include "engine/seeder.h"
 #include "engine/siblings.h"
+#include "engine/sync/url_blob.h"
+#include "engine/sync/url_resolver.h"
 #include "engine/transfer_queries.h"
-#include "engine/url_blob.h"
-#include "engine/url_resolver.h"
 #include "net/log.h"
 
 namespace p2p::engine {

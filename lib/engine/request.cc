@@ -1,7 +1,7 @@
 #include "engine/request.h"
 
 #include "content/unmatched_patterns.h"
-#include "engine/checksum_comparison.h"
+#include "engine/sync/checksum_comparison.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "origin/web.h"

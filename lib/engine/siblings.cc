@@ -10,7 +10,7 @@
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
-#include "engine/url_blob.h"
+#include "engine/sync/url_blob.h"
 #include "net/jobs.h"
 #include "origin/url.h"
 

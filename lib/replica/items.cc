@@ -11,7 +11,7 @@
 #include "engine/cache/cache.h"
 #include "engine/notes.h"
 #include "engine/seeder.h"
-#include "engine/url_blob.h"
+#include "engine/sync/url_blob.h"
 
 namespace p2p::replica {
 

@@ -1,4 +1,4 @@
-#include "engine/changed_objects.h"
+#include "engine/sync/changed_objects.h"
 
 #include <catch2/catch.hpp>
 

@@ -5,8 +5,8 @@
 
 #include "engine/cache/cache.h"
 #include "engine/network.h"
-#include "engine/stored_trees.h"
-#include "engine/url_blob.h"
+#include "engine/sync/stored_trees.h"
+#include "engine/sync/url_blob.h"
 #include "net/log.h"
 
 namespace p2p::engine {

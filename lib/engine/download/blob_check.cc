@@ -10,7 +10,7 @@
 #include "content/name_pattern.h"
 #include "crypto/checksum.h"
 #include "engine/download/chunk_prefetcher.h"
-#include "engine/url_blob.h"
+#include "engine/sync/url_blob.h"
 #include "net/jobs.h"
 #include "origin/bucket.h"
 #include "origin/object_checksums.h"

@@ -7,7 +7,7 @@
 #include "absl/strings/str_format.h"
 #include "agent/fetch_json.h"
 #include "base/counted.h"
-#include "engine/checksum_comparison.h"
+#include "engine/sync/checksum_comparison.h"
 #include "net/jobs.h"
 #include "net/log.h"
 #include "net/terminal_text.h"

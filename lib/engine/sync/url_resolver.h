@@ -5,10 +5,10 @@
 #include <list>
 #include <memory>
 
-#include "engine/allowed_reads.h"
-#include "engine/changed_objects.h"
 #include "engine/contents.h"
 #include "engine/request.h"
+#include "engine/sync/allowed_reads.h"
+#include "engine/sync/changed_objects.h"
 #include "net/jobs.h"
 #include "origin/listing.h"
 

@@ -1,11 +1,11 @@
-#include "engine/stored_trees.h"
+#include "engine/sync/stored_trees.h"
 
 #include <set>
 #include <utility>
 
 #include "content/checked_record.h"
 #include "crypto/sha256.h"
-#include "engine/url_blob.h"
+#include "engine/sync/url_blob.h"
 #include "net/log.h"
 #include "os/private_file.h"
 #include "os/state_file.h"

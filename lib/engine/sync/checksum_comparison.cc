@@ -1,4 +1,4 @@
-#include "engine/checksum_comparison.h"
+#include "engine/sync/checksum_comparison.h"
 
 #include <fcntl.h>
 
@@ -6,8 +6,8 @@
 #include <atomic>
 #include <map>
 
-#include "engine/url_blob.h"
-#include "engine/url_resolver.h"
+#include "engine/sync/url_blob.h"
+#include "engine/sync/url_resolver.h"
 #include "origin/object_checksums.h"
 #include "origin/url.h"
 #include "os/on_threads.h"

@@ -1,4 +1,4 @@
-#include "engine/url_resolver.h"
+#include "engine/sync/url_resolver.h"
 
 #include <atomic>
 #include <utility>
@@ -10,11 +10,11 @@
 #include "content/unmatched_patterns.h"
 #include "engine/access.h"
 #include "engine/cache/evictor.h"
-#include "engine/checksum_comparison.h"
 #include "engine/network.h"
 #include "engine/notes.h"
-#include "engine/stored_trees.h"
-#include "engine/url_blob.h"
+#include "engine/sync/checksum_comparison.h"
+#include "engine/sync/stored_trees.h"
+#include "engine/sync/url_blob.h"
 #include "net/log.h"
 #include "origin/bucket.h"
 #include "origin/document.h"

@@ -1,4 +1,4 @@
-#include "engine/url_blob.h"
+#include "engine/sync/url_blob.h"
 
 #include <algorithm>
 #include <unordered_map>

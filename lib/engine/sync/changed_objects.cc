@@ -1,4 +1,4 @@
-#include "engine/changed_objects.h"
+#include "engine/sync/changed_objects.h"
 
 #include <unistd.h>
 
@@ -8,7 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "content/name_pattern.h"
-#include "engine/url_blob.h"
+#include "engine/sync/url_blob.h"
 #include "net/loop.h"
 #include "origin/document.h"
 #include "origin/object_checksums.h"
