@@ -40,27 +40,46 @@ struct Checksum {
   bool operator==(const Checksum&) const = default;
 };
 
+// The CRC of a whole file is computed in pieces of this size.
+inline constexpr std::uint64_t kCrcPieceBytes = std::uint64_t{16} * 1024 * 1024;
+
+// Computes a checksum from pieces that can be hashed independently: the parts of an upload, or
+// slices for a CRC. Any other checksum has one piece.
 class ChecksumHasher {
  public:
+  struct Range {
+    std::uint64_t first, end;
+  };
+
   // `kind` is not kNone. `part_bytes` has the size of each part, if the checksum has parts.
   ChecksumHasher(Checksum::Kind kind, std::uint64_t file_bytes,
-                 std::vector<std::uint64_t> part_bytes = {});
+                 const std::vector<std::uint64_t>& part_bytes = {});
 
+  // Takes the file's next bytes.
   void update(ByteView bytes);
+
+  // In place of update(): split() divides a range of the file at the ends of the pieces. Each piece
+  // needs its bytes in order, but different pieces may get theirs on different threads.
+  std::vector<Range> split(Range range) const;
+  void update_at(std::uint64_t offset, ByteView bytes);
+
   // Returns Checksum::value. It is the last call.
   std::string finish();
 
  private:
-  void begin();
-  void add(ByteView bytes);
-  std::string end();
+  struct Piece {
+    std::uint64_t end = 0, crc = 0;
+    std::unique_ptr<evp_md_ctx_st, void (*)(evp_md_ctx_st*)> context = {nullptr, nullptr};
+  };
+
+  std::size_t piece_at(std::uint64_t offset) const;
+  void add(Piece& piece, ByteView bytes) const;
+  std::string value_of(Piece& piece) const;
 
   Checksum::Kind kind_;
-  std::unique_ptr<evp_md_ctx_st, void (*)(evp_md_ctx_st*)> context_;
-  std::uint64_t crc_ = 0;
-  std::vector<std::uint64_t> left_;  // by part
-  std::size_t part_ = 0;
-  std::string of_parts_;
+  bool is_composite_;
+  std::vector<Piece> pieces_;
+  std::uint64_t position_ = 0;  // of update()
 };
 
 }  // namespace p2p

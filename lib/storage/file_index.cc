@@ -5,6 +5,7 @@
 
 #include "content/checked_record.h"
 #include "crypto/digest.h"
+#include "os/on_threads.h"
 
 namespace p2p {
 namespace {
@@ -39,17 +40,6 @@ ReadAt reader_of(const Opened& file) {
   return [&file](std::uint64_t at, MutableBytes out) {
     return try_read_all(file.fd.get(), out.data(), out.size(), static_cast<off_t>(at)) == 0;
   };
-}
-
-bool hash_bytes(std::uint64_t bytes, const ReadAt& read, std::vector<ChecksumHasher>& hashers,
-                const std::stop_token& stop) {
-  Bytes block;
-  for (std::uint64_t at = 0; at < bytes && !hashers.empty(); at += block.size()) {
-    block.resize(std::min(bytes - at, kMebibyte));
-    if (stop.stop_requested() || !read(at, block)) return false;
-    for (ChecksumHasher& hasher : hashers) hasher.update(block);
-  }
-  return true;
 }
 
 }  // namespace
@@ -87,9 +77,27 @@ Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject) {
   return index;
 }
 
-bool hash_file(const Opened& file, std::vector<ChecksumHasher>& hashers,
-               const std::stop_token& stop) {
-  return file.fd && hash_bytes(stamp_of(file.status).size_bytes, reader_of(file), hashers, stop);
+bool hash_range(ChecksumHasher& hasher, ChecksumHasher::Range range, const ReadAt& read,
+                const std::stop_token& stop) {
+  const std::vector<ChecksumHasher::Range> pieces = hasher.split(range);
+  std::atomic<bool> is_read = true;
+  for_each_index(0, pieces.size(), [&](std::size_t i) {
+    Bytes block;
+    for (std::uint64_t at = pieces[i].first; at < pieces[i].end; at += block.size()) {
+      block.resize(std::min(pieces[i].end - at, kMebibyte));
+      if (stop.stop_requested() || !read(at, block)) return is_read = false;
+      hasher.update_at(at, block);
+    }
+    return true;
+  });
+  return is_read;
+}
+
+std::optional<std::string> checksum_of(const Opened& file, ChecksumHasher hasher,
+                                       const std::stop_token& stop) {
+  if (!file.fd || !hash_range(hasher, {0, stamp_of(file.status).size_bytes}, reader_of(file), stop))
+    return std::nullopt;
+  return hasher.finish();
 }
 
 bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop) {
@@ -100,8 +108,9 @@ bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& s
 bool has_checksum(std::uint64_t bytes, const ReadAt& read, const Checksum& checksum,
                   const std::stop_token& stop) {
   std::vector<ChecksumHasher> hashers = hashers_for(checksum, bytes);
-  return hash_bytes(bytes, read, hashers, stop) &&
-         std::ranges::any_of(hashers, [&](auto& each) { return each.finish() == checksum.value; });
+  return std::ranges::any_of(hashers, [&](ChecksumHasher& each) {
+    return hash_range(each, {0, bytes}, read, stop) && each.finish() == checksum.value;
+  });
 }
 
 }  // namespace p2p

@@ -31,14 +31,20 @@ Bytes encode_file_index(const FileIndex& index, ByteView subject);
 // Errors: kMalformed.
 Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject);
 
-// Gives the whole file to each hasher. False if it cannot be read, or after a stop. Blocks.
-bool hash_file(const Opened& file, std::vector<ChecksumHasher>& hashers,
-               const std::stop_token& stop);
+// Thread-safe.
+using ReadAt = std::function<bool(std::uint64_t offset, MutableBytes out)>;
+
+// Gives a range of a file to the hasher, whose pieces are hashed in parallel. False if it cannot be
+// read, or after a stop. Blocks.
+bool hash_range(ChecksumHasher& hasher, ChecksumHasher::Range range, const ReadAt& read,
+                const std::stop_token& stop);
+// The same for a whole file. Returns Checksum::value.
+std::optional<std::string> checksum_of(const Opened& file, ChecksumHasher hasher,
+                                       const std::stop_token& stop);
 
 // Whether the file has the id's hash; a CRC never counts. For a multipart ETag, it tries the part
 // sizes of common tools. Blocks.
 bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop);
-using ReadAt = std::function<bool(std::uint64_t offset, MutableBytes out)>;
 // The same for a checksum of any kind but kNone.
 bool has_checksum(std::uint64_t bytes, const ReadAt& read, const Checksum& checksum,
                   const std::stop_token& stop);

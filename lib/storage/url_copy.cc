@@ -153,10 +153,8 @@ bool UrlCopy::is_weakly_confirmed(const Opened& file, const FileId& id, Record r
   // 0.4.0 has recorded a blob without a Content-MD5 only after downloading it.
   if (id.checksum == Checksum()) return weak_checksum_ == WeakChecksum::kClientMd5 && is_recorded;
 
-  std::vector<ChecksumHasher> hashers;
-  hashers.emplace_back(id.checksum.kind, stamp_of(file.status).size_bytes,
-                       std::vector<std::uint64_t>());
-  return hash_file(file, hashers, stop) && hashers.front().finish() == id.checksum.value;
+  return checksum_of(file, {id.checksum.kind, stamp_of(file.status).size_bytes}, stop) ==
+         id.checksum.value;
 }
 
 Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_token& stop) {

@@ -3,6 +3,7 @@
 #include <catch2/catch.hpp>
 
 #include "absl/strings/escaping.h"
+#include "crypto/crc.h"
 
 using namespace p2p;
 using namespace p2p::origin;
@@ -29,6 +30,41 @@ TEST_CASE("checksums have their published check values, however the bytes are sp
     CHECK(sum(text, step, {60, 40}) ==
           sum(sum(text.substr(0, 60), 1) + sum(text.substr(60), 1), 1));
   }
+}
+
+TEST_CASE("a CRC of long input equals that of its single bytes, and of its combined halves") {
+  Bytes bytes;
+  for (unsigned i = 0; i < 700; ++i) bytes.push_back(static_cast<std::uint8_t>(i * i / 3 + 7));
+  for (const Crc* crc : {&Crc::crc32(), &Crc::crc32c(), &Crc::crc64_nvme()}) {
+    std::uint64_t by_bytes = 0;
+    for (std::size_t size = 0; size < bytes.size(); ++size) {
+      const ByteView head = ByteView(bytes).first(size), tail = ByteView(bytes).subspan(size);
+      REQUIRE(crc->extend(0, head) == by_bytes);
+      REQUIRE(crc->extend(by_bytes, tail) == crc->extend(0, bytes));
+      REQUIRE(crc->combine(by_bytes, crc->extend(0, tail), tail.size()) == crc->extend(0, bytes));
+      by_bytes = crc->extend(by_bytes, tail.first(1));
+    }
+  }
+}
+
+TEST_CASE("the pieces of a checksum may be hashed in any order") {
+  Bytes bytes(2 * kCrcPieceBytes + 5);
+  for (std::size_t i = 0; i < bytes.size(); i += 4099) bytes[i] = static_cast<std::uint8_t>(i);
+  const auto backwards = [&](ChecksumHasher hasher) {
+    auto pieces = hasher.split({0, bytes.size()});
+    CHECK(pieces.size() == 3);
+    std::ranges::reverse(pieces);
+    for (const auto [first, end] : pieces)
+      hasher.update_at(first, ByteView(bytes).subspan(first, end - first));
+    return hasher.finish();
+  };
+  CHECK(std::stoull(absl::BytesToHexString(backwards({Checksum::Kind::kCrc64Nvme, bytes.size()})),
+                    nullptr, 16) == Crc::crc64_nvme().extend(0, bytes));
+
+  const std::vector<std::uint64_t> parts{7, bytes.size() - 8, 1, 0};
+  ChecksumHasher in_order(Checksum::Kind::kMd5, bytes.size(), parts);
+  in_order.update(bytes);
+  CHECK(backwards({Checksum::Kind::kMd5, bytes.size(), parts}) == in_order.finish());
 }
 
 TEST_CASE("an ETag counts as an MD5 only where the server makes it one") {

@@ -123,11 +123,11 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
     if (stated && trusts_etags && stated->unproven != Checksum()) *stated = {stated->unproven};
     if (!stated || stated->checksum == Checksum() || stated->may_be_stale || stated->may_be_random)
       return true;
-    std::vector<ChecksumHasher> hashers;
-    hashers.emplace_back(stated->checksum.kind, entries[i].size_bytes, stated->part_bytes);
-    if (!hash_file(try_open_beneath(plan.root().get(), plan.path_of(i), O_RDONLY, 0), hashers, {}))
-      return true;
-    const bool matches = hashers.front().finish() == stated->checksum.value;
+    const auto found =
+        checksum_of(try_open_beneath(plan.root().get(), plan.path_of(i), O_RDONLY, 0),
+                    {stated->checksum.kind, entries[i].size_bytes, stated->part_bytes}, {});
+    if (!found) return true;
+    const bool matches = found == stated->checksum.value;
     if (matches ? stated->checksum.is_hash()
                 : !stated->is_tentative() && stated->obstacle == nullptr)
       plan.decide_file(i, matches);
