@@ -4,7 +4,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
-#include "base/backoff.h"
 #include "base/redact.h"
 #include "base/units.h"
 #include "origin/retry.h"
@@ -13,9 +12,7 @@
 namespace p2p::origin {
 namespace {
 
-constexpr int kDocumentAttempts = 3;
-constexpr Duration kDocumentPause = std::chrono::milliseconds(100);
-constexpr Duration kFirstServicePause = std::chrono::milliseconds(500);
+constexpr RetryLimits kBrokenConnections{.tries = 3, .first_pause = std::chrono::milliseconds(150)};
 
 Result<Document> get_document_once(Client& client, const Request& request, bool skips_file,
                                    Duration timeout, const std::stop_token& stop) {
@@ -35,23 +32,26 @@ Result<Document> get_document_once(Client& client, const Request& request, bool 
   return document;
 }
 
+// open_with_retries() has dealt with transient statuses already.
+bool is_retried(const Document& document, RetryIf retry) {
+  return retry.applies != nullptr && !is_transient(document.answer.status) &&
+         retry.applies(document);
+}
+
 Result<Document> get_document_with_retries(Client& client, const Request& request, bool skips_file,
                                            Duration timeout, const std::stop_token& stop,
                                            RetryIf retry = {}) {
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   const auto left = [&] { return deadline - std::chrono::steady_clock::now(); };
-  Random random(static_cast<std::uint64_t>(deadline.time_since_epoch().count()));
-  Backoff backoff(kFirstServicePause, std::max(timeout, kFirstServicePause));
-  for (int attempt = 1;; ++attempt) {
+  Retries broken(kBrokenConnections), rejected({.tries = retry.attempts});
+  for (;;) {
     auto document = get_document_once(client, request, skips_file, left(), stop);
-    const bool is_retried =
-        document ? attempt < retry.attempts && !is_transient(document->answer.status) &&
-                       retry.applies(*document)
-                 : attempt < kDocumentAttempts && document.error().code == ErrorCode::kUnreachable;
-    const Duration pause =
-        document ? with_jitter(backoff.next(), random) : attempt * kDocumentPause;
-    if (!is_retried || left() < pause) return document;
-    if (!pause_for(pause, stop)) return interrupted_error("interrupted");
+    std::optional<Duration> pause;
+    if (!document && document.error().code == ErrorCode::kUnreachable) pause = broken.next_pause();
+    if (document && is_retried(*document, retry)) pause = rejected.next_pause();
+
+    if (!pause || left() < *pause) return document;
+    if (!pause_for(*pause, stop)) return interrupted_error("interrupted");
   }
 }
 

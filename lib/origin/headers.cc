@@ -12,6 +12,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "base/text.h"
+#include "origin/server_traits.h"
 
 namespace p2p::origin {
 namespace {
@@ -163,7 +164,7 @@ Status HeaderReader::finish() {
     }
   }
   // MinIO sends 499 for its open requests when it stops. From other servers it is no outage.
-  if (answer_.status == 499 && answer_.header("server") == "MinIO") answer_.status = 503;
+  if (answer_.status == 499 && traits_of(answer_).sends_499_at_shutdown) answer_.status = 503;
   // Azurite's response to a range of an empty blob.
   if (answer_.status == 206 && answer_.header("content-range") == "bytes 0--1/0")
     answer_.status = 416;

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/backoff.h"
 #include "origin/bucket.h"
 #include "origin/retry.h"
 
@@ -37,16 +36,12 @@ bool proves_service(const Result<Document>& response, const std::string& header)
 
 // Returns the last response.
 Result<Document> await_service(const MetadataService& service, Result<Document> response) {
-  const auto began = std::chrono::steady_clock::now();
-  Random random(static_cast<std::uint64_t>(began.time_since_epoch().count()));
-  Duration wait = service.wait;
-  for (Backoff backoff(kFirstMetadataPause, kLongestMetadataPause); is_late(service, response);) {
-    if (response && response->answer.status == 410) wait = service.update_wait;
-    const Duration left = wait - (std::chrono::steady_clock::now() - began);
-    const Duration asked =
-        response ? retry_after(response->answer).value_or(Duration()) : Duration();
-    if (left <= asked) break;
-    pause_for(std::max(asked, with_jitter(backoff.next(), random)), {});
+  Retries retries({.first_pause = kFirstMetadataPause,
+                   .longest_pause = kLongestMetadataPause,
+                   .timeout = service.wait});
+  while (is_late(service, response)) {
+    if (response && response->answer.status == 410) retries.set_timeout(service.update_wait);
+    if (!retries.wait({}, response ? retry_after(response->answer) : std::nullopt)) break;
     response = request_token(service.request);
   }
   return response;

@@ -9,7 +9,6 @@
 #include <cstdlib>
 
 #include "absl/strings/str_cat.h"
-#include "base/backoff.h"
 #include "base/random.h"
 #include "base/units.h"
 #include "crypto/digest.h"
@@ -41,7 +40,7 @@ class Reading {
         on_bytes_(on_bytes),
         hooks_(hooks) {}
 
-  Status run(Client& client, const RetryLimits& retries, const std::stop_token& stop);
+  Status run(Client& client, const RetryLimits& limits, const std::stop_token& stop);
 
  private:
   // One request. An error ends the reading; what may be over next time is trouble_.
@@ -87,40 +86,37 @@ class Reading {
   std::optional<Duration> retry_after_, quota_pause_;
 };
 
-Status Reading::run(Client& client, const RetryLimits& retries, const std::stop_token& stop) {
-  Random random(
-      static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
-  Backoff backoff(retries.first_pause, retries.longest_pause);
-  int fruitless = 0;
-  std::chrono::steady_clock::time_point failing_since;
+Status Reading::run(Client& client, const RetryLimits& limits, const std::stop_token& stop) {
+  std::optional<Retries> retries;  // since the last attempt that has brought a byte
   while (!is_done()) {
     const std::uint64_t before = position_;
     const std::pair form(needs_range_, knows_ranges_);
     P2P_TRY(try_once(client, stop));
     if (is_done()) break;
     if (form != std::pair(needs_range_, knows_ranges_)) continue;  // no failure of the server
-    const auto now = std::chrono::steady_clock::now();
-    if (fruitless == 0 || position_ > before) failing_since = now;
-    const Duration left = retries.timeout.value_or(Duration::max()) - (now - failing_since);
+
     if (position_ > before) {
-      fruitless = 0;
-      backoff.reset();
+      retries.reset();
       // Some servers and proxies cut after so many bytes, and answer the next request well.
-      if (position_ - before >= kWorthwhile) continue;
-    } else if (++fruitless; retries.timeout ? left <= Duration() : fruitless >= retries.tries) {
-      return unreachable_error(cause_, trouble_, " (", fruitless,
-                               " consecutive attempts made no progress)");
+      if (position_ - before < kWorthwhile) Retries(limits).wait(stop);
+      continue;
     }
+
+    if (!retries) retries.emplace(limits);
+    const auto pause = retries->next_pause();
+    if (!pause)
+      return unreachable_error(cause_, trouble_, " (", retries->failures(),
+                               " consecutive attempts made no progress)");
     const Duration asked = retry_after_.value_or(Duration(0));
-    if (asked > std::max(retries.longest_retry_after, quota_pause_.value_or(Duration(0))))
+    if (asked > std::max(limits.longest_retry_after, quota_pause_.value_or(Duration(0))))
       return unreachable_error(Cause::kServerBusy, trouble_, ", and asks to retry after ",
                                format_duration(asked), "; try again then");
+
     if (quota_pause_ && hooks_.on_quota) hooks_.on_quota(asked);
-    if (fruitless > 0 && hooks_.on_retry) P2P_TRY(hooks_.on_retry(retry_after_));
-    if (fruitless > 0 && !quota_pause_ && hooks_.on_failed_attempt)
+    if (hooks_.on_retry) P2P_TRY(hooks_.on_retry(retry_after_));
+    if (!quota_pause_ && hooks_.on_failed_attempt)
       hooks_.on_failed_attempt({ErrorCode::kUnreachable, trouble_, cause_});
-    const Duration own = std::min(with_jitter(backoff.next(), random), left);
-    if (!pause_for(std::max(own, asked), stop)) return interrupted_error("interrupted");
+    if (!pause_for(std::max(*pause, asked), stop)) return interrupted_error("interrupted");
   }
   return {};
 }

@@ -24,6 +24,7 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "origin/client.h"
+#include "origin/retry.h"
 
 namespace p2p::origin {
 
@@ -40,19 +41,6 @@ struct FileState {
   // No digest checks the bytes afterwards, so two responses are joined only if they are shown to be
   // the same file: by a strong validator, or else by reading it again from byte 0 and comparing.
   bool lacks_digest = false;
-};
-
-// When to try again, and how often.
-struct RetryLimits {
-  int tries = 8;  // in a row without a new byte
-  // After a try without a new byte; twice as long after each further one. Up to half of it is left
-  // out by chance, so that many hosts do not come back at once.
-  Duration first_pause = std::chrono::milliseconds(500);
-  Duration longest_pause = std::chrono::seconds(20);
-  // What a busy server may ask for by Retry-After. If it wants more, that is an error.
-  Duration longest_retry_after = std::chrono::minutes(2);
-  // If set, it replaces `tries`: for how long after the first fruitless try others follow.
-  std::optional<Duration> timeout = std::nullopt;
 };
 
 // Each may be null. An error of a function ends the reading.

@@ -9,7 +9,7 @@
 #include "base/backoff.h"
 #include "base/random.h"
 #include "origin/headers.h"
-#include "origin/read_file.h"
+#include "origin/server_traits.h"
 
 namespace p2p::origin {
 
@@ -21,6 +21,7 @@ bool is_transient(int status) {
 }
 
 std::optional<Duration> retry_after(const Answer& answer) {
+  if (traits_of(answer).overstates_retry_after) return std::nullopt;
   return std::max(parse_retry_after(answer.header("retry-after"), std::time(nullptr)),
                   rate_limit_pause(answer));
 }
@@ -48,25 +49,41 @@ bool pause_for(Duration duration, const std::stop_token& stop) {
   return !stop.stop_requested();
 }
 
+Retries::Retries(const RetryLimits& limits, Clock::time_point began)
+    : limits_(limits), began_(began) {}
+
+std::optional<Duration> Retries::next_pause(std::optional<Duration> asked, Clock::time_point now) {
+  ++failures_;
+  const Duration least = asked.value_or(Duration::zero());
+  const Duration left = limits_.timeout.value_or(Duration::max()) - (now - began_);
+  if (limits_.timeout ? left <= least : failures_ >= limits_.tries) return std::nullopt;
+
+  Random random(static_cast<std::uint64_t>(now.time_since_epoch().count()));
+  const Backoff backoff(limits_.first_pause, limits_.longest_pause);
+  return std::max(
+      least, std::min(with_jitter(backoff.after(static_cast<unsigned>(failures_)), random), left));
+}
+
+bool Retries::wait(const std::stop_token& stop, std::optional<Duration> asked) {
+  const auto pause = next_pause(asked);
+  if (pause) pause_for(*pause, stop);
+  return pause.has_value();
+}
+
 Result<std::unique_ptr<Response>> open_with_retries(Client& client, const Request& request,
                                                     Duration timeout, const std::stop_token& stop) {
-  const auto began = std::chrono::steady_clock::now();
-  Random random(static_cast<std::uint64_t>(began.time_since_epoch().count()));
-  const RetryLimits limits;
   int windows = request.awaits_quota && timeout > Duration::zero() ? kMaxRateLimitWindows : 0;
-  for (Backoff backoff(limits.first_pause, limits.longest_pause);;) {
+  for (Retries retries({.timeout = timeout});;) {
     P2P_ASSIGN(auto response, client.open(request, stop));
     if (!is_transient(response->answer().status)) return response;
-    // MinIO always asks for a minute or two, also while it starts, which would end the retries.
-    const bool is_minio = response->answer().header("server") == "MinIO";
-    const auto asked = is_minio ? std::nullopt : retry_after(response->answer());
-    const Duration pause =
-        std::max(asked.value_or(Duration::zero()), with_jitter(backoff.next(), random));
+
     if (const auto quota = rate_limit_pause(response->answer()); quota && windows-- > 0)
-      timeout += std::min(*quota, Duration::max() - timeout);
-    if (std::chrono::steady_clock::now() - began + pause > timeout) return response;
+      retries.set_timeout(timeout += std::min(*quota, Duration::max() - timeout));
+    const auto pause = retries.next_pause(retry_after(response->answer()));
+    if (!pause) return response;
+
     response.reset();
-    if (!pause_for(pause, stop)) return interrupted_error("interrupted");
+    if (!pause_for(*pause, stop)) return interrupted_error("interrupted");
   }
 }
 

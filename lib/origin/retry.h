@@ -1,4 +1,4 @@
-// Retries of requests to a busy server. Calls block.
+// The retry policy of all requests to origins.
 #pragma once
 
 #include <memory>
@@ -27,8 +27,44 @@ bool is_transient_aws_code(std::string_view code);
 // False if `stop` ended the pause.
 bool pause_for(Duration duration, const std::stop_token& stop);
 
-// As Client::open(), but retries with backoff while the status is transient and the pauses fit
-// into `timeout`. Then it returns the last response. A failed connection is not retried.
+struct RetryLimits {
+  int tries = 8;  // in a row without progress
+  // The pause doubles after each failure. A random part of up to half is left out, so that many
+  // hosts do not return at once.
+  Duration first_pause = std::chrono::milliseconds(500);
+  Duration longest_pause = std::chrono::seconds(20);
+  // read_file() fails if a busy server asks for a longer pause.
+  Duration longest_retry_after = std::chrono::minutes(2);
+  // If set, it replaces `tries`. The last attempt begins when it expires.
+  std::optional<Duration> timeout = std::nullopt;
+};
+
+// Decides whether and when a failed request is retried. The caller decides which failures count.
+class Retries {
+ public:
+  using Clock = std::chrono::steady_clock;
+
+  // The timeout runs from `began` on.
+  explicit Retries(const RetryLimits& limits, Clock::time_point began = Clock::now());
+
+  // Counts a failure. Returns the pause before the next attempt, or nothing if none is left.
+  // `asked` is the server's Retry-After.
+  std::optional<Duration> next_pause(std::optional<Duration> asked = std::nullopt,
+                                     Clock::time_point now = Clock::now());
+  // The same, but it blocks for the pause. After `stop`, the next attempt fails at once.
+  bool wait(const std::stop_token& stop, std::optional<Duration> asked = std::nullopt);
+
+  void set_timeout(Duration timeout) { limits_.timeout = timeout; }
+  int failures() const { return failures_; }
+
+ private:
+  RetryLimits limits_;
+  Clock::time_point began_;
+  int failures_ = 0;
+};
+
+// As Client::open(), but retries for `timeout` while the status is transient. Then it returns the
+// last response. A failed connection is not retried. Blocks.
 Result<std::unique_ptr<Response>> open_with_retries(Client& client, const Request& request,
                                                     Duration timeout, const std::stop_token& stop);
 

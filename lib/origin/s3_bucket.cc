@@ -82,7 +82,7 @@ class S3Bucket : public Bucket {
       const std::string region(answer.header("x-amz-bucket-region"));
       if (adopt_region(sent, region.empty() ? fields["Region"] : region)) return true;
       if (is_final && adopt_time(sent, answer)) return true;
-      if (is_transient_aws_code(code)) return pause_for(RetryLimits().first_pause, {});
+      if (is_transient_aws_code(code)) return Retries(RetryLimits()).wait({});
     }
     if (code == "IllegalLocationConstraintException") return false;
     return std::nullopt;
