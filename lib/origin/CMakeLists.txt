@@ -23,6 +23,7 @@ add_library(p2p_origin STATIC
   s3_bucket.cc
   object_checksums.cc
   s3_listing.cc
+  trust_store.cc
   url.cc
   web.cc
   xml.cc

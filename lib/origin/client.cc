@@ -19,7 +19,10 @@
 #include "absl/strings/str_join.h"
 #include "base/optional_library.h"
 #include "base/version.h"
+#include "crypto/digest.h"
+#include "origin/environment.h"
 #include "origin/headers.h"
+#include "origin/trust_store.h"
 #include "origin/url.h"
 #include "os/rooted.h"
 
@@ -74,6 +77,8 @@ struct Curl {
   P2P_CURL_FUNCTION(url_get);
   P2P_CURL_FUNCTION(url_set);
   P2P_CURL_FUNCTION(free);
+  P2P_CURL_FUNCTION(version_info);
+  std::optional<SystemOpenSsl> openssl = std::nullopt;
 };
 
 Result<Curl> open_curl(const std::vector<std::string>& names) {
@@ -99,6 +104,7 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
     init(kOpenSslNoAtExit, nullptr);
   if (curl.global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
     return io_error("cannot initialize libcurl");
+  curl.openssl = SystemOpenSsl::of(library, curl.version_info(CURLVERSION_FIRST)->ssl_version);
   return curl;
 }
 
@@ -168,6 +174,8 @@ struct Session {
   // Of all its requests. Not every TLS backend of libcurl takes certificates from memory.
   std::shared_ptr<const std::string> certificates;
   Fd certificate_file;
+  std::string certificate_key;      // a hash of that file
+  std::optional<TrustStore> trust;  // nothing if its connections cannot share one
 };
 
 bool is_redirect(const Answer& answer) {
@@ -212,14 +220,49 @@ Result<Url> redirect_target(const Curl& curl, const Url& first, const Url& url,
   return *std::move(next);
 }
 
-Result<Fd> certificate_file_of(std::string pem, const std::string& more_path) {
+Status set_certificate_file(Session& session, const std::string& more_path) {
+  std::string pem = *session.certificates;
   std::ifstream more(more_path);
   pem.append("\n").append(std::istreambuf_iterator<char>(more), {});
   Fd file(memfd_create("certificates", MFD_CLOEXEC));
   if (!file || write(file.get(), pem.data(), pem.size()) != std::ssize(pem))
     return limit_error(Cause::kOutOfResources,
                        "cannot load the certificates: out of memory or file descriptors");
-  return file;
+  session.certificate_file = std::move(file);
+  session.certificate_key = chunk_digest(bytes_of(pem)).hex();
+  return {};
+}
+
+// The file and folder of the system's certificates. libcurl names them from version 7.84 on.
+std::vector<std::string> system_certificate_paths(const Session& session) {
+  std::vector<std::string> paths;
+  for (const CURLINFO which : {CURLINFO_CAINFO, CURLINFO_CAPATH}) {
+    char* path = nullptr;
+    if (session.curl.easy_getinfo(session.easy, which, &path) != CURLE_OK)
+      return {"/etc/ssl/certs", "/etc/ssl/certs/ca-certificates.crt",
+              "/etc/pki/tls/certs/ca-bundle.crt"};
+    if (path != nullptr) paths.emplace_back(path);
+  }
+  return paths;
+}
+
+std::string trust_key_for(const Session& session, const std::string& ca_file) {
+  if (session.certificates) return session.certificate_key;
+  if (!ca_file.empty()) return trust_key_of({ca_file});
+  return trust_key_of(system_certificate_paths(session));
+}
+
+// Such a proxy is verified against other certificates, and libcurl's callback does not tell its
+// connection from the server's.
+bool has_tls_proxy() {
+  return std::ranges::any_of(kProxyVariables, [](const char* name) {
+    return absl::StartsWithIgnoreCase(first_variable({name}), "https:");
+  });
+}
+
+CURLcode on_ssl_context(CURL*, void* context, void* trust) noexcept {
+  return static_cast<TrustStore*>(trust)->on_connection(context) ? CURLE_OK
+                                                                 : CURLE_SSL_CONNECT_ERROR;
 }
 
 // See Request::local_file.
@@ -300,8 +343,8 @@ struct Client::Impl {
       return limit_error(Cause::kOutOfResources,
                          "cannot start a request: out of memory or file descriptors");
     session->certificates = certificates;
-    if (certificates)
-      P2P_SET(session->certificate_file, certificate_file_of(*certificates, options.ca_file));
+    if (certificates) P2P_TRY(set_certificate_file(*session, options.ca_file));
+    if (functions.openssl && !has_tls_proxy()) session->trust.emplace(*functions.openssl);
     return session;
   }
 
@@ -455,6 +498,14 @@ void Client::Exchange::set_up(const Request& request, const Url& url, bool is_fi
     set(CURLOPT_CAINFO, ca_file.c_str());
     set(CURLOPT_CAPATH, static_cast<char*>(nullptr));  // else the system's roots count too
   }
+  if (auto& trust = session_->trust; trust && url.is_https()) {
+    set(CURLOPT_SSL_CTX_FUNCTION, &on_ssl_context);
+    set(CURLOPT_SSL_CTX_DATA, static_cast<void*>(&*trust));
+    set(CURLOPT_CA_CACHE_TIMEOUT, 0L);  // libcurl's own cache misses a change of the file
+    if (trust->begin(trust_key_for(*session_, options_.ca_file)))
+      for (const CURLoption option : {CURLOPT_CAINFO, CURLOPT_CAPATH})
+        set(option, static_cast<char*>(nullptr));
+  }
   if (!url.user.empty() || !url.password.empty()) {
     set(CURLOPT_USERNAME, url.user.c_str());
     set(CURLOPT_PASSWORD, url.password.c_str());
@@ -535,6 +586,7 @@ Status Client::Exchange::begin_hop(const Request& request, const Url& url, bool 
   // If the connection broke within the body, read() passes on what came before.
   if (hop_.error && (!hop_.reader.is_whole() || hop_.error->code != ErrorCode::kUnreachable))
     return *hop_.error;
+  if (session_->trust && url.is_https()) session_->trust->on_verified();
   answer_ = hop_.reader.answer();
   if (!is_first_host) answer_.redirected_to = url.text;
   return {};

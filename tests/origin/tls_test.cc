@@ -6,6 +6,7 @@
 
 #include "base/optional_library.h"
 #include "origin/client.h"
+#include "origin/trust_store.h"
 #include "tests/origin/certificate.h"
 #include "tests/origin/scripted_server.h"
 #include "tests/origin/whole_response.h"
@@ -59,6 +60,32 @@ TEST_CASE("TLS: a server is read from only if its certificate is trusted") {
   by_name.replace(by_name.find("127.0.0.1"), 9, "localhost");
   CHECK(code_of(test::get_whole(trusting, {.url = by_name}, kEnough)) == ErrorCode::kRefused);
   CHECK(server.asked().size() == 4);
+}
+
+TEST_CASE("TLS: clients share parsed certificates only while their file is unchanged") {
+  const Certificate first, second;
+  const auto hello = [](const Asked&) { return Reply{answer("hello")}; };
+  ScriptedServer one(hello, first.context()), other(hello, second.context());
+  const auto trusts = [&](const ScriptedServer& server) {
+    Client client({.ca_file = first.file()});
+    return test::get_whole(client, {.url = server.url()}, kEnough).has_value();
+  };
+  for (int i = 0; i < 2; ++i) CHECK((trusts(one) && !trusts(other)));
+  std::filesystem::rename(second.file(), first.file());
+  for (int i = 0; i < 2; ++i) CHECK((!trusts(one) && trusts(other)));
+}
+
+TEST_CASE("TLS: a parsed store is shared once it has verified a server, up to a limit") {
+  const SystemOpenSsl fake{[](void*) { return 1; }, [](void*) {}, nullptr, nullptr};
+  static int context = 0;
+  for (std::size_t i = 0; i <= kMaxTrustStores; ++i) {
+    TrustStore store(fake);
+    CHECK_FALSE(store.begin(std::to_string(i)));
+    store.on_connection(&context);
+    CHECK_FALSE(TrustStore(fake).begin(std::to_string(i)));
+    store.on_verified();
+    CHECK(TrustStore(fake).begin("0") == (i < kMaxTrustStores));
+  }
 }
 
 TEST_CASE("TLS: redirects lead to it, and never away from it") {
