@@ -44,6 +44,11 @@ std::uint64_t evictable_bytes(Transfer& transfer) {
   return chunks == 0 ? 0 : chunks * transfer.entry().manifest->chunk_bytes;
 }
 
+const char* advice_on_less(const CacheEntry& entry) {
+  if (!entry.record.is_blob()) return "; a mount fits with --on-demand";
+  return entry.listed_entries() > 1 ? "; or select fewer files with --only" : "";
+}
+
 // Takes back space that is reserved for on-demand reads, down to this size of the entry.
 void limit_reads(Transfer& transfer, std::uint64_t bytes) {
   if (transfer.entry().read_bytes <= bytes) return;
@@ -259,8 +264,9 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
     one.in_use = is_in_use(*transfer) || is_growing(*transfer) || lent.contains(id);
     one.growing = view != View::kSizes && is_growing(*transfer);
     one.is_blob = entry.record.is_blob();
-    if (!entry.record.is_seeded() && entry.is_complete() &&
-        entry.listed_entries() >= kMinUnloadedEntries) {
+    // Unrelated folders from links may have one name, so a version must also share files.
+    const bool has_long_list = entry.is_complete() && entry.listed_entries() >= kMinUnloadedEntries;
+    if (has_long_list && (one.is_blob || cache_.files().shared_bytes(id) > 0)) {
       // The name sets the changed files of an update apart from whole versions.
       one.series = std::hash<std::string>()(entry.record.name) ^
                    (one.is_blob ? entry.record.blob()->selection : 0);
@@ -387,7 +393,8 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
     return limit_error("no space in the store for ", what, "the store is limited to ",
                        format_bytes(allowed),
                        ". Raise the agent's --max-size, or fetch it with "
-                       "--no-agent; a mount fits with --on-demand");
+                       "--no-agent",
+                       advice_on_less(entry));
   const std::uint64_t shared = cache_.files().shared_bytes(entry.record.content);
   if (allowed > 0 && fixed + bytes > allowed)
     return limit_error(
@@ -398,7 +405,8 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
   const std::string free = format_bytes(free_bytes().value_or(0));
   if (reclaim_)
     return disk_full_error("no space on the cache's disk for ", what, free,
-                           " is free. Free some space, pass another --cache, or use --on-demand");
+                           " is free. Free some space, or pass another --cache",
+                           advice_on_less(entry));
   return disk_full_error("no space on the store's disk for ", what, free,
                          " is free, and evicting all unused contents would not be enough. Free "
                          "some space, or unpin or remove contents");
