@@ -7,6 +7,7 @@ add_library(p2p_origin STATIC
   azure_credentials.cc
   bucket.cc
   caller.cc
+  checksum_judge.cc
   client.cc
   credentials.cc
   document.cc
