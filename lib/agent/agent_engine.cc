@@ -97,6 +97,12 @@ class RemoteHandle final : public CachedHandle {
 
   std::shared_ptr<ByteSource> bytes() override { return bytes_; }
 
+  // An earlier agent ends the request at this message, as the close is about to.
+  void abandon(const Error& why) override {
+    if (connection_ && why.code != ErrorCode::kInterrupted && !is_repeated(why))
+      connection_->send({{"failed", why.message}});
+  }
+
   Status locate(CopyOut& job) const override {
     if (!manifest_)
       return manifest_error_.reworded(
@@ -124,6 +130,10 @@ class RemoteHandle final : public CachedHandle {
   }
 
  private:
+  bool is_repeated(const Error& why) const {
+    return request_.has_fallback && !is_ready_ && why.code == ErrorCode::kDiskFull;
+  }
+
   // Makes an error of `step` fail the request.
   template <typename Step>
   auto checked(Step step) {
@@ -234,7 +244,7 @@ class RemoteHandle final : public CachedHandle {
   }
 
   Status on_supply_channel(OpenChannel channel) {
-    if (request_.compare) {
+    if (request_.compares()) {
       // The socket stays open until an error is reported, or the agent's error would come first.
       const auto socket = std::make_shared<Fd>(std::move(channel.socket));
       net::run_job(

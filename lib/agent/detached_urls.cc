@@ -6,6 +6,7 @@
 #include "agent/fetch_json.h"
 #include "base/json.h"
 #include "engine/cache/cache.h"
+#include "engine/sync/relisting_handle.h"
 #include "net/log.h"
 
 namespace p2p::agent {
@@ -53,9 +54,6 @@ void DetachedUrls::open(const std::string& line) {
   auto request = saved_request(line);
   if (!request) return on_failed(line, request.error());
   request->detach = request->reads = false;
-  auto& url = std::get<engine::UrlSource>(request->source);
-  url.is_retry = true;  // of whichever attempt has had this key
-  url.retry_key = fetches_.at(line).retry_key;
   request->is_background = true;
   engine::Events events;
   events.on_open = [this, line] { on_open(line); };
@@ -64,7 +62,7 @@ void DetachedUrls::open(const std::string& line) {
     fetches_.erase(line);
     save();
   };
-  fetches_.at(line).handle = engine_.open(*std::move(request), std::move(events));
+  fetches_.at(line).handle = open_relisting(engine_, *std::move(request), std::move(events));
 }
 
 void DetachedUrls::on_open(const std::string& line) {
@@ -80,7 +78,6 @@ void DetachedUrls::on_open(const std::string& line) {
 void DetachedUrls::on_failed(const std::string& line, const Error& why) {
   Fetch& fetch = fetches_.at(line);
   fetch.handle.reset();
-  if (why.cause == Cause::kListingOutdated && !engine_.stopping()) return open(line);
   for (const OnAccepted& done : std::exchange(fetch.waiting, {})) done(why);
   if (engine_.stopping()) return;
   if (fetch.is_saved && (why.code == ErrorCode::kUnreachable || why.cause == Cause::kSourceChanged))

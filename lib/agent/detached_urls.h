@@ -28,7 +28,6 @@ class DetachedUrls {
   struct Fetch {
     std::unique_ptr<engine::Handle> handle;  // null until the next retry
     std::vector<OnAccepted> waiting;
-    std::uint64_t retry_key = engine::new_retry_key();
     bool is_saved = false;
   };
 

@@ -58,7 +58,7 @@ FetchRequest FetchRequest::of(const engine::Request& request, const std::vector<
   }
   if (request.demand != engine::Demand::kNow)
     fetch.demand = kDemands.at(static_cast<std::size_t>(request.demand));
-  fetch.compare = request.compare != nullptr;
+  fetch.compare = request.compares();
   if (request.older) fetch.older = older;
   return fetch;
 }

@@ -7,6 +7,8 @@
 //   progress; waiting, with `tell_waiting`; warning; expired, if it needs new credentials
 //   ready     the connection is the handle from then on. A detached fetch ends with "done" instead
 //   pong      for each further line {"ping": true}
+//
+// A command that fails by itself sends {"failed": MESSAGE} before it closes the connection.
 #pragma once
 
 #include "agent/caller_json.h"

@@ -26,6 +26,7 @@ namespace {
 // The agent's disk threads wait for these reads, so a stopped command must not hold them for long.
 constexpr Duration kOlderReadTimeout = std::chrono::seconds(10);
 constexpr std::size_t kMaxInlineManifestBytes = 4096;
+constexpr std::size_t kMaxReportedBytes = 2048;  // of a command's failure, for the log
 constexpr Duration kAdmissionInterval = std::chrono::seconds(1);
 
 bool may_change_store(const Fd& client) {
@@ -81,7 +82,7 @@ class FetchSession : public Session {
     compares_ = is_url && fetch.compare;
     if (compares_ && !fetch.weak_checksums)
       withheld_ = engine::weak_checksum_of(std::get<engine::UrlSource>(request_.source));
-    if (!admit_) request_.only_copy_at = fetch.output;
+    if (is_url && !admit_) request_.url()->only_copy_at = fetch.output;
     if (fetch.older) older_layouts_ = *fetch.older;
     // A released command does not say whether it has a target.
     request_.accepts_only_copy = !fetch.store_only.value_or(!admit_ && !fetch.options.reads);
@@ -101,6 +102,12 @@ class FetchSession : public Session {
       credentials_->set(message.at("aws").get<origin::Credentials>());
       return {};
     }
+    if (message.contains("failed") && handle_ && !admit_) {
+      // This code says nothing against the stored data.
+      handle_->abandon(
+          refused_error(message.at("failed").get<std::string>().substr(0, kMaxReportedBytes)));
+      return {};
+    }
     if (!message.contains("ping")) return Session::on_message(message);
     send("pong");
     return {};
@@ -117,9 +124,10 @@ class FetchSession : public Session {
   void on_supply_channel(Fd socket) {
     if (handle_ || !send_greeting(socket, {})) return;
     if (compares_) {
-      request_.is_trusted = may_change_store(socket);
-      request_.compare = [channel = std::make_shared<Fd>(std::move(socket)), withheld = withheld_](
-                             ObjectList objects, const std::stop_token& stop) {
+      request_.url()->is_trusted = may_change_store(socket);
+      request_.url()->compare = [channel = std::make_shared<Fd>(std::move(socket)),
+                                 withheld = withheld_](ObjectList objects,
+                                                       const std::stop_token& stop) {
         objects.ids = without_weak_checksums(objects.ids, withheld);
         return request_comparison(*channel, objects, stop);
       };

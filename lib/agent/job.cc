@@ -17,10 +17,6 @@ namespace {
 // The pause before an unreachable origin is retried grows by a second, up to this.
 constexpr Duration kLongestOriginPause = std::chrono::seconds(10);
 
-bool counts_by_object(const std::optional<Client>& agent) {
-  return !agent || agent->knows("fetch", "retry_key");
-}
-
 }  // namespace
 
 bool takes_limits(const Client& client) { return client.knows("fetch", "limits"); }
@@ -90,26 +86,11 @@ Status Job::retry(const Error& failure) {
   return {};
 }
 
-engine::Request Job::first_listing() const {
-  engine::Request first = request;
-  if (auto* const url = std::get_if<engine::UrlSource>(&first.source);
-      url != nullptr && !request.reads && !request.detach && counts_by_object(agent))
-    url->retry_key = retry_key;
-  return first;
-}
-
-std::optional<engine::Request> Job::next_listing(const Error& failure, unsigned attempts) const {
-  const auto* const url = std::get_if<engine::UrlSource>(&request.source);
-  // An agent before 0.4.0 would download all objects again.
-  if (failure.cause != Cause::kListingOutdated &&
-      (failure.cause != Cause::kSourceChanged || counts_by_object(agent) || url == nullptr ||
-       origin::scheme_of(url->url) != origin::Scheme::kBucket || request.reads ||
-       attempts >= kMaxListingAttempts || !agent->knows("fetch", "is_retry")))
-    return std::nullopt;
-  net::log_info("an object has changed since the listing; listing again, and keeping the others");
-  engine::Request next = first_listing();
-  std::get<engine::UrlSource>(next.source).is_retry = true;
-  return next;
+engine::Relisting Job::relisting() const {
+  using enum engine::Relisting;
+  if (request.url() == nullptr) return kNever;
+  if (!agent || agent->knows("fetch", "retry_key")) return kByEngine;
+  return agent->knows("fetch", "is_retry") ? kByCount : kNever;
 }
 
 Error Job::explain(Error failure) const {

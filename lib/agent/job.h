@@ -7,14 +7,12 @@
 
 #include "agent/client.h"
 #include "engine/request.h"
+#include "engine/sync/relisting_handle.h"
 
 namespace p2p::agent {
 
 // False if the agent is too old for Request::limits, and ignores them.
 bool takes_limits(const Client& client);
-
-// For an agent of 0.4.0, which does not count the attempts of each object.
-inline constexpr unsigned kMaxListingAttempts = 5;
 
 struct Job {
   engine::Request request;
@@ -29,7 +27,6 @@ struct Job {
   // While a URL is retried: the job as it was at its first failure.
   std::shared_ptr<const Job> first_attempt = nullptr;
   unsigned retries = 0;
-  std::uint64_t retry_key = engine::new_retry_key();
 
   std::vector<HostPort> members() const;
   // Leaves the work to this process, and logs the reason.
@@ -39,11 +36,8 @@ struct Job {
   // After a failure before any output: prepares another attempt, without the agent or after a
   // pause, or returns the error to report. Blocks.
   Status retry(const Error& failure);
-  // The request of a command that goes on with next_listing().
-  engine::Request first_listing() const;
-  // After this many attempts: the request to send to the same engine at once, if an object of a
-  // bucket has changed.
-  std::optional<engine::Request> next_listing(const Error& failure, unsigned attempts) const;
+  // What its engine supports.
+  engine::Relisting relisting() const;
   // Adds what only the command knows to an engine's error.
   Error explain(Error failure) const;
 };

@@ -128,7 +128,7 @@ Status serve_comparison(const Fd& socket, const engine::Request& request,
   const auto encoded = receive_greeting(socket, kMaxObjectListBytes);
   if (!encoded) return {};
   P2P_ASSIGN(const ObjectList objects, decode_object_list(*encoded));
-  P2P_ASSIGN(const Bitfield held, request.compare(objects, stop));
+  P2P_ASSIGN(const Bitfield held, request.url()->compare(objects, stop));
   send_greeting(socket, held.to_wire());
   return {};
 }

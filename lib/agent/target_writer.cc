@@ -60,6 +60,10 @@ class TargetWriter final : public engine::ProxyHandle {
     if (!is_copying_) ProxyHandle::interrupt();
   }
 
+  void abandon(const Error& why) override {
+    if (inner_) inner_->abandon(why);
+  }
+
  private:
   bool is_only_copy() const { return request_.target->copy == CopyMode::kNone; }
 
@@ -70,7 +74,7 @@ class TargetWriter final : public engine::ProxyHandle {
       return usage_error("--pin keeps a copy in the store, and cannot be used with --copy none");
     request_.has_fallback |= may_skip_store();
     const auto* const link = std::get_if<Link>(&request_.source);
-    if (request_.compare) check_after_comparison();
+    if (request_.compares()) check_after_comparison();
     if (link == nullptr || is_only_copy()) return fetch();
     content_ = link->content;
     if (!request_.part.empty() && !request_.pin)
@@ -96,8 +100,8 @@ class TargetWriter final : public engine::ProxyHandle {
   // Fails the request before its download evicts or pins anything: if the target will be refused,
   // or for skip_store() to repeat it.
   void check_after_comparison() {
-    request_.compare =
-        [compare = request_.compare, source = source_, target = *request_.target,
+    request_.url()->compare =
+        [compare = request_.url()->compare, source = source_, target = *request_.target,
          is_refused = is_refused_,
          checks_space = std::make_shared<std::atomic<bool>>(checks_space_for_both())](
             const ObjectList& objects, const std::stop_token& stop) -> Result<Bitfield> {

@@ -12,8 +12,6 @@ add_library(p2p_engine STATIC
   cache/retention.cc
   cache/scrubber.cc
   cache/store_suspects.cc
-  sync/changed_objects.cc
-  sync/checksum_comparison.cc
   consumer.cc
   consumers.cc
   contents.cc
@@ -23,6 +21,7 @@ add_library(p2p_engine STATIC
   download/blob_fetch.cc
   download/checkpointer.cc
   download/download.cc
+  download/object_check.cc
   download/old_search.cc
   download/origin_reader.cc
   download/peer_search.cc
@@ -52,14 +51,26 @@ add_library(p2p_engine STATIC
   seeder.cc
   storage.cc
   stored_list.cc
-  sync/stored_trees.cc
   stream.cc
   siblings.cc
   swarm_choice.cc
   swarm_tap.cc
+  sync/access_check.cc
+  sync/check_notes.cc
+  sync/checksum_comparison.cc
+  sync/direct_reads.cc
+  sync/object_spool.cc
+  sync/relisting_handle.cc
+  sync/stored_trees.cc
+  sync/sync_attempts.cc
+  sync/sync_ledger.cc
+  sync/sync_scope.cc
+  sync/target_comparison.cc
+  sync/url_blob.cc
+  sync/url_listing.cc
+  sync/url_lookup.cc
+  sync/url_resolver.cc
   transfer.cc
   transfer_queries.cc
-  sync/url_blob.cc
-  sync/url_resolver.cc
 )
 target_link_libraries(p2p_engine PUBLIC p2p_node PRIVATE nlohmann_json::nlohmann_json)

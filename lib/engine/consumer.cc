@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "engine/sync/access_check.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -27,6 +28,12 @@ class Consumer::LocalHandle : public Handle {
     consumer_->fail(interrupted_error("interrupted"));
   }
 
+  void abandon(const Error& why) override {
+    if (consumer_->is_waiting() && consumer_->on_abandon)
+      return std::function(consumer_->on_abandon)(why);
+    if (const auto report = std::exchange(consumer_->report_failure, nullptr)) report(why);
+  }
+
  private:
   const std::shared_ptr<Consumer> consumer_;
 };
@@ -47,6 +54,16 @@ bool Consumer::is_active() const {
   if (request.demand == Demand::kManifest) return !is_complete();
   if (has_handle_ || reader_.use_count() > 1) return true;
   return !is_complete() && !(is_guest() && is_open());
+}
+
+bool Consumer::awaits_access() const {
+  const auto* const blob = std::get_if<BlobSource>(&request.source);
+  return blob != nullptr && blob->access && !blob->access->has_passed();
+}
+
+bool Consumer::outlasts_changes() const {
+  const auto* const blob = std::get_if<BlobSource>(&request.source);
+  return blob != nullptr && blob->read_directly;
 }
 
 void Consumer::post(std::function<void(const Events&)> deliver) {
@@ -70,7 +87,7 @@ void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manife
     reader_ = std::make_shared<Reader>(
         Reader::Config{manifest_->layout(), net::Loop::now, std::move(on_need),
                        blob && !has_handle_ ? kMirrorPriorityDelay : Duration::zero(), !has_handle_,
-                       chunks.value_or(Bitfield())});
+                       chunks.value_or(Bitfield()), blob ? blob->read_directly : nullptr});
   // The copy of the reader keeps is_active() true until the event is delivered.
   post([reader = reader_](const Events& events) {
     if (events.on_open) events.on_open();
@@ -132,9 +149,11 @@ void Consumer::complete(const std::filesystem::path& path) {
 
 void Consumer::fail(const Error& why) {
   if (state_ == State::kFailed || state_ == State::kClosed) return;
-  state_ = State::kFailed;
+  const bool was_complete = std::exchange(state_, State::kFailed) == State::kComplete;
   Error told = why;
   if (why.cause == Cause::kSourceChanged && on_source_changed) on_source_changed(told);
+  if (const auto report = std::exchange(report_failure, nullptr); report && !was_complete)
+    report(told);
   if (events_.on_failed) post([told](const Events& events) { events.on_failed(told); });
   if (reader_) reader_->close(why);
 }

@@ -44,6 +44,10 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   bool is_active() const;
   // It reads what others fetch, as a client of the agent's HTTP server does.
   bool is_guest() const { return !has_handle_ && request.demand == Demand::kOnRead; }
+  // See BlobSource::access.
+  bool awaits_access() const;
+  // It reads the unchanged objects of a prefix even after others have changed.
+  bool outlasts_changes() const;
   bool wants_only_copy() const {
     return is_waiting() && request.remote_target && request.remote_target->is_only_copy();
   }
@@ -65,10 +69,13 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   FetchProgress earlier;  // of the attempts that have failed
   // Set while it belongs to a transfer, or its URL is resolved.
   std::function<void()> on_close, on_interrupt;
+  std::function<void(const Error&)> on_abandon;
   std::function<void(Error&)> on_source_changed;  // before such a failure, which it may reword
-  std::uint64_t number = 0;                       // in order of arrival
-  Time since;                                     // of the arrival
-  std::optional<Part> part;                       // the selected files, once the manifest is known
+  // Logs and counts a failure of this request. Null if that is done, or is not wanted.
+  std::function<void(const Error&)> report_failure;
+  std::uint64_t number = 0;  // in order of arrival
+  Time since;                // of the arrival
+  std::optional<Part> part;  // the selected files, once the manifest is known
   // The chunks of that part in a cache. Nothing: the consumer waits for the whole download.
   std::optional<Bitfield> chunks;
   bool has_space = false;   // its selection is reserved in the cache

@@ -15,6 +15,7 @@ constexpr unsigned kMaxStreamedMismatches = 2;
 
 void disconnect(Consumer& consumer) {
   consumer.on_close = consumer.on_interrupt = nullptr;
+  consumer.on_abandon = nullptr;
   if (consumer.reader()) consumer.reader()->close(interrupted_error("interrupted"));
 }
 
@@ -60,6 +61,14 @@ void Consumers::add(std::shared_ptr<Consumer> consumer) {
 }
 
 bool Consumers::prune() {
+  // A request by id must not finish a download whose caller was never allowed to read it.
+  const auto is_by_id = [](const Consumer& each) {
+    return std::holds_alternative<StoredSource>(each.request.source);
+  };
+  for (const auto& consumer : all_)
+    if (!consumer->is_active() && consumer->awaits_access())
+      fail(unreachable_error("the fetch of this content ended before it was complete"), is_by_id);
+
   const auto drop = [](const std::shared_ptr<Consumer>& consumer) {
     if (consumer->is_active()) return false;
     disconnect(*consumer);

@@ -16,6 +16,7 @@
 namespace p2p::engine {
 
 class Cache;
+class CheckNotes;
 class Evictor;
 class Network;
 class Siblings;
@@ -54,6 +55,7 @@ struct Context {
   // The owners for which the cluster keeps a content on this host; see LocalEngine::keep().
   std::multimap<ContentId, std::string> replicas = {};
   Siblings* siblings = nullptr;
+  CheckNotes* check_notes = nullptr;
   std::map<ContentId, std::weak_ptr<SwarmTap>> taps = {};  // an open one hosts that swarm
   Counters counters = {};
   Mismatches mismatches = {};

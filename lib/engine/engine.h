@@ -45,6 +45,8 @@ class Handle {
   // to its target, on_complete follows instead.
   virtual void interrupt() = 0;
 
+  // Before it is destroyed: the user has failed by itself, which an agent logs and counts.
+  virtual void abandon(const Error&) {}
   // After on_failed: the error is of this process's target, so no other engine would do better.
   virtual bool has_failed_at_target() const { return false; }
 };

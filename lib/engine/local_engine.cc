@@ -16,6 +16,7 @@
 #include "engine/network.h"
 #include "engine/seeder.h"
 #include "engine/siblings.h"
+#include "engine/sync/check_notes.h"
 #include "engine/sync/url_blob.h"
 #include "engine/sync/url_resolver.h"
 #include "engine/transfer_queries.h"
@@ -67,6 +68,28 @@ bool begin_new_version(Contents& contents, Sha256& digest) {
   return remove_other_versions(contents, digest, false);
 }
 
+// Links and URLs may have secrets.
+std::string subject_of(const Source& source) {
+  if (const auto* const url = std::get_if<UrlSource>(&source)) return display_name(url->url);
+  if (const auto* const link = std::get_if<Link>(&source)) return link->content.short_hex();
+  return std::get<StoredSource>(source).text;
+}
+
+// Null for replicas and mirrors, which have metrics of their own.
+std::function<void(const Error&)> failure_report(Context& context, const Request& request) {
+  const bool is_held_replica = request.is_replica && request.url() == nullptr;
+  if (is_held_replica || std::holds_alternative<BlobSource>(request.source)) return nullptr;
+
+  return [&context, subject = subject_of(request.source),
+          has_fallback = request.has_fallback](const Error& why) {
+    const bool is_repeated =
+        why.cause == Cause::kListingOutdated || (has_fallback && may_be_lack_of_space(why));
+    if (is_repeated || why.code == ErrorCode::kInterrupted) return;
+    ++context.counters.failed;
+    net::log_warn("the fetch of ", subject, " failed: ", why.message);
+  };
+}
+
 ListedContent listed(const ContentReport& report, Access access) {
   const EntryRecord& record = report.record;
   return {.id = record.content.hex(),
@@ -108,10 +131,13 @@ LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
                                        })),
       notes_(std::make_unique<Notes>(*context_, *contents_)),
       siblings_(std::make_unique<Siblings>(*context_, *contents_, *notes_)),
-      urls_(std::make_unique<UrlResolver>(*context_, *contents_, *notes_)),
+      check_notes_(std::make_unique<CheckNotes>(*context_, *contents_, *notes_)),
+      urls_(
+          std::make_unique<UrlResolver>(*context_, *contents_, *notes_, config_.uniform_prefixes)),
       tick_timer_(loop, [this] { tick(); }),
       drain_timer_(loop, [this] { drain(); }) {
   context_->siblings = siblings_.get();
+  context_->check_notes = check_notes_.get();
   context_->origin_host =
       std::make_shared<OriginHost>(OriginHost{config_.origins, config_.network.origin_connections});
   context_->on_fetcher_gone = lifetime_.guard([this](const auto&... arguments) {
@@ -144,7 +170,10 @@ Status LocalEngine::start() {
         if (const TargetCopy* const other = transfer->entry().record.target();
             other != nullptr && id != record.content && other->path == record.target()->path)
           transfer->check_files();
-    if (record.is_blob() && record.blob()->selection != 0) siblings_->update_offers();
+    if (record.is_blob() && record.blob()->selection != 0) {
+      siblings_->update_offers();
+      check_notes_->update_offers();
+    }
   };
   P2P_TRY(network_->start(config_.is_daemon));
   network_->on_new_keys([this](const Keyring&) { contents_->on_keys_changed(); });
@@ -163,6 +192,7 @@ Status LocalEngine::start() {
 std::unique_ptr<Handle> LocalEngine::open(Request request, Events events) {
   const auto consumer =
       std::make_shared<Consumer>(context_->loop, std::move(request), std::move(events));
+  if (config_.is_daemon) consumer->report_failure = failure_report(*context_, consumer->request);
   std::unique_ptr<Handle> handle = consumer->make_handle();
   resolve(consumer);
   return handle;
@@ -197,7 +227,7 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
       urls_->resolve(consumer, [this, consumer] { attach(consumer); });
     };
     // The target may be an only copy that was renamed, whose entry must go first.
-    return consumer->wants_only_copy() && request.compare ? seeder_->check_paths(list) : list();
+    return consumer->wants_only_copy() && request.compares() ? seeder_->check_paths(list) : list();
   }
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr) return attach(consumer);
@@ -611,6 +641,7 @@ void LocalEngine::tick() {
   seeder_->tick();
   for (const auto& [id, transfer] : contents_->all()) transfer->tick();
   siblings_->update_offers();
+  check_notes_->update_offers();
   if (suspects_) suspects_->tick();
   if (scrubber_) scrubber_->tick(limits().scrub_seconds);
   if (evictor_ && ticks_ % kTicksPerTidy == 0) tidy();

@@ -14,6 +14,7 @@
 #include "engine/network_config.h"
 #include "engine/reader.h"
 #include "engine/report.h"
+#include "origin/url.h"
 
 namespace p2p::engine {
 
@@ -41,6 +42,8 @@ struct EngineConfig {
   // A daemon serves its cache from the start, resumes detached requests, and logs each fetch.
   bool is_daemon = false;
   std::shared_ptr<origin::Client> origins = std::make_shared<origin::Client>();
+  // A caller who has just read one object below one of these may have all that it can list there.
+  std::vector<origin::BucketUrl> uniform_prefixes = {};
 };
 
 // Callbacks run on the loop, never within the call. An OnDone reports success when the change
@@ -151,6 +154,7 @@ class LocalEngine : public Engine {
   const std::unique_ptr<class FolderPins> folder_pins_;
   const std::unique_ptr<Notes> notes_;
   const std::unique_ptr<class Siblings> siblings_;
+  const std::unique_ptr<class CheckNotes> check_notes_;
   const std::unique_ptr<class UrlResolver> urls_;
   std::map<const LocalSeed*, OnFetcherGone> fetcher_watchers_;
   net::Timer tick_timer_, drain_timer_;

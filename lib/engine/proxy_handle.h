@@ -37,6 +37,7 @@ class ProxyHandle : public Handle {
   // An error fails the request, and closes the handle.
   void check(const Status& step) {
     if (step) return;
+    abandon(step.error());
     emit(std::exchange(events_, {}).on_failed, step.error());
     close();
   }

@@ -116,7 +116,15 @@ void Reader::read_in_background(Read read, std::uint64_t offset, std::size_t byt
 
 void Reader::answer_on_worker(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
   wait(read, offset, bytes, [=, this, done = std::move(done)](const Status& ready) {
-    run_on_worker([=, this] { ready ? answer(read, offset, bytes, done) : done(ready.error()); });
+    run_on_worker([=, this] {
+      if (ready) return answer(read, offset, bytes, done);
+      if (ready.error().cause != Cause::kSourceChanged || !config_.read_directly)
+        return done(ready.error());
+
+      Bytes block(bytes);
+      const Status got = config_.read_directly(offset, block);
+      got ? done(ByteView(block)) : done(got.error());
+    });
   });
 }
 

@@ -44,6 +44,8 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
     Duration priority_delay{0};
     bool logs_failures = true;
     Bitfield selected = {};  // read-ahead stays within these chunks, unless its size is 0
+    // Takes over a read() whose wait has failed with Cause::kSourceChanged. Blocks.
+    std::function<Status(std::uint64_t offset, MutableBytes out)> read_directly = nullptr;
   };
   explicit Reader(Config config);
 

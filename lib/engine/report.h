@@ -70,7 +70,7 @@ struct ContentReport {
 
 // Since the engine started.
 struct Counters {
-  std::uint64_t fetched = 0, failed = 0;  // downloads that ended
+  std::uint64_t fetched = 0, failed = 0;  // downloads, and requests that failed apart from one
   std::uint64_t older_bytes = 0;          // reused by downloads that succeeded
   std::uint64_t removed = 0;              // cache entries
   std::uint64_t origin_bytes = 0;

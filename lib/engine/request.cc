@@ -31,20 +31,20 @@ OlderVersions older_at(std::vector<std::filesystem::path> paths) {
 }
 
 void track_objects(Request& request) {
-  const auto* const url = std::get_if<UrlSource>(&request.source);
+  UrlSource* const url = request.url();
   if (url == nullptr || !request.target) return;
   Placement& placement = request.target->placement;
   if (origin::scheme_of(url->url) == origin::Scheme::kWeb && !(url->sha256 && placement.updates))
     return;
   placement.url_copy = std::make_shared<UrlCopy>(request.target->output, placement, request.part,
                                                  weak_checksum_of(*url));
-  request.compare = [placement, name = url->url](const ObjectList& objects,
-                                                 const std::stop_token& stop) {
+  url->compare = [placement, name = url->url](const ObjectList& objects,
+                                              const std::stop_token& stop) {
     if (!placement.deletes)
       for (const std::string& warning : UnmatchedPatterns({{}, objects.unmatched}).warnings(name))
         net::log_warn(warning);
     auto held = placement.url_copy->compare(objects, stop);
-    if (held && placement.deletes && !objects.missing.empty())
+    if (held && placement.deletes && !placement.url_copy->may_delete())
       net::log_warn(
           "--delete deletes nothing while an object is not found, since it may have replaced "
           "others");
@@ -95,7 +95,9 @@ Status check_request(const Request& request, bool is_blob) {
         "to store them to resume after a restart; pass --no-sign-request for a public URL, or use "
         "--store-only");
   if (request.demand == Demand::kOnRead)
-    return usage_error("--on-demand needs a link: a file at a URL can be verified only as a whole");
+    return usage_error(
+        "--on-demand needs a link: a file at a URL can be verified only as a whole. To mount some "
+        "files of a prefix or a repository, pass --only");
   return {};
 }
 

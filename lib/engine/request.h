@@ -27,6 +27,7 @@ struct Listing;
 
 namespace p2p::engine {
 
+class AccessCheck;
 class RemoteTarget;
 struct ObjectPlace;
 
@@ -39,9 +40,20 @@ struct UrlSource {
   // A random number of a command that retries for as long as it gets Cause::kListingOutdated. Its
   // attempts then build on each other. Or 0.
   std::uint64_t retry_key = 0;
+
+  // Returns the objects that the target has already. The content then has only the
+  // others, unless the request pins it or the cache has those objects too. Called once, on a worker
+  // thread.
+  std::function<Result<Bitfield>(const ObjectList&, const std::stop_token&)> compare = nullptr;
+
+  // Target::output of an only copy that is compared, if the command has said it.
+  std::filesystem::path only_copy_at = {};
+  // The caller could change the cache's files anyway, so `compare` needs no hash to be believed.
+  bool is_trusted = false;
 };
 
-inline std::uint64_t new_retry_key() { return get_u64(Secret::random().view().data()) | 1; }
+// Fills the buffer with the bytes of a blob from this offset on. Blocks.
+using DirectRead = std::function<Status(std::uint64_t offset, MutableBytes out)>;
 
 // A name or an id, as `p2p list` shows it.
 struct StoredSource {
@@ -80,6 +92,9 @@ struct BlobSource {
   std::shared_ptr<const FileSource> held_files = nullptr;  // those that no entry has; may be null
   // The objects that were read with the listing, by path. May be null.
   std::shared_ptr<const std::map<std::string, ObjectPlace>> spooled = nullptr;
+  // Set if the caller's access check is not finished. The download must then use this listing.
+  std::shared_ptr<AccessCheck> access = nullptr;
+  DirectRead read_directly = nullptr;  // for a mount; see sync/direct_reads.h
 
   BlobKind kind() const {
     if (is_listing) return BlobKind::kListing;
@@ -153,21 +168,18 @@ struct Request {
   std::vector<std::pair<ChunkIndex, ChunkIndex>> chunk_ranges = {};
   // The encoded manifest of a Link, if the caller has it. No peer is asked for it then.
   std::shared_ptr<const Bytes> known_manifest = nullptr;
-  // For a URL: returns the objects that the target has already. The content then has only the
-  // others, unless the request pins it or the cache has those objects too. Called once, on a worker
-  // thread.
-  std::function<Result<Bitfield>(const ObjectList&, const std::stop_token&)> compare = nullptr;
 
   // With a cache: gets the chunks as they arrive.
   std::shared_ptr<RemoteTarget> remote_target = nullptr;
-  // Target::output of an only copy that is compared, if the command has said it.
-  std::filesystem::path only_copy_at = {};
-  // The caller could change the cache's files anyway, so `compare` needs no hash to be believed.
-  bool is_trusted = false;
   // The caller only copies or checks the data, so the target of a `--copy none` will do for it.
   bool accepts_only_copy = false;
   // The caller goes on if the cache has no space, so that does not count as a failed fetch.
   bool has_fallback = false;
+
+  // Null for other sources.
+  UrlSource* url() { return std::get_if<UrlSource>(&source); }
+  const UrlSource* url() const { return std::get_if<UrlSource>(&source); }
+  bool compares() const { return url() != nullptr && url()->compare; }
 
   bool is_whole() const { return part.empty() && chunk_ranges.empty(); }
   // The patterns of a URL select objects at its origin, and the content has only those.

@@ -77,7 +77,6 @@ TableMaker::TableMaker(const Context& context, const Transfer& transfer)
     ids_ = download->blob()->ids();
 }
 
-// One for each entry of the manifest, or none while they are unknown.
 std::vector<Digest> TableMaker::keys() const {
   if (ids_) return transformed(*ids_, &FileId::key);
   const auto index = is_complete_ ? list_.index() : nullptr;

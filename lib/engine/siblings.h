@@ -25,14 +25,14 @@ class TableMaker {
  public:
   TableMaker(const Context& context, const Transfer& transfer);
 
-  // Unless this is true, make() blocks.
+  // Unless this is true, the others block.
   bool is_loaded() const { return list_.is_loaded(); }
   // The largest objects; none while their keys are not known.
   ObjectTable make(std::size_t most_objects) const;
-
- private:
+  // One for each entry of the manifest, or none while they are unknown.
   std::vector<Digest> keys() const;
 
+ private:
   ObjectTable head_;
   StoredList list_;
   FileIds ids_;  // of its download; may be null

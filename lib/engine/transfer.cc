@@ -13,6 +13,7 @@
 #include "content/zeros.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
+#include "engine/sync/check_notes.h"
 #include "net/jobs.h"
 #include "net/log.h"
 #include "os/state_file.h"
@@ -130,6 +131,9 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
     if (self.is_waiting() && download_ && self.request.target) return;  // it is in place already
     self.fail(interrupted_error("interrupted"));
     update();
+  };
+  consumer->on_abandon = [this, &self = *consumer](const Error& why) {
+    stage_.is(Step::kFetching) ? download_->give_up(self, why) : self.fail(why);
   };
   is_only_for_replicas_ = request.is_replica && (is_only_for_replicas_ || !consumers_.any());
   consumers_.add(consumer);
@@ -601,6 +605,9 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   context_.counters.failed += is_fault;
   if (is_fault && context_.is_daemon)
     net::log_warn("the fetch of ", entry_.title(), " failed: ", why.message);
+  // The requests that fail with the download are not counted again.
+  if (is_fault)
+    for (const auto& consumer : consumers_.all()) consumer->report_failure = nullptr;
   download_->fail_consumers(why);
   const Recovery next = recovery(After::kDownloadEnded);
   if (next == Recovery::kLook) {
@@ -729,6 +736,7 @@ void Transfer::serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifes
     node::start_offer(context_.network.node(), *swarm_, std::move(io),
                       context_.network.owners_of(entry_.record));
   stage_.begin(Step::kServing);
+  if (is_reloaded && entry_.record.is_blob()) context_.check_notes->update_offers();
   update();
   if (consumers_.any(awaits_result)) check_stamps();
 }

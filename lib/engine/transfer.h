@@ -70,6 +70,8 @@ class Transfer final : private Steps {
   const Download* last_download() const { return download_.get(); }
   // That the last download has taken from older versions.
   std::uint64_t older_bytes() const { return older_bytes_; }
+  // False if its download in this process could not verify an object.
+  bool is_verified() const { return unverified_.empty(); }
   bool is_replica() const { return context_.replicas.contains(entry_.record.content); }
 
   // `is_new`: the storage is known to have nothing of the content.

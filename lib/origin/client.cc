@@ -12,6 +12,7 @@
 #include <fstream>
 #include <iterator>
 #include <mutex>
+#include <sstream>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
@@ -221,9 +222,9 @@ Result<Url> redirect_target(const Curl& curl, const Url& first, const Url& url,
 }
 
 Status set_certificate_file(Session& session, const std::string& more_path) {
-  std::string pem = *session.certificates;
-  std::ifstream more(more_path);
-  pem.append("\n").append(std::istreambuf_iterator<char>(more), {});
+  std::ostringstream more;
+  more << std::ifstream(more_path).rdbuf();
+  const std::string pem = *session.certificates + "\n" + more.str();
   Fd file(memfd_create("certificates", MFD_CLOEXEC));
   if (!file || write(file.get(), pem.data(), pem.size()) != std::ssize(pem))
     return limit_error(Cause::kOutOfResources,

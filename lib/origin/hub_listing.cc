@@ -84,6 +84,7 @@ class HubLister {
                                     url_.repository, "/resolve/", revision_.commit, "/",
                                     encode_path(listing.is_folder ? folder() : url_.path));
     listing.request = request_to(listing.location);
+    listing.has_request_quota = true;
   }
 
   std::string key_of(const std::string& repository, const std::string& path) const {
@@ -196,6 +197,9 @@ class HubLister {
   Result<bool> check_access(Listing& listing) const {
     const bool has_credentials = !caller_.headers.empty();
     if (listing.objects.empty()) return has_credentials;
+    const bool is_public = !has_credentials && !revision_.is_gated && !revision_.is_private;
+    if (is_public && !options_.checks_access) return false;
+
     const Object& largest = *std::ranges::max_element(listing.objects, {}, &Object::bytes);
     const Request request = listing.request_for(largest);
     const auto is_granted = [](const Answer& answer) {
@@ -203,8 +207,9 @@ class HubLister {
     };
     // Anyone may list a gated repository, and read some of its files, such as the licence. A caller
     // that gets one file from behind the gate gets all.
-    listing.has_access_by_object = listing.is_folder && revision_.is_gated;
-    if (has_credentials && !revision_.is_private) {
+    listing.has_access_by_object = listing.objects.size() > 1 && revision_.is_gated;
+    const bool has_open_question = !revision_.is_gated || listing.has_access_by_object;
+    if (has_credentials && !revision_.is_private && has_open_question) {
       Request bare = request;
       bare.awaits_quota = false;
       bare.headers.clear();
@@ -213,12 +218,15 @@ class HubLister {
         listing.has_access_by_object = false;
       // The length tells the file from a login page.
       if (probed && !revision_.is_gated && is_granted(probed->answer) &&
-          probed->answer.file_bytes == largest.bytes())
+          probed->answer.file_bytes == largest.bytes()) {
+        listing.redirects->set(largest, probed->answer.redirected_to);
         return false;
+      }
     }
     P2P_ASSIGN(const Document probed,
                get_first_byte(client_, request, options_.timeout, options_.stop));
     if (!is_granted(probed.answer)) return error_for(probed.answer);
+    listing.redirects->set(largest, probed.answer.redirected_to);
     return has_credentials;
   }
 

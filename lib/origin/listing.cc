@@ -16,9 +16,6 @@
 namespace p2p::origin {
 namespace {
 
-// A connection that fails after a listing suggests a restart, in which MinIO also sends status 503.
-constexpr Duration kRestartPause = std::chrono::seconds(1), kMaxRestartWait = 30 * kRestartPause;
-
 // HEAD would not do: S3 allows it to a caller who lacks the object's KMS key.
 Status check_one_object(Client& client, const Listing& listing, const Object& object,
                         const ListOptions& options) {
@@ -30,12 +27,8 @@ Status check_one_object(Client& client, const Listing& listing, const Object& ob
     return why.code == ErrorCode::kRefused ? why.reworded(why.message + kAdvice) : why;
   }
   const Answer& answer = probed->answer;
-  if (is_file(answer)) {
-    if (!listing.checksums) return {};
-    P2P_TRY(listing.checksums->on_response(object, answer));
-    P2P_TRY(listing.checksums->find(client, request, object, options));
-    return {};
-  }
+  if (is_file(answer))
+    return listing.checksums ? listing.checksums->on_response(object, answer) : Status();
   return Error{error_code_for_status(answer.status),
                absl::StrCat("cannot read ", shown_url(request.url),
                             ": the server responded with status ", answer.status,
@@ -90,21 +83,38 @@ std::set<std::string> Listing::stale_paths() const {
   return stale->paths;
 }
 
-Status check_object_access(Client& client, const Listing& listing,
-                           const std::vector<std::size_t>& objects, unsigned connections,
-                           const ListOptions& options) {
+void Redirects::set(const Object& object, std::string url) {
+  const std::lock_guard lock(mutex_);
+  urls_.put(object.path, std::move(url));
+}
+
+std::string Redirects::find(const Object& object) const {
+  const std::lock_guard lock(mutex_);
+  const std::string* const url = urls_.find(object.path);
+  return url != nullptr ? *url : "";
+}
+
+// A connection that fails after a listing suggests a restart, which also brings status 503.
+Status probe_object(Client& client, const Listing& listing, const Object& object,
+                    const ListOptions& options) {
+  Retries retries(while_server_restarts(options.timeout));
+  Status allowed = check_one_object(client, listing, object, options);
+  if (allowed || !is_connection_failure(allowed.error())) return allowed;
+
+  while (!allowed && allowed.error().code == ErrorCode::kUnreachable && retries.wait(options.stop))
+    allowed = check_one_object(client, listing, object, options);
+  return allowed;
+}
+
+Status for_each_object(const Listing& listing, const std::vector<std::size_t>& objects,
+                       unsigned connections, const std::function<Status(std::size_t)>& request) {
   std::mutex mutex;
   Status outcome;
   for_each_index(connections, objects.size(), [&](std::size_t i) {
-    const Object& object = listing.objects[objects[i]];
-    Status allowed = check_one_object(client, listing, object, options);
-    const bool restarts = !allowed && is_connection_failure(allowed.error());
-    const auto end = std::chrono::steady_clock::now() + std::min(options.timeout, kMaxRestartWait);
-    while (restarts && !allowed && allowed.error().code == ErrorCode::kUnreachable &&
-           std::chrono::steady_clock::now() < end && pause_for(kRestartPause, options.stop))
-      allowed = check_one_object(client, listing, object, options);
-    if (allowed) return true;
-    const Error why = listing.on_failed(object, allowed.error());
+    const Status done = request(objects[i]);
+    if (done) return true;
+
+    const Error why = listing.on_failed(listing.objects[objects[i]], done.error());
     const std::lock_guard lock(mutex);
     if (outcome || outcome.error().cause == Cause::kSourceChanged) outcome = why;
     return why.cause == Cause::kSourceChanged;

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/id.h"
+#include "base/recent.h"
 #include "crypto/checksum.h"
 #include "origin/caller.h"
 #include "origin/read_file.h"
@@ -56,6 +57,21 @@ struct StaleObjects {
   std::set<std::string> paths;
 };
 
+// The URLs to which requests for objects were last redirected. Further ranges go there directly,
+// since hubs and registries limit their requests. Thread-safe.
+class Redirects {
+ public:
+  static constexpr std::size_t kMaxObjects = 512;
+
+  // An empty URL stands for none.
+  void set(const Object& object, std::string url);
+  std::string find(const Object& object) const;
+
+ private:
+  mutable std::mutex mutex_;
+  Recent<std::string, std::string> urls_{kMaxObjects};  // by path
+};
+
 struct Listing {
   Request request;  // for the single file; or for the folder, with a URL that ends in '/'
   // Names the file or folder in the same way for all callers, whatever their credentials.
@@ -74,6 +90,8 @@ struct Listing {
       nullptr;                               // null unless the hub has just listed public files
   std::shared_ptr<Bucket> bucket = nullptr;  // null unless the origin is an object store
   std::shared_ptr<StaleObjects> stale = std::make_shared<StaleObjects>();
+  std::shared_ptr<Redirects> redirects = std::make_shared<Redirects>();
+  bool has_request_quota = false;  // as at a hub, whose redirects lead to a server without one
 
   // With an ETag, the object's request is for that version only.
   Request request_for(const Object& object) const;
@@ -100,8 +118,8 @@ struct ListOptions {
   std::stop_token stop = {};
   // Called for each object of a folder. False leaves it out, and an error ends the listing.
   std::function<Result<bool>(const Object&)> keeps = nullptr;
-  // False: a bucket's prefix is only listed, and the caller checks access to the objects that it
-  // needs.
+  // False: a prefix or a public repository is only listed, and the caller checks access to the
+  // objects that it needs.
   bool checks_access = true;
   // Called with Bucket::identity() whenever the listing's bucket refuses a request, also after the
   // listing and on any thread.
@@ -117,11 +135,14 @@ Result<Listing> list_bucket(Client& client, const std::string& url, const Caller
 Result<Listing> list_hub(Client& client, const std::string& url, const Caller& caller,
                          const ListOptions& options);
 
-// An object store may let a caller list objects that it may not read.
-// Asks the origin whether the caller may read these objects, and for their checksums, over this
-// many connections. A changed object is reported only if all others may be read. Blocks.
-Status check_object_access(Client& client, const Listing& listing,
-                           const std::vector<std::size_t>& objects, unsigned connections,
-                           const ListOptions& options);
+// Asks the origin whether the caller may read this version of the object, by one request. Blocks.
+Status probe_object(Client& client, const Listing& listing, const Object& object,
+                    const ListOptions& options);
+
+// Sends a request for each of these objects, over this many connections, until one fails. Changed
+// objects become stale, and are reported only if all others succeed. Blocks.
+Status for_each_object(const Listing& listing, const std::vector<std::size_t>& objects,
+                       unsigned connections,
+                       const std::function<Status(std::size_t object)>& request);
 
 }  // namespace p2p::origin

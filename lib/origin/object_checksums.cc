@@ -17,8 +17,6 @@ namespace {
 
 // Fewer than one MD5 in 10^12 has less variety.
 constexpr std::size_t kMinDistinctDigits = 6;
-// MD5 is slow, so a larger object is worth a request for another checksum.
-constexpr std::uint64_t kMaxMd5OnlyBytes = std::uint64_t{8} * 1024 * 1024;
 
 // Removes "-N" from `text`. False if N is no number of parts.
 bool take_part_count(std::string& text, std::uint32_t& parts) {
@@ -90,13 +88,15 @@ Result<std::vector<std::uint64_t>> part_sizes(Client& client, const Request& req
   return sizes;
 }
 
-bool is_amazon(const Answer& answer) { return answer.header("server") == "AmazonS3"; }
+// Whether nothing protects the data on its way.
+bool is_exposed(const std::string& url) {
+  return url.starts_with("http://") && !split_url(url).value_or(UrlParts()).is_loopback();
+}
 
-// Amazon keeps the MD5 under its default encryption, and other servers only without any.
 bool may_have_md5_etag(const Answer& answer) {
   const std::string_view encryption = answer.header("x-amz-server-side-encryption");
   return answer.header("x-amz-server-side-encryption-customer-algorithm").empty() &&
-         (encryption.empty() || (encryption == "AES256" && is_amazon(answer)));
+         (encryption.empty() || (encryption == "AES256" && traits_of(answer).has_md5_under_sse_s3));
 }
 
 Checksum unproven_md5(const Answer& answer) {
@@ -104,16 +104,16 @@ Checksum unproven_md5(const Answer& answer) {
   return md5.parts == 0 && may_have_md5_etag(answer) ? md5 : Checksum();
 }
 
-ObjectChecksums::Expected expected_by(const Answer& answer, Checksum stated) {
-  ObjectChecksums::Expected expected{std::move(stated)};
+Expected expected_by(const Answer& answer, Checksum stated) {
+  Expected expected{std::move(stated)};
   Checksum& checksum = expected.checksum;
-  if (!checksum.is_hash()) expected.unproven = unproven_md5(answer);
+  if (!checksum.is_hash()) expected.etag_md5 = unproven_md5(answer);
   if (checksum.kind == Checksum::Kind::kNone) {
     if (std::ranges::any_of(answer.headers, [](const auto& header) {
           return header.first.starts_with("x-amz-checksum-") && !header.second.empty() &&
                  header.first != "x-amz-checksum-type" && header.first != "x-amz-checksum-mode";
         }))
-      expected.obstacle = "p2p does not support its algorithm or format";
+      expected.obstacle = Obstacle::kUnsupported;
     return expected;
   }
   // Garage states a composite checksum with neither "-N" nor a type. CRC64NVME is never composite.
@@ -122,9 +122,8 @@ ObjectChecksums::Expected expected_by(const Answer& answer, Checksum stated) {
       (type.empty() && checksum.kind == Checksum::Kind::kCrc64Nvme))
     return expected;
   checksum.parts = part_count_of_etag(answer);
-  expected.may_be_whole = checksum.parts > 0 && type != "COMPOSITE";
-  if (checksum.parts == 0 && type == "COMPOSITE")
-    expected.obstacle = "the server does not state the number of its parts";
+  if (checksum.parts > 0 && type != "COMPOSITE") expected.doubts = {Doubt::kMaybeWhole};
+  if (checksum.parts == 0 && type == "COMPOSITE") expected.obstacle = Obstacle::kUnknownPartCount;
   return expected;
 }
 
@@ -157,8 +156,7 @@ Checksum stated_checksum(const Answer& answer) {
       continue;
     return checksum;
   }
-  const bool is_known = is_amazon(answer) || answer.header("server") == "MinIO";
-  return is_known ? unproven_md5(answer) : Checksum();
+  return traits_of(answer).has_md5_etags ? unproven_md5(answer) : Checksum();
 }
 
 Status ObjectChecksums::on_response(const Object& object, const Answer& answer) {
@@ -173,7 +171,7 @@ Status ObjectChecksums::on_response(const Object& object, const Answer& answer) 
     if (stated.checksum != Checksum())
       known_[object.path].expected = Expected{stated.checksum};
     else if (answer.status == 200 && !known_[object.path].expected)
-      known_[object.path].expected = Expected{.obstacle = "the server states none"};
+      known_[object.path].expected = Expected{.obstacle = Obstacle::kNotStated};
     return {};
   }
   Checksum checksum = stated_checksum(answer);
@@ -183,8 +181,7 @@ Status ObjectChecksums::on_response(const Object& object, const Answer& answer) 
   Known& known = known_[object.path];
   known.may_have_md5_etag |= answer.status != 0 && may_have_md5_etag(answer);
   known.is_sse_s3 |= answer.header("x-amz-server-side-encryption") == "AES256";
-  known.is_amazon |= is_amazon(answer);
-  if (answer.header("server") == "MinIO") is_minio = true;
+  if (const ServerTraits& traits = traits_of(answer); !traits.name.empty()) server = &traits;
   if (known.last_modified.empty()) known.last_modified = modified;
   if (!has_checksum && !modified.empty() && modified != known.last_modified)
     return object_changed(object);
@@ -199,73 +196,98 @@ bool ObjectChecksums::is_listed(const Object& object) const {
   return object.checksum != Checksum() || bucket_->url().store == Store::kAzure;
 }
 
-std::optional<ObjectChecksums::Expected> ObjectChecksums::known(const Object& object) {
+std::optional<Expected> ObjectChecksums::known(const Object& object) {
   const std::lock_guard lock(mutex_);
-  return known_[object.path].expected;
+  const auto found = known_.find(object.path);
+  return found != known_.end() ? found->second.expected : std::nullopt;
+}
+
+bool ObjectChecksums::is_stated(const Object& object) { return is_listed(object) || known(object); }
+
+std::optional<Expected> ObjectChecksums::guess(const Object& object) {
+  const Checksum md5 = md5_of_etag(object.state.etag);
+  if (md5 == Checksum() || md5.parts > 0 || object.bytes() > kMaxMd5OnlyBytes) return std::nullopt;
+
+  const std::lock_guard lock(mutex_);
+  const auto seen = known_.find(object.path);
+  if (seen != known_.end() && !seen->second.may_have_md5_etag) return std::nullopt;
+  return Expected{.checksum = md5, .doubts = {Doubt::kListedEtag}};
+}
+
+// For an object without a checksum.
+Expected ObjectChecksums::by_etag(const Object& object, const std::string& url) {
+  const std::lock_guard lock(mutex_);
+  const Known& seen = known_[object.path];
+  Expected expected = *seen.expected;
+  const Checksum etag = md5_of_etag(object.state.etag);
+
+  // MD5 is slower than a fast link, so an upload in parts gets it only if nothing protects it.
+  const bool is_worth_hashing = etag != Checksum() && (etag.parts == 0 || is_exposed(url));
+  if (is_worth_hashing && seen.may_have_md5_etag) {
+    expected.checksum = etag;
+    if (!server.load()->has_md5_of_parts) expected.doubts = {Doubt::kMadeUpEtag};
+    return expected;
+  }
+
+  const bool is_unprotected = etag.parts > 0 ? url.starts_with("http://") : is_exposed(url);
+  if (!is_unprotected) return expected;
+  expected.obstacle = Obstacle::kUnprotected;
+  // MinIO keeps the MD5 under SSE-S3 too, but not every server does.
+  if (is_worth_hashing && seen.is_sse_s3 && etag.parts == 0) {
+    expected.checksum = etag;
+    expected.doubts = {Doubt::kMadeUpEtag};
+  }
+  return expected;
 }
 
 void ObjectChecksums::waive(const Object& object) {
   const std::lock_guard lock(mutex_);
-  known_[object.path].expected = {.obstacle = "it changes before its parts' sizes are known"};
+  known_[object.path].expected = {.obstacle = Obstacle::kChangedTooSoon};
 }
 
 void ObjectChecksums::inherit(ObjectChecksums& earlier, const Object& object) {
   const std::scoped_lock lock(mutex_, earlier.mutex_);
+  if (server == &kUnknownServer) server = earlier.server.load();
   if (const auto found = earlier.known_.find(object.path); found != earlier.known_.end())
     known_.insert(*found);
 }
 
-Result<ObjectChecksums::Expected> ObjectChecksums::find(Client& client, const Request& request,
-                                                        const Object& object,
-                                                        const ListOptions& options) {
+Result<Expected> ObjectChecksums::find(Client& client, const Request& request, const Object& object,
+                                       const ListOptions& options) {
   if (object.checksum != Checksum())
     return Expected{.checksum = object.checksum,
-                    .may_be_stale = bucket_->url().store == Store::kAzure};
-  const bool is_plain = request.url.starts_with("http://");
-  const bool is_exposed = is_plain && !split_url(request.url).value_or(UrlParts()).is_loopback();
-  constexpr const char* kUnprotected = "it was uploaded without one, and the endpoint has no TLS";
-  if (is_listed(object)) return Expected{.obstacle = is_exposed ? kUnprotected : nullptr};
+                    .is_from_client = bucket_->url().store == Store::kAzure};
+  if (is_listed(object))
+    return Expected{.obstacle = is_exposed(request.url) ? Obstacle::kUnprotected : Obstacle::kNone};
+
   if (!known(object)) {
     P2P_ASSIGN(const Answer answer, head_object(client, request, object, options));
     P2P_TRY(on_response(object, answer));
   }
-  Expected expected =
-      known(object).value_or(Expected{.obstacle = "the server refuses HEAD requests"});
-  if (expected.checksum == Checksum() && expected.obstacle == nullptr) {
-    const std::lock_guard lock(mutex_);
-    const Known& seen = known_[object.path];
-    const Checksum etag = md5_of_etag(object.state.etag);
-    // MD5 is slower than a fast link, so an upload in parts gets it only if nothing protects it.
-    if (etag != Checksum() && seen.may_have_md5_etag && (etag.parts == 0 || is_exposed)) {
-      expected.checksum = etag;
-      expected.may_be_random = !seen.is_amazon;
-    } else if (is_exposed || (is_plain && etag.parts > 0)) {
-      expected.obstacle = kUnprotected;
-      // MinIO keeps the MD5 under SSE-S3 too, but not every server does.
-      expected.may_be_random = seen.is_sse_s3 && etag != Checksum() && etag.parts == 0;
-      if (expected.may_be_random) expected.checksum = etag;
-    }
-  }
+  Expected expected = known(object).value_or(Expected{.obstacle = Obstacle::kHeadRefused});
+  if (expected.checksum == Checksum() && expected.obstacle == Obstacle::kNone)
+    expected = by_etag(object, request.url);
+
   if (expected.checksum.parts == expected.part_bytes.size()) return expected;
-  expected.has_guessed_parts = true;
-  return add_parts(client, request, object, std::move(expected), options);
+  return add_parts(client, request, object, std::move(expected), true, options);
 }
 
-Result<ObjectChecksums::Expected> ObjectChecksums::reconsider(Client& client,
-                                                              const Request& request,
-                                                              const Object& object, Expected tried,
-                                                              const ListOptions& options) {
-  if (std::exchange(tried.has_guessed_parts, false))
-    return add_parts(client, request, object, std::move(tried), options);
+Result<Expected> ObjectChecksums::reconsider(Client& client, const Request& request,
+                                             const Object& object, Expected tried,
+                                             const ListOptions& options) {
+  if (std::erase(tried.doubts, Doubt::kGuessedParts) > 0)
+    return add_parts(client, request, object, std::move(tried), false, options);
   return Expected{{tried.checksum.kind, tried.checksum.value}};
 }
 
-Result<ObjectChecksums::Expected> ObjectChecksums::add_parts(Client& client, const Request& request,
-                                                             const Object& object,
-                                                             Expected expected,
-                                                             const ListOptions& options) {
-  P2P_ASSIGN(auto sizes, part_sizes(client, request, object, expected.checksum.parts,
-                                    expected.has_guessed_parts, options));
+Result<Expected> ObjectChecksums::add_parts(Client& client, const Request& request,
+                                            const Object& object, Expected expected, bool may_guess,
+                                            const ListOptions& options) {
+  bool is_guess = may_guess;
+  P2P_ASSIGN(auto sizes,
+             part_sizes(client, request, object, expected.checksum.parts, is_guess, options));
+  if (is_guess) expected.doubts.insert(expected.doubts.begin(), Doubt::kGuessedParts);
+
   // A server that no longer states the sizes does not excuse a mismatch.
   if (sizes.empty() && !expected.part_bytes.empty()) return expected;
   expected.part_bytes = std::move(sizes);
@@ -273,8 +295,8 @@ Result<ObjectChecksums::Expected> ObjectChecksums::add_parts(Client& client, con
     P2P_ASSIGN(const Answer whole_object, head_object(client, request, object, options));
     P2P_TRY(on_response(object, whole_object));  // the parts may be those of a later version
     const Checksum whole{expected.checksum.kind, expected.checksum.value};
-    expected = {.checksum = expected.may_be_whole ? whole : Checksum(),
-                .obstacle = "the server does not state the sizes of its parts"};
+    expected = {.checksum = expected.has(Doubt::kMaybeWhole) ? whole : Checksum(),
+                .obstacle = Obstacle::kUnknownPartSizes};
   }
   const std::lock_guard lock(mutex_);
   known_[object.path].expected = expected;

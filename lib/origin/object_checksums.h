@@ -1,8 +1,7 @@
 // ObjectChecksums: collects the checksums that a store states for the objects of one listing.
 //
 // S3 lists none, and Google none for objects with a customer's key. They send one with a whole
-// object, or for HEAD. So a host that has read ranges, or got the object from peers, sends a HEAD
-// request. Thread-safe.
+// object, or for HEAD. So it costs a request if only ranges were read. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -12,12 +11,17 @@
 #include <vector>
 
 #include "crypto/checksum.h"
+#include "origin/checksum_judge.h"
 #include "origin/listing.h"
+#include "origin/server_traits.h"
 
 namespace p2p::origin {
 
 // S3's own limit.
 inline constexpr std::uint32_t kMaxUploadParts = 10'000;
+
+// MD5 is slow, so a larger object is worth a request for another checksum.
+inline constexpr std::uint64_t kMaxMd5OnlyBytes = std::uint64_t{8} * 1024 * 1024;
 
 // The MD5 that a quoted ETag may be. kNone for another form, or a placeholder such as all zeros.
 Checksum md5_of_etag(std::string_view etag);
@@ -28,27 +32,14 @@ Checksum stated_checksum(const Answer& answer);
 
 class ObjectChecksums {
  public:
-  struct Expected {
-    Checksum checksum;
-    std::vector<std::uint64_t> part_bytes = {};
-    // Without a hash: the ETag, if it may be the MD5 or a gateway's constant.
-    Checksum unproven = {};
-    // While one of these is set, a mismatch is no evidence; see reconsider().
-    bool has_guessed_parts = false;
-    bool may_be_whole = false;  // the server does not say whether the checksum is composite
-    // A client may have set the checksum and changed the object since, as with Azure's Content-MD5.
-    bool may_be_stale = false;
-    bool may_be_random = false;  // an ETag that the server may have made up
-    // If set, the object counts as unverified for this reason, unless it matches `checksum`.
-    const char* obstacle = nullptr;
-
-    bool is_tentative() const { return has_guessed_parts || may_be_whole; }
-  };
-
   explicit ObjectChecksums(std::shared_ptr<const Bucket> bucket) : bucket_(std::move(bucket)) {}
 
   // Takes note of a successful response. kCorrupt if the object has changed since an earlier one.
   Status on_response(const Object& object, const Answer& answer);
+  // Whether the listing or a response has told which checksum the object has, if any.
+  bool is_stated(const Object& object);
+  // Without a request: the listed ETag of a small object, if it may be the MD5.
+  std::optional<Expected> guess(const Object& object);
   // Blocks, unless a response has settled it. kCorrupt if the object was replaced or deleted.
   Result<Expected> find(Client& client, const Request& request, const Object& object,
                         const ListOptions& options);
@@ -56,24 +47,25 @@ class ObjectChecksums {
   void waive(const Object& object);
   // Takes over what `earlier` knows of this version of an object.
   void inherit(ObjectChecksums& earlier, const Object& object);
-  // The next way to compute the checksum, after a mismatch with a tentative one. Blocks.
+  // Resolves a first doubt about the parts of a checksum. Blocks.
   Result<Expected> reconsider(Client& client, const Request& request, const Object& object,
                               Expected tried, const ListOptions& options);
 
   // The objects whose two reads agree, but not with their ETags.
   std::atomic<unsigned> random_etags = 0;
-  std::atomic<bool> is_minio = false;
+  std::atomic<const ServerTraits*> server = &kUnknownServer;
 
  private:
   struct Known {
     std::string last_modified;
-    bool may_have_md5_etag = false, is_sse_s3 = false, is_amazon = false;
+    bool may_have_md5_etag = false, is_sse_s3 = false;
     std::optional<Expected> expected;
   };
   bool is_listed(const Object& object) const;
   std::optional<Expected> known(const Object& object);
+  Expected by_etag(const Object& object, const std::string& url);
   Result<Expected> add_parts(Client& client, const Request& request, const Object& object,
-                             Expected expected, const ListOptions& options);
+                             Expected expected, bool may_guess, const ListOptions& options);
 
   const std::shared_ptr<const Bucket> bucket_;
   std::mutex mutex_;

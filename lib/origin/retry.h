@@ -39,6 +39,11 @@ struct RetryLimits {
   std::optional<Duration> timeout = std::nullopt;
 };
 
+// A refused connection costs the server nothing, so these pauses stay short.
+inline RetryLimits while_server_restarts(Duration timeout) {
+  return {.longest_pause = std::chrono::seconds(1), .timeout = timeout};
+}
+
 // Decides whether and when a failed request is retried. The caller decides which failures count.
 class Retries {
  public:

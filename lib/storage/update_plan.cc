@@ -121,8 +121,7 @@ Result<Surplus> UpdatePlan::search_surplus() const {
   P2P_ASSIGN(Surplus surplus, find_surplus(objects.manifest ? *objects.manifest : *manifest_,
                                            patterns_, objects.unmatched, root_, target_));
   if (const auto& earlier = placement_.url_copy->deletable()) spare_new_paths(surplus, *earlier);
-  // An object that was not found may have replaced others, as in a compaction.
-  if (!placement_.url_copy->objects().missing.empty()) spare_new_paths(surplus, {});
+  if (!placement_.url_copy->may_delete()) spare_new_paths(surplus, {});
   return surplus;
 }
 

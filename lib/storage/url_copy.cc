@@ -18,6 +18,7 @@ namespace {
 
 // Bounds the index, since files outside a selection are not looked for.
 constexpr std::size_t kMaxEarlierFiles = 200'000;
+constexpr char kListedButNotFound[] = " is listed, but not found";
 
 // Each fetch leaves one entry without a stamp in the index, which is sorted. It has a random number
 // for its size, and the key of the whole listing.
@@ -75,47 +76,56 @@ std::size_t UrlCopy::number_of(const Entry& entry) const {
   return static_cast<std::size_t>(found - all.begin());
 }
 
-bool UrlCopy::overwrites_files() const {
-  std::error_code ignored;
-  return !placement_.updates && may_exist(target_) && !is_empty(target_, ignored);
-}
-
-Status UrlCopy::check_missing(const std::vector<std::string>& missing, const UrlCopy* copy) {
-  if (missing.empty()) return {};
-  constexpr char kNotFound[] = " is listed, but not found";
-  // A stored version may replace a replica or a model, and does not say what it lacks.
-  if (copy == nullptr || copy->needs_all_ || copy->deleted() > 0)
-    return corrupt_error(missing.front(), kNotFound, "; try again once all objects can be read");
-  if (copy->overwrites_files())
-    return corrupt_error(missing.front(), kNotFound,
-                         ", and --overwrite could delete its only copy; --update keeps it");
-  for (const std::string& path : missing)
-    if (struct stat found{}; lstat((copy->target_ / path).c_str(), &found) != 0 && errno == ENOTDIR)
-      return corrupt_error(path, kNotFound, ", and its folder would replace a file");
-  return {};
-}
-
-// A prefix with only folder markers may be a drained inbox or a failed upload, so it empties a copy
-// only with --max-delete, which the update enforces. One without markers is refused when it is
-// listed.
-Status UrlCopy::check_emptying() const {
+SyncSituation UrlCopy::situation() const {
   const auto is_data = [](const Entry& each) {
     return each.is_file() && !is_emr_marker(each.path);
   };
-  const bool has_delete_limit = placement_.max_deletes != UINT64_MAX;
-  if (has_delete_limit || std::ranges::any_of(objects_.manifest->entries, is_data)) return {};
+  SyncSituation now{.has_missing = !objects_.missing.empty(),
+                    .has_data = std::ranges::any_of(objects_.manifest->entries, is_data),
+                    .has_max_delete = placement_.max_deletes != UINT64_MAX};
 
-  constexpr char kNoObjects[] = "there are no objects under the prefix";
-  if (needs_all_ || overwrites_files())
-    return usage_error(Cause::kNotFound, kNoObjects,
-                       "; only --update --delete with --max-delete empties a copy");
+  std::error_code ignored;
+  if (needs_all_)
+    now.target = SyncSituation::Target::kPassedOn;
+  else if (!placement_.updates && may_exist(target_) && !is_empty(target_, ignored))
+    now.target = SyncSituation::Target::kOverwritten;
 
   const auto is_file = [&](const std::string& path) {
     return !is_emr_marker(path) && !open_folder(target_ / path);
   };
-  if (!deletable_ || std::ranges::none_of(*deletable_, is_file)) return {};
-  return usage_error(Cause::kNotFound, kNoObjects, "; an update empties ", target_.string(),
-                     " only if --max-delete allows it, as with --max-delete ", deletable_->size());
+  now.would_delete_files = !now.has_data && deletable_ && std::ranges::any_of(*deletable_, is_file);
+  now.has_deleted = now.has_missing && deleted() > 0;
+  return now;
+}
+
+Error missing_object_error(const std::string& path) {
+  return corrupt_error(path, kListedButNotFound, "; try again once all objects can be read");
+}
+
+Status UrlCopy::check_verdict() const {
+  constexpr char kNoObjects[] = "there are no objects under the prefix";
+  switch (verdict_) {
+    case SyncVerdict::kCommit:
+    case SyncVerdict::kCommitWithoutDeletions:
+      break;
+    case SyncVerdict::kRefuseIncomplete:
+      return missing_object_error(objects_.missing.front());
+    case SyncVerdict::kRefuseOverwrite:
+      return corrupt_error(objects_.missing.front(), kListedButNotFound,
+                           ", and --overwrite could delete its only copy; --update keeps it");
+    case SyncVerdict::kRefuseEmpty:
+      return usage_error(Cause::kNotFound, kNoObjects,
+                         "; only --update --delete with --max-delete empties a copy");
+    case SyncVerdict::kRefuseEmptyUpdate:
+      return usage_error(Cause::kNotFound, kNoObjects, "; an update empties ", target_.string(),
+                         " only if --max-delete allows it, as with --max-delete ",
+                         deletable_->size());
+  }
+
+  for (const std::string& path : objects_.missing)
+    if (struct stat found{}; lstat((target_ / path).c_str(), &found) != 0 && errno == ENOTDIR)
+      return corrupt_error(path, kListedButNotFound, ", and its folder would replace a file");
+  return {};
 }
 
 UrlCopy::Record UrlCopy::find_record(const FileStamp& stamp, const Digest& key) const {
@@ -176,8 +186,8 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
         root ? find_surplus({Manifest::Root::kFolder}, patterns_, {}, root, target_) : Surplus());
     std::ranges::sort(deletable_.emplace(std::move(existing.all)));
   }
-  P2P_TRY(check_emptying());
-  P2P_TRY(check_missing(objects.missing, this));
+  verdict_ = sync_verdict_for(situation());
+  P2P_TRY(check_verdict());
   if (!placement_.updates) return held;
   earlier_ = std::move(index);
   std::erase(earlier_, mark_);

@@ -14,6 +14,7 @@
 #include "storage/file_index.h"
 #include "storage/place.h"
 #include "storage/suspects.h"
+#include "storage/sync_rule.h"
 
 namespace p2p {
 
@@ -31,6 +32,9 @@ enum class WeakChecksum {
 // Leaves only the checksums that identify a file by themselves.
 FileIds without_weak_checksums(FileIds ids, WeakChecksum kind);
 
+// For SyncVerdict::kRefuseIncomplete.
+Error missing_object_error(const std::string& path);
+
 class UrlCopy {
  public:
   UrlCopy(std::optional<std::filesystem::path> output, Placement placement, PartPatterns patterns,
@@ -43,9 +47,8 @@ class UrlCopy {
   // Returns the entries that the target has already. An empty file never counts. Blocks.
   Result<Bitfield> compare(const ObjectList& objects, const std::stop_token& stop);
 
-  // Decides whether a fetch may succeed without the objects that are listed but were not found.
-  // `copy` is null if it has no target. Blocks.
-  static Status check_missing(const std::vector<std::string>& missing, const UrlCopy* copy);
+  // False if compare() has suspended --delete.
+  bool may_delete() const { return verdict_ == SyncVerdict::kCommit; }
   // For a target that is passed on as the whole source. Before compare().
   void require_all() { needs_all_ = true; }
 
@@ -82,8 +85,8 @@ class UrlCopy {
                      const std::stop_token& stop) const;
   bool is_weakly_confirmed(const Opened& file, const FileId& id, Record record,
                            const std::stop_token& stop) const;
-  bool overwrites_files() const;
-  Status check_emptying() const;
+  SyncSituation situation() const;
+  Status check_verdict() const;
   std::filesystem::path root_path() const;
   std::uint64_t indexed_stamp(const FileStamp& stamp) const;
   FileIndex load_index() const;
@@ -95,6 +98,7 @@ class UrlCopy {
   const PartPatterns patterns_;
   const WeakChecksum weak_checksum_;
   bool needs_all_ = false;
+  SyncVerdict verdict_ = SyncVerdict::kCommit;
   ObjectList objects_;
   std::filesystem::path target_;
   std::optional<std::vector<std::string>> deletable_;

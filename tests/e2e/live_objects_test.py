@@ -948,8 +948,9 @@ class AccessChecks(Live):
             else:
                 self.respond(request)
 
-        drops, self.s3.respond = [True] * 20, respond
-        self.host(agent=True).run("fetch", PREFIX, "--store-only")
+        self.sync(host := self.host(agent=True))
+        drops, self.s3.respond = [True] * 12, respond
+        self.log_in(host, "ann").run("fetch", PREFIX, "--store-only")
         self.assertFalse(drops)
 
     @cases(("list-type",), ("2.bin",))

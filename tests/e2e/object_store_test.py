@@ -127,12 +127,11 @@ class Bucket(ObjectStore):
             self.assert_has(host.got, {"a": b"", "b": b""})
             self.assertIn(f"fetched {host.got}: 0 B", f"{fetch.out}{fetch.err}")
 
-    def test_an_agent_checks_access_before_it_reads_for_a_caller(self):
-        """Otherwise the credentials of a later caller could complete the fetch."""
-        self.s3.denied["eve"] = {"data/big.bin"}
+    def test_an_agent_reads_nothing_for_a_caller_who_may_only_list(self):
+        self.s3.denied["eve"] = set(self.s3.files)
         host = self.caller("eve", agent=True)
-        self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got), (REFUSED, "big.bin"))
-        self.assertLess(self.s3.sent, 1000)
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got), (REFUSED, "s3:GetObject"))
+        self.assertEqual((self.s3.sent, host.listed()), (0, {}))
 
     def test_a_killed_fetch_resumes(self):
         data = self.s3.files["large"] = os.urandom(16 * MIB)

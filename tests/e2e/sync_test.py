@@ -257,8 +257,9 @@ class RightBytes(Synced):
         self.start_cluster(key=True)
         respond = self.s3.respond
         self.s3.respond = lambda request: request.reply(405) if request.command == "HEAD" else respond(request)
+        self.s3.headers_of = lambda key: {"ETag": f'"{hashlib.sha1(key.encode()).hexdigest()}"'}
         self.sync(self.host(agent=True))
-        self.assertRegex(self.host(agent=True).run("fetch", PREFIX, "--store-only").error_text(), "d/0.bin: .* refuses HEAD .*objects: 6")
+        self.assertRegex(self.host().run("fetch", PREFIX, *self.network_flags).error_text(), "d/0.bin: .* refuses HEAD .*objects: 6")
 
     def test_a_corrupt_file_of_the_store_is_not_reused(self):
         host = self.host(agent=True)

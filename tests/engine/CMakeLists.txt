@@ -1,7 +1,7 @@
 p2p_test(engine
   allowed_reads_test.cc
   catalog_test.cc
-  changed_objects_test.cc
+  check_notes_test.cc
   chunk_prefetcher_test.cc
   clock_test.cc
   disk_reserve_test.cc
@@ -25,4 +25,6 @@ p2p_test(engine
   selection_test.cc
   siblings_test.cc
   stall_detector_test.cc
+  sync_attempts_test.cc
+  sync_ledger_test.cc
 )

@@ -93,3 +93,36 @@ TEST_CASE("a checksum of a range, or of too many parts, is ignored") {
   CHECK(stated(200, "YWJjZA==-10001") == Checksum());
   CHECK(stated(206, "YWJjZA==") == Checksum());
 }
+
+TEST_CASE("the judge finds damage only without a doubt, and identifies a file only by a hash") {
+  using enum Checksum::Kind;
+  using enum Verdict;
+  const Checksum md5{kMd5, "right"}, crc{kCrc32, "right"};
+  struct Row {
+    Expected expected;
+    // Of a download with the right and with wrong bytes, and the same for an existing file.
+    std::array<Verdict, 4> verdicts;
+    bool detects_damage;
+  };
+  const Row rows[] = {
+      {{}, {kUnverified, kUnverified, kUnverified, kUnverified}, false},
+      {{md5}, {kMatch, kMismatch, kMatch, kMismatch}, true},
+      {{crc}, {kMatch, kMismatch, kUnverified, kMismatch}, true},
+      {{md5, {}, {Doubt::kListedEtag}}, {kMatch, kReadAgain, kMatch, kUnverified}, false},
+      {{md5, {}, {Doubt::kGuessedParts}}, {kMatch, kReadAgain, kMatch, kUnverified}, true},
+      {{crc, {}, {Doubt::kMaybeWhole}}, {kMatch, kReadAgain, kUnverified, kUnverified}, true},
+      {{md5, {}, {Doubt::kMadeUpEtag}}, {kMatch, kReadAgain, kUnverified, kUnverified}, false},
+      {{md5, {}, {}, Obstacle::kUnknownPartSizes},
+       {kMatch, kUnverified, kMatch, kUnverified},
+       false},
+      {{.checksum = md5, .is_from_client = true},
+       {kMatch, kMismatch, kUnverified, kUnverified},
+       true}};
+  for (const Row& row : rows) {
+    INFO(&row - rows);
+    CHECK(std::array{judge(row.expected, "right"), judge(row.expected, "wrong"),
+                     judge_existing_file(row.expected, "right"),
+                     judge_existing_file(row.expected, "wrong")} == row.verdicts);
+    CHECK(detects_damage(row.expected) == row.detects_damage);
+  }
+}

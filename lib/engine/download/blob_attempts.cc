@@ -46,13 +46,14 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   BlobSource source{record.blob()->digest};
   source.is_url = record.blob()->kind == BlobKind::kUrl;
   std::string name = "blob";
-  // The newest request has the freshest credentials.
+  // The newest request has the freshest credentials, but an unfinished access check needs its own.
   for (const auto& consumer : consumers.all()) {
     const auto* const blob = std::get_if<BlobSource>(&consumer->request.source);
     if (blob == nullptr) continue;
     if (!blob->file_name.empty()) name = blob->file_name;
     // A replica has a listing without an origin.
     if (!blob->origin.url.empty() || (blob->listing && source.origin.url.empty())) source = *blob;
+    if (consumer->awaits_access()) break;
   }
   if (record.blob()->kind == BlobKind::kListing && !source.listing)
     return corrupt_error(record.name + " is incomplete; fetch it by its URL again");
@@ -66,6 +67,7 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   BlobConfig config{listing_of(source), std::make_shared<const Manifest>(std::move(manifest)),
                     record.name};
   config.ids = ids_of(source);
+  config.access = source.access;
   config.claimed = folder;
   config.refused = refused_;
   config.borrows = borrows_;

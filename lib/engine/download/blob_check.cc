@@ -3,17 +3,12 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "base/shell_word.h"
 #include "base/units.h"
-#include "content/name_pattern.h"
-#include "crypto/checksum.h"
 #include "engine/download/chunk_prefetcher.h"
+#include "engine/download/object_check.h"
 #include "engine/sync/url_blob.h"
 #include "net/jobs.h"
-#include "origin/bucket.h"
-#include "origin/object_checksums.h"
 #include "os/resources.h"
 
 namespace p2p::engine {
@@ -21,196 +16,195 @@ namespace {
 
 // A job hashes between these amounts, or the rest of its run. A run has at least the first.
 constexpr std::uint64_t kMinStepBytes = 4 * kMiB, kMaxStepBytes = 64 * kMiB;
+// The pieces of one object are hashed in parallel, so there the limit is for each core.
+std::uint64_t max_parallel_step_bytes() { return own_resources().cores * kMaxStepBytes; }
 // A hash this far behind is the bottleneck, so its thread leaves the reads to another.
 constexpr std::uint64_t kMinPrefetchStepBytes = 32 * kMiB;
 constexpr std::uint64_t kMaxRuns = 256;
 constexpr std::size_t kMaxNamedMismatches = 100;
-// A server with this many made-up ETags is not asked for further objects twice.
-constexpr unsigned kMaxRandomEtags = 2;
-constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
-
-// --sha256 skips the stored MD5, and a second download with that hash rules out damage in transit.
-std::string advice_on_stale_md5(const origin::Listing& listing, const origin::Object& object,
-                                const Sha256& downloaded) {
-  const origin::BucketUrl& url = listing.bucket->url();
-  return absl::StrCat(
-      ". The blob's Content-MD5 may be outdated, which its owner can correct. To get the blob "
-      "regardless, add the SAS if your URL had one, and run: p2p fetch ",
-      shell_word(url.text_for(url.key + object.path)), " --sha256 ", downloaded.hex(),
-      listing.is_folder
-          ? ". To get the others, pass --except " + exclude_argument(local_path(object.path))
-          : "");
-}
+constexpr unsigned kChecksumConnections = 32;
 
 }  // namespace
 
 // Consecutive objects. While `is_busy`, only its job uses the other members.
 class BlobCheck::Run {
  public:
-  Run(std::shared_ptr<const Config> config, std::size_t first_object, std::uint64_t first_byte)
-      : end_object(first_object),
+  enum class Stage : std::uint8_t {
+    kDue,
+    kPostponed,    // its checksum would cost a request
+    kEtagIgnored,  // it has passed, but was not compared with an ETag that may be its MD5
+    kDone,
+  };
+  struct Item {
+    Stage stage = Stage::kDue;
+    origin::Obstacle obstacle = origin::Obstacle::kNone;  // if it is unverified
+  };
+
+  Run(std::shared_ptr<const Config> config, std::size_t first, std::uint64_t first_byte)
+      : first_object(first),
         end(first_byte),
         position(first_byte),
         config_(std::move(config)),
-        first_object_(first_object),
         first_byte_(first_byte),
-        object_(first_object) {}
+        start_(first_byte) {}
 
-  bool is_done() const { return object_ == end_object; }
+  bool is_done() const { return item_ == items.size(); }
 
-  // Starts over if it has passed an object on the word of its ETag.
-  void doubt_etags() {
-    if (std::exchange(doubts_etags_, true) || !has_skipped_) return;
-    object_ = first_object_;
-    position = first_byte_;
-    object_end_.reset();
-    tried_.reset();
-    unverified = 0;
+  // Checks the objects in this stage again, and puts no others into it.
+  void revisit(Stage stage) {
+    (stage == Stage::kPostponed ? may_postpone_ : may_ignore_etags_) = false;
+    for (Item& item : items) {
+      if (item.stage != stage) continue;
+      item = {};
+      item_ = 0;
+      position = start_ = first_byte_;
+    }
   }
 
-  // Checks the bytes before `until`. After an error it may be called again.
-  Status advance(std::uint64_t until, const std::stop_token& stop) {
+  // Checks some of the bytes before `available`. After an error it may be called again.
+  Status advance(std::uint64_t available, const std::stop_token& stop) {
+    Status advanced = try_advance(available, stop);
+    if (!advanced) {
+      check_.reset();
+      position = start_;
+    }
+    return advanced;
+  }
+
+  bool is_busy = false;
+  const std::size_t first_object;
+  std::vector<Item> items;
+  std::uint64_t end, position;
+  Status outcome;
+  std::map<std::size_t, std::uint64_t> wrong;  // the ends of the objects that differ
+  std::optional<Sha256> file_sha256;
+
+ private:
+  const origin::Object& object() const { return config_->listing->objects[first_object + item_]; }
+
+  Status try_advance(std::uint64_t available, const std::stop_token& stop) {
     const Layout& layout = config_->layout;
+    const std::uint64_t until = std::min(available, position + kMaxStepBytes);
     const bool is_behind = until - position >= kMinPrefetchStepBytes;
     ChunkPrefetcher chunks(config_->reader, layout,
                            is_behind ? static_cast<ChunkIndex>(until / layout.chunk_bytes) : 0);
+
     while (!is_done() && (position < until || until == end)) {
-      if (!object_end_) P2P_TRY(begin_object(stop));
-      if (!hasher_ && !sha256_) position = *object_end_;
-      if (position == object_end_) {
-        P2P_TRY(finish_object(stop));
-        if (tried_) break;  // the next job hashes the object again
-        continue;
-      }
-      const auto chunk = static_cast<ChunkIndex>(position / layout.chunk_bytes);
-      P2P_ASSIGN(ByteView part, chunks.get(chunk));
-      part = part.subspan(position % layout.chunk_bytes);
-      part = part.first(std::min<std::uint64_t>(part.size(), *object_end_ - position));
-      if (hasher_) hasher_->update(part);
-      if (sha256_) sha256_->update(part);
+      if (!check_ && items[item_].stage == Stage::kDue) P2P_TRY(begin_object(stop));
+      const std::uint64_t object_end = start_ + object().bytes();
+      const std::uint64_t parallel_end =
+          std::min({object_end, available, position + max_parallel_step_bytes()});
+
+      if (!check_ || !check_->needs_bytes())
+        position = object_end;
+      else if (check_->is_parallel({position - start_, parallel_end - start_}))
+        P2P_TRY(hash_in_parallel(parallel_end, stop));
+      else
+        P2P_TRY(hash_in_order(std::min(object_end, until), chunks));
+      if (position < object_end) break;
+
+      if (check_) P2P_TRY(finish_object(stop));
+      if (check_) break;  // the next job hashes the object again
+      ++item_;
+      start_ = position;
+    }
+    return {};
+  }
+
+  Status hash_in_order(std::uint64_t until, ChunkPrefetcher& chunks) {
+    const std::uint32_t chunk_bytes = config_->layout.chunk_bytes;
+    while (position < until) {
+      P2P_ASSIGN(ByteView part, chunks.get(static_cast<ChunkIndex>(position / chunk_bytes)));
+      part = part.subspan(position % chunk_bytes);
+      part = part.first(std::min<std::uint64_t>(part.size(), until - position));
+      check_->update(position - start_, part);
       position += part.size();
     }
     return {};
   }
 
-  bool is_busy = false;
-  std::size_t end_object;
-  std::uint64_t end, position;
-  Status outcome;
-  std::map<std::size_t, std::uint64_t> wrong;  // the ends of the objects that differ
-  std::optional<Sha256> file_sha256;
-  std::size_t unverified = 0;    // objects whose checksums could not be computed
-  std::string first_unverified;  // the path of the first, and the reason
+  Status hash_in_parallel(std::uint64_t until, const std::stop_token& stop) {
+    Error failure = interrupted_error("interrupted");
+    std::once_flag has_failed;
+    const auto read = [&](std::uint64_t offset, MutableBytes out) {
+      const Status got = read_run(config_->layout, *config_->reader, start_ + offset, out);
+      if (!got) std::call_once(has_failed, [&] { failure = got.error(); });
+      return got.has_value();
+    };
 
- private:
-  Status begin_object(const std::stop_token& stop) {
-    const origin::Listing& listing = *config_->listing;
-    const origin::Object& object = listing.objects[object_];
-    origin::ObjectChecksums::Expected expected{digest_of(object)};
-    const bool retries_stale = tried_ && tried_->may_be_stale;
-    if (retries_stale) {
-      expected = *tried_;
-    } else if (config_->shared && config_->shared->has_exactly(object_)) {
-      expected = {};
-    } else if (!object.has_digest() && listing.checksums && config_->client && object.bytes() > 0) {
-      const origin::Request request = listing.request_for(object);
-      const origin::ListOptions options{kChecksumTimeout, stop};
-      origin::Client& client = *config_->client;
-      auto found = tried_ ? listing.checksums->reconsider(client, request, object, *tried_, options)
-                          : listing.checksums->find(client, request, object, options);
-      if (!found) return listing.on_failed(object, found.error());
-      expected = *std::move(found);
-      has_skipped_ |= expected.unproven != Checksum();
-      if (doubts_etags_ && expected.unproven != Checksum()) expected = {expected.unproven};
-    }
-    object_end_ = position + object.bytes();
-    expected_ = std::move(expected);
-    tried_.reset();
-    hasher_.reset();
-    sha256_.reset();
-    if (expected_.checksum.kind != Checksum::Kind::kNone)
-      hasher_.emplace(expected_.checksum.kind, object.bytes(), expected_.part_bytes);
-    if (retries_stale || (config_->finds_sha256 && !listing.is_folder && !object.sha256))
-      sha256_.emplace();
+    if (!check_->update_in_parallel({position - start_, until - start_}, read, stop))
+      return failure;
+    position = until;
     return {};
   }
 
-  Result<std::string> hash_at_origin(const origin::Object& object,
-                                     const std::stop_token& stop) const {
-    ChecksumHasher again(expected_.checksum.kind, object.bytes(), expected_.part_bytes);
-    net::BlockingThrottle throttle(config_->bandwidth);
-    const auto hash = [&](ByteView bytes) {
-      again.update(bytes);
-      return throttle.receive(bytes.size(), stop) ? Status() : interrupted_error("interrupted");
-    };
-    origin::FileState state = object.state;
-    P2P_TRY(
-        read_file(*config_->client, config_->listing->request_for(object), state, 0, hash, stop));
-    return again.finish();
+  // Nothing if the object is postponed.
+  Result<std::optional<origin::Expected>> find_expected(const std::stop_token& stop) const {
+    const origin::Listing& listing = *config_->listing;
+    if (config_->shared && config_->shared->has_exactly(first_object + item_))
+      return {origin::Expected()};
+    const bool can_ask = listing.checksums && config_->client && object().bytes() > 0;
+    if (object().has_digest() || !can_ask) return {origin::Expected{digest_of(object())}};
+
+    if (may_postpone_ && listing.is_folder && !listing.checksums->is_stated(object())) {
+      if (auto guessed = listing.checksums->guess(object())) return guessed;
+      if (object().bytes() <= origin::kMaxMd5OnlyBytes || !config_->is_first_reader())
+        return {std::nullopt};
+    }
+
+    auto found = listing.checksums->find(*config_->client, listing.request_for(object()), object(),
+                                         {kChecksumTimeout, stop});
+    if (!found) return listing.on_failed(object(), found.error());
+    if (!may_ignore_etags_ && found->etag_md5 != Checksum())
+      return {origin::Expected{found->etag_md5}};
+    return {*std::move(found)};
   }
 
-  // A second read tells damage in transit from an ETag that is no MD5. Other objects tell nothing:
-  // lakeFS, SeaweedFS and MinIO with --no-compat mix MD5s with other ETags of the same form.
-  Result<bool> is_etag_random(const origin::Object& object, const std::string& found,
-                              const std::stop_token& stop) const {
-    origin::ObjectChecksums& checksums = *config_->listing->checksums;
-    if (checksums.random_etags < kMaxRandomEtags) {
-      const auto again = hash_at_origin(object, stop);
-      if (!again) return config_->listing->on_failed(object, again.error());
-      if (*again != found) return false;
-      ++checksums.random_etags;
+  Status begin_object(const std::stop_token& stop) {
+    P2P_ASSIGN(auto expected, find_expected(stop));
+    if (!expected) {
+      items[item_].stage = Stage::kPostponed;
+      return {};
     }
-    return true;
+
+    const origin::Listing& listing = *config_->listing;
+    const bool finds_sha256 = config_->finds_sha256 && !listing.is_folder && !object().sha256;
+    check_.emplace(ObjectCheck::Config{listing, object(), config_->client.get(), config_->bandwidth,
+                                       finds_sha256},
+                   *std::move(expected));
+    return {};
   }
 
   Status finish_object(const std::stop_token& stop) {
-    const origin::Object& object = config_->listing->objects[object_];
-    const Checksum& stated = expected_.checksum;
-    const std::string found = hasher_ ? hasher_->finish() : "";
-    object_end_.reset();
-    position -= object.bytes();  // after an early return, the object is hashed again
-    const bool lacks_advice = expected_.may_be_stale && !sha256_ && outcome;
-    if (found != stated.value && (expected_.is_tentative() || lacks_advice)) {
-      tried_ = expected_;
+    using enum origin::Verdict;
+    const auto verdict = check_->finish(stop);
+    if (!verdict) return config_->listing->on_failed(object(), verdict.error());
+    const origin::Expected& expected = check_->expected();
+    if (*verdict == kReadAgain && !expected.has(origin::Doubt::kListedEtag)) {
+      position = start_;
       return {};
     }
-    if (found != stated.value && expected_.may_be_random) {
-      P2P_ASSIGN(const bool is_random, is_etag_random(object, found, stop));
-      expected_.obstacle =
-          is_random ? "its MD5 differs from its ETag, so it may be damaged" : nullptr;
+
+    Item& item = items[item_];
+    item.stage = expected.etag_md5 != Checksum() ? Stage::kEtagIgnored : Stage::kDone;
+    if (*verdict == kReadAgain) item.stage = Stage::kPostponed;
+    if (*verdict == kUnverified) item.obstacle = expected.obstacle;
+    if (*verdict == kMismatch) {
+      wrong[first_object + item_] = position;
+      if (outcome) outcome = check_->mismatch_error();
     }
-    position += object.bytes();
-    if (found != stated.value && expected_.obstacle == nullptr) wrong[object_] = position;
-    ++object_;
-    const std::string name = object.path.empty() ? "the file" : object.path;
-    if (expected_.obstacle != nullptr) {
-      if ((!hasher_ || found != stated.value) && unverified++ == 0)
-        first_unverified = absl::StrCat(name, ": ", expected_.obstacle);
-    } else if (found != stated.value && outcome) {
-      outcome = corrupt_error(
-          name, " has a checksum mismatch: its ", stated.name(), " is ",
-          absl::BytesToHexString(found), ", expected ", absl::BytesToHexString(stated.value),
-          expected_.may_be_stale ? advice_on_stale_md5(*config_->listing, object, sha256_->finish())
-                                 : "");
-      if (const auto& all = config_->listing->checksums;
-          all && all->is_minio && stated.kind == Checksum::Kind::kMd5)
-        outcome = corrupt_error(outcome.error().message, ". With MinIO --no-compat, upload a CRC");
-    }
-    if (!config_->listing->is_folder && outcome)
-      file_sha256 = sha256_ ? sha256_->finish() : object.sha256;
+
+    if (!config_->listing->is_folder && outcome) file_sha256 = check_->sha256();
+    check_.reset();
     return {};
   }
 
   const std::shared_ptr<const Config> config_;
-  const std::size_t first_object_;
   const std::uint64_t first_byte_;
-  std::size_t object_;
-  std::optional<std::uint64_t> object_end_;  // once the object is begun
-  bool doubts_etags_ = false, has_skipped_ = false;
-  origin::ObjectChecksums::Expected expected_;
-  std::optional<origin::ObjectChecksums::Expected> tried_;  // in vain, for the current object
-  std::optional<ChecksumHasher> hasher_;
-  std::optional<Sha256Hasher> sha256_;  // if it is wanted, and not the expected kind
+  std::size_t item_ = 0;
+  std::uint64_t start_;               // of that item
+  std::optional<ObjectCheck> check_;  // once it is begun
+  bool may_postpone_ = true, may_ignore_etags_ = true;
 };
 
 BlobCheck::BlobCheck(net::Loop& loop, Config config)
@@ -219,37 +213,78 @@ BlobCheck::BlobCheck(net::Loop& loop, Config config)
   runs_.push_back(std::make_shared<Run>(config_, 0, 0));
   for (const origin::Object& object : config_->listing->objects) {
     if (const Run& last = *runs_.back(); last.end - last.position >= run_bytes)
-      runs_.push_back(std::make_shared<Run>(config_, last.end_object, last.end));
-    ++runs_.back()->end_object;
+      runs_.push_back(
+          std::make_shared<Run>(config_, last.first_object + last.items.size(), last.end));
+    runs_.back()->items.emplace_back();
     runs_.back()->end += object.bytes();
   }
 }
 
 void BlobCheck::advance(const Bitfield& have) {
-  if (done_) return;
+  if (is_finishing_) return;
   have_ = have;
   step();
 }
 
 // An earlier failure is retried once.
-void BlobCheck::finish(bool doubts_etags, std::function<void(const Status&)> done) {
+void BlobCheck::finish(OnChecked done) {
+  is_finishing_ = true;
   have_ = Bitfield(config_->layout.chunk_count(), true);
-  doubts_etags_ = doubts_etags;
   failure_ = {};
   done_ = std::move(done);
   loop_.post(lifetime_.guard([this] { step(); }));
+}
+
+std::vector<std::size_t> BlobCheck::postponed() const {
+  std::vector<std::size_t> objects;
+  for (const auto& run : runs_)
+    for (std::size_t i = 0; i < run->items.size(); ++i)
+      if (run->items[i].stage == Run::Stage::kPostponed) objects.push_back(run->first_object + i);
+  return objects;
+}
+
+void BlobCheck::accept_postponed(const std::function<bool(std::size_t)>& is_verified) {
+  for (const auto& run : runs_)
+    for (std::size_t i = 0; i < run->items.size(); ++i)
+      if (Run::Stage& stage = run->items[i].stage;
+          stage == Run::Stage::kPostponed && is_verified(run->first_object + i))
+        stage = Run::Stage::kDone;
+}
+
+void BlobCheck::check_rest(bool doubts_etags, OnChecked done) {
+  const std::vector<std::size_t> objects = postponed();
+  for (const auto& run : runs_) {
+    run->revisit(Run::Stage::kPostponed);
+    if (doubts_etags) run->revisit(Run::Stage::kEtagIgnored);
+  }
+  if (objects.empty()) return finish(std::move(done));
+
+  // The runs alone would send only a few requests at a time.
+  const auto connections =
+      static_cast<unsigned>(net::lower_limit(kChecksumConnections, config_->connections));
+  const auto request_all = [config = config_, objects, connections, stop = stop_.get_token()] {
+    const origin::Listing& listing = *config->listing;
+    return origin::for_each_object(listing, objects, connections, [&](std::size_t i) -> Status {
+      const origin::Object& object = listing.objects[i];
+      P2P_TRY(listing.checksums->find(*config->client, listing.request_for(object), object,
+                                      {kChecksumTimeout, stop}));
+      return {};
+    });
+  };
+  run_job(loop_, config_->reader->mount(), net::Loop::Job::kLong, request_all,
+          lifetime_.guard([this, done = std::move(done)](const Status& found) {
+            found ? finish(done) : done(found);
+          }));
 }
 
 void BlobCheck::step() {
   const Layout& layout = config_->layout;
   for (const auto& run : runs_) {
     if (running_ == pool_sizes().checksum_jobs || !failure_) break;
-    if (!run->is_busy && doubts_etags_) run->doubt_etags();
     if (run->is_busy || run->is_done()) continue;
     const ChunkIndex missing =
         have_.next_clear(static_cast<ChunkIndex>(run->position / layout.chunk_bytes));
-    const std::uint64_t until =
-        std::min({layout.offset_of(missing), run->position + kMaxStepBytes, run->end});
+    const std::uint64_t until = std::min(layout.offset_of(missing), run->end);
     if (until < std::min(run->end, run->position + kMinStepBytes)) continue;
     run->is_busy = true;
     ++running_;
@@ -297,10 +332,13 @@ Mismatch BlobCheck::mismatch() const {
 std::string BlobCheck::warning() const {
   std::string first;
   std::size_t count = 0;
-  for (const auto& run : runs_) {
-    if (count == 0) first = run->first_unverified;
-    count += run->unverified;
-  }
+  for (const auto& run : runs_)
+    for (std::size_t i = 0; i < run->items.size(); ++i) {
+      const origin::Obstacle obstacle = run->items[i].obstacle;
+      if (obstacle == origin::Obstacle::kNone || count++ > 0) continue;
+      const std::string& path = config_->listing->objects[run->first_object + i].path;
+      first = absl::StrCat(path.empty() ? "the file" : path, ": ", obstacle_text(obstacle));
+    }
   if (count == 0) return {};
   return absl::StrCat("cannot verify the checksum of ", first,
                       count > 1 ? absl::StrCat(". Unverified objects: ", count) : "");

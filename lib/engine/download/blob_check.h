@@ -2,6 +2,10 @@
 //
 // A digest needs its object's bytes in order. So the objects are divided into runs, each run is
 // hashed up to its first missing chunk, and several runs are hashed at once.
+//
+// Order of calls: advance() any number of times, finish(), perhaps accept_postponed(), and
+// check_rest(). An object is postponed if its checksum would cost a request, since another host may
+// have verified it by the end.
 #pragma once
 
 #include <functional>
@@ -39,7 +43,14 @@ class BlobCheck {
     // Its files were checked when they were first stored. May be null.
     std::shared_ptr<const SharedFiles> shared;
     std::shared_ptr<net::Bandwidth> bandwidth;  // for second reads
+    unsigned connections = 1;
+    // Whether no other host can be expected to verify the data. Then only small objects are
+    // postponed. Thread-safe.
+    std::function<bool()> is_first_reader;
   };
+
+  // Gets an error if the disk or the origin has failed.
+  using OnChecked = std::function<void(const Status&)>;
 
   BlobCheck(net::Loop& loop, Config config);
   BlobCheck(const BlobCheck&) = delete;
@@ -47,11 +58,14 @@ class BlobCheck {
 
   // These chunks can be read.
   void advance(const Bitfield& have);
-  // All can. `done` gets an error if the disk or the origin has failed. Once.
+  // All can.
+  void finish(OnChecked done);
+  std::vector<std::size_t> postponed() const;
+  void accept_postponed(const std::function<bool(std::size_t object)>& is_verified);
   // `doubts_etags`: an object without a checksum must match an ETag that looks like an MD5.
-  void finish(bool doubts_etags, std::function<void(const Status&)> done);
+  void check_rest(bool doubts_etags, OnChecked done);
 
-  // These are valid after `done`. kCorrupt names the first object that differs.
+  // These are valid after that. kCorrupt names the first object that differs.
   Status outcome() const;
   Mismatch mismatch() const;
   // For the user, if the origin's checksum of an object could not be verified. Else empty.
@@ -68,9 +82,9 @@ class BlobCheck {
   std::vector<std::shared_ptr<Run>> runs_;
   Bitfield have_;
   unsigned running_ = 0;
-  bool doubts_etags_ = false;
+  bool is_finishing_ = false;
   Status failure_;
-  std::function<void(const Status&)> done_;
+  OnChecked done_;
   std::stop_source stop_;
   net::Loop& loop_;
   net::Lifetime lifetime_;

@@ -3,6 +3,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/transformed.h"
+#include "engine/sync/access_check.h"
+#include "engine/sync/check_notes.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -12,6 +15,8 @@ namespace {
 constexpr Duration kRescanInterval = std::chrono::milliseconds(100);
 
 constexpr ChunkIndex kChunksPerCheck = 8;
+// From this mean size of the objects on, one more request for each hardly counts.
+constexpr std::uint64_t kLargeObjectBytes = std::uint64_t{64} * 1024 * 1024;
 
 Duration random_part(Duration whole) { return whole * Secret::random().view()[0] / 256; }
 
@@ -28,19 +33,20 @@ BlobFetch::BlobFetch(Context& context, BlobConfig config, const CacheEntry& entr
       shortcut_(random_part(peer::kShortcutJitter)) {}
 
 void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
-                      std::shared_ptr<const SharedFiles> shared,
-                      std::function<void(const Error&)> on_store_failed) {
+                      std::shared_ptr<const SharedFiles> shared, Handlers handlers) {
+  session_ = &session;
+  const auto is_first_reader = [has_notes =
+                                    context_.check_notes->applies_to(entry_.record, manifest()),
+                                received = received_bytes_, sources = sources_] {
+    return !has_notes || *received > sources->store_bytes + sources->peer_bytes;
+  };
   check_.emplace(loop_, BlobCheck::Config{config_.listing, layout_, io.reader, config_.awaits_check,
                                           has_origin() ? config_.origin->client : nullptr, shared,
-                                          session.bandwidth()});
+                                          session.bandwidth(), connections(), is_first_reader});
   if (shared && shared->is_exact) reuse_ = io.reuse;
-  session_ = &session;
   writer_ = io.writer;
-  on_store_failed_ = std::move(on_store_failed);
-  session.leases().set_helping(has_origin() && config_.listing->has_ranges && config_.resumes &&
-                               net::lower_limit(config_.origin->connections,
-                                                session.bandwidth()->limits().origin_connections) >
-                                   1);
+  handlers_ = std::move(handlers);
+  session.leases().set_helping(config_.listing->has_ranges && config_.resumes && connections() > 1);
   if (has_origin()) fallback_.emplace(net::Loop::now(), random_part(peer::kStallJitter));
   const ObjectPlaces places = std::exchange(config_.places, {});
   for (std::size_t i = 0; i < config_.listing->objects.size(); ++i)
@@ -51,6 +57,34 @@ void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
   update_reader();
 }
 
+unsigned BlobFetch::connections() const {
+  if (!has_origin()) return 0;
+  return static_cast<unsigned>(net::lower_limit(
+      config_.origin->connections, session_->bandwidth()->limits().origin_connections));
+}
+
+bool BlobFetch::awaits_access() const { return config_.access && !config_.access->has_passed(); }
+
+// A host that reads small objects finishes that first, or it would request each of them twice.
+bool BlobFetch::needs_peers() const {
+  const bool has_large_objects =
+      layout_.total_bytes >= kLargeObjectBytes * listing().objects.size();
+  return session_->swarm().has_useful_neighbour() && (!reading() || has_large_objects);
+}
+
+void BlobFetch::check_access(std::function<void()> then) {
+  is_checking_access_ = true;
+  const std::stop_token stop = stop_access_.get_token();
+  run_job(
+      access_thread_, [access = config_.access, stop] { return access->check_rest(stop); },
+      lifetime_.guard([this, stop, then = std::move(then)](const Status& checked) {
+        if (stop.stop_requested()) return;
+        is_checking_access_ = false;
+        handlers_.on_access(checked);
+        if (checked && then) then();
+      }));
+}
+
 void BlobFetch::on_turn(bool reads) {
   turn_ = reads;
   update_reader();
@@ -58,9 +92,12 @@ void BlobFetch::on_turn(bool reads) {
 
 void BlobFetch::tick(Time now, Duration timeout) {
   if (!fallback_) return;
+  if (reader_) spoiled_ |= reader_->spoiled();
+  if (awaits_access() && !is_checking_access_ && needs_peers()) check_access();
+
   const bool was_bypassing = bypasses_peers();
-  fallback_->update({peer_chunks_, reading(), !session_->swarm().next_nowhere(0),
-                     session_->swarm().is_deferred(), timeout},
+  fallback_->update({peer_chunks_, reading() || is_checking_access_,
+                     !session_->swarm().next_nowhere(0), session_->swarm().is_deferred(), timeout},
                     now);
   if (bypasses_peers() && !was_bypassing && !failure_)
     net::log_warn("peers are not delivering ", config_.shown_name, "; reading it from its origin");
@@ -135,11 +172,12 @@ void BlobFetch::update_reader() {
   OriginReader::Handlers handlers;
   handlers.on_chunk = [this](ChunkIndex chunk) { on_read(chunk); };
   handlers.on_end = [this](const Status& read) { on_end(read); };
-  handlers.on_store_failed = on_store_failed_;
+  handlers.on_store_failed = handlers_.on_store_failed;
   reader_ = std::make_unique<OriginReader>(
       loop_,
       OriginReader::Config{config_.origin, config_.listing, layout_, writer_, proofs_,
-                           session_->bandwidth(), received_bytes_, reuse_, sources_},
+                           session_->bandwidth(), received_bytes_, reuse_, sources_,
+                           config_.access},
       std::move(chunks), std::move(handlers));
   reader_->set_urgent(urgent_);
 }
@@ -163,9 +201,12 @@ void BlobFetch::on_chunk(ChunkIndex chunk) {
 
 // The next tick starts another reader if neighbours have left with chunks that were skipped.
 void BlobFetch::on_end(const Status& read) {
+  spoiled_ |= reader_->spoiled();
   reader_.reset();
   if (read) return;
   failure_ = read.error();
+  // The check fails only this caller, and another one may be allowed.
+  if (failure_->code == ErrorCode::kRefused && awaits_access()) check_access();
   // A command lists a bucket again, or else reports the change itself.
   if (failure_->cause != Cause::kSourceChanged)
     net::log_warn("cannot read a file from its origin: ", failure_->message);
@@ -183,6 +224,7 @@ bool BlobFetch::is_resumable() const {
 }
 
 void BlobFetch::stop() {
+  std::exchange(stop_access_, std::stop_source()).request_stop();
   fallback_.reset();
   reader_.reset();
   search_.reset();
@@ -200,14 +242,48 @@ void BlobFetch::check(bool contradicts_shared, std::function<void(const Status&)
     mismatch_ = {{}, Bitfield(layout_.chunk_count(), true)};
     return done(corrupt_error("the download differs from a file that the store has"));
   }
+
+  on_checked_ = std::move(done);
+  const auto check_objects = [this] {
+    check_->finish([this](const Status& read) { read ? check_postponed() : on_checked_(read); });
+  };
+  // Objects that were on this disk already have had no request.
+  awaits_access() ? check_access(check_objects) : check_objects();
+}
+
+void BlobFetch::check_postponed() {
+  check_->accept_postponed(
+      [this](std::size_t i) { return sources_->checked_bytes(i) == listing().objects[i].bytes(); });
+
+  const bool is_from_peers = origin_bytes() == 0 && !proofs_->signers().empty();
+  const bool needs_note = !config_.ids || (is_from_peers && !check_->postponed().empty());
+  if (!needs_note || !context_.check_notes->applies_to(entry_.record, manifest()))
+    return end_check();
+
+  context_.check_notes->ask(entry_.record.content, *proofs_, manifest().entries.size(),
+                            lifetime_.guard([this](const std::optional<CheckNote>& note) {
+                              if (note) apply(*note);
+                              end_check();
+                            }));
+}
+
+void BlobFetch::apply(const CheckNote& note) {
+  if (!config_.ids)
+    config_.ids = std::make_shared<std::vector<FileId>>(
+        transformed(note.keys, [](const Digest& key) { return FileId{key}; }));
+  if (note.is_verified)
+    check_->accept_postponed([&](std::size_t i) { return note.keys[i] == (*config_.ids)[i].key; });
+}
+
+void BlobFetch::end_check() {
   // Version 0.2 cannot tell two versions of an object with one ETag apart.
-  check_->finish(session_->has_met_undated_peer() && !proofs_->signers().empty(),
-                 [this, done = std::move(done)](const Status& read) {
-                   if (!read) return done(read);
-                   digest_ = check_->sha256();
-                   if (!check_->outcome()) mismatch_ = check_->mismatch();
-                   done(check_->outcome());
-                 });
+  const bool doubts_etags = session_->has_met_undated_peer() && !proofs_->signers().empty();
+  check_->check_rest(doubts_etags, [this](const Status& read) {
+    if (!read) return on_checked_(read);
+    digest_ = check_->sha256();
+    if (!check_->outcome()) mismatch_ = check_->mismatch();
+    on_checked_(check_->outcome());
+  });
 }
 
 }  // namespace p2p::engine

@@ -10,11 +10,14 @@
 #include "engine/download/blob_check.h"
 #include "engine/download/origin_reader.h"
 #include "engine/download/sibling_search.h"
+#include "net/jobs.h"
 #include "node/swarm/swarm_session.h"
 #include "peer/origin_fallback.h"
 #include "storage/store.h"
 
 namespace p2p::engine {
+
+struct CheckNote;
 
 struct BlobConfig {
   // Its objects, with their digests or else the versions that the origin must serve.
@@ -35,11 +38,14 @@ struct BlobConfig {
   std::shared_ptr<const Manifest> claimed = nullptr;
   ObjectPlaces places = {};  // objects that need not be read from the origin
   bool borrows = true;       // other blobs are searched for its objects
+  // See BlobSource. Until it has passed, the caller must request no chunk from peers.
+  std::shared_ptr<AccessCheck> access = nullptr;
 };
 
 class BlobFetch {
  public:
   BlobFetch(Context& context, BlobConfig config, const CacheEntry& entry);
+  ~BlobFetch() { stop_access_.request_stop(); }
 
   const Manifest& manifest() const { return *config_.manifest; }
   const origin::Listing& listing() const { return *config_.listing; }
@@ -47,10 +53,13 @@ class BlobFetch {
   // After check(), that of a single file has its SHA-256.
   FileIds ids() const;
   const std::shared_ptr<ChunkProofs>& proofs() const { return proofs_; }
+  struct Handlers {
+    std::function<void(const Error&)> on_store_failed;
+    std::function<void(const Status&)> on_access;  // BlobConfig::access has passed or failed
+  };
   // When the session's swarm has started.
   void start(node::SwarmSession& session, const net::ContentIo& io,
-             std::shared_ptr<const SharedFiles> shared,
-             std::function<void(const Error&)> on_store_failed);
+             std::shared_ptr<const SharedFiles> shared, Handlers handlers);
   // As in SessionHandlers.
   void on_turn(bool reads);
   void on_chunk(ChunkIndex chunk);
@@ -60,7 +69,8 @@ class BlobFetch {
   void tick(Time now, Duration timeout);
   // Nothing more is read from the origin.
   void stop();
-  // All chunks are here: kCorrupt where they are not the file that was wanted.
+  // All chunks are here: kCorrupt where they are not the file that was wanted. If the
+  // access check fails, only Handlers::on_access is called.
   void check(bool contradicts_shared, std::function<void(const Status&)> done);
   // What it turned out to be, after check().
   const std::optional<Sha256>& digest() const { return digest_; }
@@ -76,7 +86,10 @@ class BlobFetch {
   bool is_resumable() const;
 
   bool has_origin() const { return config_.origin != nullptr; }
-  bool is_origin_only() const { return config_.origin_only; }
+  bool is_origin_only() const { return config_.origin_only || awaits_access(); }
+  bool is_checking_access() const { return is_checking_access_; }
+  // Whether the origin can no longer complete this chunk, since one of its objects has changed.
+  bool is_spoiled(ChunkIndex chunk) const { return spoiled_.test(chunk); }
   bool reading() const { return reader_ != nullptr; }
   auto health() const { return reader_ ? reader_->health() : OriginReader::Health(); }
   // Of what was read so far.
@@ -92,6 +105,13 @@ class BlobFetch {
 
  private:
   enum class Reading { kNothing, kUrgent, kRest };
+  bool awaits_access() const;
+  bool needs_peers() const;
+  void check_access(std::function<void()> then = nullptr);
+  void check_postponed();
+  void apply(const CheckNote& note);
+  void end_check();
+  unsigned connections() const;
   void update_shortcut(Time now);
   void update_reader();
   void on_read(ChunkIndex chunk);
@@ -109,7 +129,8 @@ class BlobFetch {
       std::make_shared<std::atomic<std::uint64_t>>(0);
   node::SwarmSession* session_ = nullptr;
   std::shared_ptr<ChunkWriter> writer_;
-  std::function<void(const Error&)> on_store_failed_;
+  Handlers handlers_;
+  std::function<void(const Status&)> on_checked_;
   std::optional<peer::OriginFallback> fallback_;  // from start() to stop(), if there is an origin
   std::uint64_t peer_chunks_ = 0;
   std::optional<BlobCheck> check_;
@@ -126,6 +147,12 @@ class BlobFetch {
   std::optional<Error> failure_;
   std::optional<Sha256> digest_;
   Time next_look_ = Time::min();
+  Bitfield spoiled_{layout_.chunk_count()};
+
+  bool is_checking_access_ = false;
+  std::stop_source stop_access_;
+  net::JobThreads access_thread_{loop_, 1};
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

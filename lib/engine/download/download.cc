@@ -126,6 +126,8 @@ Download::Download(Context& context, const Storage& storage, EntryEditor& edit,
     older_from_ = offering.back();
     search_older(older_from_->request.older, OldSearch::Need::kRequired);
   }
+  if (const auto waiting = consumers.all(&Consumer::awaits_access); !waiting.empty())
+    unchecked_ = waiting.front();
   tick_timer_.arm(net::Loop::now() + kProgressInterval);
   if (Bytes manifest = known_manifest(entry_, consumers, blob_.get()); !manifest.empty()) {
     swarm_->session().set_manifest_known();
@@ -354,7 +356,10 @@ void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> re
   if (disk_.is_closed()) return;
   phase_ = Phase::kTransfer;
   session.start(io, std::move(have), disk_.wanted());
-  if (blob_) blob_->start(session, *io, disk_.shared(), [this](const Error& why) { end(why); });
+  if (blob_)
+    blob_->start(session, *io, disk_.shared(),
+                 {[this](const Error& why) { end(why); },
+                  [this](const Status& checked) { on_access(checked); }});
   if (repeats_) repeats_->tick(net::Loop::now());
   if (session.swarm().is_done()) finish();
 }
@@ -398,7 +403,25 @@ void Download::update() {
   steer();
 }
 
+void Download::on_access(const Status& checked) {
+  if (checked) return steer();
+  if (unchecked_ && unchecked_->is_waiting()) give_up(*unchecked_, checked.error());
+}
+
+// See Reader::Config::read_directly.
+void Download::redirect_spoiled_reads() {
+  const auto verdict = [this](ChunkIndex chunk, Time&) -> std::optional<Error> {
+    if (!blob_->is_spoiled(chunk) || swarm_->session().swarm().next_nowhere(chunk) != chunk)
+      return std::nullopt;
+    return corrupt_error(Cause::kSourceChanged, "an object has changed since the listing");
+  };
+  for (const auto& consumer : consumers_.all(&Consumer::outlasts_changes))
+    if (consumer->reader()) consumer->reader()->review(verdict);
+}
+
 bool Download::needs_restart() const {
+  // The others must not depend on the credentials of a caller who has left.
+  if (unchecked_ && !unchecked_->is_active() && unchecked_->awaits_access()) return !was_cancelled_;
   if (keeper_ && (!keeper_->is_active() || !keeper_->request.remote_target) && !was_cancelled_)
     return true;
   if (was_cancelled_ || !consumers_.is_readable() || consumers_.have().all() || !context_.cache)
@@ -427,6 +450,8 @@ void Download::steer() {
       consumers_.fail_reads(usage_error("read outside the selected files"), true);
     return;
   }
+  if (blob_) redirect_spoiled_reads();
+
   const Bitfield& parts = reservation_.selection().chunks;
   const bool on_demand =
       !reservation_.selection().whole && (selected_.size() == 0 || parts.size() == 0);
@@ -494,6 +519,7 @@ StallDetector::Observation Download::observe() const {
   if (!blob_) return seen;
   seen.received_bytes += blob_->received_bytes();
   seen.reads_origin = blob_->reading();
+  if (phase_ == Phase::kTransfer && blob_->is_checking_access()) seen.phase = Phase::kAccessCheck;
   const auto [awaits_quota, failed_attempt, last_error] = blob_->health();
   seen.last_error = last_error;
   seen.awaits_quota = awaits_quota;
@@ -505,6 +531,8 @@ StallDetector::Observation Download::observe() const {
 
 void Download::apply_timeout(Consumer& consumer) {
   if (consumer.is_guest() && !entry_.is_repairing && consumers_.any(&Consumer::wants_files)) return;
+  if (outdated_ && !consumer.outlasts_changes()) return give_up(consumer, *outdated_);
+
   const Duration timeout = consumer.request.timeout;
   const bool may_fail =
       consumer.is_waiting() && (consumer.request.demand == Demand::kNow || !consumer.is_open());
@@ -527,7 +555,7 @@ void Download::apply_timeout(Consumer& consumer) {
       return stalls_.read_verdict(is_offered, timeout, since);
     });
   }
-  if ((!may_fail && !consumer.wants_files()) || meter_.rate() > 0) return;
+  if ((!may_fail && !consumer.wants_files()) || meter_.rate() > 0 || outdated_) return;
   if (const auto wait = stalls_.waiting(may_fail ? timeout : Duration::zero(), consumer.since))
     consumer.report(*wait);
 }
@@ -626,6 +654,13 @@ void Download::finish() {
   if (!blob_ || disk_.leaves_partial(swarm_->session().swarm().have())) return commit();
   blob_->check(disk_.store()->contradicts_shared(), [this, commit](const Status& checked) {
     if (disk_.is_closed()) return;
+    const bool has_changed = !checked && checked.error().cause == Cause::kSourceChanged;
+    if (has_changed && consumers_.any(&Consumer::outlasts_changes)) {
+      net::log_warn("cannot verify the checksums of ", entry_.title(), ": ",
+                    checked.error().message);
+      outdated_ = checked.error();
+      return;
+    }
     if (!checked) return end(checked);
     // The repair of a URL without a digest may bring another file than its readers have seen.
     if (entry_.proofs && entry_.proofs->digests() != blob_->proofs()->digests())

@@ -56,6 +56,8 @@ class Download {
   // A consumer needs chunks, or offers older versions or an origin, that this download cannot take.
   bool needs_restart() const;
   void interrupt(Consumer& consumer);
+  // Fails the consumer, and ends the download if no other needs it.
+  void give_up(Consumer& consumer, const Error& why);
   // False if the content is being put in place.
   bool cancel(const Error& why);
   // After a failure: fails the consumers that it concerns. The others may try again.
@@ -90,7 +92,8 @@ class Download {
   void report_progress();
   void complete_parts();
   bool keeps_data() const;
-  void give_up(Consumer& consumer, const Error& why);
+  void on_access(const Status& checked);
+  void redirect_spoiled_reads();
   void finish();
   void end(const Status& status);
 
@@ -113,6 +116,9 @@ class Download {
   std::shared_ptr<OldSearch> older_;      // shared with its jobs
   std::shared_ptr<Consumer> older_from_;  // whose older versions are searched
   std::unique_ptr<RepeatFill> repeats_;   // null unless files may be identical
+  std::shared_ptr<Consumer> unchecked_;   // whose access check this download finishes; may be null
+  // An object has changed before its final check. The chunks stay readable for mounts.
+  std::optional<Error> outdated_;
   const std::uint64_t first_late_consumer_;
   Time unblocked_at_ = net::Loop::now();
   bool was_cancelled_ = false, has_unfinished_;

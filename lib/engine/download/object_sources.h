@@ -25,7 +25,8 @@ struct ObjectSource {
 
   const Kind kind;
   const Read read;
-  std::atomic<bool> has_failed = false;  // final
+  std::atomic<bool> is_complete = false;  // it has passed its own final check
+  std::atomic<bool> has_failed = false;   // final
 };
 
 struct ObjectPlace {
@@ -54,12 +55,24 @@ class ObjectSources {
     places_.clear();
   }
 
+  // Counts the bytes of an object that were taken from complete sources. clear() keeps them.
+  void add_checked_bytes(std::size_t object, std::uint64_t bytes) {
+    const std::lock_guard lock(mutex_);
+    if (object >= checked_bytes_.size()) checked_bytes_.resize(object + 1);
+    checked_bytes_[object] += bytes;
+  }
+  std::uint64_t checked_bytes(std::size_t object) const {
+    const std::lock_guard lock(mutex_);
+    return object < checked_bytes_.size() ? checked_bytes_[object] : 0;
+  }
+
   // Read so far, by the kind of source.
   std::atomic<std::uint64_t> store_bytes = 0, peer_bytes = 0;
 
  private:
-  mutable std::mutex mutex_;
-  std::vector<ObjectPlace> places_;  // guarded by mutex_
+  mutable std::mutex mutex_;  // guards the rest
+  std::vector<ObjectPlace> places_;
+  std::vector<std::uint64_t> checked_bytes_;
 };
 
 }  // namespace p2p::engine

@@ -1,6 +1,7 @@
 #include "engine/download/origin_reader.h"
 
 #include <algorithm>
+#include <condition_variable>
 #include <cstring>
 #include <map>
 #include <mutex>
@@ -11,6 +12,7 @@
 #include "base/transformed.h"
 #include "base/units.h"
 #include "crypto/digest.h"
+#include "engine/sync/access_check.h"
 #include "net/chunk_buffer.h"
 #include "net/log.h"
 #include "origin/object_checksums.h"
@@ -28,6 +30,8 @@ constexpr origin::RetryLimits kRangeRetries{.tries = 16, .longest_pause = std::c
 // The last ones are shorter, so that the connections end together.
 constexpr double kRangeSeconds = 1, kLastRangeSeconds = 0.25;
 constexpr std::uint64_t kMinRangeBytes = kMiB, kMaxRangeBytes = 64 * kMiB;
+// Stores bill each request, and send a checksum only with a whole object.
+constexpr std::uint64_t kMaxUnsplitBytes = 8 * kMiB;
 // A second connection cuts the first one's response, whose bytes in flight are lost.
 constexpr std::uint64_t kMinSplitBytes = 16 * kMiB;
 // Connections beyond the window, for chunks that a read waits for.
@@ -41,7 +45,6 @@ constexpr Duration kFirstRangePoll = std::chrono::milliseconds(10);
 // While chunks arrive faster than this, the loop collects them, and is not woken for each.
 constexpr Duration kStoredPollInterval = std::chrono::milliseconds(4);
 constexpr std::uint64_t kSourceBlockBytes = 256 * kKiB;
-constexpr std::size_t kMaxKeptRedirects = 64;
 // Servers behind one name may each have an ETag of their own. A file counts as replaced only after
 // this many responses in a row have had another one.
 constexpr unsigned kMaxOtherEtags = 16;
@@ -97,9 +100,22 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
       spoiled.set(static_cast<ChunkIndex>(chunk));
     set_wanted(wanted);
   }
+  // A small object is split only if connections would be idle. A hub serves the files in git
+  // itself, so each of their ranges would count against its quota.
+  bool is_read_whole(const origin::Object& object) const {
+    if (!object.git_hash.empty()) return true;
+    return config.listing->is_folder &&
+           object.bytes() <= std::min(kMaxUnsplitBytes, config.layout.total_bytes /
+                                                            config.listing->first_connections);
+  }
+
   std::optional<Lease> lease() {
-    const auto range = ranges.take(range_bytes(window.expected_rate()));
+    auto range = ranges.take(range_bytes(window.expected_rate()));
     if (!range) return std::nullopt;
+    if (const std::uint64_t end = ranges.end_of(range->object);
+        is_read_whole(config.listing->objects[range->object]) &&
+        ranges.is_worth_reading(range->end, end))
+      ranges.extend(*range, end);
 
     // Connections to small objects share a chunk's buffer, so each counts only with its own bytes.
     const std::uint64_t chunk_bytes = config.layout.chunk_bytes;
@@ -137,9 +153,11 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   const std::shared_ptr<net::BufferPool> pool = std::make_shared<net::BufferPool>();
   std::map<ChunkIndex, net::BufferRef> buffers;
   std::uint64_t leased_buffer_bytes = 0, max_buffer_bytes = 0;
-  // By object. Further ranges go there directly, since hubs and registries limit their requests.
-  std::map<std::size_t, std::string> redirects;
-  bool keeps_redirects = true;
+  bool keeps_redirects = true, has_reused_redirect = false;
+  bool awaits_redirects = config.listing->has_request_quota;
+  // Objects with a request whose redirect their other ranges wait for.
+  std::set<std::size_t> resolving;
+  std::condition_variable_any resolved;
   Time next_connection = Time::min(), next_request = Time::min(), next_quota = Time::min();
   std::optional<Error> failed_attempt;
   std::string last_error;
@@ -163,6 +181,7 @@ class OriginReader::Connection {
   Status read_origin(const origin::Request& request);
   Status read_source(const ObjectPlace& place);
   origin::Request make_request();
+  Status check_access();
   Status on_answer(const origin::Answer& answer);
   Status on_retry(std::optional<Duration> retry_after);
   void on_quota(Duration pause);
@@ -177,6 +196,7 @@ class OriginReader::Connection {
   }
   // These need the job's mutex.
   bool begin_slice();
+  void end_resolving();
   bool can_recover(const Error& failure);
   const origin::Object& object() const { return config_.listing->objects[lease_.range.object]; }
 
@@ -187,7 +207,7 @@ class OriginReader::Connection {
   // The state of the current request. Offsets are those of the blob.
   std::uint64_t start_ = 0, position_ = 0, request_end_ = 0;
   Time requested_;
-  bool is_redirected_ = false;
+  bool is_redirected_ = false, is_resolving_ = false, is_source_complete_ = false;
   Cut cut_ = Cut::kNone;
   // A slice is the part of the range within one chunk.
   std::uint64_t slice_first_ = 0, slice_end_ = 0;
@@ -220,8 +240,8 @@ bool OriginReader::Connection::can_recover(const Error& failure) {
   const bool has_advanced = position_ > lease_.range.first;
   if (is_redirected_) {
     // The presigned target has expired, or is valid only once.
-    job_->redirects.erase(lease_.range.object);
-    job_->keeps_redirects &= has_advanced;
+    config_.listing->redirects->set(object(), "");
+    job_->keeps_redirects &= job_->has_reused_redirect;
     return true;
   }
   if (const Error why = config_.listing->on_failed(object(), failure);
@@ -247,15 +267,18 @@ bool OriginReader::Connection::can_recover(const Error& failure) {
 
 origin::Request OriginReader::Connection::make_request() {
   origin::Request request = config_.listing->request_for(object());
-  const std::lock_guard lock(job_->mutex);
   const std::size_t index = lease_.range.object;
-  start_ = job_->ranges.start_of(index);
-  request_end_ = lease_.is_open_ended ? job_->ranges.end_of(index) : lease_.range.end;
-  if (request_end_ < job_->ranges.end_of(index)) request.end_byte = request_end_ - start_;
-  const auto target = job_->redirects.find(index);
-  is_redirected_ = target != job_->redirects.end();
+  if (request_end_ - start_ < object().bytes()) request.end_byte = request_end_ - start_;
+
+  std::unique_lock lock(job_->mutex);
+  job_->resolved.wait(lock, stop_, [&] { return !job_->resolving.contains(index); });
+  const std::string target = config_.listing->redirects->find(object());
+  is_redirected_ = !target.empty();
+  is_resolving_ = !is_redirected_ && job_->awaits_redirects && job_->keeps_redirects;
+  if (is_resolving_) job_->resolving.insert(index);
+
   if (is_redirected_) {
-    request.url = target->second;
+    request.url = target;
     request.authorizer = nullptr;
     std::erase_if(request.headers,
                   [](const auto& header) { return !origin::goes_anywhere(header.first); });
@@ -264,19 +287,41 @@ origin::Request OriginReader::Connection::make_request() {
   return request;
 }
 
+void OriginReader::Connection::end_resolving() {
+  if (!std::exchange(is_resolving_, false)) return;
+  job_->resolving.erase(lease_.range.object);
+  job_->resolved.notify_all();
+}
+
+// The request counts for the window, since small objects take their time in round trips.
+Status OriginReader::Connection::check_access() {
+  if (!config_.access || !config_.access->is_pending(lease_.range.object)) return {};
+  const Time began = net::Loop::now();
+  P2P_TRY(config_.access->check(lease_.range.object, stop_));
+
+  const std::lock_guard lock(job_->mutex);
+  job_->window.on_response(net::Loop::now() - began, request_end_ - position_);
+  return {};
+}
+
 Status OriginReader::Connection::read_range() {
   cut_ = Cut::kNone;
   position_ = slice_first_ = slice_end_ = lease_.range.first;
-  const origin::Request request = make_request();
+  is_redirected_ = false;
   const ObjectPlace place = config_.sources->find(lease_.range.object);
+  is_source_complete_ = place.source && place.source->is_complete;
+
   std::unique_lock lock(job_->mutex);
+  start_ = job_->ranges.start_of(lease_.range.object);
+  request_end_ = lease_.is_open_ended ? start_ + object().bytes() : lease_.range.end;
   const bool has_changed = job_->changed.contains(lease_.range.object);
   lock.unlock();
   const Status read = has_changed    ? read_source({})
                       : place.source ? read_source(place)
-                                     : read_origin(request);
+                                     : read_origin(make_request());
   const Status stored = end_slice();
   lock.lock();
+  end_resolving();
   job_->ranges.give_back(position_, lease_.range.end);
   return stored ? read : stored;
 }
@@ -284,6 +329,7 @@ Status OriginReader::Connection::read_range() {
 // Without a source it fills the begun chunks of a changed object, which frees their buffers. After
 // a failure of the source, the rest of the range is leased again.
 Status OriginReader::Connection::read_source(const ObjectPlace& place) {
+  if (place.source) P2P_TRY(check_access());
   for (Bytes block; position_ < request_end_;) {
     block.resize(std::min(kSourceBlockBytes, request_end_ - position_));
     if (const auto& source = place.source) {
@@ -329,13 +375,19 @@ Status OriginReader::Connection::read_origin(const origin::Request& request) {
 Status OriginReader::Connection::on_answer(const origin::Answer& answer) {
   if (const auto& checksums = config_.listing->checksums; checksums && !object().has_digest())
     P2P_TRY(checksums->on_response(object(), answer));
+  if (config_.access) config_.access->on_read(lease_.range.object);
+
   const std::lock_guard lock(job_->mutex);
   job_->window.on_response(net::Loop::now() - requested_, request_end_ - position_);
-  if (!answer.redirected_to.empty() && job_->keeps_redirects && !is_redirected_ &&
-      !job_->ranges.is_in_order()) {
-    if (job_->redirects.size() == kMaxKeptRedirects) job_->redirects.erase(job_->redirects.begin());
-    job_->redirects[lease_.range.object] = answer.redirected_to;
-  }
+  job_->has_reused_redirect |= is_redirected_;
+  const bool is_new_redirect = !is_redirected_ && !answer.redirected_to.empty();
+  if (is_new_redirect && job_->keeps_redirects && !job_->ranges.is_in_order())
+    config_.listing->redirects->set(object(), answer.redirected_to);
+  // A hub that serves its large files itself has no redirect to wait for.
+  if (is_resolving_ && !is_new_redirect && object().git_hash.empty())
+    job_->awaits_redirects = false;
+  end_resolving();
+
   const std::uint64_t repeated = position_ - start_ - answer.first_byte;
   if (repeated == 0) {
     job_->has_served_range |= answer.first_byte > 0;
@@ -363,6 +415,11 @@ void OriginReader::Connection::on_quota(Duration pause) {
   const std::lock_guard lock(job_->mutex);
   if (const Time now = net::Loop::now(); std::exchange(job_->next_quota, now + pause) <= now)
     net::log_warn("the server's rate limit is used up; waiting " + format_duration(pause));
+}
+
+Bitfield OriginReader::spoiled() const {
+  const std::lock_guard lock(job_->mutex);
+  return job_->spoiled;
 }
 
 OriginReader::Health OriginReader::health() const {
@@ -430,6 +487,9 @@ Status OriginReader::Connection::on_bytes(ByteView bytes) {
 Status OriginReader::Connection::end_slice() {
   const std::uint64_t first = std::exchange(slice_first_, position_);
   if (first == position_) return {};
+  if (is_source_complete_ && buffer_ != nullptr)
+    config_.sources->add_checked_bytes(lease_.range.object, position_ - first);
+
   const auto chunk = static_cast<ChunkIndex>(first / config_.layout.chunk_bytes);
   std::unique_lock lock(job_->mutex);
   if (buffer_ == nullptr) job_->ranges.give_back(first, position_);

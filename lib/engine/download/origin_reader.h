@@ -25,6 +25,8 @@
 
 namespace p2p::engine {
 
+class AccessCheck;
+
 // The state that the readers of one process share. Used on the loop only, but for `forwarded`.
 struct OriginHost {
   std::shared_ptr<origin::Client> client;
@@ -47,6 +49,7 @@ class OriginReader {
     std::shared_ptr<std::atomic<std::uint64_t>> received_bytes;  // counts bytes as they arrive
     std::shared_ptr<const ReusePlan> reuse = nullptr;  // of a partial chunk, only the rest is read
     std::shared_ptr<ObjectSources> sources = std::make_shared<ObjectSources>();
+    std::shared_ptr<AccessCheck> access = nullptr;  // see BlobSource
   };
   struct Handlers {
     std::function<void(ChunkIndex)> on_chunk;  // it is on disk
@@ -66,6 +69,9 @@ class OriginReader {
   void set_urgent(std::vector<ChunkIndex> chunks);
   // Call it several times a second.
   void tick(Time now);
+  // The chunks that have bytes of changed objects.
+  Bitfield spoiled() const;
+
   struct Health {
     bool awaits_quota = false;            // see origin::rate_limit_pause()
     std::optional<Error> failed_attempt;  // while it retries a request, until data arrives again

@@ -53,6 +53,7 @@ Places places_in(std::vector<FileSource> sources, std::multimap<Digest, std::siz
           return read_run(layout, *verified, offset, out);
         });
 
+    reader->is_complete = true;
     for (std::uint64_t i = 0, offset = 0; i < source.index->size(); ++i) {
       if (const Digest& key = (*source.index)[i].key; source.offers(key))
         while (const auto object = wanted.extract(key)) places[object.mapped()] = {reader, offset};
@@ -188,6 +189,7 @@ void SiblingSearch::use_peers(std::vector<ObjectTable> tables) {
 void SiblingSearch::assign(const ObjectTable& table, const std::shared_ptr<ObjectSource>& source,
                            Wanted& wanted, SwarmTap* tap) {
   tried_.insert(table.content());
+  source->is_complete = table.started == 0;
   for (const auto& [key, offset] : table.offsets)
     while (const auto object = wanted.extract(key)) {
       sources_->set(object.mapped(), {source, offset});

@@ -104,6 +104,7 @@ std::optional<FetchWait> StallDetector::waiting(Duration timeout, Time since) co
   using Wait = FetchWait;
   if (now_ - started_ < kSilentWait || seen_.phase == Phase::kCopying) return std::nullopt;
   if (seen_.phase == Phase::kFinishing) return Wait{"download complete; syncing to disk"};
+  if (seen_.phase == Phase::kAccessCheck) return Wait{"checking access to the objects"};
   if (seen_.phase == Phase::kOpening) return Wait{"checking the data already on disk"};
   const bool has_manifest = seen_.phase != Phase::kManifest;
   if (is_hopeful_) {

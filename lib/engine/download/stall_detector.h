@@ -28,8 +28,9 @@ enum class Phase {
   kManifest,
   kOpening,  // reserves space, and finds the data that is already on disk
   kTransfer,
-  kCopying,    // identical files, within the transfer
-  kFinishing,  // all chunks are verified
+  kCopying,      // identical files, within the transfer
+  kAccessCheck,  // before data is taken from peers; it has its own timeouts
+  kFinishing,    // all chunks are verified
 };
 
 class StallDetector {

@@ -5,9 +5,10 @@
 #include <algorithm>
 #include <atomic>
 #include <map>
+#include <utility>
 
 #include "engine/sync/url_blob.h"
-#include "engine/sync/url_resolver.h"
+#include "engine/sync/url_listing.h"
 #include "origin/object_checksums.h"
 #include "origin/url.h"
 #include "os/on_threads.h"
@@ -19,12 +20,17 @@ namespace {
 // The smallest files of the target that are hashed to learn whether ETags are MD5s.
 constexpr std::size_t kMaxEtagSamples = 16;
 
-Result<origin::ObjectChecksums::Expected> best_checksum(origin::Client& client,
-                                                        const origin::Listing& listing,
-                                                        const origin::Object& object) {
+Result<origin::Expected> best_checksum(origin::Client& client, const origin::Listing& listing,
+                                       const origin::Object& object) {
   if (object.has_digest() || object.md5 != Checksum() || !listing.checksums)
-    return origin::ObjectChecksums::Expected{object.has_digest() ? digest_of(object) : object.md5};
+    return origin::Expected{object.has_digest() ? digest_of(object) : object.md5};
   return listing.checksums->find(client, listing.request_for(object), object, {});
+}
+
+// Whether either a match or a mismatch would prove something, so that the file is worth reading.
+bool may_decide(const origin::Expected& expected) {
+  return judge_existing_file(expected, expected.checksum.value) !=
+         judge_existing_file(expected, "");
 }
 
 // A server that p2p does not know has shown that its ETags are MD5s once a file matches one.
@@ -82,7 +88,7 @@ FileIds with_stated_checksums(origin::Client& client, const origin::Listing& lis
         const bool is_whole = ids[i].checksum.parts == 0;
         // An encrypted object loses its ETag here.
         if (is_stated || (is_whole && stated)) ids[i].checksum = stated->checksum;
-        if (is_stated ? stated->may_be_random : is_whole) has_guess = true;
+        if (is_stated ? !detects_damage(*stated) : is_whole) has_guess = true;
         return ids[i].checksum != Checksum() &&
                (stated || stated.error().cause == Cause::kSourceChanged);
       });
@@ -99,11 +105,38 @@ bool is_verifiable(const UrlSource& source, const PartPatterns& part) {
   for_each_index(origin::kObjectStoreConnections, listing.objects.size(), [&](std::size_t i) {
     if (listing.objects[i].bytes() == 0) return true;
     const auto best = best_checksum(client, listing, listing.objects[i]);
-    if (!best || best->checksum == Checksum() || best->may_be_random || best->obstacle != nullptr)
-      has_all = false;
+    if (!best || !detects_damage(*best)) has_all = false;
     return has_all.load();
   });
   return has_all;
+}
+
+std::size_t count_unverifiable(const UrlSource& source, const PartPatterns& part,
+                               const UpdatePlan& plan) {
+  const std::vector<Entry>& entries = plan.manifest().entries;
+  const Part unconfirmed = plan.placement().url_copy->missing_in(plan.manifest());
+  std::set<std::string> compared;
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    const bool has_same_size = S_ISREG(plan.found(i).st_mode) &&
+                               std::cmp_equal(plan.found(i).st_size, entries[i].size_bytes);
+    if (unconfirmed.chosen[i] && has_same_size && entries[i].size_bytes > 0)
+      compared.insert(entries[i].path);
+  }
+  if (compared.empty()) return 0;
+
+  origin::Client client;
+  const auto listed = list_url(client, source, part, {.checks_access = false});
+  if (!listed) return compared.size();
+  std::atomic<std::size_t> verified = 0;
+  for_each_index(origin::kObjectStoreConnections, listed->listing.objects.size(),
+                 [&](std::size_t i) {
+                   const origin::Object& object = listed->listing.objects[i];
+                   if (!compared.contains(local_path(object.path))) return true;
+                   const auto best = best_checksum(client, listed->listing, object);
+                   verified += best && detects_damage(*best);
+                   return best || best.error().code != ErrorCode::kUnreachable;
+                 });
+  return compared.size() - verified;
 }
 
 void compare_checksums(const UrlSource& source, const PartPatterns& part, UpdatePlan& plan) {
@@ -120,17 +153,16 @@ void compare_checksums(const UrlSource& source, const PartPatterns& part, Update
     if (plan.change_of(i) != Change::kUndecided || object == objects.end()) return true;
     auto stated = best_checksum(client, listed->listing, *object->second);
     if (!stated && stated.error().code == ErrorCode::kUnreachable) return false;
-    if (stated && trusts_etags && stated->unproven != Checksum()) *stated = {stated->unproven};
-    if (!stated || stated->checksum == Checksum() || stated->may_be_stale || stated->may_be_random)
-      return true;
+    if (stated && trusts_etags && stated->etag_md5 != Checksum()) *stated = {stated->etag_md5};
+    if (!stated || !may_decide(*stated)) return true;
+
     const auto found =
         checksum_of(try_open_beneath(plan.root().get(), plan.path_of(i), O_RDONLY, 0),
                     {stated->checksum.kind, entries[i].size_bytes, stated->part_bytes}, {});
-    if (!found) return true;
-    const bool matches = found == stated->checksum.value;
-    if (matches ? stated->checksum.is_hash()
-                : !stated->is_tentative() && stated->obstacle == nullptr)
-      plan.decide_file(i, matches);
+    const auto verdict =
+        found ? judge_existing_file(*stated, *found) : origin::Verdict::kUnverified;
+    if (verdict != origin::Verdict::kUnverified)
+      plan.decide_file(i, verdict == origin::Verdict::kMatch);
     return true;
   });
 }

@@ -160,7 +160,8 @@ std::string local_path(std::string_view key) {
 }
 
 std::string url_of_name(const std::string& name) {
-  return std::string(absl::StripSuffix(name, kChangedFiles));
+  const std::string url = name.substr(0, std::min(name.find(" --only "), name.find(" --except ")));
+  return std::string(absl::StripSuffix(url, kChangedFiles));
 }
 
 std::string display_name(const std::string& url) {

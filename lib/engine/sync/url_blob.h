@@ -19,7 +19,7 @@ std::string display_name(const std::string& url);
 
 // Ends the name of a blob that has only the objects that a target lacks.
 inline constexpr char kChangedFiles[] = " (changed files)";
-// The name of an entry without that.
+// The name of an entry without that, and without the patterns of a replica.
 std::string url_of_name(const std::string& name);
 
 // A public file that is known by its digest. It is read from `url` if no peer has it.

@@ -7,7 +7,7 @@
 #include "doctor/rollout_verdicts.h"
 #include "engine/access.h"
 #include "engine/sync/url_blob.h"
-#include "engine/sync/url_resolver.h"
+#include "engine/sync/url_listing.h"
 #include "net/log.h"
 #include "origin/document.h"
 #include "origin/url.h"

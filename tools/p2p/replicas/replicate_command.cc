@@ -49,13 +49,7 @@ std::string with_patterns(std::string name, const PartPatterns& part) {
 // Reads a URL into the store of this host.
 class UrlRead {
  public:
-  UrlRead(const Job& job, const ReadContext& context) : job_(job), context_(context) {
-    open(job.first_listing());
-  }
-  void interrupt() { handle_->interrupt(); }
-
- private:
-  void open(const engine::Request& request) {
+  UrlRead(const Job& job, const ReadContext& context) : context_(context) {
     engine::Events events;
     events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
     events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
@@ -64,18 +58,16 @@ class UrlRead {
       context_.order.stored = {handle_->content()};
       context_.on_read({});
     };
-    events.on_failed = [this](const Error& why) {
-      const auto next = job_.next_listing(why, attempts_++);
-      next ? open(*next) : context_.on_read(why);
-    };
-    handle_ = context_.engine.open(request, std::move(events));
+    events.on_failed = [this](const Error& why) { context_.on_read(why); };
+    handle_ = open_relisting(context_.engine, job.request, std::move(events), job.relisting());
   }
 
-  const Job& job_;
+  void interrupt() { handle_->interrupt(); }
+
+ private:
   const ReadContext context_;
   FetchLine line_;
   std::unique_ptr<engine::Handle> handle_;
-  unsigned attempts_ = 1;
 };
 
 Result<nlohmann::json> replicate_url(const ReplicateOptions& options, replica::ReplicateOrder order,

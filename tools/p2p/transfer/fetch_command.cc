@@ -135,7 +135,7 @@ class FetchRun {
 
   Status run() {
     P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
-    open(job_.first_listing());
+    open(job_.request);
     on_interrupt(loop_, [this] {
       is_interrupted_ = true;
       if (stream_) return end(interrupted_error("interrupted"));
@@ -158,9 +158,10 @@ class FetchRun {
                                 [this](const Error& why) { on_failed(why); }};
     // A slow pipe may be read for long after the download, and across a restart of the agent.
     const auto same_agent = [this] { return engine_.get(); };
-    handle_.reset();
-    handle_ = job_.agent && request.reads ? engine::open_durable(loop_, same_agent, request, events)
-                                          : engine_->open(request, events);
+    handle_ = job_.agent && request.reads
+                  ? engine::open_durable(loop_, same_agent, request, events)
+                  : open_relisting(*engine_, request, events, job_.relisting(),
+                                   [this] { has_listed_again_ = true; });
   }
 
   void on_open() {
@@ -224,9 +225,9 @@ class FetchRun {
       return end({});
     }
     line_.wipe();
-    if (attempts_ > 1) done.elapsed = net::Loop::now() - job_.planned;
+    if (has_listed_again_) done.elapsed = net::Loop::now() - job_.planned;
     // An earlier attempt may have deleted files for their space.
-    if (attempts_ > 1 && copy && done.updated)
+    if (has_listed_again_ && copy && done.updated)
       done.updated->deleted = std::max<std::uint64_t>(done.updated->deleted, copy->deleted());
     if (job_.request.target) count_unchanged(job_.request.target->placement, done);
     if (options_.json) {
@@ -247,9 +248,6 @@ class FetchRun {
   }
 
   void on_failed(const Error& why) {
-    if (const auto next =
-            is_complete_ || is_interrupted_ ? std::nullopt : job_.next_listing(why, attempts_++))
-      return open(*next);
     is_final_ |= handle_ && handle_->has_failed_at_target();
     end(is_complete_ && !stream_ ? Status() : why);
   }
@@ -294,7 +292,7 @@ class FetchRun {
   std::optional<net::Inbox> stream_;  // while stdout is written
   net::Timer linger_timer_{loop_, [this] { end({}); }};
   Time next_progress_, next_waiting_;
-  unsigned attempts_ = 1;
+  bool has_listed_again_ = false;
   bool is_final_ = false, is_complete_ = false, is_interrupted_ = false;
   Status outcome_;
 };

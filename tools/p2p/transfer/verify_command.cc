@@ -11,6 +11,7 @@
 #include "content/part.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
+#include "engine/sync/checksum_comparison.h"
 #include "net/terminal_text.h"
 #include "origin/url.h"
 #include "storage/differences.h"
@@ -72,10 +73,12 @@ void print_bad_chunks(const ChunkRanges& ranges) {
 }
 
 int print_verdict_json(const std::string& path, const std::vector<std::string>& differences,
-                       const ChunkRanges& bad) {
+                       const ChunkRanges& bad,
+                       std::optional<std::size_t> unverified = std::nullopt) {
   const bool matches = differences.empty() && bad.empty();
   nlohmann::json verdict = {
       {"path", path}, {"matches", matches}, {"differences", differences}, {"bad_chunks", bad}};
+  if (unverified) verdict["unverified"] = *unverified;
   if (!matches) verdict["cause"] = json_cause(kCorrupt);
   print_json(verdict);
   return matches ? kOk : kCorrupt;
@@ -207,6 +210,10 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
                              : line.change == Change::kDelete ? "extra: "
                                                               : "different: ") +
                             net::terminal_text(line.path));
+  if (options.json)
+    return print_verdict_json(
+        options.path(), differences, {},
+        is_origin ? 0 : count_unverifiable(*job.request.url(), job.request.part, *plan));
   return tell_verdict(options, differences, {},
                       absl::StrCat(tree.excludes.empty() ? "all" : "the selected", " files of ",
                                    origin::without_sas(options.subject),

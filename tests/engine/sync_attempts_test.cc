@@ -1,4 +1,4 @@
-#include "engine/sync/changed_objects.h"
+#include "engine/sync/sync_attempts.h"
 
 #include <catch2/catch.hpp>
 
@@ -19,25 +19,32 @@ struct Prefix {
     };
     listing.request.local_file = std::make_shared<origin::LocalFile>(origin::LocalFile{1, read});
     listing.objects = std::move(objects);
-    attempts.first = attempts.last = attempts.fetched = std::make_shared<origin::Listing>(listing);
+  }
+  // Fails an attempt with the current listing.
+  std::string fail(std::set<std::string> paths) {
+    listing.stale->paths = std::move(paths);
+    attempts.on_listed(std::make_shared<origin::Listing>(listing));
+    Error why;
+    return attempts.on_failed(why) ? "again" : why.message;
   }
   std::string spool() {
     const auto count = [this](std::size_t bytes) {
       received += bytes;
       return Status();
     };
-    return spool_changes(client, listing, attempts, {folder.path(), 1, count}).value();
+    return attempts.prepare(client, listing, SyncLedger::Skips::kAny, {folder.path(), 1, count})
+        .value();
   }
   std::string spooled() const {
     std::string paths;
-    for (const auto& [path, place] : attempts.spooled) paths += path;
+    for (const auto& [path, place] : attempts.spooled()) paths += path;
     return paths;
   }
 
   const p2p::test::TempFolder folder;
   origin::Client client;
   origin::Listing listing{.is_folder = true};
-  Attempts attempts;
+  SyncAttempts attempts;
   std::size_t received = 0;
 };
 
@@ -45,12 +52,13 @@ struct Prefix {
 
 TEST_CASE("changed objects are spooled and named within their limits") {
   Prefix prefix({});
+  prefix.fail({});
   prefix.listing.objects = {{"large", {kMaxSpooledBytes + 1}}};
   for (int i = 0; i < 2000; ++i) prefix.listing.objects.push_back({std::to_string(i), {1}});
   CHECK_THAT(prefix.spool(),
              Catch::Contains("0 (new), 1 (new)") && Catch::EndsWith("and 1901 more"));
-  CHECK(prefix.attempts.spooled.size() == 2000);
-  CHECK_FALSE(prefix.attempts.spooled.contains("large"));
+  CHECK(prefix.attempts.spooled().size() == 2000);
+  CHECK_FALSE(prefix.attempts.spooled().contains("large"));
 }
 
 TEST_CASE("the small neighbours of a changed object are spooled too, and only once") {
@@ -62,11 +70,10 @@ TEST_CASE("the small neighbours of a changed object are spooled too, and only on
                  {"e", {1}},
                  {"f", {kLarge}},
                  {"g", {1}}});
-  prefix.attempts.stale = {"d"};
+  prefix.fail({"d"});
   prefix.spool();
   CHECK(prefix.spooled() == "cde");
-  prefix.attempts.last = std::make_shared<origin::Listing>(prefix.listing);
-  prefix.attempts.stale = {"g"};
+  prefix.fail({"g"});
   prefix.listing.objects[3].state.etag = "\"later\"";
   CHECK(prefix.spool().empty());
   CHECK(prefix.spooled() == "cdeg");
@@ -74,15 +81,10 @@ TEST_CASE("the small neighbours of a changed object are spooled too, and only on
 }
 
 TEST_CASE("attempts count for each object") {
-  Prefix prefix({});
-  const auto fail = [&](const std::string& path) {
-    prefix.attempts.fetched->stale->paths = {path};
-    Error why;
-    return count_failure(prefix.attempts, why) ? "again" : why.message;
-  };
+  Prefix prefix({{"a", {1}}, {"b", {kMaxSpooledBytes + 1}}});
   for (unsigned i = 1; i < kMaxObjectAttempts; ++i)
-    for (const char* path : {"a", "b", "c"}) CHECK(fail(path) == "again");
-  CHECK_THAT(fail("b"), Catch::EndsWith("pass --except '/b'"));
-  prefix.attempts.spooled["a"] = {};
-  CHECK_THAT(fail("a"), Catch::Contains("checksum") && !Catch::Contains("--except"));
+    for (const char* path : {"c", "b", "a"}) CHECK(prefix.fail({path}) == "again");
+  prefix.spool();
+  CHECK_THAT(prefix.fail({"b"}), Catch::EndsWith("pass --except '/b'"));
+  CHECK_THAT(prefix.fail({"a"}), Catch::Contains("checksum") && !Catch::Contains("--except"));
 }
