@@ -590,6 +590,12 @@ class Chart(Rendering):
             self.assertEqual([value for flag, value in zip(words, words[1:]) if flag == "--serve-private"], listed)
             self.assertIn("--cluster-key", words)
 
+    def test_uniform_access_reaches_the_agent(self):
+        for listed in ([], ["s3://bucket", "gs://bucket/a b/"]):
+            words = pod_named(self.render({"uniformAccess": listed}), "p2p-agent")["containers"][0]["args"]
+            self.assertEqual([value for flag, value in zip(words, words[1:]) if flag == "--uniform-access"], listed)
+            self.assertIn("--cluster-key", words)
+
     def test_models_change_no_pod_of_an_agent_and_no_immutable_object(self):
         without, with_model = (self.render({"models": models}) for models in ([], EVERYTHING["models"]))
         self.assertEqual(pod_named(without, "p2p-agent"), pod_named(with_model, "p2p-agent"))
@@ -663,6 +669,7 @@ class Chart(Rendering):
                                  ({"priorityClass": {"name": "system-p2p"}}, "reserved"),
                                  ({"servePrivate": ["a.example"]}, "add it to registries"), ({"startupTaintTimeoutSeconds": -1}, "startupTaint"),
                                  ({"servePrivate": ["ghcr.io"], "mirror": {"enabled": False}}, "needs mirror.enabled"),
+                                 ({"uniformAccess": ["s3://bucket/data"]}, "a prefix that ends in"),
                                  ({"registry": []}, "registry"), ({"store": {"path": "/"}}, "path"),
                                  ({"registries": ["https://a.example"]}, "without a scheme"), ({"store": {"maxSize": "much"}}, "maxSize"),
                                  ({"tracker": {"count": 0}}, "tracker.external"), ({"caCertificates": "ca.crt"}, "caCertificates"),

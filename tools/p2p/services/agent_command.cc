@@ -54,7 +54,7 @@ constexpr Duration kDrainTime = std::chrono::seconds(10);
 struct AgentDaemonOptions : NetworkOptions {
   std::string store, socket, max_size, http, metrics, grants;
   std::string min_free = engine::kDefaultMinFree;
-  std::vector<std::string> http_hosts, operators;
+  std::vector<std::string> http_hosts, operators, uniform_access;
   bool refuses_legacy_grants = false;
   double max_idle_seconds = 0, scrub_seconds = engine::kDefaultScrubSeconds;
   std::string replica_space;
@@ -95,6 +95,23 @@ Result<std::uint64_t> replica_space_of(const AgentDaemonOptions& options,
                        ", but --max-size limits the store, replicas included, to ",
                        format_bytes(limits.max_bytes));
   return *bytes;
+}
+
+// The values are not quoted, since a URL of Azure may have a SAS.
+Result<std::vector<origin::BucketUrl>> uniform_prefixes_of(const AgentDaemonOptions& options) {
+  std::vector<origin::BucketUrl> prefixes;
+  for (const std::string& text : options.uniform_access) {
+    const auto url = origin::scheme_of(text) == origin::Scheme::kBucket
+                         ? origin::parse_bucket_url(text)
+                         : Error{};
+    const bool has_pattern_or_query = text.find_first_of("*?") != text.npos;
+    if (!url || !url->is_prefix() || has_pattern_or_query)
+      return usage_error(
+          "--uniform-access takes a bucket, or a prefix that ends in '/', like s3://bucket/data/, "
+          "without a wildcard or a SAS");
+    prefixes.push_back(*url);
+  }
+  return prefixes;
 }
 
 std::string read_grace_time(std::string& text) {
@@ -177,6 +194,7 @@ nlohmann::json fixed_settings(const AgentDaemonOptions& options) {
           {"hub", options.images.hub},
           {"no-remembered-tags", options.images.forgets_tags},
           {"serve-private", options.images.private_registries},
+          {"uniform-access", options.uniform_access},
           {"http-host", options.http_hosts},
           {"threads", options.threads},
           {"gossip", options.gossip.gossip},
@@ -241,6 +259,9 @@ Status AgentDaemon::start() {
   P2P_ASSIGN(store_, store_of(options_, store_claim_));
   config.cache = store_;
   P2P_ASSIGN(config.limits, policy_of(options_));
+  P2P_ASSIGN(config.uniform_prefixes, uniform_prefixes_of(options_));
+  if (!config.uniform_prefixes.empty() && options_.cluster_key.empty())
+    return usage_error("--uniform-access needs --cluster-key");
   if (const Status writable = try_store(store_); !writable)
     return explain_unusable_store(store_, writable.error());
   NetworkOptions network = options_;
@@ -401,6 +422,7 @@ Result<AgentConfig> check_config(const std::string& file) {
   P2P_TRY(parse_http_addresses(options.http, options.metrics));
   P2P_ASSIGN(const engine::CacheLimits limits, policy_of(options));
   P2P_TRY(replica_space_of(options, nullptr, limits));
+  P2P_TRY(uniform_prefixes_of(options));
   P2P_TRY(parse_trackers(options.trackers));
   P2P_TRY(parse_join(options.gossip.join, {}));
   P2P_TRY(parse_advertised(options.advertised));
@@ -494,6 +516,11 @@ void add_agent(CommandSpec& app, Run& run) {
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "Cluster key file, made by `p2p keygen`; reloaded when it changes");
   add_origin_options(*command, *options);
+  add_list_option(
+      *command, "--uniform-access URL", options->uniform_access,
+      "A bucket or prefix whose objects all have the same permissions. A caller who has just read "
+      "one gets all that it can list, without a request for each. Needs --cluster-key")
+      ->group(FlagGroup::kOrigin);
   add_zone_option(*command, *options);
   add_threads_option(*command, *options);
   command->footer(

@@ -19,6 +19,10 @@ registries: []
 # Every pod can then run any such image that the agents have recorded and stored (docs/images.md). It needs the cluster key.
 servePrivate: []
 
+# Buckets or prefixes, like s3://bucket/data/, whose objects all have the same permissions. A caller who has just read one object there
+# gets all that it can list, without a request for each. Do not name a bucket with rights for each object (docs/object-stores.md).
+uniformAccess: []
+
 # The agents trust the public roots, and those in the node's system bundle, for which an init container reads the node's /etc.
 trustNodeCertificates: true
 # More certificates, as PEM text: --set-file caCertificates=ca.crt

@@ -103,6 +103,9 @@ spec:
             --serve-private, {{ quote . }},
             {{- end }}
             {{- end }}
+            {{- range .Values.uniformAccess }}
+            --uniform-access, {{ quote . }},
+            {{- end }}
             {{- with .Values.operators }}
             --operators, {{ join "," . | quote }},
             {{- end }}

@@ -46,6 +46,12 @@
 {{- end }}
 {{- end }}
 
+{{- range $index, $url := .Values.uniformAccess }}
+{{- if not (regexMatch "^(s3|gs|az)://[^/,*?\\s]+(/|/[^,*?]*/)?$" $url) }}
+{{- fail (printf "uniformAccess[%d] must be a bucket, or a prefix that ends in '/', such as s3://bucket/data/, without a wildcard, a comma or a SAS" $index) }}
+{{- end }}
+{{- end }}
+
 {{- with .Values.caCertificates }}
 {{- if contains "PRIVATE KEY" . }}{{ fail "caCertificates contains a private key; pass only certificates" }}{{ end }}
 {{- if not (contains "-----BEGIN CERTIFICATE-----" .) }}{{ fail "caCertificates must be PEM text; pass a file by --set-file caCertificates=FILE" }}{{ end }}
