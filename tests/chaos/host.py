@@ -72,6 +72,7 @@ class Host:
             space = "1MiB" if "--max-size" in options else f"{REPLICA_SPACE >> 20}MiB"
             options = {"--replica-space": space, "--replica-grace": f"{GRACE}s", **options}
             options["--grants"] = self.grants
+            options["--uniform-access"] = "s3://bucket/uniform/"
         if self.world.members:
             options["--gossip"] = self.gossip
         return ["--log-format", "json", "agent", *self.world.discovery_flags, *self.world.key_flags,

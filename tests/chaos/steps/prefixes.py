@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import subprocess
 import threading
 import unittest.mock
 
@@ -10,7 +11,7 @@ from e2e import LIMIT, OK, USAGE, object_stores
 from host import HOSTS
 from plan import YES_NO, step
 from steps.fetch import COPIES, VIA, check_target, copy_flags, fetch_arguments
-from verdict import BYTES, DEADLINE, LIVENESS, SILENT, check, eventually, require
+from verdict import ACCESS, BYTES, DEADLINE, LIVENESS, SILENT, check, eventually, require
 
 WORKERS = 3
 SHARD_BYTES = 9 * CHUNK  # two of them are worth a search among peers
@@ -19,10 +20,10 @@ SHARD_BYTES = 9 * CHUNK  # two of them are worth a search among peers
 class Bucket(object_stores.S3):
     """Calls `on_request(name, is_read)` before each response for an object. No two responses overlap."""
 
-    def __init__(self, world, sizes):
+    def __init__(self, world, sizes, parent=""):
         super().__init__({})
         self.is_public, self.on_request = True, lambda name, is_read: None
-        self.prefix, self.versions, self._turn = f"{world.new_path(world.folder).name}/", {}, threading.RLock()
+        self.prefix, self.versions, self._turn = f"{parent}{world.new_path(world.folder).name}/", {}, threading.RLock()
         self.source = f"s3://bucket/{self.prefix}"
         self.variables = {"AWS_ENDPOINT_URL": self.url, "AWS_EC2_METADATA_DISABLED": "true"}
         for name, size in sizes.items():
@@ -191,6 +192,52 @@ def fetch_other_listing(world, host, first, copy, change):
 
     model.required += 1
     check(eventually(lambda: shares() or not must_share), LIVENESS, "hosts with different listings do not share their objects")
+
+
+@step(1, host=HOSTS, first=HOSTS, copy=COPIES, uniform=YES_NO, denied=("none", "last", "all"))
+def fetch_with_few_requests(world, host, first, copy, uniform, denied):
+    """The `first` host has the prefix. Below uniform/, one readable object opens all of them."""
+    first, s3 = world.hosts[first], object_stores.S3
+    require(can_fetch(host, "agent") and can_fetch(first, "agent") and not (uniform == "yes" and denied == "last"))
+    own, target, probes = world.new_path(first.disk), world.new_path(host.disk), []
+    with contextlib.closing(Bucket(world, dict.fromkeys("abcdefgh", CHUNK // 3), "uniform/" * (uniform == "yes"))) as bucket:
+        process = bucket.fetch(first, "agent", own)
+        check(process.code == OK, LIVENESS, "the fetch of a prefix fails", process)
+
+        bucket.denied["eve"] = {"none": (), "last": {bucket.prefix + "h"}, "all": set(bucket.files)}[denied]
+        bucket.variables |= {"AWS_ACCESS_KEY_ID": "eve", "AWS_SECRET_ACCESS_KEY": s3.secret_of("eve"), "AWS_SESSION_TOKEN": s3.token_of("eve")}
+        bucket.on_request = lambda name, is_read: is_read or probes.append(name)
+        process = bucket.fetch(host, "agent", target, *copy_flags(host, "agent", copy, target))
+
+    world.model.required += 1
+    if denied == "none":
+        check(process.code == OK, LIVENESS, "the fetch of a prefix fails for a second caller", process)
+        check_target(host, process, target, [bucket.tree()], "a second caller")
+        is_uniform = uniform == "yes" and any("--uniform-access" in word for word in host.agent.process.command)
+        check(len(probes) <= (1 if is_uniform else len(bucket.files)), LIVENESS, "the access check costs too many requests", probes)
+    else:
+        check(process.code != OK and read_tree(target) is None, ACCESS, "a caller whom the origin refuses gets data", process)
+    for path in (own, target):
+        remove(path)
+
+
+@step(0.5, host=HOSTS, how=("grows", "vanishes"))
+def mount_changing_prefix(world, host, how):
+    """A log changes at its first read. It shares a chunk with both other files."""
+    require(world.has_fuse and can_fetch(host, "agent") and "--max-size" not in host.agent_options)
+    point = world.new_path(host.folder)
+    with contextlib.closing(Bucket(world, {"a.bin": CHUNK + 10, "log": 100, "z.bin": CHUNK})) as bucket:
+        bucket.on_request = lambda name, is_read: is_read and name == "log" and bucket.put(name, 200 if how == "grows" else None)
+        with unittest.mock.patch.dict(host.env, bucket.variables):
+            mount = host.start("mount", bucket.source, point)
+        eventually(lambda: mount.code is not None or "is mounted at" in mount.err)
+        cat = world.processes.start(["cat", point / "a.bin", point / "z.bin"]).finish(DEADLINE)
+        subprocess.run(["umount", "--lazy", point], capture_output=True)
+        host.check_exit(mount.finish(DEADLINE))
+
+    world.model.required += 1
+    check(cat.code == OK, LIVENESS, "a changed object makes other files of a mount unreadable", mount)
+    check(cat.out == bucket.tree()["a.bin"] + bucket.tree()["z.bin"], BYTES, "wrong bytes from a mount", mount)
 
 
 @step(1.5, host=HOSTS, via=(*VIA, "both"), copy=COPIES, item=("prefix", "prefix", "app-1", "disk"), flag=("update", "overwrite", "none", "parts"))
