@@ -5,6 +5,10 @@ CPU time is that of the clients and their agents.
   one          one host without limits, one object of 1 GiB; also through an agent with --copy none
   shards       the same with 16 objects of 64 MiB
   many         the same with 4,000 objects of 64 KiB
+  far-one, far-shards, far-many
+               those three as from a cloud: TLS with the system's CA bundle, 30 ms, and 700 Mbit/s for each connection
+  requests     3 hosts with agents, 500 objects of 16 KiB, also as from a cloud
+  uniform      the same with --uniform-access
   capped       one host, 1 GiB, 700 Mbit/s for each connection, which is about what S3 gives
   capped-slow  the same at 160 Mbit/s, where a small machine's CPU is not the limit
   small        one host, a prefix of 5,000 objects of 16 KiB
@@ -31,15 +35,20 @@ from testbed import Command, executable, positive, run_lab  # noqa: E402
 
 BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
 UNLIMITED = {"one": Load(objects=1, mib=1024), "shards": Load(objects=16, mib=1024), "many": Load(objects=4000, mib=250)}
+far = functools.partial(dataclasses.replace, connection_mbit=700, delay_ms=30, has_tls=True)
+FEW_HOSTS = Load(objects=500, mib=7.8125, hosts=3, uses_agents=True)
 ROWS = {
     **UNLIMITED,
+    **{f"far-{row}": far(load) for row, load in UNLIMITED.items()},
+    "requests": far(FEW_HOSTS),
+    "uniform": far(FEW_HOSTS, flags=("--uniform-access", f"s3://{BUCKET}/")),
     "capped": Load(objects=1, mib=1024, connection_mbit=700),
     "capped-slow": Load(objects=1, mib=1024, connection_mbit=160),
     "small": Load(objects=5000, mib=78.125),
     "cluster": Load(objects=20, mib=160, hosts=8, mbit=100, uses_agents=True),
     "memory": Load(objects=1, mib=1024, connection_mbit=40, uses_agents=True, flags=("--origin-connections", "32")),
 }
-COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "copies": "copies read", "connections": "connections",
+COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "copies": "copies read", "requests": "requests", "connections": "connections",
            "cpu_s": "CPU, s", "agent_mib": "agent, MiB", "cpu_idle": "CPU idle"}
 
 
@@ -103,9 +112,9 @@ def run(options: argparse.Namespace) -> int:
         with S3Testbed(load, tools, options.folder, options.keep_logs / row if options.keep_logs else None) as bed:
             bed.start_server()
             trials: dict[str, Trial] = {THIS: functools.partial(run_p2p, bed, options.binary)}
-            if row in UNLIMITED:
+            if row.removeprefix("far-") in UNLIMITED:
                 trials["this, agent"] = functools.partial(run_p2p, bed, options.binary, is_only_copy=True)
-            if options.beside:
+            if options.beside and row != "uniform":
                 trials["earlier"] = functools.partial(run_p2p, bed, options.beside)
             if row != "memory" and not options.no_s5cmd:
                 trials[OTHER] = functools.partial(run_s5cmd, bed, [])
@@ -125,7 +134,7 @@ def main() -> int:
     parser.add_argument("--no-s5cmd", action="store_true", help="measure only p2p; s5cmd takes five minutes in the cluster row")
     parser.add_argument("--mib", type=positive(float), help="total that each host fetches")
     parser.add_argument("--objects", type=positive(int), help="in the rows with a prefix")
-    parser.add_argument("--hosts", type=positive(int), help="in the cluster row")
+    parser.add_argument("--hosts", type=positive(int), help="in the rows with several")
     parser.add_argument("--folder", default="/dev/shm", help="for objects, stores and copies (default: %(default)s)")
     parser.add_argument("--keep-logs", type=pathlib.Path, metavar="FOLDER", help="keep the logs of each row in a subfolder")
     parser.add_argument("--json", action="store_true", help="one JSON line for each row and contender")

@@ -7,6 +7,7 @@ import http.client
 import os
 import pathlib
 import shutil
+import ssl
 import subprocess
 import sys
 import threading
@@ -27,6 +28,7 @@ FAST_MBIT = 20_000.0
 TIMEOUT_S = 600
 ESTABLISHED = "01"
 MIB = 2**20
+SYSTEM_BUNDLE = pathlib.Path("/etc/ssl/certs/ca-certificates.crt")
 
 Tree = dict[str, bytes]
 
@@ -38,6 +40,8 @@ class Load:
     hosts: int = 1
     mbit: float = FAST_MBIT  # of each host, and of the server
     connection_mbit: float = 0  # 0: no cap
+    delay_ms: float = 0  # needs a cap
+    has_tls: bool = False
     uses_agents: bool = False
     flags: tuple[str, ...] = ()  # of the process that reads the origin
 
@@ -51,6 +55,7 @@ class Load:
 
     def __str__(self) -> str:
         cap = f", {self.connection_mbit:g} Mbit/s for each connection" if self.connection_mbit else ""
+        cap += f", {self.delay_ms:g} ms" * bool(self.delay_ms) + ", TLS" * self.has_tls
         return f"{self.hosts} host(s), {self.objects} object(s), {self.mib:g} MiB, links of {self.mbit:g} Mbit/s{cap}"
 
 
@@ -84,7 +89,8 @@ class S3Testbed(Testbed):
         super().__init__(network.Network(links, shaping=network.Shaping(trains=load.mbit < FAST_MBIT)), parent, logs)
         self.sources, self.work = self.folder / "sources", self.folder / "work"
         self.port = RELAY_PORT if load.connection_mbit else MINIO_PORT
-        self.endpoint = f"http://{self.network.address(SERVER)}:{self.port}"
+        self.scheme, self.certificates = "https" if load.has_tls else "http", self.folder / "certificates"
+        self.endpoint = f"{self.scheme}://{self.network.address(SERVER)}:{self.port}"
         # Neither the user's AWS settings nor a proxy apply in the lab.
         self._environment = {"PATH": os.environ.get("PATH", os.defpath), "HOME": str(self.folder), "AWS_EC2_METADATA_DISABLED": "true",
                              "AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1",
@@ -95,18 +101,21 @@ class S3Testbed(Testbed):
     def start_server(self) -> None:
         if self.load.size * (2 * self.load.hosts + 2) > shutil.disk_usage(self.folder).free:
             raise Failed(f"{self.folder.parent} has no room for the objects and their copies; pass --folder")
-        self.start("minio", SERVER, self.tools["minio"], "server", "--quiet", "--address", f":{MINIO_PORT}", self.folder / "minio",
-                   variables={"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"})
+        if self.load.has_tls:
+            self._make_certificate()
+        self.start("minio", SERVER, self.tools["minio"], "server", "--quiet", "--address", f":{MINIO_PORT}", "--certs-dir", self.certificates,
+                   self.folder / "minio", variables={"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off",
+                                                     "MINIO_UPDATE": "off", "MINIO_PROMETHEUS_AUTH_TYPE": "public"})
         self.sources.mkdir()
         for name in self.names:
             write_random(self.sources / name, self.load.object_bytes)
-        self.wait_until("minio", self._is_ready)
-        local = {"S3_ENDPOINT_URL": f"http://127.0.0.1:{MINIO_PORT}"}
+        self.wait_until("minio", lambda: self._get("/minio/health/cluster") is not None)
+        local = {"S3_ENDPOINT_URL": f"{self.scheme}://127.0.0.1:{MINIO_PORT}"}
         for words in (["mb", f"s3://{BUCKET}"], ["cp", f"{self.sources}/", f"s3://{BUCKET}/data/"]):
             self.output_of(Command(SERVER, [self.tools["s5cmd"], "--log", "error", "--numworkers", 16, *words], local))
         if self.load.connection_mbit:
             self.start("relay", SERVER, sys.executable, "-B", pathlib.Path(__file__).with_name("pacing_relay.py"), RELAY_PORT, MINIO_PORT,
-                       int(self.load.connection_mbit * 1e6 / 8))
+                       int(self.load.connection_mbit * 1e6 / 8), self.load.delay_ms / 1000)
             self.wait_until("relay", lambda: "listening" in self.log_of("relay"))
 
     @contextlib.contextmanager
@@ -153,7 +162,7 @@ class S3Testbed(Testbed):
 
         sampler = threading.Thread(target=sample)
         touch_free_memory(self.load.size * len(self.hosts))
-        before = os.times()
+        requests, before = self._requests(), os.times()
         sent, (idle, ticks) = self.network.counters()[SERVER][0], cpu_times()
         sampler.start()
         try:
@@ -164,6 +173,7 @@ class S3Testbed(Testbed):
         after, (idle_after, ticks_after) = os.times(), cpu_times()
         figures = {"last_s": last_s, "copies": (self.network.counters()[SERVER][0] - sent) / self.load.size,
                    "cpu_s": after.children_user + after.children_system - before.children_user - before.children_system,
+                   "requests": self._requests() - requests,
                    "connections": max(connections), "cpu_idle": (idle_after - idle) / max(1, ticks_after - ticks)}
         if self.load.mbit < FAST_MBIT:
             figures["last_by_bound"] = last_s / (self.load.size * 8 / (self.load.mbit * 1e6))
@@ -184,9 +194,29 @@ class S3Testbed(Testbed):
         lines = [line for table in tables for line in table.read_text().splitlines()[1:]]
         return sum(fields[1].endswith(f":{self.port:04X}") and fields[3] == ESTABLISHED for fields in map(str.split, lines))
 
-    def _is_ready(self) -> bool:
-        with network.inside(self.network.namespace(SERVER)), contextlib.suppress(OSError):
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", MINIO_PORT, timeout=5)) as connection:
-                connection.request("GET", "/minio/health/cluster")
-                return connection.getresponse().status == 200
-        return False
+    def _make_certificate(self) -> None:
+        """The clients trust it together with the system's bundle, which they must parse as usual."""
+        self.certificates.mkdir()
+        public, bundle = self.certificates / "public.crt", self.folder / "bundle.crt"
+        network.run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=lab", "-out", str(public),
+                    "-keyout", str(self.certificates / "private.key"), "-addext", f"subjectAltName=IP:127.0.0.1,IP:{self.network.address(SERVER)}")
+        bundle.write_bytes(SYSTEM_BUNDLE.read_bytes() + public.read_bytes())
+        self._environment["SSL_CERT_FILE"] = str(bundle)
+
+    def _requests(self) -> float:
+        lines = (self._get("/minio/metrics/v3/api/requests") or "").splitlines()
+        if not (counts := [float(line.split()[-1]) for line in lines if line.startswith("minio_api_requests_total")]):
+            raise Failed("this MinIO does not count its requests; it needs version 3 of the metrics")
+        return sum(counts)
+
+    def _get(self, path: str) -> str | None:
+        connection = http.client.HTTPConnection("127.0.0.1", MINIO_PORT, timeout=5)
+        if self.load.has_tls:
+            context = ssl.create_default_context(cafile=self.certificates / "public.crt")
+            connection = http.client.HTTPSConnection("127.0.0.1", MINIO_PORT, timeout=5, context=context)
+
+        with network.inside(self.network.namespace(SERVER)), contextlib.suppress(OSError), contextlib.closing(connection):
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.read().decode() if response.status == 200 else None
+        return None
