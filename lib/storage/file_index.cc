@@ -1,5 +1,8 @@
 #include "storage/file_index.h"
 
+#include <fcntl.h>
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <array>
 
@@ -40,6 +43,15 @@ ReadAt reader_of(const Opened& file) {
   return [&file](std::uint64_t at, MutableBytes out) {
     return try_read_all(file.fd.get(), out.data(), out.size(), static_cast<off_t>(at)) == 0;
   };
+}
+
+// A gateway may keep an ETag when the data changes, so it says nothing about an earlier file.
+// rclone gives its copy the mtime of the uploaded file, which leaves the time of its creation.
+bool is_written_since(const Opened& file, std::int64_t time) {
+  if (file.status.st_mtime >= time) return true;
+  struct statx status {};
+  return statx(file.fd.get(), "", AT_EMPTY_PATH, STATX_BTIME, &status) == 0 &&
+         (status.stx_mask & STATX_BTIME) != 0 && status.stx_btime.tv_sec >= time;
 }
 
 }  // namespace
@@ -101,7 +113,7 @@ std::optional<std::string> checksum_of(const Opened& file, ChecksumHasher hasher
 }
 
 bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop) {
-  return file.fd && id.checksum.is_hash() && file.status.st_mtime >= id.modified &&
+  return file.fd && id.checksum.is_hash() && is_written_since(file, id.modified) &&
          has_checksum(stamp_of(file.status).size_bytes, reader_of(file), id.checksum, stop);
 }
 

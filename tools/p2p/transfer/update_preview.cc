@@ -146,6 +146,8 @@ Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
   const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
   const bool may_download = url == nullptr || origin::scheme_of(url->url) == origin::Scheme::kWeb ||
                             job.request.target->placement.rehashes;
+  const bool goes_by_versions =
+      !may_download && engine::weak_checksum_of(*url) == WeakChecksum::kClientMd5;
   P2P_ASSIGN(const auto plan, plan_update(std::move(job), options, may_download));
   const std::string path = plan->target();
   for (const std::string& note : notes_of(*plan, max_deletes)) net::log_warn(note);
@@ -155,6 +157,10 @@ Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
     net::log_warn(counted(counts.unverified, "file"), " in ", path,
                   " could not be compared without a download, and may differ; "
                   "pass --rehash to download and compare");
+  if (goes_by_versions && counts.replaced > 0)
+    net::log_info(
+        "a blob also counts as replaced if only its metadata has changed; "
+        "pass --rehash to download and compare");
   if (as_json) {
     nlohmann::json updated = counts;
     updated["unverified"] = counts.unverified;
