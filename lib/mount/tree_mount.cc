@@ -64,7 +64,6 @@ struct Fuse {
   P2P_FUSE_FUNCTION(session_receive_buf);
   P2P_FUSE_FUNCTION(session_process_buf);
   P2P_FUSE_FUNCTION(opt_free_args);
-  P2P_FUSE_FUNCTION(set_log_func);
   P2P_FUSE_FUNCTION(req_userdata);
   P2P_FUSE_FUNCTION(req_ctx);
   P2P_FUSE_FUNCTION(req_interrupt_func);
@@ -78,6 +77,7 @@ struct Fuse {
   P2P_FUSE_FUNCTION(reply_xattr);
   P2P_FUSE_FUNCTION(add_direntry);
   P2P_FUSE_FUNCTION(add_direntry_plus);
+  decltype(&fuse_set_log_func) set_log_func = nullptr;  // before version 3.7, it logs to stderr
 };
 
 Result<Fuse> open_fuse(const std::vector<std::string>& names) {
@@ -86,11 +86,12 @@ Result<Fuse> open_fuse(const std::vector<std::string>& names) {
     return usage_error(Cause::kUnsupported, "mounting needs libfuse3, and this host has no ",
                        absl::StrJoin(names, " and no "),
                        "; install the package fuse3 (RHEL: fuse3 and fuse3-libs)");
-  const Fuse fuse{library};
+  Fuse fuse{library};
   if (!fuse.library.missing().empty())
     return usage_error(Cause::kUnsupported, "this host's libfuse3 is too old: it lacks ",
                        fuse.library.missing(),
-                       "; install version 3.7 or later of the package fuse3");
+                       "; install version 3.3 or later of the package fuse3");
+  fuse.set_log_func = library.find<decltype(fuse.set_log_func)>("fuse_set_log_func");
   return fuse;
 }
 
@@ -413,6 +414,9 @@ constexpr fuse_lowlevel_ops kOperations{.init = on_init,
                                         .getxattr = on_getxattr,
                                         .listxattr = on_listxattr,
                                         .readdirplus = on_readdir<true>};
+// A libfuse3 that is older than its headers warns of the later operations.
+constexpr std::size_t kOperationsBytes =
+    offsetof(fuse_lowlevel_ops, readdirplus) + sizeof kOperations.readdirplus;
 
 Metadata Impl::metadata_of(const Item& item) const {
   const bool is_folder = item.kind == Item::Kind::kFolder;
@@ -467,7 +471,7 @@ void Impl::let_dying_go() {
 
 Status Impl::start(const std::filesystem::path& folder) {
   P2P_ASSIGN(const Fuse opened, open_fuse(options.libraries));
-  fuse(&opened).set_log_func(keep_fuse_log);
+  if (const auto set_log = fuse(&opened).set_log_func) set_log(keep_fuse_log);
   // Only root may mount with suid.
   const char* const suid = shows_owners() && geteuid() == 0 ? "suid" : "nosuid";
   std::string flags =
@@ -476,7 +480,7 @@ Status Impl::start(const std::filesystem::path& folder) {
   std::string name = "p2p";
   std::array<char*, 3> words = {name.data(), flags.data(), nullptr};
   fuse_args arguments{2, words.data(), 0};
-  session = fuse().session_new(&arguments, &kOperations, sizeof kOperations, this);
+  session = fuse().session_new(&arguments, &kOperations, kOperationsBytes, this);
   fuse().opt_free_args(&arguments);
   if (session == nullptr) return fuse_error("cannot create a FUSE session");
   if (fuse().session_mount(session, folder.c_str()) != 0)

@@ -20,6 +20,7 @@ add_library(p2p_origin STATIC
   metadata_service.cc
   open_bucket.cc
   read_file.cc
+  request_url.cc
   retry.cc
   s3_bucket.cc
   object_checksums.cc

@@ -1,6 +1,7 @@
 #include "origin/client.h"
 
 #include <curl/curl.h>
+#include <sys/eventfd.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -23,6 +24,7 @@
 #include "crypto/digest.h"
 #include "origin/environment.h"
 #include "origin/headers.h"
+#include "origin/request_url.h"
 #include "origin/trust_store.h"
 #include "origin/url.h"
 #include "os/rooted.h"
@@ -32,6 +34,13 @@ namespace {
 
 // CURLE_TOO_LARGE. The libcurl that is loaded may be newer than the headers of the build.
 constexpr auto kCurlTooLarge = static_cast<CURLcode>(100);
+// CURLE_PEER_FAILED_VERIFICATION before version 7.62.
+constexpr auto kCurlWrongHostName = static_cast<CURLcode>(51);
+// Headers before version 7.87 lack these.
+constexpr auto kOptionCaCacheTimeout = static_cast<CURLoption>(CURLOPTTYPE_LONG + 321);
+constexpr auto kOptionQuickExit = static_cast<CURLoption>(CURLOPTTYPE_LONG + 322);
+constexpr auto kInfoCaFile = static_cast<CURLINFO>(CURLINFO_STRING + 61);
+constexpr auto kInfoCaFolder = static_cast<CURLINFO>(CURLINFO_STRING + 62);
 
 using Clock = std::chrono::steady_clock;
 
@@ -68,16 +77,10 @@ struct Curl {
   P2P_CURL_FUNCTION(multi_add_handle);
   P2P_CURL_FUNCTION(multi_remove_handle);
   P2P_CURL_FUNCTION(multi_perform);
-  P2P_CURL_FUNCTION(multi_poll);
-  P2P_CURL_FUNCTION(multi_wakeup);
+  P2P_CURL_FUNCTION(multi_wait);
   P2P_CURL_FUNCTION(multi_info_read);
   P2P_CURL_FUNCTION(slist_append);
   P2P_CURL_FUNCTION(slist_free_all);
-  P2P_CURL_FUNCTION(url);
-  P2P_CURL_FUNCTION(url_cleanup);
-  P2P_CURL_FUNCTION(url_get);
-  P2P_CURL_FUNCTION(url_set);
-  P2P_CURL_FUNCTION(free);
   P2P_CURL_FUNCTION(version_info);
   std::optional<SystemOpenSsl> openssl = std::nullopt;
 };
@@ -93,7 +96,7 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
   Curl curl{library};
   if (!curl.library.missing().empty())
     return usage_error(Cause::kUnsupported, "this host's libcurl is too old: it lacks ",
-                       curl.library.missing(), "; install version 7.68 or later");
+                       curl.library.missing(), "; install version 7.61 or later");
 
   // Older versions may not be started by two threads at once.
   static std::mutex starting;
@@ -108,46 +111,6 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
   curl.openssl = SystemOpenSsl::of(library, curl.version_info(CURLVERSION_FIRST)->ssl_version);
   return curl;
 }
-
-struct Url {
-  std::string text;  // without credentials and fragment
-  std::string host;  // with scheme and port: who gets credentials
-  std::string user, password;
-
-  bool is_https() const { return host.starts_with("https:"); }
-};
-
-// nullopt: no URL. `base`: what a relative one is relative to.
-std::optional<Url> parse_url(const Curl& curl, const std::string& text, const std::string& base,
-                             unsigned flags_of_text = 0) {
-  const std::unique_ptr<CURLU, decltype(curl.url_cleanup)> url(curl.url(), curl.url_cleanup);
-  constexpr unsigned kLenient = CURLU_URLENCODE | CURLU_ALLOW_SPACE | CURLU_NON_SUPPORT_SCHEME;
-  if (!url) return std::nullopt;
-  if (!base.empty() && curl.url_set(url.get(), CURLUPART_URL, base.c_str(), 0) != CURLUE_OK)
-    return std::nullopt;
-  if (curl.url_set(url.get(), CURLUPART_URL, text.c_str(), kLenient | flags_of_text) != CURLUE_OK)
-    return std::nullopt;
-  const auto part = [&](CURLUPart what, unsigned flags = 0) {
-    char* value = nullptr;
-    if (curl.url_get(url.get(), what, &value, flags) != CURLUE_OK) return std::string();
-    std::string copy(value);
-    curl.free(value);
-    return copy;
-  };
-  Url parsed;
-  parsed.host =
-      absl::AsciiStrToLower(absl::StrCat(part(CURLUPART_SCHEME), "://", part(CURLUPART_HOST), ":",
-                                         part(CURLUPART_PORT, CURLU_DEFAULT_PORT)));
-  parsed.user = part(CURLUPART_USER, CURLU_URLDECODE);
-  parsed.password = part(CURLUPART_PASSWORD, CURLU_URLDECODE);
-  for (const CURLUPart what : {CURLUPART_USER, CURLUPART_PASSWORD, CURLUPART_FRAGMENT})
-    curl.url_set(url.get(), what, nullptr, 0);
-  parsed.text = part(CURLUPART_URL);
-  if (parsed.text.empty()) return std::nullopt;
-  return parsed;
-}
-
-bool is_http(const Url& url) { return url.is_https() || url.host.starts_with("http:"); }
 
 // What libcurl needs for one request at a time, with the connections that it keeps.
 struct Session {
@@ -167,10 +130,17 @@ struct Session {
     if (multi != nullptr) curl.multi_cleanup(multi);
   }
 
+  void wait(int milliseconds) const {
+    curl_waitfd woken{wakeup.get(), CURL_WAIT_POLLIN, 0};
+    curl.multi_wait(multi, &woken, 1, milliseconds, nullptr);
+    if (eventfd_t count = 0; woken.revents != 0) eventfd_read(wakeup.get(), &count);
+  }
+
   const Curl& curl;
   CURL* const easy;
   CURLM* const multi;
-  const std::string host;  // that its requests begin at
+  const Fd wakeup{eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};  // ends a wait for the server
+  const std::string host;                                   // that its requests begin at
   Clock::time_point used_at;
   // Of all its requests. Not every TLS backend of libcurl takes certificates from memory.
   std::shared_ptr<const std::string> certificates;
@@ -207,11 +177,11 @@ Status check_headers(const Headers& headers) {
   return {};
 }
 
-Result<Url> redirect_target(const Curl& curl, const Url& first, const Url& url,
-                            const Answer& answer) {
+Result<RequestUrl> redirect_target(const RequestUrl& first, const RequestUrl& url,
+                                   const Answer& answer) {
   const std::string target(answer.header("location"));
-  std::optional<Url> next = parse_url(curl, target, url.text);
-  if (!next || !is_http(*next))
+  std::optional<RequestUrl> next = resolve_location(url, target);
+  if (!next)
     return malformed_error("it redirects to '", shown_url(target),
                            "', but only http:// and https:// are supported");
   if (next->host == first.host && next->user.empty()) {
@@ -237,7 +207,7 @@ Status set_certificate_file(Session& session, const std::string& more_path) {
 // The file and folder of the system's certificates. libcurl names them from version 7.84 on.
 std::vector<std::string> system_certificate_paths(const Session& session) {
   std::vector<std::string> paths;
-  for (const CURLINFO which : {CURLINFO_CAINFO, CURLINFO_CAPATH}) {
+  for (const CURLINFO which : {kInfoCaFile, kInfoCaFolder}) {
     char* path = nullptr;
     if (session.curl.easy_getinfo(session.easy, which, &path) != CURLE_OK)
       return {"/etc/ssl/certs", "/etc/ssl/certs/ca-certificates.crt",
@@ -340,7 +310,7 @@ struct Client::Impl {
       }
     }
     auto session = std::make_unique<Session>(functions, host);
-    if (session->easy == nullptr || session->multi == nullptr)
+    if (session->easy == nullptr || session->multi == nullptr || !session->wakeup)
       return limit_error(Cause::kOutOfResources,
                          "cannot start a request: out of memory or file descriptors");
     session->certificates = certificates;
@@ -410,10 +380,10 @@ class Client::Exchange : public Response {
   };
 
   // `is_first_host`: the one that the request names, which gets its credentials.
-  Status begin_hop(const Request& request, const Url& url, bool is_first_host,
+  Status begin_hop(const Request& request, const RequestUrl& url, bool is_first_host,
                    const std::stop_token& stop);
   void end_hop();
-  void set_up(const Request& request, const Url& url, bool is_first_host);
+  void set_up(const Request& request, const RequestUrl& url, bool is_first_host);
   void run_until(const std::function<bool()>& has_enough, const std::stop_token& stop);
   Cause connection_cause(CURLcode code) const;
   Error error_of(CURLcode code) const;
@@ -456,7 +426,7 @@ class Client::Exchange : public Response {
   std::function<Status(ByteView)> sink_;  // during read()
 };
 
-void Client::Exchange::set_up(const Request& request, const Url& url, bool is_first_host) {
+void Client::Exchange::set_up(const Request& request, const RequestUrl& url, bool is_first_host) {
   CURL* const easy = session_->easy;
   const auto set = [&](CURLoption option, auto value) { curl_.easy_setopt(easy, option, value); };
   set(CURLOPT_URL, url.text.c_str());
@@ -475,7 +445,7 @@ void Client::Exchange::set_up(const Request& request, const Url& url, bool is_fi
                             .count()));
   // Who stops while a name is looked up does not wait for that: libcurl lets its thread end alone.
   // Versions before 7.87 lack this, and wait.
-  set(CURLOPT_QUICK_EXIT, 1L);
+  set(kOptionQuickExit, 1L);
   set(CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);  // a proxy's are no answer
   set(CURLOPT_ERRORBUFFER, detail_.data());
   set(CURLOPT_HEADERFUNCTION, &header_callback);
@@ -502,7 +472,7 @@ void Client::Exchange::set_up(const Request& request, const Url& url, bool is_fi
   if (auto& trust = session_->trust; trust && url.is_https()) {
     set(CURLOPT_SSL_CTX_FUNCTION, &on_ssl_context);
     set(CURLOPT_SSL_CTX_DATA, static_cast<void*>(&*trust));
-    set(CURLOPT_CA_CACHE_TIMEOUT, 0L);  // libcurl's own cache misses a change of the file
+    set(kOptionCaCacheTimeout, 0L);  // libcurl's own cache misses a change of the file
     if (trust->begin(trust_key_for(*session_, options_.ca_file)))
       for (const CURLoption option : {CURLOPT_CAINFO, CURLOPT_CAPATH})
         set(option, static_cast<char*>(nullptr));
@@ -529,7 +499,9 @@ bool Client::Exchange::on_header(std::string_view line) {
 }
 
 bool Client::Exchange::on_body(ByteView bytes) {
-  if (!sink_)
+  if (!hop_.reader.is_whole())  // libcurl before 7.66 takes anything for HTTP/0.9
+    fail(malformed_error("invalid HTTP response: it has no headers"));
+  else if (!sink_)
     hop_.body.append(text_of(bytes));
   else if (Status taken = sink_(bytes); !taken)
     hop_.error = std::move(taken).error();
@@ -554,10 +526,10 @@ void Client::Exchange::run_until(const std::function<bool()>& has_enough,
   const int poll = static_cast<int>(std::clamp<std::int64_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(options_.stall_time).count() / 4, 1,
       kLongestPoll));
-  const std::stop_callback wake(stop, [this] { curl_.multi_wakeup(session_->multi); });
+  const std::stop_callback wake(stop, [this] { eventfd_write(session_->wakeup.get(), 1); });
   if (hop_.waits_since) hop_.waits_since = Clock::now();
   for (bool is_first = true; !hop_.has_ended && !hop_.error && !has_enough(); is_first = false) {
-    if (!is_first) curl_.multi_poll(session_->multi, nullptr, 0, poll, nullptr);
+    if (!is_first) session_->wait(poll);
     if (stop.stop_requested()) return fail(interrupted_error("interrupted"));
     int running = 0;
     hop_.has_ended = curl_.multi_perform(session_->multi, &running) != CURLM_OK || running == 0;
@@ -572,8 +544,8 @@ void Client::Exchange::run_until(const std::function<bool()>& has_enough,
   }
 }
 
-Status Client::Exchange::begin_hop(const Request& request, const Url& url, bool is_first_host,
-                                   const std::stop_token& stop) {
+Status Client::Exchange::begin_hop(const Request& request, const RequestUrl& url,
+                                   bool is_first_host, const std::stop_token& stop) {
   end_hop();
   set_up(request, url, is_first_host);
   hop_.reports_proxy_refusal = request.reports_proxy_refusal;
@@ -661,6 +633,7 @@ Error Client::Exchange::error_of(CURLcode code) const {
     case CURLE_PROXY:
       return io_error(Cause::kProxy, detail);
     case CURLE_PEER_FAILED_VERIFICATION:
+    case kCurlWrongHostName:
     case CURLE_SSL_ISSUER_ERROR:
       return refused_error(Cause::kCertificate, "certificate verification failed (", detail,
                            says("has expired") || says("not yet valid")
@@ -695,14 +668,14 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
     const std::function<void(const Answer&)>& on_redirect) {
   P2P_ASSIGN(const Curl* const curl, client->library());
   P2P_TRY(check_headers(request.headers));
-  const std::optional<Url> first =
-      parse_url(*curl, request.url, "", request.keeps_dot_segments ? CURLU_PATH_AS_IS : 0);
-  if (!first || !is_http(*first))
+  const std::optional<RequestUrl> first =
+      parse_request_url(request.url, request.keeps_dot_segments);
+  if (!first)
     return usage_error("'", shown_url(request.url),
                        "' is not a valid URL; write http://HOST/PATH or https://HOST/PATH");
   P2P_ASSIGN(auto session, client->take(*curl, first->host, request.certificates));
   auto exchange = std::make_unique<Exchange>(client, std::move(session));
-  Url url = *first;
+  RequestUrl url = *first;
   std::optional<Request> without_login;  // for the redirects
   bool has_left_tls = false;             // anybody on the path may have written the responses since
   for (int redirects = 0;; ++redirects) {
@@ -725,7 +698,7 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
       return exchange;
     exchange->peek(kMaxRedirectBody, stop);
     if (on_redirect) on_redirect(answer);
-    Result<Url> next = redirect_target(*curl, *first, url, answer);
+    Result<RequestUrl> next = redirect_target(*first, url, answer);
     if (!next) return exchange->with_url(next.error());
     has_left_tls |= url.is_https() && !next->is_https();
     if (has_left_tls && !request.follows_to_plain_http)

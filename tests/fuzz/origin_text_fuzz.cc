@@ -13,6 +13,7 @@
 #include "origin/google.h"
 #include "origin/headers.h"
 #include "origin/hub_listing.h"
+#include "origin/request_url.h"
 #include "origin/s3_listing.h"
 #include "origin/url.h"
 #include "origin/xml.h"
@@ -34,6 +35,10 @@ void check_urls(const std::string& text) {
     const auto parts =
         split_url(s3_bucket_url(url->bucket, "", "region", "") + encode_path(url->key));
     P2P_CHECK(parts && parts->host.ends_with("s3.region.amazonaws.com") && parts->query.empty());
+  }
+  if (const auto url = resolve_location(*parse_request_url("http://host/a/b?c"), text)) {
+    const auto again = parse_request_url(url->text);
+    P2P_CHECK(again && again->text == url->text && again->host == url->host);
   }
   if (const auto url = parse_hub_url(text))
     P2P_CHECK(("/" + url->repository + "/" + url->path + "/").find("/../") == std::string::npos);

@@ -15,6 +15,7 @@ p2p_test(origin
   hub_listing_test.cc
   nginx_test.cc
   read_file_test.cc
+  request_url_test.cc
   retry_test.cc
   object_checksums_test.cc
   s3_listing_test.cc
