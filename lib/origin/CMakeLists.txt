@@ -8,6 +8,7 @@ add_library(p2p_origin STATIC
   bucket.cc
   caller.cc
   checksum_judge.cc
+  cli_login.cc
   client.cc
   credentials.cc
   document.cc

@@ -14,6 +14,7 @@
 #include "absl/time/time.h"
 #include "base/json.h"
 #include "origin/aws_signature.h"
+#include "origin/cli_login.h"
 #include "origin/document.h"
 #include "origin/environment.h"
 #include "origin/retry.h"
@@ -114,10 +115,64 @@ FoundSource source_of_container() {
   });
 }
 
+bool is_metadata_disabled() {
+  return absl::EqualsIgnoreCase(first_variable({"AWS_EC2_METADATA_DISABLED"}), "true");
+}
+
+std::string configured_metadata_url(const AwsConfig& config) {
+  return config.setting({"AWS_EC2_METADATA_SERVICE_ENDPOINT"}, "ec2_metadata_service_endpoint");
+}
+
+Result<InstanceRole> instance_role_of(const AwsConfig& config) {
+  std::string url = configured_metadata_url(config);
+  const std::string mode = config.setting({"AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"},
+                                          "ec2_metadata_service_endpoint_mode");
+  if (url.empty())
+    url =
+        absl::EqualsIgnoreCase(mode, "ipv6") ? "http://[fd00:ec2::254]" : "http://169.254.169.254";
+  InstanceRole role;
+  P2P_ASSIGN(role.endpoint, normalize_endpoint(url, "AWS_EC2_METADATA_SERVICE_ENDPOINT"));
+  role.allows_v1 = !config.is_enabled("AWS_EC2_METADATA_V1_DISABLED", "ec2_metadata_v1_disabled");
+  const std::string timeout =
+      config.setting({"AWS_METADATA_SERVICE_TIMEOUT"}, "metadata_service_timeout");
+  if (int seconds = 0; absl::SimpleAtoi(timeout, &seconds) && seconds > 0)
+    role.timeout = std::chrono::seconds(seconds);
+  return role;
+}
+
+// It has a session token if the service gives one. Nothing if it must not be sent without.
+Result<std::optional<Request>> metadata_request(Client& client, const InstanceRole& role,
+                                                const char* path, const std::stop_token& stop) {
+  // The retry time is no longer than the timeout, so a host without the service waits only once.
+  const auto token = get_document(client,
+                                  {.url = role.endpoint + "/latest/api/token",
+                                   .headers = {{"x-aws-ec2-metadata-token-ttl-seconds", "60"}},
+                                   .method = "PUT"},
+                                  role.timeout, stop);
+  Request request{.url = role.endpoint + "/latest/meta-data/" + path, .follows_redirects = false};
+  // In a container, the response to PUT may be dropped by its hop limit while GET works.
+  if (token && token->answer.status == 200)
+    request.headers.emplace_back("x-aws-ec2-metadata-token",
+                                 absl::StripAsciiWhitespace(token->body));
+  else if (token && token->answer.status == 429)
+    return role_status_error(token->answer.status);
+  else if (!role.allows_v1)
+    return std::optional<Request>();
+  return std::optional(std::move(request));
+}
+
+// Instances on Xen name Amazon only in the version of their BIOS.
+bool is_in_ec2(const std::string& dmi_folder) {
+  return std::ranges::any_of(std::array{"/sys_vendor", "/bios_version"}, [&](const char* file) {
+    const auto text = read_token_file(dmi_folder + file);
+    return text && absl::StrContains(absl::AsciiStrToLower(*text), "amazon");
+  });
+}
+
 class CredentialChain {
  public:
-  CredentialChain(const AwsConfig& config, std::shared_ptr<const std::string> certificates)
-      : config_(config), certificates_(std::move(certificates)) {}
+  CredentialChain(const AwsConfig& config, const Caller& caller)
+      : config_(config), caller_(caller) {}
 
   FoundSource find() {
     FoundSource found = source_of_variables();
@@ -127,18 +182,21 @@ class CredentialChain {
     if (goes_on()) found = of_instance();
     return found;
   }
+  bool has_cli_failed() const { return has_cli_failed_; }
 
  private:
   static std::string place_of(const std::string& name) { return "the profile '" + name + "'"; }
   static Error invalid(const std::string& name, const std::string& problem) {
     return credentials_error(aws_from(place_of(name)), {ErrorCode::kUsage, problem});
   }
-  static Error unsupported(const std::string& name, const std::string& feature) {
-    return invalid(name,
-                   absl::StrCat(feature,
-                                " is not supported; use another profile with 'credential_process = "
-                                "aws configure export-credentials --profile ",
-                                name, "'"));
+
+  FoundSource of_cli(const std::string& name) {
+    FoundSource found = cli_source(
+        {aws_from("the AWS CLI's login for " + place_of(name)),
+         {"aws", "configure", "export-credentials", "--profile", name, "--format", "process"},
+         [](const std::string& output) { return parse_credentials_json(output, true); }});
+    has_cli_failed_ = !found;
+    return found;
   }
 
   FoundSource of_profile(const std::string& name, bool is_selected) {
@@ -170,9 +228,10 @@ class CredentialChain {
       return start_source(
           aws_from("credential_process of " + place_of(name)),
           [command](const std::stop_token& stop) { return run_credential_process(command, stop); });
-    if (!has_key && (profile.contains("sso_session") || profile.contains("sso_start_url")))
-      return unsupported(name, "IAM Identity Center (SSO)");
-    if (!has_key && profile.contains("login_session")) return unsupported(name, "login_session");
+    // The AWS CLI prefers these to a key or a process. Released versions of p2p do not.
+    const bool has_login = profile.contains("sso_session") || profile.contains("sso_start_url") ||
+                           profile.contains("login_session");
+    if (has_login && !has_key) return of_cli(name);
     CredentialProvider reload;
     if (AwsConfig::can_load_again())
       reload = [name](const std::stop_token&) { return reload_profile(name); };
@@ -182,7 +241,7 @@ class CredentialChain {
   FoundSource of_role(const std::string& name, const AwsSection& profile) {
     if (!visited_.insert(name).second)
       return invalid(name, "the source_profile settings form a loop");
-    if (profile.contains("mfa_serial")) return unsupported(name, "mfa_serial");
+    if (profile.contains("mfa_serial")) return of_cli(name);  // it may have a cached session
     P2P_ASSIGN(auto source, source_for_role(name, profile));
     if (!source) return invalid(name, "its source_profile or credential_source has no credentials");
     return of_sts({.arn = aws_value(profile, "role_arn"),
@@ -209,9 +268,9 @@ class CredentialChain {
   }
 
   FoundSource of_sts(AssumedRole role) const {
-    const std::string region = config_.region();
+    const std::string& region = caller_.region;
     role.region = region.empty() ? "us-east-1" : region;
-    role.certificates = certificates_;
+    role.certificates = caller_.certificates;
     P2P_ASSIGN(role.endpoint, config_.endpoint("sts"));
     // In GovCloud, the ordinary endpoint is the FIPS endpoint.
     const bool is_fips = config_.is_enabled("AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint") &&
@@ -233,23 +292,8 @@ class CredentialChain {
   }
 
   FoundSource of_instance() const {
-    if (absl::EqualsIgnoreCase(first_variable({"AWS_EC2_METADATA_DISABLED"}), "true"))
-      return no_source();
-    std::string url =
-        config_.setting({"AWS_EC2_METADATA_SERVICE_ENDPOINT"}, "ec2_metadata_service_endpoint");
-    const std::string mode = config_.setting({"AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"},
-                                             "ec2_metadata_service_endpoint_mode");
-    if (url.empty())
-      url = absl::EqualsIgnoreCase(mode, "ipv6") ? "http://[fd00:ec2::254]"
-                                                 : "http://169.254.169.254";
-    InstanceRole role;
-    P2P_ASSIGN(role.endpoint, normalize_endpoint(url, "AWS_EC2_METADATA_SERVICE_ENDPOINT"));
-    role.allows_v1 =
-        !config_.is_enabled("AWS_EC2_METADATA_V1_DISABLED", "ec2_metadata_v1_disabled");
-    const std::string timeout =
-        config_.setting({"AWS_METADATA_SERVICE_TIMEOUT"}, "metadata_service_timeout");
-    if (int seconds = 0; absl::SimpleAtoi(timeout, &seconds) && seconds > 0)
-      role.timeout = std::chrono::seconds(seconds);
+    if (is_metadata_disabled()) return no_source();
+    P2P_ASSIGN(const InstanceRole role, instance_role_of(config_));
 
     const std::string place = "the instance's role";
     int attempts = 1;
@@ -270,7 +314,8 @@ class CredentialChain {
   }
 
   const AwsConfig& config_;
-  const std::shared_ptr<const std::string> certificates_;
+  const Caller& caller_;
+  bool has_cli_failed_ = false;
   std::set<std::string> visited_;  // profiles with a role
 };
 
@@ -325,23 +370,12 @@ Result<std::optional<IssuedCredentials>> get_instance_role(const InstanceRole& r
                                                            const std::stop_token& stop) {
   const std::optional<IssuedCredentials> none;
   Client client(local_role_options(role.timeout));
-  // The retry time is no longer than the timeout, so a host without the service waits only once.
   const auto get = [&](const Request& request) {
     return get_document(client, request, role.timeout, stop);
   };
-  const auto token = get({.url = role.endpoint + "/latest/api/token",
-                          .headers = {{"x-aws-ec2-metadata-token-ttl-seconds", "60"}},
-                          .method = "PUT"});
-  Request request{.url = role.endpoint + "/latest/meta-data/iam/security-credentials/",
-                  .follows_redirects = false};
-  // In a container, the response to PUT may be dropped by its hop limit while GET works.
-  if (token && token->answer.status == 200)
-    request.headers.emplace_back("x-aws-ec2-metadata-token",
-                                 absl::StripAsciiWhitespace(token->body));
-  else if (token && token->answer.status == 429)
-    return role_status_error(token->answer.status);
-  else if (!role.allows_v1)
-    return none;
+  P2P_ASSIGN(auto prepared, metadata_request(client, role, "iam/security-credentials/", stop));
+  if (!prepared) return none;
+  Request& request = *prepared;
 
   const auto names = get(request);
   const bool is_known = !request.headers.empty();  // to be a metadata service
@@ -403,9 +437,28 @@ Result<IssuedCredentials> assume_role(const AssumedRole& role, const std::stop_t
                      fields["Expiration"]);
 }
 
-Result<std::shared_ptr<CredentialSource>> find_aws_credentials(
-    const AwsConfig& config, const std::shared_ptr<const std::string>& certificates) {
-  return CredentialChain(config, certificates).find();
+std::string region_of_instance(const AwsConfig& config, const std::string& dmi_folder) {
+  const bool has_service = !configured_metadata_url(config).empty() || is_in_ec2(dmi_folder);
+  const auto role = instance_role_of(config);
+  if (!has_service || is_metadata_disabled() || !role) return "";
+
+  Client client(local_role_options(role->timeout));
+  const auto request = metadata_request(client, *role, "placement/availability-zone/", {});
+  if (!request || !*request) return "";
+  const auto zone = get_document(client, **request, role->timeout, {});
+  if (!zone || zone->answer.status != 200) return "";
+
+  // The region ends with the first number, also in a local zone such as us-west-2-lax-1a.
+  constexpr char kDigits[] = "0123456789";
+  const std::size_t end = zone->body.find_first_not_of(kDigits, zone->body.find_first_of(kDigits));
+  const std::string region = zone->body.substr(0, end);
+  return end != std::string::npos && is_aws_region(region) ? region : "";
+}
+
+FoundSource find_aws_credentials(const AwsConfig& config, const BucketUrl& url, Caller& caller) {
+  CredentialChain chain(config, caller);
+  const FoundSource found = chain.find();
+  return chain.has_cli_failed() ? anonymous_if_public(found.error(), url, caller) : found;
 }
 
 }  // namespace p2p::origin

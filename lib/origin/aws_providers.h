@@ -10,6 +10,7 @@
 
 #include "origin/aws_config.h"
 #include "origin/credentials.h"
+#include "origin/metadata_service.h"
 
 namespace p2p::origin {
 
@@ -48,11 +49,13 @@ struct AssumedRole {
 };
 Result<IssuedCredentials> assume_role(const AssumedRole& role, const std::stop_token& stop);
 
+// Empty outside EC2, where it sends no request.
+std::string region_of_instance(const AwsConfig& config, const std::string& dmi_folder = kDmiFolder);
+
 // Finds credentials in the order of the AWS CLI: variables, the profile, the container's role, the
 // instance's role. Null if there are none. A source that is configured but fails is an error, so
-// that a request is never sent under another identity. Blocks until the first credentials are
-// there.
-Result<std::shared_ptr<CredentialSource>> find_aws_credentials(
-    const AwsConfig& config, const std::shared_ptr<const std::string>& certificates);
+// that a request is never sent under another identity; but see anonymous_if_public(). Blocks until
+// the first credentials are there.
+FoundSource find_aws_credentials(const AwsConfig& config, const BucketUrl& url, Caller& caller);
 
 }  // namespace p2p::origin

@@ -86,7 +86,8 @@ class AzureContainer : public Bucket {
       refusal.advice = "check the account's name and key, its firewall, and this host's clock";
     else
       refusal.advice =
-          "no Azure credentials were used: set AZURE_STORAGE_SAS_TOKEN, AZURE_STORAGE_KEY or "
+          "no Azure credentials were used: run `az login`, or set AZURE_STORAGE_SAS_TOKEN, "
+          "AZURE_STORAGE_KEY or "
           "AZURE_STORAGE_CONNECTION_STRING";
     return refusal;
   }

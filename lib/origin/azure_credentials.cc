@@ -4,6 +4,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "origin/aws_config.h"
+#include "origin/cli_login.h"
 #include "origin/credentials.h"
 #include "origin/environment.h"
 
@@ -88,6 +90,36 @@ MetadataService azure_managed_identity() {
   return service;
 }
 
+// The section [storage] of the Azure CLI's configuration.
+AwsSection configured_storage() {
+  const auto text = read_optional_settings(
+      expand_home(first_variable({"AZURE_CONFIG_DIR"}, "~/.azure") + "/config"));
+  auto sections = parse_aws_file(text ? *text : "");
+  return sections ? (*sections)["storage"] : AwsSection();
+}
+
+// By the names that they have in a connection string.
+std::map<std::string, std::string> azure_settings_with(const AwsSection& defaults) {
+  const auto setting = [&](std::initializer_list<const char*> variables, const char* key) {
+    return std::string(trim_spaces(first_variable(variables, aws_value(defaults, key))));
+  };
+  auto settings =
+      parse_connection_string(setting({"AZURE_STORAGE_CONNECTION_STRING"}, "connection_string"));
+  if (!settings.empty()) return settings;
+  return {
+      {"accountname", setting({"AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"}, "account")},
+      {"accountkey", setting({"AZURE_STORAGE_KEY", "AZURE_STORAGE_ACCOUNT_KEY"}, "key")},
+      {"sharedaccesssignature", setting({"AZURE_STORAGE_SAS_TOKEN"}, "sas_token")},
+      {"blobendpoint", setting({"AZURE_STORAGE_SERVICE_ENDPOINT"}, "service_endpoint")}};
+}
+
+// The CLI's file counts only if nothing else names an account, so it changes nobody's identity.
+std::map<std::string, std::string> azure_storage_settings(const BucketUrl& url) {
+  auto settings = azure_settings_with({});
+  const bool has_account = !(url.host + settings["accountname"] + settings["blobendpoint"]).empty();
+  return has_account ? settings : azure_settings_with(configured_storage());
+}
+
 }  // namespace
 
 std::map<std::string, std::string> parse_connection_string(const std::string& text) {
@@ -109,15 +141,7 @@ bool is_in_azure(const std::string& dmi_folder) {
 
 Status add_azure_settings(const BucketUrl& url, bool is_anonymous, Caller& caller) {
   const auto first_label = [](const std::string& host) { return host.substr(0, host.find('.')); };
-  const auto variable = [](std::initializer_list<const char*> names) {
-    return std::string(trim_spaces(first_variable(names)));
-  };
-  auto settings = parse_connection_string(variable({"AZURE_STORAGE_CONNECTION_STRING"}));
-  if (settings.empty())
-    settings = {{"accountname", variable({"AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"})},
-                {"accountkey", variable({"AZURE_STORAGE_KEY", "AZURE_STORAGE_ACCOUNT_KEY"})},
-                {"sharedaccesssignature", variable({"AZURE_STORAGE_SAS_TOKEN"})},
-                {"blobendpoint", variable({"AZURE_STORAGE_SERVICE_ENDPOINT"})}};
+  auto settings = azure_storage_settings(url);
   std::string account = settings["accountname"];
   if (account.empty())
     account = first_label(split_url(settings["blobendpoint"]).value_or(UrlParts()).host);
@@ -154,6 +178,12 @@ Status add_azure_settings(const BucketUrl& url, bool is_anonymous, Caller& calle
   P2P_ASSIGN(caller.credentials, azure_application(caller.certificates));
   if (caller.credentials) return {};
   P2P_ASSIGN(caller.credentials, metadata_source(azure_managed_identity(), url, caller));
+  if (!caller.credentials)
+    add_cli_login_if_needed(
+        {"Azure credentials from the login of az",
+         {"az", "account", "get-access-token", "--resource", kStorageResource, "--output", "json"},
+         parse_az_token},
+        url, caller);
   return {};
 }
 

@@ -211,10 +211,11 @@ Status add_hub_settings(bool is_anonymous, Caller& caller) {
   return add_header_line("Authorization: Bearer " + token, place, caller.headers);
 }
 
-Status add_s3_settings(bool is_anonymous, Caller& caller) {
+Status add_s3_settings(const BucketUrl& url, bool is_anonymous, Caller& caller) {
   P2P_ASSIGN(const AwsConfig config, AwsConfig::load());
   P2P_ASSIGN(caller.endpoint, config.endpoint("s3"));
   caller.region = config.region();
+  if (caller.region.empty() && caller.endpoint.empty()) caller.region = region_of_instance(config);
   caller.addressing_style = config.setting({}, "s3.addressing_style");
   P2P_TRY(check_s3_settings(caller));
   const bool is_fips = config.is_enabled("AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint");
@@ -231,7 +232,7 @@ Status add_s3_settings(bool is_anonymous, Caller& caller) {
               ? load_default_certificates(caller.endpoint, caller)
               : load_certificates(bundle, "AWS_CA_BUNDLE or ca_bundle", caller.endpoint, caller));
   if (is_anonymous) return {};
-  P2P_ASSIGN(caller.credentials, find_aws_credentials(config, caller.certificates));
+  P2P_ASSIGN(caller.credentials, find_aws_credentials(config, url, caller));
   return {};
 }
 
@@ -298,7 +299,7 @@ Result<Caller> caller_for(const std::string& url, const CallerOptions& options) 
   // The URL is checked first, so that a typing error does not run a credential process.
   if (scheme_of(url) == Scheme::kBucket) {
     P2P_ASSIGN(const BucketUrl parsed, parse_bucket_url(url));
-    P2P_TRY(parsed.store == Store::kS3       ? add_s3_settings(is_anonymous, caller)
+    P2P_TRY(parsed.store == Store::kS3       ? add_s3_settings(parsed, is_anonymous, caller)
             : parsed.store == Store::kGoogle ? add_google_settings(parsed, is_anonymous, caller)
                                              : add_azure_settings(parsed, is_anonymous, caller));
   } else if (scheme_of(url) == Scheme::kHub) {

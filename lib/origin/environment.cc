@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <pwd.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -11,10 +12,13 @@
 #include <cerrno>
 #include <climits>
 #include <cstdlib>
+#include <filesystem>
 #include <system_error>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "base/check.h"
 #include "base/plain_text.h"
 #include "origin/retry.h"
@@ -36,12 +40,16 @@ Result<ProgramPipe> pipe_for(const std::string& program) {
 
 // Ends when the child does, even if a daemon that it started keeps the pipe open.
 Result<std::string> read_child_output(ChildProcess& child, const Fd& pipe, std::size_t max_bytes,
-                                      const std::stop_token& stop) {
+                                      const std::stop_token& stop,
+                                      Duration timeout = Duration::max()) {
+  const auto began = std::chrono::steady_clock::now();
   constexpr int kPollMilliseconds = 50;
   std::string output;
   std::array<char, 4096> buffer{};
   for (pollfd readable{pipe.get(), POLLIN, 0}; !stop.stop_requested();) {
     const bool has_exited = child.poll().has_value();
+    if (!has_exited && std::chrono::steady_clock::now() - began > timeout)
+      return unreachable_error("it did not end within ", to_seconds(timeout), " seconds");
     if (poll(&readable, 1, has_exited ? 0 : kPollMilliseconds) <= 0) {
       if (has_exited) return output;
       continue;
@@ -53,6 +61,17 @@ Result<std::string> read_child_output(ChildProcess& child, const Fd& pipe, std::
     if (output.size() > max_bytes) return limit_error("it printed more than ", max_bytes, " bytes");
   }
   return interrupted_error("interrupted");
+}
+
+// The end of a file, in one line.
+std::string last_words_in(const Fd& file) {
+  constexpr off_t kQuotedBytes = 600;
+  std::string text(kQuotedBytes, ' ');
+  const off_t from = std::max<off_t>(lseek(file.get(), 0, SEEK_END) - kQuotedBytes, 0);
+  if (pread(file.get(), text.data(), text.size(), from) < 0) return "";
+  std::ranges::replace_if(text, absl::ascii_iscntrl, ' ');
+  absl::RemoveExtraAsciiWhitespace(&text);
+  return text;
 }
 
 constexpr std::string_view kSpaces[] = {"\t",     "\n",     "\v",     "\f",     "\r",     "\x1c",
@@ -157,6 +176,34 @@ Result<ProgramOutput> run_program(const std::vector<std::string>& words, const s
   out.writing = Fd();
   P2P_ASSIGN(std::string text, read_child_output(child, out.reading, max_bytes, stop));
   return ProgramOutput{child.wait(), std::move(text)};
+}
+
+Result<std::string> run_unattended(const std::vector<std::string>& words,
+                                   const std::map<std::string, std::string>& variables,
+                                   Duration timeout, std::size_t max_bytes,
+                                   const std::stop_token& stop) {
+  const Fd errors(memfd_create("stderr", MFD_CLOEXEC));
+  if (!errors) return system_error("run", words.front(), errno);
+  P2P_ASSIGN(ProgramPipe out, pipe_for(words.front()));
+  P2P_ASSIGN(ChildProcess child, ChildProcess::start(words, {.environment = variables,
+                                                             .own_group = true,
+                                                             .output = out.writing.get(),
+                                                             .errors = errors.get(),
+                                                             .own_session = true}));
+  out.writing = Fd();
+
+  P2P_ASSIGN(std::string text, read_child_output(child, out.reading, max_bytes, stop, timeout));
+  if (child.wait() == 0) return text;
+  const std::string said = last_words_in(errors);
+  return refused_error(words.front(), " exited with code ", child.wait(), said.empty() ? "" : ": ",
+                       said);
+}
+
+bool is_in_path(const std::string& program) {
+  const std::vector<std::string> folders = absl::StrSplit(first_variable({"PATH"}), ':');
+  return std::ranges::any_of(folders, [&](const std::filesystem::path& folder) {
+    return access((folder / program).c_str(), X_OK) == 0;
+  });
 }
 
 }  // namespace p2p::origin

@@ -3,12 +3,14 @@
 
 #include <cstddef>
 #include <initializer_list>
+#include <map>
 #include <stop_token>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "base/result.h"
+#include "base/time.h"
 
 namespace p2p::origin {
 
@@ -51,5 +53,15 @@ struct ProgramOutput {
 // kLimit if it prints more than `max_bytes`.
 Result<ProgramOutput> run_program(const std::vector<std::string>& words, const std::string& input,
                                   std::size_t max_bytes, const std::stop_token& stop);
+
+// The same for a program that nobody attends: it has no terminal and no input, and is killed with
+// its descendants after `timeout`. Returns its stdout. If it fails, the error is kRefused, and
+// quotes its stderr.
+Result<std::string> run_unattended(const std::vector<std::string>& words,
+                                   const std::map<std::string, std::string>& variables,
+                                   Duration timeout, std::size_t max_bytes,
+                                   const std::stop_token& stop);
+
+bool is_in_path(const std::string& program);
 
 }  // namespace p2p::origin

@@ -85,7 +85,7 @@ class GoogleBucket : public Bucket {
     refusal.advice =
         !caller_.credentials
             ? "no Google credentials were used: set GOOGLE_APPLICATION_CREDENTIALS, or "
-              "run `gcloud auth application-default login`"
+              "run `gcloud auth login`"
         : refusal.is_expiry ? "renew the Google credentials"
                             : "the credentials need roles/storage.objectViewer";
     if (answer.status == 403 && has_header_named(caller_.headers, "x-goog-user-project"))

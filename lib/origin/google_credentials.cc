@@ -10,6 +10,7 @@
 #include "base/json.h"
 #include "crypto/rsa.h"
 #include "origin/bucket.h"
+#include "origin/cli_login.h"
 #include "origin/credentials.h"
 #include "origin/environment.h"
 #include "origin/headers.h"
@@ -31,8 +32,9 @@ Result<Form> google_grant(const nlohmann::json& file, const std::string& token_u
                 {"refresh_token", field("refresh_token")}};
   if (field("type") != "service_account")
     return usage_error(
-        "it is not a JSON file of the type service_account or authorized_user; for another "
-        "type, pass a token by --header @FILE, as 'Authorization: Bearer TOKEN'");
+        "it is not a JSON file of a service account, a user, an external account or an "
+        "impersonation; for another type, pass a token by --header @FILE, as "
+        "'Authorization: Bearer TOKEN'");
   const std::int64_t now = std::time(nullptr);
   const nlohmann::json header = {
       {"alg", "RS256"}, {"typ", "JWT"}, {"kid", field("private_key_id")}};
@@ -73,6 +75,20 @@ FoundSource source_of_google_file(const std::string& path, std::string text,
     return token;
   };
   return start_source("Google credentials from " + path, std::move(provider));
+}
+
+bool needs_gcloud(const std::string& file) {
+  const std::string type = json_text(parse_untrusted_json(file), "type");
+  return type.starts_with("external_account") || type == "impersonated_service_account";
+}
+
+// gcloud finds the same file.
+FoundSource source_of_gcloud_file(const std::string& path, const BucketUrl& url, Caller& caller) {
+  const FoundSource found =
+      cli_source({"Google credentials from " + path,
+                  {"gcloud", "auth", "application-default", "print-access-token"},
+                  parse_gcloud_token});
+  return found ? found : anonymous_if_public(found.error(), url, caller);
 }
 
 MetadataService google_metadata_server() {
@@ -132,11 +148,19 @@ Status add_google_credentials(const BucketUrl& url, Caller& caller) {
         "GOOGLE_APPLICATION_CREDENTIALS must be the path of a key file, not its contents");
   P2P_ASSIGN(const std::string text,
              named.empty() ? read_optional_settings(path) : read_settings(path));
-  if (!named.empty() || !text.empty()) {
+  const bool has_file = !named.empty() || !text.empty();
+  if (needs_gcloud(text)) {
+    P2P_ASSIGN(caller.credentials, source_of_gcloud_file(path, url, caller));
+  } else if (has_file) {
     P2P_ASSIGN(caller.credentials, source_of_google_file(path, text, caller.certificates));
   } else if (!absl::EqualsIgnoreCase(first_variable({"NO_GCE_CHECK"}), "true")) {
     P2P_ASSIGN(caller.credentials, metadata_source(google_metadata_server(), url, caller));
   }
+  if (!has_file && !caller.credentials)
+    add_cli_login_if_needed({"Google credentials from the login of gcloud",
+                             {"gcloud", "auth", "print-access-token"},
+                             parse_gcloud_token},
+                            url, caller);
 
   if (caller.credentials && !has_header_named(caller.headers, kQuotaProjectHeader))
     add_quota_project(url, path, text, caller);

@@ -10,6 +10,7 @@
 #include "origin/azure.h"
 #include "origin/azure_credentials.h"
 #include "origin/caller.h"
+#include "origin/cli_login.h"
 #include "origin/google.h"
 #include "origin/headers.h"
 #include "origin/hub_listing.h"
@@ -49,6 +50,8 @@ void check_settings(const std::string& text) {
   (void)parse_aws_file(text);
   (void)split_shell_words(text);
   (void)parse_connection_string(text);
+  (void)parse_gcloud_token(text);
+  (void)parse_az_token(text);
   if (const auto token = parse_token(text, {}))
     P2P_CHECK(token->expiry <= WallTime() + kMaxTokenLife &&
               token->credentials.session_token.find('\n') == std::string::npos);

@@ -125,8 +125,6 @@ TEST_CASE("a profile that cannot be used is an error and not anonymous access") 
   const auto [text, part] = GENERATE(table<std::string, std::string>({
       {"SECRET\n", "line 1 is neither"},
       {"[default]\n\nSECRET\n", "line 3 is neither"},
-      {"[default]\nsso_session = a\n", "aws configure export-credentials"},
-      {"[default]\nrole_arn = a\nmfa_serial = b\n", "mfa_serial is not supported"},
       {"[default]\nrole_arn = a\n", "either source_profile or credential_source"},
       {"[default]\nrole_arn = a\nsource_profile = b\n", "'b' does not exist"},
       {"[default]\nrole_arn = a\nsource_profile = b\n[profile b]\nrole_arn = a\nsource_profile = "

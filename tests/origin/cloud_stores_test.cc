@@ -324,7 +324,7 @@ TEST_CASE("a faulty credentials file of Google is an error that quotes no secret
     home.set("GOOGLE_APPLICATION_CREDENTIALS", home.write("key.json", text));
     return caller_for("gs://data/", {});
   };
-  check_error(with_file(R"({"type": "external_account"})"), ErrorCode::kUsage, "--header");
+  check_error(with_file(R"({"type": "unknown"})"), ErrorCode::kUsage, "--header");
   check_error(with_file(R"({"type": "service_account", "private_key": "SECRET"})"),
               ErrorCode::kUsage, "not an RSA key");
   check_error(
