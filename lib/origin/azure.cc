@@ -85,10 +85,10 @@ class AzureContainer : public Bucket {
     else if (!credentials.secret.empty())
       refusal.advice = "check the account's name and key, its firewall, and this host's clock";
     else
-      refusal.advice =
+      refusal.advice = advice_on_login(
           "no Azure credentials were used: run `az login`, or set AZURE_STORAGE_SAS_TOKEN, "
           "AZURE_STORAGE_KEY or "
-          "AZURE_STORAGE_CONNECTION_STRING";
+          "AZURE_STORAGE_CONNECTION_STRING");
     return refusal;
   }
 };

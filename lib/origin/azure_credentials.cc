@@ -171,8 +171,12 @@ Status add_azure_settings(const BucketUrl& url, bool is_anonymous, Caller& calle
   else if (fixed.sas.empty())
     fixed.sas = std::string(absl::StripPrefix(settings["sharedaccesssignature"], "?"));
   if (fixed != Credentials()) {
-    caller.credentials = renewing_credentials(
-        {fixed}, [fixed](const std::stop_token&) { return IssuedCredentials{fixed}; });
+    const char* const name = !url.sas.empty()    ? "the URL's SAS"
+                             : fixed.sas.empty() ? "the account's key"
+                                                 : "the configured SAS";
+    P2P_ASSIGN(caller.credentials, start_source(name, [fixed](const std::stop_token&) {
+                 return IssuedCredentials{fixed};
+               }));
     return {};
   }
   P2P_ASSIGN(caller.credentials, azure_application(caller.certificates));

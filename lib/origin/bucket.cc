@@ -223,6 +223,12 @@ Result<bool> Bucket::on_rejected(const Request& sent, const Answer& answer, std:
   return true;
 }
 
+std::string Bucket::advice_on_login(const char* if_anonymous) const {
+  return has_header_named(caller_.headers, "Authorization")
+             ? "check that the Authorization header is valid, has not expired and gives access"
+             : if_anonymous;
+}
+
 Error Bucket::error_for(const Request& request, const Answer& answer, std::string_view body) const {
   const Credentials used = last_used();
   Refusal refusal = refusal_of(answer, body, used);
@@ -248,8 +254,10 @@ Error Bucket::error_for(const Request& request, const Answer& answer, std::strin
   // S3 refuses a token with status 400, and Azure an anonymous or archived read with 409.
   const bool is_refused =
       refusal.is_expiry || refusal.code == "InvalidToken" || answer.status == 409;
-  return {is_refused ? ErrorCode::kRefused : error_code_for_status(answer.status), message,
-          cause_of_status(answer.status)};
+  const ErrorCode code = is_refused ? ErrorCode::kRefused : error_code_for_status(answer.status);
+  if (code == ErrorCode::kRefused || answer.status == 400)
+    message += sent_credentials(caller_, answer);
+  return {code, message, cause_of_status(answer.status)};
 }
 
 Object object_of(const Listing& listing, std::string path, const Answer& answer) {

@@ -70,6 +70,9 @@ class Bucket : public Authorizer, public std::enable_shared_from_this<Bucket> {
   // Learns from a rejection, and returns whether to repeat the request. Nothing: it is as usual.
   virtual std::optional<bool> adapt(const Request&, const Answer&, std::string_view) { return {}; }
 
+  // For a caller without `credentials`. Returns `if_anonymous` unless a header stands in for them.
+  std::string advice_on_login(const char* if_anonymous) const;
+
   const BucketUrl url_;
   const Caller caller_;
   const std::string root_;

@@ -9,6 +9,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "base/percent_decoding.h"
 #include "crypto/digest.h"
@@ -208,6 +209,7 @@ Status add_hub_settings(bool is_anonymous, Caller& caller) {
                     : place != "HF_TOKEN" && is_hub_login_due(token, place))
     token = renewed_hub_token(token);
   if (token.empty()) return {};
+  caller.credential_names.push_back("the token from " + place);
   return add_header_line("Authorization: Bearer " + token, place, caller.headers);
 }
 
@@ -268,6 +270,11 @@ std::optional<NetrcLogin> find_netrc_login(std::string_view text, const std::str
   return entry;
 }
 
+std::string sent_credentials(const Caller& caller, const Answer& answer) {
+  if (caller.credential_names.empty() || !answer.redirected_to.empty()) return "";
+  return "; the request had " + absl::StrJoin(caller.credential_names, " and ");
+}
+
 Status check_default_login(std::string_view url) {
   const UrlParts parts = split_url(url).value_or(UrlParts());
   if (parts.scheme == "https" || parts.is_loopback()) return {};
@@ -294,6 +301,8 @@ Digest identity_of(const Caller& caller, const Credentials& keys) {
 Result<Caller> caller_for(const std::string& url, const CallerOptions& options) {
   Caller caller;
   P2P_ASSIGN(caller.headers, headers_of_options(options.headers));
+  for (const auto& [name, value] : caller.headers)
+    if (!goes_anywhere(name)) caller.credential_names.push_back(name + " from --header");
   const bool is_anonymous =
       options.is_anonymous || has_header_named(caller.headers, "Authorization");
   // The URL is checked first, so that a typing error does not run a credential process.
@@ -302,6 +311,7 @@ Result<Caller> caller_for(const std::string& url, const CallerOptions& options) 
     P2P_TRY(parsed.store == Store::kS3       ? add_s3_settings(parsed, is_anonymous, caller)
             : parsed.store == Store::kGoogle ? add_google_settings(parsed, is_anonymous, caller)
                                              : add_azure_settings(parsed, is_anonymous, caller));
+    if (caller.credentials) caller.credential_names.push_back(caller.credentials->name());
   } else if (scheme_of(url) == Scheme::kHub) {
     P2P_TRY(parse_hub_url(url));
     P2P_TRY(add_hub_settings(is_anonymous, caller));

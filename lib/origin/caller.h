@@ -46,6 +46,8 @@ class CredentialSource {
   virtual Result<Credentials> get(const std::stop_token& stop) = 0;
   // A server has rejected these as expired: the next get() renews them, if it can.
   virtual void on_expired(const Credentials&) {}
+  // For messages, like "AWS credentials from the profile 'dev'".
+  virtual std::string name() const { return {}; }
 };
 
 struct Caller {
@@ -60,7 +62,12 @@ struct Caller {
   std::string default_login;
   std::string netrc_problem;  // why its login is not used; it stays in the command
   std::string warning;        // about a setting that is ignored; the command shows it
+  // For messages: where `credentials` and `headers` come from. Older commands leave it empty.
+  std::vector<std::string> credential_names;
 };
+
+// "; the request had ...", for a refusal. Empty if that server got nothing of this caller's.
+std::string sent_credentials(const Caller& caller, const Answer& answer);
 
 // Whether the URL may get netrc's default login, which is meant for no server in particular: by
 // HTTPS, or on loopback. The error explains a refusal.

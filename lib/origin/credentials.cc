@@ -22,8 +22,8 @@ constexpr int kTokenAttempts = 3;
 class RenewingCredentials : public CredentialSource {
  public:
   RenewingCredentials(IssuedCredentials first, CredentialProvider provider,
-                      std::function<WallTime()> now)
-      : provider_(std::move(provider)), now_(std::move(now)) {
+                      std::function<WallTime()> now, std::string name)
+      : provider_(std::move(provider)), now_(std::move(now)), name_(std::move(name)) {
     accept(std::move(first));
   }
 
@@ -59,6 +59,8 @@ class RenewingCredentials : public CredentialSource {
     renew_at_ = now_();
   }
 
+  std::string name() const override { return name_; }
+
  private:
   bool is_usable() const {
     return current_.credentials != rejected_ && (!current_.expiry || now_() < *current_.expiry);
@@ -78,6 +80,7 @@ class RenewingCredentials : public CredentialSource {
 
   const CredentialProvider provider_;
   const std::function<WallTime()> now_;
+  const std::string name_;
   std::mutex mutex_;
   std::condition_variable_any renewed_;
   IssuedCredentials current_;
@@ -100,9 +103,10 @@ WallTime wall_time() {
 
 std::shared_ptr<CredentialSource> renewing_credentials(IssuedCredentials first,
                                                        CredentialProvider provider,
-                                                       std::function<WallTime()> now) {
+                                                       std::function<WallTime()> now,
+                                                       std::string name) {
   return std::make_shared<RenewingCredentials>(std::move(first), std::move(provider),
-                                               std::move(now));
+                                               std::move(now), std::move(name));
 }
 
 Result<std::string> read_token_file(const std::string& path) {
@@ -127,9 +131,8 @@ FoundSource start_source(const std::string& what, CredentialProvider provider,
     if (!issued) return credentials_error(what, issued.error());
     return issued;
   };
-  if (first) return renewing_credentials(*std::move(first), std::move(named));
-  P2P_ASSIGN(IssuedCredentials issued, named({}));
-  return renewing_credentials(std::move(issued), std::move(named));
+  if (!first) P2P_SET(first, named({}));
+  return renewing_credentials(*std::move(first), std::move(named), wall_time, what);
 }
 
 Result<IssuedCredentials> parse_token(std::string_view text, WallTime now) {

@@ -31,7 +31,8 @@ WallTime wall_time();
 // While a renewal runs or fails, callers get the previous credentials until those expire.
 std::shared_ptr<CredentialSource> renewing_credentials(IssuedCredentials first,
                                                        CredentialProvider provider,
-                                                       std::function<WallTime()> now = wall_time);
+                                                       std::function<WallTime()> now = wall_time,
+                                                       std::string name = {});
 
 // Real ones have 1 to 4 KiB.
 inline constexpr std::size_t kMaxCredentialBytes = std::size_t{64} * 1024;

@@ -84,8 +84,9 @@ class GoogleBucket : public Bucket {
     if (answer.status != 401 && answer.status != 403) return refusal;
     refusal.advice =
         !caller_.credentials
-            ? "no Google credentials were used: set GOOGLE_APPLICATION_CREDENTIALS, or "
-              "run `gcloud auth login`"
+            ? advice_on_login(
+                  "no Google credentials were used: set GOOGLE_APPLICATION_CREDENTIALS, or "
+                  "run `gcloud auth login`")
         : refusal.is_expiry ? "renew the Google credentials"
                             : "the credentials need roles/storage.objectViewer";
     if (answer.status == 403 && has_header_named(caller_.headers, "x-goog-user-project"))

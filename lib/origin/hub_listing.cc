@@ -243,6 +243,7 @@ class HubLister {
         if (const std::string flaw = advice_on_credential("it", value.substr(kBearer.size()));
             !flaw.empty())
           advice = "check the token: " + flaw;
+    advice += sent_credentials(caller_, answer);
     if (code == "RevisionNotFound")
       return failure(ErrorCode::kUsage,
                      "the repository has no revision '" + url_.revision + "'" +

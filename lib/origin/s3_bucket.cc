@@ -135,8 +135,9 @@ class S3Bucket : public Bucket {
     if (status != 401 && status != 403 && (status != 400 || caller_.credentials)) return {};
     return caller_.credentials
                ? "the credentials need s3:GetObject, and s3:ListBucket for a prefix"
-               : "the request was not signed: set AWS_PROFILE, or AWS_ACCESS_KEY_ID and "
-                 "AWS_SECRET_ACCESS_KEY";
+               : advice_on_login(
+                     "the request was not signed: set AWS_PROFILE, or AWS_ACCESS_KEY_ID and "
+                     "AWS_SECRET_ACCESS_KEY");
   }
 
   std::string region_;

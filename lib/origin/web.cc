@@ -131,7 +131,8 @@ std::string advice_on_refusal(const Request& request, const Answer& answer, bool
   return ". Pass valid credentials with --header or netrc";
 }
 
-Error status_error(const Request& request, const Probe& probe, bool has_default) {
+Error status_error(const Request& request, const Probe& probe, const Caller& caller,
+                   bool has_default) {
   const int status = probe.answer.status;
   const Cause cause = cause_of_status(status);
   const std::string what =
@@ -139,7 +140,8 @@ Error status_error(const Request& request, const Probe& probe, bool has_default)
                    reason_of(request, probe));
   if (status == 401 || status == 403)
     return refused_error("access denied to ", what,
-                         advice_on_refusal(request, probe.answer, has_default));
+                         advice_on_refusal(request, probe.answer, has_default),
+                         sent_credentials(caller, probe.answer));
   if (cause == Cause::kServerBusy)
     return unreachable_error(cause, "cannot read ", what, "; ", advice_on_busy(probe.answer));
   return usage_error(cause, cause == Cause::kNotFound ? "file not found at " : "cannot read ", what,
@@ -209,7 +211,7 @@ Result<Listing> list_web(Client& client, const std::string& url, const Caller& c
     P2P_ASSIGN(probe, probe_file(client, listing.request, sha256.has_value(), true, options));
   }
   const Answer& answer = probe.answer;
-  if (!is_file(answer)) return status_error(listing.request, probe, has_default);
+  if (!is_file(answer)) return status_error(listing.request, probe, caller, has_default);
   Object object{"", {answer.file_bytes}, sha256};
   if (!sha256)
     object.state = {answer.file_bytes, std::string(strong_etag(answer)),
