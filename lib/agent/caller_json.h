@@ -20,7 +20,7 @@ void json_fields(auto& f, Credentials& r) {
 // Without a store's credentials, which may block and have a key of their own in a request.
 void json_fields(auto& f, Caller& r) {
   P2P_KEYS(kSparse, headers, login, endpoint, region, addressing_style);
-  P2P_KEYS(kSparse, credential_names);
+  P2P_KEYS(kSparse, credential_names, has_other_route);
   auto certificates = r.certificates ? std::optional(*r.certificates) : std::nullopt;
   f("certificates", certificates, Presence::kSparse);
   if (kReadsJson<decltype(f)> && certificates)

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
 #include "net/log.h"
 #include "net/stepped_loop.h"
@@ -17,9 +18,23 @@ namespace {
 // The pause before an unreachable origin is retried grows by a second, up to this.
 constexpr Duration kLongestOriginPause = std::chrono::seconds(10);
 
+std::string advice_on_proxy(const std::optional<Client>& agent, const Error& failure) {
+  const std::string difference =
+      agent && origin::is_connection_failure(failure) ? proxy_difference(*agent) : "";
+  return difference.empty() ? "" : difference + ". If the server needs one, " + kAgentProxyAdvice;
+}
+
 }  // namespace
 
 bool takes_limits(const Client& client) { return client.knows("fetch", "limits"); }
+
+std::string proxy_difference(const Client& client) {
+  std::vector<std::string> names;
+  for (const char* name : origin::kProxyVariables)
+    if (!origin::first_variable({name}).empty()) names.emplace_back(name);
+  if (names.empty() || !client.status().lacks_proxy) return "";
+  return "this command has " + absl::StrJoin(names, " and ") + ", but the agent has no proxy";
+}
 
 std::vector<HostPort> Job::members() const {
   const auto* const link = std::get_if<Link>(&request.source);
@@ -59,6 +74,8 @@ bool Job::retry_without_agent(const Error& failure) {
   // If the origin is down, this process is about to report the same error.
   failure.code == ErrorCode::kUnreachable ? net::log_debug(failure.message)
                                           : net::log_warn(failure.message);
+  if (const std::string advice = advice_on_proxy(agent, failure); !advice.empty() && retries == 0)
+    net::log_warn(advice);
   bypass_agent(has_no_space ? "its store has no space for this content"
                             : "it cannot reach the source");
   return true;
@@ -99,6 +116,8 @@ Error Job::explain(Error failure) const {
       failure.message = origin::shown_url(url->url) + ": " + failure.message;
     if (failure.code == ErrorCode::kRefused && url->caller && !url->caller->netrc_problem.empty())
       failure.message += ". No login from netrc was sent: " + url->caller->netrc_problem;
+    if (const std::string advice = advice_on_proxy(agent, failure); !advice.empty())
+      failure.message += "; " + advice;
     const bool may_have_lost_agent = agent && failure.cause == Cause::kConnectionLost;
     if (origin::is_connection_failure(failure) && !waits_for_origin && !may_have_lost_agent)
       failure.message += ". To wait for the server, pass --stall-timeout, like 5m";

@@ -14,6 +14,12 @@ namespace p2p::agent {
 // False if the agent is too old for Request::limits, and ignores them.
 bool takes_limits(const Client& client);
 
+// If this process has a proxy and the agent has none, a text that says so. Otherwise empty.
+std::string proxy_difference(const Client& client);
+inline constexpr char kAgentProxyAdvice[] =
+    "set the same proxy variables and no_proxy for the agent, and restart it; for the service, "
+    "add Environment= lines by `systemctl edit p2p-agent`";
+
 struct Job {
   engine::Request request;
   std::optional<Client> agent;  // nothing: this process

@@ -50,8 +50,9 @@ struct AgentStatus {
   // The network flags that it has a value for, and the hints of its keys. The first released agent
   // tells neither.
   std::optional<std::vector<std::string>> settings, cluster_keys;
-  std::string suspects;  // the tag of its list; only for a StatusRequest with `brief`
-  nlohmann::json json;   // as the agent has sent it
+  bool lacks_proxy = false;  // it has no proxy variable; an older agent does not tell
+  std::string suspects;      // the tag of its list; only for a StatusRequest with `brief`
+  nlohmann::json json;       // as the agent has sent it
 
   bool has_setting(std::string_view flag) const {
     return settings && std::ranges::count(*settings, flag) > 0;
@@ -64,6 +65,7 @@ struct AgentStatus {
   friend void json_fields(auto& f, AgentStatus& r) {
     P2P_KEYS(kOptional, trackers, join, services, zone, store, key_file_problem, pid, stopping);
     P2P_KEYS(kSparse, brief, understands, instance, gossip, settings, cluster_keys, suspects);
+    P2P_KEYS(kSparse, lacks_proxy);
   }
 };
 

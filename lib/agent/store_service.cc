@@ -9,6 +9,7 @@
 #include "base/redact.h"
 #include "engine/cache/store_suspects.h"
 #include "engine/seeder.h"
+#include "origin/environment.h"
 
 namespace p2p::agent {
 namespace {
@@ -62,6 +63,7 @@ Status on_status(LocalEngine& engine, const StatusRequest& request, const Tell& 
                      .settings = settings_of(config),
                      .cluster_keys = std::vector<std::string>()};
   status.trackers = config.trackers;
+  status.lacks_proxy = !origin::has_proxy_variable();
   for (const Secret& key : config.cluster_keys.secrets())
     status.cluster_keys->push_back(hint_text(key_hint_of(key)));
   if (config.gossip) {

@@ -64,6 +64,8 @@ struct Caller {
   std::string warning;        // about a setting that is ignored; the command shows it
   // For messages: where `credentials` and `headers` come from. Older commands leave it empty.
   std::vector<std::string> credential_names;
+  // The command has a proxy that its agent lacks, and reads the URL itself if the agent cannot.
+  bool has_other_route = false;
 };
 
 // "; the request had ...", for a refusal. Empty if that server got nothing of this caller's.

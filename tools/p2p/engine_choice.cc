@@ -36,7 +36,8 @@ class WatchedEngine : public engine::LocalEngine {
   const std::unique_ptr<net::KeyFileWatch> keys_;
 };
 
-Status resolve_source(const SourceOptions& source, const NetworkOptions& options, Job& job) {
+Status resolve_source(const SourceOptions& source, const NetworkOptions& options, AgentUse use,
+                      Job& job) {
   engine::Request& request = job.request;
   P2P_ASSIGN(const std::string text, read_link_text(source.text));
   const bool is_name = !origin::is_url(text) && is_meant_as_name_link(text);
@@ -48,6 +49,9 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
     P2P_ASSIGN(origin::Caller caller,
                origin::caller_for(text, {source.headers, source.is_anonymous}));
     if (!caller.warning.empty()) net::log_warn(caller.warning);
+    job.may_bypass_agent = use != AgentUse::kRequired && !demands_agent(options.agent);
+    caller.has_other_route =
+        job.agent && job.may_bypass_agent && !agent::proxy_difference(*job.agent).empty();
     request.source = engine::UrlSource{origin::without_sas(text), parse_sha256(source.sha256),
                                        std::make_shared<const origin::Caller>(std::move(caller))};
     return {};
@@ -149,14 +153,13 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
           !options.cluster_key.empty()};
   P2P_ASSIGN(job.agent, choose_agent(options, use, LimitScope::kRequest));
   P2P_ASSIGN(job.request.limits, request_limits(options));
-  P2P_TRY(resolve_source(source, options, job));
+  P2P_TRY(resolve_source(source, options, use, job));
   if (std::holds_alternative<engine::UrlSource>(job.request.source)) {
     job.is_blob = true;
     // By default a mistyped URL fails at once. P2P_PATIENCE is set for all commands of a host, and
     // says nothing about one URL.
     job.waits_for_origin =
         !origin_of("--stall-timeout").empty() && !origins().host_wide.contains("--stall-timeout");
-    job.may_bypass_agent = use != AgentUse::kRequired && !demands_agent(options.agent);
   }
   P2P_TRY(check_request(job.request, job.is_blob));
   if (!job.agent) {

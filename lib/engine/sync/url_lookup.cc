@@ -18,6 +18,9 @@
 namespace p2p::engine {
 namespace {
 
+// A firewall may drop all but a proxy's traffic. This still outlasts one dead name server.
+constexpr Duration kDoubtfulConnectTime = std::chrono::seconds(6);
+
 // The copy into chunks needs the same space again. `limit`: that of the cache, or 0.
 bool has_spool_space(const std::filesystem::path& folder, std::uint64_t before, std::uint64_t bytes,
                      std::uint64_t limit) {
@@ -43,6 +46,11 @@ bool UrlLookup::has_digest_on_web() const {
   return source_.sha256 && origin::scheme_of(source_.url) == origin::Scheme::kWeb;
 }
 
+bool UrlLookup::has_other_route() const {
+  return scope_.context.is_daemon && !is_repeat_ && source_.caller &&
+         source_.caller->has_other_route;
+}
+
 void UrlLookup::start() {
   // Credentials must not fill a public entry until the server has said that the file is public.
   const origin::Caller caller = source_.caller ? *source_.caller : origin::Caller();
@@ -52,7 +60,8 @@ void UrlLookup::start() {
 
   if (scope_.context.cache && origin::names_hub_commit(source_.url)) return recall();
   // Peers are asked before a busy server is waited for.
-  list(!has_digest_on_web() || !scope_.can_find_peers());
+  const bool may_ask_peers = has_digest_on_web() && scope_.can_find_peers();
+  list(!may_ask_peers && !has_other_route());
 }
 
 FetchWait UrlLookup::status() const {
@@ -76,7 +85,7 @@ void UrlLookup::recall() {
       },
       [this](std::optional<UrlListing> found) {
         recalled_ = std::move(found);
-        list(!recalled_);
+        list(!recalled_ && !has_other_route());
       });
 }
 
@@ -87,7 +96,12 @@ void UrlLookup::list(bool may_wait) {
       !source_.compare && origin::scheme_of(source_.url) == origin::Scheme::kBucket;
   options.on_refused = std::bind_front(&AllowedReads::forget, allowed_);
 
-  scope_.run([client = scope_.context.origins, source = source_, part = scope_.request.part,
+  auto client = scope_.context.origins;
+  if (!may_wait && has_other_route())
+    client = std::make_shared<origin::Client>(
+        origin::ClientOptions{.connect_time = kDoubtfulConnectTime});
+
+  scope_.run([client, source = source_, part = scope_.request.part,
               options] { return list_url(*client, source, part, options); },
              [this, may_wait](Result<UrlListing> found) {
                found ? on_listed(*std::move(found)) : on_server_failed(found.error(), may_wait);
@@ -119,9 +133,11 @@ void UrlLookup::on_server_failed(const Error& why, bool has_waited) {
     return retry_timer_.arm(net::Loop::now() + *pause);
   }
 
-  if (!has_digest_on_web()) return end(why);
-  ask_peers([this, why, has_waited](std::optional<std::uint64_t> bytes) {
-    if (!bytes) return has_waited ? end(why) : list(true);
+  const bool is_silent = why.cause == Cause::kTimeout || why.cause == Cause::kDns;
+  const bool is_final = has_waited || (is_silent && has_other_route());
+  if (!has_digest_on_web()) return is_final ? end(why) : list(true);
+  ask_peers([this, why, is_final](std::optional<std::uint64_t> bytes) {
+    if (!bytes) return is_final ? end(why) : list(true);
     net::log_warn(why.message + "; fetching the file from peers");
     end(public_blob(source_, origin::shown_url(source_.url), *bytes));
   });

@@ -29,6 +29,7 @@ class UrlLookup {
 
  private:
   bool has_digest_on_web() const;
+  bool has_other_route() const;
   bool may_reconnect(const Error& why) const;
   void recall();
   void list(bool may_wait);

@@ -10,6 +10,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "agent/call.h"
+#include "agent/job.h"
 #include "agent/socket_path.h"
 #include "base/transformed.h"
 #include "base/version.h"
@@ -304,6 +305,14 @@ Result<Findings> check_replicas(const DoctorContext& context) {
   return Findings{doctor::judge_no_planner(listing.error().message)};
 }
 
+// Only a URL can show whether the difference matters.
+Findings compare_proxies(const agent::Client& client) {
+  const std::string difference = agent::proxy_difference(client);
+  if (difference.empty()) return {};
+  return {{"proxy", doctor::Level::kInfo, "only_command", "", difference,
+           absl::StrCat("if origins need one, ", agent::kAgentProxyAdvice)}};
+}
+
 void start_host_checks(Checkup& checkup, const DoctorContext& context) {
   const Duration timeout = context.network.timeout;
   checkup.start(
@@ -312,6 +321,7 @@ void start_host_checks(Checkup& checkup, const DoctorContext& context) {
   if (context.agent) {
     checkup.start("tracker", [&context] { return context.findings_of({"network"}); });
     checkup.start("libcurl", [&context] { return context.findings_of({"http"}); });
+    checkup.start("proxy", [&context] { return compare_proxies(*context.agent); });
     checkup.start(
         "disk", [&context] { return context.findings_of({"disk"}); }, 2 * timeout);
     return;

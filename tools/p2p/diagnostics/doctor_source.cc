@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "agent/job.h"
 #include "content/zeros.h"
 #include "doctor/host_probes.h"
 #include "doctor/rollout_verdicts.h"
@@ -10,6 +11,7 @@
 #include "engine/sync/url_listing.h"
 #include "net/log.h"
 #include "origin/document.h"
+#include "origin/environment.h"
 #include "origin/url.h"
 #include "os/key_file.h"
 #include "tools/p2p/names.h"
@@ -82,8 +84,9 @@ void check_route(const DoctorContext& context, const std::string& server, bool i
                  DoctorSource& found) {
   if (is_reached) found.route = doctor::Route::kCommand;
   if (!context.agent || server.empty()) return;
-  const auto response =
-      context.ask({.check = "route", .server = server, .only_by_proxy = is_reached});
+  const auto response = context.ask({.check = "route",
+                                     .server = server,
+                                     .only_by_proxy = is_reached && !origin::has_proxy_variable()});
   if (!response) return;
   const std::string failure = response->failure;
   if (!is_reached && failure.empty()) found.route = doctor::Route::kOnlyAgent;
@@ -93,7 +96,9 @@ void check_route(const DoctorContext& context, const std::string& server, bool i
          "the agent gets no response from the origin, so a fetch would run without it, or fail "
          "with --store-only, --pin or --detach: " +
              failure,
-         "correct the proxy variables in the agent's environment, and restart it"});
+         context.agent->status().lacks_proxy
+             ? agent::kAgentProxyAdvice
+             : "correct the proxy variables in the agent's environment, and restart it"});
 }
 
 Status resolve_url(const DoctorContext& context, const SourceOptions& options,
@@ -107,7 +112,8 @@ Status resolve_url(const DoctorContext& context, const SourceOptions& options,
   origin::Client client({.connect_time = timeout, .stall_time = timeout});
   Result<engine::UrlListing> response = engine::list_url(client, source, {}, {});
   const std::string url = origin::shown_url(source.url);
-  check_route(context, server_of(options.text, *source.caller),
+  check_route(context,
+              server_of(response ? response->listing.request.url : options.text, *source.caller),
               response || !origin::is_connection_failure(response.error()), found);
   if (found.route == doctor::Route::kOnlyAgent) {
     found.findings.push_back(
