@@ -1,21 +1,19 @@
 #include "copy/bootstrap.h"
 
-#include <elf.h>
-#include <sys/auxv.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstring>
 #include <filesystem>
 #include <fstream>
-#include <span>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "copy/frames.h"
 #include "crypto/digest.h"
+#include "net/log.h"
 #include "os/child_process.h"
 #include "os/rooted.h"
 
@@ -58,10 +56,15 @@ refuse() {
   say "unsupported $*"
   exit 1
 }
+machine= name=none
+case $(uname -sm) in
+@BINARIES@esac
 set -- "${XDG_CACHE_HOME:-$HOME/.cache}/p2p/bin" "${TMPDIR:-/tmp}/p2p-bin-$(id -u)" "/var/tmp/p2p-bin-$(id -u)"
-for folder; do if own "$folder" && own "$folder/@NAME@"; then run "$folder/@NAME@"; fi; done
+for folder; do if own "$folder" && own "$folder/$name"; then run "$folder/$name"; fi; done
 run p2p
-[ "$(uname -sm)" = '@SYSTEM@' ] ||
+[ -n "$machine" ] || [ "$(uname -sm)" != 'Linux @OTHER@' ] ||
+  refuse "it runs Linux @OTHER@, and this p2p is for @SYSTEM@; install p2p for that system in its PATH, or beside this one as p2p-@OTHER@"
+[ -n "$machine" ] ||
   refuse "it runs $(uname -sm), and this p2p is for @SYSTEM@; install p2p for that system in its PATH"
 [ -z "$sudo" ] || why=$(sudo -n true 2>&1 </dev/null) ||
   refuse "--sudo needs sudo without a password, for all commands or for a p2p in its PATH:" $why
@@ -73,45 +76,68 @@ for folder; do
   [ -z "$as_root" ] || guarded "$(readlink -f "$folder")" || continue
   { echo '#!/bin/sh' >"$new" && chmod 700 "$new" && $sudo "$new"; } </dev/null 2>/dev/null || continue
   find "$folder" -name 'p2p-*' -type f -mtime +30 -exec rm -f {} + 2>/dev/null
-  if command -v gzip >/dev/null; then say send gzip; else say send; fi
+  if command -v gzip >/dev/null; then say send $machine gzip; else say send $machine; fi
   read -r bytes filter
   head -c "$bytes" | { $filter >"$new" 2>/dev/null || cat >/dev/null; }
-  [ "$(wc -c <"$new")" -eq @BYTES@ ] || continue
+  [ "$(wc -c <"$new")" -eq $size ] || continue
+  works "$new" || ! "$new" version </dev/null >/dev/null 2>&1 || [ $machine != @OTHER@ ] ||
+    refuse "p2p-@OTHER@ is another version than the p2p beside it; install both from one build"
   works "$new" ||
-    refuse "this p2p needs glibc 2.34 or later, and does not run there ($("$new" version 2>&1 </dev/null | head -n 1)); install a p2p that was built on that system in its PATH"
-  ln "$new" "$folder/@NAME@" 2>/dev/null
-  { own "$folder/@NAME@" && works "$folder/@NAME@"; } || mv -f "$new" "$folder/@NAME@"
+    refuse "this p2p for $machine needs glibc $glibc or later, and does not run there ($("$new" version 2>&1 </dev/null | head -n 1)); install a p2p that was built on that system in its PATH"
+  ln "$new" "$folder/$name" 2>/dev/null
+  { own "$folder/$name" && works "$folder/$name"; } || mv -f "$new" "$folder/$name"
   rm -f "$new"
-  run "$folder/@NAME@"
+  run "$folder/$name"
 done
 refuse "it has no p2p, and each of $* is full, read-only${as_root:+, writable by others} or mounted noexec; install p2p in its PATH, or set XDG_CACHE_HOME there"
 }
 )sh";
 
-// Leaves out the symbols and debug information, which follow the segments and can be most of it.
-Result<std::string> loadable_part(const std::filesystem::path& program) {
-  // NOLINTNEXTLINE(performance-no-int-to-ptr): the kernel passes the address as a number
-  const auto* const segments = reinterpret_cast<const Elf64_Phdr*>(getauxval(AT_PHDR));
-  std::size_t size = 0;
-  for (const Elf64_Phdr& segment : std::span(segments, getauxval(AT_PHNUM)))
-    size = std::max<std::size_t>(size, segment.p_offset + segment.p_filesz);
-  std::string bytes(size, '\0');
-  if (!std::ifstream(program, std::ios::binary).read(bytes.data(), std::streamsize(size)))
-    return system_error("read", program, errno);
-  Elf64_Ehdr header;
-  std::memcpy(&header, bytes.data(), sizeof header);
-  header.e_shoff = header.e_shnum = header.e_shstrndx = 0;
-  std::memcpy(bytes.data(), &header, sizeof header);
-  return bytes;
+Result<HostBinary> load_binary(const std::filesystem::path& program) {
+  std::ifstream file(program, std::ios::binary);
+  if (!file) return system_error("read", program, errno);
+  P2P_ASSIGN(Executable executable, read_executable(file));
+  return HostBinary{std::move(executable)};
+}
+
+// Hosts will run it, and this program may be in a folder such as /tmp.
+bool has_trusted_owner(const std::filesystem::path& program, const std::filesystem::path& self) {
+  struct stat own = {}, name = {}, file = {};
+  if (stat(self.c_str(), &own) != 0 || lstat(program.c_str(), &name) != 0 ||
+      stat(program.c_str(), &file) != 0)
+    return false;
+  const auto is_trusted = [&](uid_t user) {
+    return user == 0 || user == geteuid() || user == own.st_uid;
+  };
+  return is_trusted(name.st_uid) && is_trusted(file.st_uid) && (file.st_mode & S_IWOTH) == 0;
+}
+
+std::optional<HostBinary> load_sibling(const std::filesystem::path& self,
+                                       const std::string& machine) {
+  const std::filesystem::path program = self.parent_path() / ("p2p-" + machine);
+  if (access(program.c_str(), F_OK) != 0) return std::nullopt;
+
+  auto binary = has_trusted_owner(program, self) ? load_binary(program)
+                                                 : refused_error("another user can change it");
+  if (binary && binary->machine == machine) return *std::move(binary);
+  net::log_warn("ignoring ", program.string(), ": ",
+                binary ? "it is for another architecture" : binary.error().message);
+  return std::nullopt;
+}
+
+std::string script_case_for(const HostBinary& binary) {
+  return absl::StrCat("'Linux ", binary.machine, "') machine=", binary.machine, " name=p2p-",
+                      chunk_digest(bytes_of(binary.bytes)).hex().substr(0, kBinaryHashDigits),
+                      " size=", binary.bytes.size(), " glibc=", binary.glibc, " ;;\n");
 }
 
 }  // namespace
 
-const std::string& Bootstrap::compressed() const {
+const std::string& HostBinary::compressed() const {
   if (gzipped) return *gzipped;
   const Fd file(memfd_create("p2p", MFD_CLOEXEC));
   const bool is_written = file &&
-                          write(file.get(), binary.data(), binary.size()) == std::ssize(binary) &&
+                          write(file.get(), bytes.data(), bytes.size()) == std::ssize(bytes) &&
                           lseek(file.get(), 0, SEEK_SET) == 0;
   return gzipped.emplace(is_written ? output_of({"gzip", "-3"}, file.get()).value_or("") : "");
 }
@@ -120,21 +146,27 @@ Result<Bootstrap> Bootstrap::make(Duration timeout) {
   std::error_code failure;
   const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", failure);
   if (failure) return system_error("find", "this program", failure.value());
-  P2P_ASSIGN(std::string binary, loadable_part(self));
   utsname system{};
   uname(&system);
+
+  std::vector<HostBinary> binaries(1);
+  P2P_ASSIGN(binaries[0], load_binary(self));
+  if (binaries[0].machine.empty()) binaries[0].machine = system.machine;
+  const std::string other = binaries[0].machine == "x86_64" ? "aarch64" : "x86_64";
+  if (auto sibling = load_sibling(self, other)) binaries.push_back(*std::move(sibling));
+  std::string cases;
+  for (const HostBinary& binary : binaries) cases += script_case_for(binary);
+
   const std::string version = absl::StrCat(kProtocolVersion),
                     seconds =
                         absl::StrCat(std::chrono::ceil<std::chrono::seconds>(timeout).count());
-  std::string script = absl::StrReplaceAll(
-      kScript,
-      {{"@MARKER@", std::string(kMarker)},
-       {"@VERSION@", version},
-       {"@SECONDS@", seconds},
-       {"@NAME@", "p2p-" + chunk_digest(bytes_of(binary)).hex().substr(0, kBinaryHashDigits)},
-       {"@SYSTEM@", absl::StrCat(system.sysname, " ", system.machine)},
-       {"@BYTES@", absl::StrCat(binary.size())}});
-  return Bootstrap{{self, "cp-host", version, seconds}, std::move(script), std::move(binary)};
+  std::string script = absl::StrReplaceAll(kScript, {{"@MARKER@", std::string(kMarker)},
+                                                     {"@VERSION@", version},
+                                                     {"@SECONDS@", seconds},
+                                                     {"@BINARIES@", cases},
+                                                     {"@SYSTEM@", "Linux " + binaries[0].machine},
+                                                     {"@OTHER@", other}});
+  return Bootstrap{{self, "cp-host", version, seconds}, std::move(script), std::move(binaries)};
 }
 
 }  // namespace p2p::copy

@@ -4,7 +4,7 @@
 // after it. It prints lines that begin with kMarker; a login may print others before.
 //
 //   login              the shell runs
-//   send, send gzip    it reads the binary from stdin; again if that folder is full
+//   send ARCH [gzip]   it reads that binary from stdin; again if that folder is full
 //   earlier VERSION    it cannot run this binary, and starts the host's p2p with that version
 //   unsupported TEXT   it ends
 //   ready              from `p2p cp-host`: frames follow in both directions
@@ -16,11 +16,19 @@
 
 #include "base/result.h"
 #include "base/time.h"
+#include "copy/executable.h"
 
 namespace p2p::copy {
 
 inline constexpr std::string_view kMarker = "p2p-cp: ";
 inline constexpr int kMaxUploads = 3;
+
+struct HostBinary : Executable {
+  // Empty if this host has no gzip. The first call takes about a second.
+  const std::string& compressed() const;
+
+  mutable std::optional<std::string> gzipped = std::nullopt;
+};
 
 // This program, and how to run it elsewhere.
 struct Bootstrap {
@@ -29,12 +37,8 @@ struct Bootstrap {
 
   std::vector<std::string> local_command;
   std::string script;  // it has none of the user's text
-  std::string binary;
-
-  // Empty if this host has no gzip. The first call takes about a second.
-  const std::string& compressed() const;
-
-  mutable std::optional<std::string> gzipped = std::nullopt;
+  // This one, and p2p-x86_64 or p2p-aarch64 if that is in its folder.
+  std::vector<HostBinary> binaries;
 };
 
 }  // namespace p2p::copy

@@ -147,12 +147,15 @@ void RemoteShell::on_line(std::string_view line) {
   if (!line.starts_with(kMarker)) return;
   line.remove_prefix(kMarker.size());
   handlers_.on_activity();
+  const auto wanted = std::ranges::find_if(bootstrap_.binaries, [&](const HostBinary& each) {
+    return line.starts_with("send " + each.machine);
+  });
   if (line == "ready") {
     is_ready_ = true;
     last_errors_.clear();  // a banner
     handlers_.on_ready(version_);
-  } else if (line.starts_with("send") && ++uploads_ <= kMaxUploads) {
-    upload(line == "send gzip");
+  } else if (wanted != bootstrap_.binaries.end() && ++uploads_ <= kMaxUploads) {
+    upload(*wanted, line.ends_with(" gzip"));
   } else if (line == "earlier 1" || line == "earlier 2") {
     version_ = line == "earlier 1" ? 1 : 2;
   } else if (line != "login") {
@@ -164,9 +167,9 @@ void RemoteShell::on_line(std::string_view line) {
   }
 }
 
-void RemoteShell::upload(bool may_compress) {
-  const bool compresses = may_compress && !bootstrap_.compressed().empty();
-  const std::string& bytes = compresses ? bootstrap_.compressed() : bootstrap_.binary;
+void RemoteShell::upload(const HostBinary& binary, bool may_compress) {
+  const bool compresses = may_compress && !binary.compressed().empty();
+  const std::string& bytes = compresses ? binary.compressed() : binary.bytes;
   io_->write(absl::StrCat(bytes.size(), compresses ? " gzip -dc\n" : " cat\n"));
   upload_from(bytes, 0);
 }

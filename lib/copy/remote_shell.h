@@ -64,7 +64,7 @@ class RemoteShell {
   void on_bytes(std::string_view bytes);
   void on_line(std::string_view line);
   void on_error_line(std::optional<std::string_view> line);
-  void upload(bool may_compress);
+  void upload(const HostBinary& binary, bool may_compress);
   void upload_from(const std::string& bytes, std::size_t offset);
   void fail(Error why);
 

@@ -41,10 +41,8 @@ def unpack(package, folder):
     return next(folder.glob("*/bin")).parent
 
 
-def symbols_newer_than_oldest_glibc(binary):
-    symbols = re.findall(r"(\w+)@GLIBC_(\d+)\.(\d+)", run("readelf", "--wide", "--dyn-syms", binary))
-    assert symbols, f"{binary} has no versioned symbols"
-    return [name for name, major, minor in symbols if (int(major), int(minor)) > OLDEST_GLIBC]
+def glibc_needed_by(binary):
+    return "2." + max(re.findall(r"GLIBC_2\.(\d+)", run("readelf", "--version-info", binary)), key=int)
 
 
 class Builds(Hosts):

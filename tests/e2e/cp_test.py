@@ -12,6 +12,7 @@ import subprocess
 import sys
 import unittest
 
+from builds import glibc_needed_by
 from harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd, free_port
 from hosts import MIB, wait_until
 from json_test import documented, keys_in
@@ -881,13 +882,26 @@ class Failures(Copies):
         self.login("no-cache", "CACHE=/dev/null")
         self.login("installed", f"mkdir bin; ln -s {BINARY} bin/p2p; PATH=$PWD/bin:$PATH CACHE=$PWD")
         # The loader rejects the binary for want of a symbol version, as it does on a host with an old glibc.
-        self.login("old", r"""mkdir bin; printf '#!/bin/sh\n/bin/gzip "$@" | sed s/GLIBC_2.34/GLIBC_9.99/' >bin/gzip; chmod +x bin/gzip
+        self.login("old", r"""mkdir bin; printf '#!/bin/sh\n/bin/gzip "$@" | sed s/GLIBC_2.17/GLIBC_9.99/' >bin/gzip; chmod +x bin/gzip
                               PATH=$PWD/bin:$PATH CACHE=$PWD""")
         results = self.cp(self.source, "sparc,old,no-cache,installed:.", code=FAILED)
         self.assertEqual(sorted(host for host, each in results.items() if not each["ok"]), ["old", "sparc"])
-        self.assertRegex(results["old"]["message"], "needs glibc 2.34.*GLIBC_9.99.*install a p2p")
+        self.assertRegex(results["old"]["message"], f"needs glibc {glibc_needed_by(BINARY)} or later.*GLIBC_9.99.*install a p2p")
         self.assertRegex(results["sparc"]["message"], "sparc64.*install p2p")
         self.assertEqual([path.parts[-4] for path in self.hosts.glob("*/*/*/p2p-*")], ["no-cache"])
+
+    def test_a_wrong_binary_for_the_other_architecture_is_not_sent(self):
+        other = "aarch64" if os.uname().machine == "x86_64" else "x86_64"
+        self.login("other", f'mkdir -p bin; echo "echo Linux {other}" >bin/uname; chmod +x bin/uname; PATH=$PWD/bin:$PATH')
+        self.binary = shutil.copy(BINARY, str(self.folder / "p2p"))
+        sibling = self.folder / f"p2p-{other}"
+        for source, mode, reason in (("/bin/true", 0o755, "it is for another architecture"), (self.rsh, 0o755, "it is not a whole"),
+                                     ("/bin/true", 0o757, "another user can change it")):
+            shutil.copy(source, sibling).chmod(mode)
+            results = self.cp(self.source, "a,other:.", code=FAILED)
+            self.assertTrue(results["a"]["ok"])
+            self.assertIn(f"beside this one as {sibling.name}", results["other"]["message"])
+            self.assertIn(f"{sibling}: {reason}", self.process.error_text())
 
 
 @unittest.skipIf(subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode, "needs network namespaces")

@@ -1,8 +1,10 @@
 // A list of hosts gives plain names, and no output of a host crashes `p2p cp`.
 #include <cstddef>
 #include <cstdint>
+#include <sstream>
 
 #include "copy/coordinator.h"
+#include "copy/executable.h"
 #include "copy/host_list.h"
 #include "copy/rsync_patterns.h"
 
@@ -20,6 +22,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     (void)p2p::copy::stray_meaning(stray, "name", true);
   (void)p2p::copy::rsync_includes({std::string(text)});
   (void)p2p::copy::rsync_readings({std::string(text)}, "name");
+  std::istringstream file{std::string(text)};
+  if (const auto found = p2p::copy::read_executable(file)) P2P_CHECK(found->bytes.size() <= size);
   for (const std::size_t sender : {0, 1}) {
     const auto ignore = [](const auto&...) {};
     p2p::copy::Coordinator core({{"", "a"}, {{}, {}}, {}, {}},
