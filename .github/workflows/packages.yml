@@ -1,0 +1,32 @@
+name: Packages
+on:
+  push:
+    tags: ['**']
+permissions:
+  contents: read
+jobs:
+  package:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      options: --privileged --init # for namespaces and FUSE
+    steps:
+      - name: Install what the next steps need
+        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the packages' version comes from the history
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$PWD"
+      - name: Install micromamba, for glibc 2.28
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: ./dev package --arch both --check
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: build/package
+          if-no-files-found: error
