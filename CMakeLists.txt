@@ -1,5 +1,5 @@
 # p2p: one CMake target for each folder, so that the linker enforces their dependencies (see docs/architecture.md).
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 file(STRINGS lib/base/version.h version REGEX kProgramVersion)
 string(REGEX MATCH "[0-9]+\\.[0-9]+\\.[0-9]+" version "${version}")
 project(p2p VERSION ${version} LANGUAGES C CXX ASM)
@@ -18,6 +18,8 @@ endif()
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1")
 set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O2 -g1")
 
+option(P2P_STATIC "prefer static libraries, so that the binary can be copied to other hosts" ON)
+set(P2P_GLIBC_SYSROOT "" CACHE PATH "conda-forge's sysroot of glibc 2.28, to link against")
 option(P2P_FUZZ "build the libFuzzer targets (needs clang)" OFF)
 set(P2P_SANITIZE "" CACHE STRING "sanitizers for every target: 'address,undefined' or 'thread'")
 # CI uses g++ 12. A new warning of a later compiler should not stop a user's build.
@@ -45,7 +47,7 @@ if(P2P_SANITIZE)
   add_link_options(-fsanitize=${P2P_SANITIZE} $<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-no-pie>)
   # g++ 12 sees uninitialised values in <regex> under the address sanitizer where there are none.
   add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
-elseif(NOT P2P_FUZZ)
+elseif(P2P_STATIC AND NOT P2P_FUZZ)
   # One binary that runs on a host without our libraries.
   add_link_options(-static-libstdc++ -static-libgcc)
 endif()
@@ -76,9 +78,8 @@ add_subdirectory(lib/doctor)
 add_subdirectory(lib/copy)
 add_subdirectory(lib/kube)
 add_subdirectory(tools)
-if(NOT P2P_SANITIZE AND NOT P2P_FUZZ)
-  add_library(glibc_compat OBJECT cmake/glibc_compat.c)
-  target_link_libraries(p2p PRIVATE glibc_compat)
+if(P2P_STATIC AND NOT P2P_SANITIZE AND NOT P2P_FUZZ)
+  include(cmake/old_glibc.cmake)
 endif()
 p2p_common_headers(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_release_core p2p_release p2p_replica_core p2p_replica
                    p2p_tracker p2p_gossip p2p_peer p2p_net p2p_http p2p_redis
