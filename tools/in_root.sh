@@ -1,5 +1,5 @@
 #!/bin/bash
-# in_root.sh ROOT ARGUMENT...: runs `./dev ARGUMENT...` with the folder ROOT as its root file system. See `./dev in-debian`.
+# in_root.sh ROOT COMMAND...: runs the command in the checkout, with the folder ROOT as its root file system. See `./dev in-debian`.
 #
 # The checkout keeps its path, and its build/ is ROOT/build. All mounts are private to a namespace and end with the command.
 set -euo pipefail
@@ -23,6 +23,7 @@ share "$root/build" "$PWD/build"
 # A git worktree keeps its history elsewhere.
 if history=$(git rev-parse --path-format=absolute --git-common-dir 2>/dev/null); then share "$history"; fi
 released=$(realpath -m "${P2P_RELEASED:-../shared/release}")
+[[ -d $released ]] || released=$PWD/build/released
 if [[ -d $released ]]; then share "$released"; fi
 
 # After chroot instead of pivot_root, tests could not create user namespaces.
@@ -33,4 +34,4 @@ hash -r
 export PATH=/usr/sbin:/usr/bin
 umount --lazy /mnt
 cd "$checkout"
-exec env -i PATH="$PATH" HOME=/root LANG=C.UTF-8 TERM="${TERM:-dumb}" P2P_RELEASED="$released" ./dev "$@"
+exec env -i PATH="$PATH" HOME=/root LANG=C.UTF-8 TERM="${TERM:-dumb}" P2P_RELEASED="$released" "$@"

@@ -10,10 +10,9 @@ from harness import OK, USAGE
 from hosts import Host, Hosts
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-OLDEST_GLIBC = (2, 34)
-# ./dev installs glibc 2.34 and libcurl 7.76 here.
-OLDEST_LIBRARIES = ROOT / "build/oldest-libraries"
-OLDEST_LIB64 = OLDEST_LIBRARIES / "x86_64-conda-linux-gnu/sysroot/lib64"
+# ./dev installs these.
+OLD_GLIBC = ROOT / f"build/glibc-2.28-{os.uname().machine}/{os.uname().machine}-conda-linux-gnu/sysroot/lib64"
+OLD_LIBCURL = ROOT / "build/libcurl-7.61/lib"
 
 
 def run(*command, **how):

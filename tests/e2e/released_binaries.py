@@ -7,7 +7,9 @@ import os
 import pathlib
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-RELEASED = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release"))  # the folder with p2p-COMMIT.xz
+SHARED = ROOT.parent / "shared/release"
+# The folder with p2p-COMMIT.xz.
+RELEASED = pathlib.Path(os.environ.get("P2P_RELEASED", SHARED if SHARED.exists() else ROOT / "build/released"))
 
 
 class NoBinary(Exception):
@@ -17,7 +19,7 @@ class NoBinary(Exception):
 def released_binary(commit):
     archive = (RELEASED.parent if RELEASED.is_file() else RELEASED) / f"p2p-{commit}.xz"
     if not archive.exists():
-        raise NoBinary(f"there is no released binary at {archive}; P2P_RELEASED may name its folder")
+        raise NoBinary(f"there is no released binary at {archive}; `./dev released` builds it, or P2P_RELEASED may name its folder")
     compressed = archive.read_bytes()
     folder = ROOT / "build/released" / f"{commit}-{hashlib.sha256(compressed).hexdigest()[:16]}"
     folder.mkdir(parents=True, exist_ok=True)

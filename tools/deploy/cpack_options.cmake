@@ -4,14 +4,19 @@ set(deploy "${CMAKE_CURRENT_LIST_DIR}")
 include("${deploy}/../../cmake/package_version.cmake")
 p2p_package_version(version "${CPACK_PACKAGE_VERSION}" "${CPACK_P2P_BUILD}")
 
+if(CPACK_P2P_OTHER)
+  set(CPACK_PRE_BUILD_SCRIPTS "${deploy}/other_binary.cmake")
+endif()
+
 if(CPACK_GENERATOR STREQUAL "DEB")
   set(CPACK_DEBIAN_PACKAGE_VERSION "${version}")
   set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
   set(CPACK_DEBIAN_PACKAGE_SECTION net)
   set(CPACK_DEBIAN_PACKAGE_DEPENDS "adduser, init-system-helpers (>= 1.54~)") # for the maintainer scripts
-  if(CPACK_P2P_IS_CROSS)
+  if(CPACK_P2P_IS_CROSS OR CPACK_P2P_OTHER)
     # dpkg-shlibdeps knows only the libraries that are installed on this machine.
     string(REPLACE aarch64 arm64 CPACK_DEBIAN_PACKAGE_ARCHITECTURE "${CPACK_P2P_PROCESSOR}")
+    string(REPLACE x86_64 amd64 CPACK_DEBIAN_PACKAGE_ARCHITECTURE "${CPACK_DEBIAN_PACKAGE_ARCHITECTURE}")
     execute_process(COMMAND readelf --version-info "${CPACK_P2P_BUILD}/bin/p2p" OUTPUT_VARIABLE glibc COMMAND_ERROR_IS_FATAL ANY)
     string(REGEX MATCHALL "GLIBC_[0-9.]+" glibc "${glibc}")
     list(SORT glibc COMPARE NATURAL)
@@ -42,10 +47,11 @@ elseif(CPACK_GENERATOR STREQUAL "RPM")
   set(CPACK_RPM_PRE_UNINSTALL_SCRIPT_FILE "${deploy}/rpm/preun")
   set(CPACK_RPM_POST_UNINSTALL_SCRIPT_FILE "${deploy}/rpm/postun")
   set(CPACK_RPM_POST_TRANS_SCRIPT_FILE "${deploy}/rpm/posttrans")
-  set(CPACK_PRE_BUILD_SCRIPTS "${deploy}/rpm/layout.cmake")
+  list(APPEND CPACK_PRE_BUILD_SCRIPTS "${deploy}/rpm/layout.cmake")
   set(CPACK_RPM_SPEC_INSTALL_POST "%{nil}") # the files are already stripped and compressed
   # libcurl is named by its soname, which libcurl-minimal provides too.
   set(CPACK_RPM_SPEC_MORE_DEFINE "%define _build_id_links none
+%define __requires_exclude_from ^/usr/bin/p2p-
 %define _binary_payload w9.zstdio
 Recommends: libcurl.so.4()(64bit), ca-certificates, libgcrypt
 Suggests: fuse3, fuse3-libs")
