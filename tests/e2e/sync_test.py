@@ -5,6 +5,7 @@ import hashlib
 import os
 import shutil
 import signal
+import subprocess
 import time
 import unittest
 import urllib.request
@@ -68,6 +69,16 @@ class Prefixes(Synced):
             self.assertEqual([stored_bytes(first), stored_bytes(second)], [before + size] * 2)
         second.agent.stop()
         self.sync(self.host(agent=True), reads=0)
+
+    def test_a_copy_with_the_mtimes_of_its_producer_is_kept_if_it_was_made_after_the_upload(self):
+        (host := self.host()).got.joinpath("d").mkdir(parents=True)
+        if subprocess.check_output(["stat", "-c", "%W", host.got]) == b"0\n":
+            self.skipTest("this file system keeps no time of creation")
+        for name, data in self.files.items():
+            (host.got / name).write_bytes(data)
+            os.utime(host.got / name, (1, 1))
+        self.s3.times["data/d/1.bin"] += 2000
+        self.sync(host, reads=OBJECT)
 
     def test_an_update_fetches_only_what_the_target_lacks(self):
         for host in (self.host(), self.host(agent=True)):

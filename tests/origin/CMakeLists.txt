@@ -9,6 +9,7 @@ p2p_test(origin
   aws_credentials_test.cc
   caller_test.cc
   certificate.cc
+  cli_login_test.cc
   client_test.cc
   cloud_stores_test.cc
   headers_test.cc

@@ -342,6 +342,34 @@ TEST_CASE("a container's role is read with its token and without a proxy") {
     CHECK_FALSE(is_container_role_url(url));
 }
 
+TEST_CASE("an instance's region counts only without a configured region or endpoint") {
+  const auto [zone, region] =
+      GENERATE(table<std::string, std::string>({{"cn-north-1a", "cn-north-1"},
+                                                {"us-west-2-lax-1a", "us-west-2"},
+                                                {"nova", ""},
+                                                {"other.example/1a", ""}}));
+  const ScriptedServer service([text = zone](const Asked& asked) {
+    return Reply{answer(
+        asked.target() == "/latest/meta-data/placement/availability-zone/" ? text : "session")};
+  });
+  TestHome home;
+  const auto found = [] {
+    return value_of(caller_for("s3://bucket/a", {.is_anonymous = true})).region;
+  };
+  home.set("AWS_EC2_METADATA_SERVICE_ENDPOINT", service.url());
+  home.set("AWS_METADATA_SERVICE_TIMEOUT", "30");
+  CHECK(found().empty());
+  home.set("AWS_EC2_METADATA_DISABLED", "false");
+  CHECK(found() == region);
+
+  home.set("AWS_ENDPOINT_URL", service.url());
+  CHECK(found().empty());
+  home.set("AWS_ENDPOINT_URL", std::nullopt);
+  home.set("AWS_REGION", "mine");
+  CHECK(found() == "mine");
+  CHECK(service.asked().size() == 2);
+}
+
 TEST_CASE("an instance's role is read by IMDSv2, or by version 1 where that is allowed") {
   std::atomic<bool> has_v2 = true, has_role = true;
   const ScriptedServer service([&](const Asked& asked) {
@@ -356,6 +384,7 @@ TEST_CASE("an instance's role is read by IMDSv2, or by version 1 where that is a
   });
   TestHome home;
   home.set("AWS_EC2_METADATA_SERVICE_ENDPOINT", service.url());
+  home.set("AWS_REGION", "eu-west-1");
   home.set("AWS_METADATA_SERVICE_TIMEOUT", "30");
   CHECK(found_credentials().key_id == "anonymous");
   CHECK(service.connections() == 0);

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 import subprocess
 import threading
 import unittest.mock
@@ -218,6 +219,30 @@ def fetch_with_few_requests(world, host, first, copy, uniform, denied):
     else:
         check(process.code != OK and read_tree(target) is None, ACCESS, "a caller whom the origin refuses gets data", process)
     for path in (own, target):
+        remove(path)
+
+
+@step(0.5, host=HOSTS, via=VIA, login=("valid", "ended"), public=YES_NO)
+def fetch_with_cli_login(world, host, via, login, public):
+    require(can_fetch(host, via) and not host.is_released)
+    tools, target, s3 = world.new_path(world.folder), world.new_path(host.disk), object_stores.S3
+    keys = json.dumps({"Version": 1, "AccessKeyId": "sso", "SecretAccessKey": s3.secret_of("sso"), "SessionToken": s3.token_of("sso")})
+    tools.mkdir()
+    (tools / "config").write_text("[default]\nsso_session = org\n")
+    (tools / "aws").write_text(f"#!/bin/sh\necho '{keys}'; [ {login} = valid ]\n")
+    (tools / "aws").chmod(0o755)
+    with contextlib.closing(Bucket(world, dict.fromkeys("ab", CHUNK))) as bucket:
+        bucket.is_public = public == "yes"
+        bucket.variables |= {"PATH": f"{tools}:/usr/bin:/bin", "AWS_CONFIG_FILE": str(tools / "config"), "AWS_ACCESS_KEY_ID": ""}
+        process = bucket.fetch(host, via, target)
+
+    world.model.required += 1
+    if login == "valid" or bucket.is_public:
+        check(process.code == OK, LIVENESS, "a fetch fails with the login of the AWS CLI", process)
+        check_target(host, process, target, [bucket.tree()], "a login")
+    else:
+        check(process.code != OK and read_tree(target) is None, ACCESS, "a caller without a login gets data", process)
+    for path in (tools, target):
         remove(path)
 
 
