@@ -224,7 +224,7 @@ def fetch_with_few_requests(world, host, first, copy, uniform, denied):
 
 @step(0.5, host=HOSTS, via=VIA, login=("valid", "ended"), public=YES_NO)
 def fetch_with_cli_login(world, host, via, login, public):
-    require(can_fetch(host, via) and not host.is_released)
+    require(can_fetch(host, via))
     tools, target, s3 = world.new_path(world.folder), world.new_path(host.disk), object_stores.S3
     keys = json.dumps({"Version": 1, "AccessKeyId": "sso", "SecretAccessKey": s3.secret_of("sso"), "SessionToken": s3.token_of("sso")})
     tools.mkdir()
