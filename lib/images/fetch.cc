@@ -62,9 +62,12 @@ class Job {
     // The message ends in "try http://", which would make a URL of the image's name.
     if (refused.cause == Cause::kUnsupported)
       absl::StrAppend(&message, " with --registry ", registry, "=http://", registry);
+    const bool is_limited = refused.response && refused.response->answer().status == 429;
+    if (is_limited) message += "; its limit of pulls is reached";
     if (may_need_login(refused))
       message += order_.login ? ", even with the login from " + order_.login->place()
-                              : absl::StrCat("; check the name, or run `docker login ", registry,
+                              : absl::StrCat(is_limited ? "; wait" : "; check the name",
+                                             ", or run `docker login ", registry,
                                              "` or `podman login` as this user");
     return {refused.reason == Refusal::kLogin ? ErrorCode::kRefused : ErrorCode::kUnreachable,
             std::move(message), refused.cause};

@@ -103,6 +103,22 @@ Refused to_be_forwarded(const std::string& why) {
   return {Refusal::kFailed, why, nullptr, "", true};
 }
 
+Refused unreadable_manifest(const std::string& image) {
+  return to_be_forwarded("the manifest of " + image +
+                         " cannot be read by its digest, or has an unknown format");
+}
+
+// Once the anonymous quota is used up, Docker Hub still answers HEAD, and refuses only this GET.
+UpstreamReply get_manifest(Registry& registry, const engine::BlobSource& blob,
+                           const std::string& repository, const Caller& caller, Wait wait) {
+  UpstreamReply reply = registry.upstream().open(blob.origin, {wait}, caller.stop);
+  if (reply.status() != 429 || blob.is_closed || caller.authorization.empty()) return reply;
+
+  origin::Request request = blob.origin;
+  request.authorizer = nullptr;
+  return registry.forward(std::move(request), caller, repository, {wait});
+}
+
 }  // namespace
 
 std::string private_name(const Item& item, const std::optional<Sha256>& digest) {
@@ -235,8 +251,9 @@ std::optional<FoundManifest> Source::parse(const engine::BlobSource& blob, const
 }
 
 // From the store, from peers, or else by one request, since registries count those as pulls.
-std::optional<FoundManifest> Source::read_once(Registry& registry, const engine::BlobSource& blob,
-                                               std::string type, const Caller& caller, Wait wait) {
+Outcome<FoundManifest> Source::read_once(Registry& registry, const std::string& repository,
+                                         const engine::BlobSource& blob, std::string type,
+                                         const Caller& caller, Wait wait) {
   const auto shared = std::make_shared<SharedRead>(blob.origin.authorizer);
   const std::stop_callback on_gone(caller.stop, [&] { shared->on_turn().request_stop(); });
   engine::BlobSource download = blob;
@@ -244,9 +261,12 @@ std::optional<FoundManifest> Source::read_once(Registry& registry, const engine:
   SharedText text =
       parts_.sender->read(download, std::min(kSwarmManifestTime, parts_.sender->stall_time()),
                           shared->on_turn().get_token());
+  Refused refused = unreadable_manifest(blob.name);
   if (!text) {
-    const UpstreamReply reply = registry.upstream().open(blob.origin, {wait}, caller.stop);
-    if (reply.status() == 200) {
+    UpstreamReply reply = get_manifest(registry, blob, repository, caller, wait);
+    if (reply.status() == 429) {
+      refused = std::move(reply).refusal();
+    } else if (reply.status() == 200) {
       text = read_body(*reply.response, kMaxImageManifestBytes, caller.stop);
       if (const auto stated = reply.response->answer().header("content-type"); !stated.empty())
         type = stated;
@@ -254,7 +274,8 @@ std::optional<FoundManifest> Source::read_once(Registry& registry, const engine:
   }
   auto found = parse(blob, text, type);
   shared->provide(found ? found->text : nullptr);
-  return found;
+  if (!found) return refused;
+  return *std::move(found);
 }
 
 Outcome<FoundManifest> Source::read(Registry& registry, const ImageName& name, Described described,
@@ -271,12 +292,12 @@ Outcome<FoundManifest> Source::read(Registry& registry, const ImageName& name, D
     if (!described.type.empty()) found->type = described.type;
     return *std::move(found);
   }
-  auto found = described.body ? parse(blob, described.body, described.type)
-                              : read_once(registry, blob, described.type, caller, wait);
-  if (!found)
-    return to_be_forwarded("the manifest of " + blob.name +
-                           " cannot be read by its digest, or has an unknown format");
-  if (described.body) parts_.waiting->keep(blob, found->text);
+  if (!described.body)
+    return read_once(registry, name.repository, blob, described.type, caller, wait);
+
+  auto found = parse(blob, described.body, described.type);
+  if (!found) return unreadable_manifest(blob.name);
+  parts_.waiting->keep(blob, found->text);
   return *std::move(found);
 }
 

@@ -109,8 +109,9 @@ class Source {
                                                   const Caller& caller, Wait wait);
   Outcome<FoundManifest> read(Registry& registry, const ImageName& name, Described described,
                               const Caller& caller, Wait wait);
-  std::optional<FoundManifest> read_once(Registry& registry, const engine::BlobSource& blob,
-                                         std::string type, const Caller& caller, Wait wait);
+  Outcome<FoundManifest> read_once(Registry& registry, const std::string& repository,
+                                   const engine::BlobSource& blob, std::string type,
+                                   const Caller& caller, Wait wait);
   std::optional<FoundManifest> cached(const engine::BlobSource& blob);
   std::optional<FoundManifest> parse(const engine::BlobSource& blob, const SharedText& text,
                                      const std::string& type);

@@ -75,7 +75,7 @@ class Registry(Upstream):
             return self._challenge(name, "insufficient_scope")
         if name and self.private and not token["login"]:
             return error(int(self.plan["denial"]), "DENIED") if self.plan["denial"] else self._challenge(name, "insufficient_scope")
-        if self.plan["anonymous-429"] and not token["login"] and "/manifests/" in request.route:
+        if self.plan["anonymous-429"] and not token["login"] and "/manifests/" in request.route and request.command == "GET":
             return error(429, "TOOMANYREQUESTS", **{"Retry-After": 1})
         return None
 
