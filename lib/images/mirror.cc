@@ -50,6 +50,29 @@ bool is_from_runtime(const http::HttpRequest& request, const Route& route) {
                              [&](const char* runtime) { return agent.starts_with(runtime); });
 }
 
+// skopeo takes challenges only from the response for /v2/, whatever its status.
+bool is_from_skopeo(const http::HttpRequest& request) {
+  return request.header("user-agent").starts_with("skopeo/");
+}
+
+void answer_registry_check(Call& call) {
+  http::HttpHeaders headers = {{kRegistryVersionHeader, kRegistryVersion}};
+  if (is_from_skopeo(call.request))
+    headers.emplace_back("WWW-Authenticate", R"(Basic realm="p2p")");
+  call.reply.send(200, "application/json", "{}", headers);
+}
+
+Caller caller_of(const Call& call, const Route& route) {
+  constexpr std::string_view kEmptyLogin = "Basic Og==";  // skopeo's response if it has none
+  const std::string_view login = call.request.header("authorization");
+  return {.authorization = std::string(login == kEmptyLogin ? "" : login),
+          .accept = accepted_types(call.request),
+          .head = call.request.head,
+          .retries_upstream = route.has_ns,
+          .stop = call.stop,
+          .needs_exchange = is_from_skopeo(call.request)};
+}
+
 // Signatures, attestations and lists of referrers have tags that begin with their image's digest.
 bool is_attachment(const Route& route) { return route.name.tag.starts_with("sha256-"); }
 
@@ -71,8 +94,7 @@ class RegistryCall {
         route_(route),
         source_(source),
         registry_(source.registry(route.name.registry)),
-        caller_{std::string(call.request.header("authorization")), accepted_types(call.request),
-                call.request.head, route.has_ns, call.stop},
+        caller_(caller_of(call, route)),
         // Podman and CRI-O look for signatures only where they got the manifest.
         falls_back_(is_from_runtime(call.request, route) && route.kind != Route::Kind::kOther &&
                     (route.has_ns || !is_attachment(route))),
@@ -247,9 +269,7 @@ void Mirror::handle(const http::HttpRequest& request, http::HttpReply reply) {
   if (!request.method.empty())
     return call->reply.text(405, "the mirror is read-only and does not accept pushes",
                             {{"Allow", "GET, HEAD"}});
-  if (is_registry_check(request.path))
-    return call->reply.send(200, "application/json", "{}",
-                            {{kRegistryVersionHeader, kRegistryVersion}});
+  if (is_registry_check(request.path)) return answer_registry_check(*call);
   const auto route = parse_route(request.path, request.query);
   if (!route) {
     parts_.counter->refused("", request.remote.address, {Refusal::kNoImage, ""});

@@ -134,11 +134,13 @@ UpstreamReply Registry::open_anonymously(origin::Request request, const std::str
 }
 
 // The mirror's /v2/ has no challenge, so some clients send their password with each request. It is
-// exchanged for a token, which replaces `authorization`, but only at the registry's own host.
+// exchanged for a token, which replaces the caller's. A token server on another host is left to
+// the client, if that can follow the challenge.
 UpstreamReply Registry::open_as_caller(const origin::Request& request,
-                                       const std::string& repository, std::string& authorization,
-                                       const Upstream::Options& options,
-                                       const std::stop_token& stop) {
+                                       const std::string& repository, Caller& caller,
+                                       const Upstream::Options& options) {
+  std::string& authorization = caller.authorization;
+  const std::stop_token& stop = caller.stop;
   const auto open = [&] {
     origin::Request sent = request;
     if (!authorization.empty()) sent.headers.emplace_back("authorization", authorization);
@@ -147,7 +149,8 @@ UpstreamReply Registry::open_as_caller(const origin::Request& request,
   UpstreamReply reply = open();
   if (!reply.response || !is_password(authorization)) return reply;
   const auto url = tokens_->url_of(reply.response->answer(), repository);
-  if (!url || !url->starts_with(server_of_url(address_.url) + "/")) return reply;
+  if (!url) return reply;
+  if (!caller.needs_exchange && !url->starts_with(server_of_url(address_.url) + "/")) return reply;
   std::string token = tokens_->log_in(authorization, *url, options.wait, stop);
   if (token.empty()) return reply;
   authorization = std::move(token);
@@ -241,7 +244,7 @@ std::variant<Described, UpstreamReply> Registry::describe(
   }
   Caller accepted = caller;
   const auto open = [&](const origin::Request& request) {
-    return open_as_caller(request, repository, accepted.authorization, options, caller.stop);
+    return open_as_caller(request, repository, accepted, options);
   };
   auto outcome = describe_by(open, item, caller, !item.name.digest);
   if (auto* described = std::get_if<Described>(&outcome)) {
@@ -279,14 +282,14 @@ UpstreamReply Registry::forward(origin::Request request, const Caller& caller,
                                 const std::string& repository, const Upstream::Options& options) {
   std::erase_if(request.headers, [](const auto& each) { return each.first == "authorization"; });
   request.follows_to_registry = true;
-  std::string authorization = caller.authorization;
+  Caller accepted = caller;
   bool may_renew = true;
-  if (authorization.empty()) {
+  if (caller.authorization.empty()) {
     UpstreamReply reply = open_anonymously(request, repository, options, may_renew, caller.stop);
     if (!is_denied(reply) || tokens_->authorization(repository).empty()) return reply;
   }
-  UpstreamReply reply = open_as_caller(request, repository, authorization, options, caller.stop);
-  if (!is_denied(reply) || !is_password(authorization)) return reply;
+  UpstreamReply reply = open_as_caller(request, repository, accepted, options);
+  if (!is_denied(reply) || !is_password(accepted.authorization)) return reply;
   // A password that could not be exchanged must not keep its owner from a public repository.
   UpstreamReply anonymous = open_anonymously(request, repository, options, may_renew, caller.stop);
   return is_denied(anonymous) ? std::move(reply) : std::move(anonymous);

@@ -40,6 +40,7 @@ struct Caller {
   bool retries_upstream = false;   // see Route::has_ns
   std::stop_token stop = {};
   bool records_tag = true;
+  bool needs_exchange = false;  // it sends a password, and cannot get a token for it itself
 };
 
 struct Item {
@@ -105,8 +106,7 @@ class Registry {
                                  const Upstream::Options& options, bool& may_renew,
                                  const std::stop_token& stop);
   UpstreamReply open_as_caller(const origin::Request& request, const std::string& repository,
-                               std::string& authorization, const Upstream::Options& options,
-                               const std::stop_token& stop);
+                               Caller& caller, const Upstream::Options& options);
   bool proves_not_public(const UpstreamReply& reply, const std::string& repository) const;
   origin::Request request_for(const Item& item, const Caller& caller) const;
   void complete(Described& described, Item item, const Caller& caller) const;

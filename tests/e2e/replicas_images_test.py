@@ -122,7 +122,7 @@ class Images(Cluster):
         return done.stderr if done.returncode else {sha256(path.read_bytes()) for path in files_in(target)}
 
     def start_containerd(self, host):
-        """Returns a function that pulls from the host's mirror alone. Unlike skopeo, containerd shows a mirror its login."""
+        """Returns a function that pulls from the host's mirror alone."""
         folder = self.folder / "containerd"
         folder.mkdir()
         (folder / "config.toml").write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n')
