@@ -128,6 +128,10 @@ class Job {
                            platform.to_string(), "; choose another --platform");
       P2P_TRY(add(*entry, {platform}));
     }
+
+    for (const BlobInfo& entry : index.blobs)
+      if (entry.is_for_hosts() && !digests_.contains(entry.digest))
+        image_.other_platforms.push_back(entry.platform.to_string());
     return {};
   }
 

@@ -38,6 +38,7 @@ struct FetchedImage {
   // The manifests, configs and layers. The first is the manifest that the name stands for.
   std::vector<ContentId> contents = {};
   std::vector<std::shared_ptr<engine::Reader>> readers = {};  // keep them in the store
+  std::vector<std::string> other_platforms = {};              // of its indexes, which were left out
 };
 
 // Called on the loop's thread, never within the constructor; on_done once, and last.

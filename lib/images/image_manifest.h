@@ -37,6 +37,8 @@ struct BlobInfo {
   Platform platform = {};     // of a manifest in an index, where it has one
   bool has_platform = false;  // else it may be for any
   bool is_elsewhere = false;  // it has URLs of its own: runtimes do not ask the registry for it
+  // BuildKit gives attestations the platform unknown/unknown.
+  bool is_for_hosts() const { return has_platform && platform.os != "unknown"; }
   bool operator==(const BlobInfo&) const = default;
 };
 

@@ -58,7 +58,8 @@ class HoldSession : public agent::Session {
     const auto on_done = [this, tell](Result<FetchedImage> image) {
       if (!image) return tell(image.error());
       readers_ = std::move(image->readers);
-      tell(agent::event_of("ready", HeldImage{image->contents, image->resolved}));
+      tell(agent::event_of("ready",
+                           HeldImage{image->contents, image->resolved, image->other_platforms}));
     };
     fetching_.emplace(std::make_shared<Source>(parts, std::vector{registry}), std::move(order),
                       FetchHandlers{image_progress_to(tell), on_done});

@@ -110,9 +110,11 @@ bool takes_logins(const agent::Client& agent);
 struct HeldImage {
   std::vector<ContentId> contents;
   std::int64_t resolved = 0;  // the Unix time of the request for its name
+  std::vector<std::string> other_platforms = {};
   friend void json_fields(auto& f, HeldImage& r) {
     f("stored", r.contents);
     f("resolved", r.resolved);
+    P2P_KEYS(kSparse, other_platforms);
   }
 };
 // Brings the image into the store, where it stays as long as the call. An error may follow success.

@@ -166,7 +166,8 @@ class Public(Images):
     def test_agents_without_a_mirror_request_and_hold_it_for_those_with_one(self):
         holder, requester = self.holder(), self.host(agent=True)
         index, layers = self.registry.push_image()
-        requester.run("replicate", APP, "--copies", 1, "--wait", "--platform", "s390x,linux/arm64", *self.registry_flags)
+        done = requester.run("replicate", APP, "--copies", 1, "--wait", "--platform", "s390x,linux/arm64", *self.registry_flags)
+        self.assertIn("leaving out the platforms linux/amd64;", done.error_text())
         self.assertEqual(list(self.rows()), [APP + " --platform linux/arm64 --platform linux/s390x"])
         self.assertEqual(len(self.replica_sizes(holder)), 7)
         self.assert_refused(requester.start("images", "fetch", APP), (USAGE, "--images"))

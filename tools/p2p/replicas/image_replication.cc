@@ -5,12 +5,14 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "agent/store_client.h"
 #include "base/units.h"
 #include "images/image_manifest.h"
 #include "images/image_service.h"
 #include "images/logins.h"
+#include "net/log.h"
 
 namespace p2p::cli {
 namespace {
@@ -23,6 +25,9 @@ std::function<void()> read_image(const images::ImagePull& request, const ReadCon
   const auto on_held = [line, context](const Result<images::HeldImage>& held) {
     line->wipe();
     if (!held) return context.on_read(held.error());
+    if (!held->other_platforms.empty())
+      net::log_info("leaving out the platforms ", absl::StrJoin(held->other_platforms, ", "),
+                    "; --platform selects others, or all");
     context.order.stored = held->contents;
     context.order.resolved = held->resolved;
     context.on_read({});
