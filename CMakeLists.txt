@@ -91,7 +91,7 @@ p2p_unity(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_tracker p2p_gos
           p2p_kube_core p2p_kube p2p_tools p2p)
 p2p_control_code(p2p_replica p2p_images_setup p2p_doctor p2p_copy_core p2p_copy p2p_kube_core p2p_kube p2p_tools p2p)
 # In two halves, since it is compiled last, and one core would be idle meanwhile.
-set_target_properties(p2p PROPERTIES UNITY_BUILD_BATCH_SIZE 37)
+set_target_properties(p2p PROPERTIES UNITY_BUILD_BATCH_SIZE 38)
 include(CTest)
 if(BUILD_TESTING)
   add_subdirectory(tests)

@@ -68,6 +68,7 @@ add_executable(p2p
   p2p/setup/version_command.cc
   p2p/store/grant_command.cc
   p2p/store/grant_history.cc
+  p2p/store/image_references.cc
   p2p/store/store_commands.cc
   p2p/transfer/concurrent_fetch.cc
   p2p/transfer/cp_command.cc

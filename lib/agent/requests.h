@@ -50,6 +50,7 @@ using SupplyRequest = ChannelRequest<"supply">;
 using TargetRequest = ChannelRequest<"target">;
 
 // In this and the following, `id` is a name or an id prefix, as `p2p list` shows them.
+// With an agent that knows images_stored, pin, unpin and rm also take whole ids, joined by commas.
 template <OpName kName>
 struct ContentRequest {
   static constexpr const char* kOp = kName.text;
@@ -59,6 +60,7 @@ struct ContentRequest {
 using FindRequest = ContentRequest<"find">;
 using LinkRequest = ContentRequest<"link">;
 using RemoveRequest = ContentRequest<"rm">;
+using StoredImagesRequest = ContentRequest<"images_stored">;
 
 template <OpName kName>
 struct PinChangeRequest {

@@ -114,6 +114,12 @@ bool StoreBlobs::serves_private(const std::string& name) const {
   });
 }
 
+std::map<std::string, Sha256> StoreBlobs::digests_by_name() const {
+  std::map<std::string, Sha256> digests;
+  for (const auto& [name, known] : names_) digests.emplace(name, known.own.digest);
+  return digests;
+}
+
 Status StoreBlobs::restore(std::string_view text) {
   for (const absl::string_view line : absl::StrSplit(std::string(text), '\n', absl::SkipEmpty())) {
     const auto json = parse_untrusted_json({line.data(), line.size()});
@@ -214,7 +220,10 @@ void StoreBlobs::free_space_for(const std::string& new_name) {
   const Kind evicted = 2 * counts[kHubResponse] >= counted ? kHubResponse : most;
   const auto oldest = std::ranges::min_element(names_, {}, [&](const auto& each) {
     const Kind kind = kind_of(each.first, each.second.own);
-    const bool is_kept = agent_.notes().is_replica(each.second.replica);
+    // A pinned image needs its tag in an outage too.
+    const bool is_kept =
+        agent_.notes().is_replica(each.second.replica) ||
+        (kind == kTag && !agent_.owners(blob_id(each.second.own.digest, BlobKind::kOpen)).empty());
     return std::tuple(is_kept && kind != kPrivate, kind != evicted, is_kept, each.second.own.told);
   });
   if (agent_.notes().is_replica(oldest->second.replica))

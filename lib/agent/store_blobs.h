@@ -33,6 +33,7 @@ class StoreBlobs : public Blobs {
   // For the record of a replicated image; a newer one stays. The name is evicted last while the
   // record's blob is a replica.
   void remember_replica(const std::string& name, const NameRecord& record, BlobKind kind);
+  std::map<std::string, Sha256> digests_by_name() const;
   bool serves_private(const std::string& name) const;
 
  private:

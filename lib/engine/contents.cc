@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <set>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "base/units.h"
 #include "content/bare_id.h"
 #include "crypto/digest.h"
@@ -297,8 +299,14 @@ Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const
         record.is_blob() && record.name == name)
       blobs.push_back(id);
   if (!blobs.empty()) return blobs;
-  P2P_ASSIGN(const ContentId one, find(text));
-  return std::vector<ContentId>{one};
+
+  std::vector<std::string> words = absl::StrSplit(text, ',');
+  const auto is_id = [](const std::string& word) {
+    return word.size() == 2 * sizeof(ContentId) && std::ranges::all_of(word, absl::ascii_isxdigit);
+  };
+  if (!std::ranges::all_of(words, is_id)) words = {text};
+  for (const std::string& word : words) P2P_SET(blobs.emplace_back(), find(word));
+  return blobs;
 }
 
 std::optional<std::uint64_t> Contents::bytes_of_blob(const ContentId& id) const {

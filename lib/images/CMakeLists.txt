@@ -17,6 +17,8 @@ add_library(p2p_images STATIC
   registry.cc
   route.cc
   source.cc
+  store_scan.cc
+  stored_images.cc
   tokens.cc
   upstream.cc
   waiting.cc

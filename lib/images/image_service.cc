@@ -7,6 +7,7 @@
 
 #include "engine/report.h"
 #include "images/fetch.h"
+#include "images/store_scan.h"
 
 namespace p2p::images {
 namespace {
@@ -92,6 +93,8 @@ agent::Service own_hold_service(engine::LocalEngine& engine) {
 }  // namespace
 
 void ImageService::serve(agent::Control& control) {
+  control.serve<agent::StoredImagesRequest>(
+      std::bind_front(scan_images, std::ref(engine_), std::cref(blobs_)));
   control.serve(kImagesFetchOp, agent::typed_service<agent::ImageRequest>(
                                     std::bind_front(&ImageService::fetch_for_mirror, this)));
   control.serve(kImagesHoldOp, agent::typed_service<agent::ImageRequest>(

@@ -4,6 +4,7 @@
 //   images_fetch   It reads as the mirror does. Events: progress, done
 //   images_hold    It reads any registry, and takes no remembered tag. Events: progress, ready. The
 //                  image stays in the store until the connection is closed
+//   images_stored  See images/store_scan.h
 #pragma once
 
 #include <memory>

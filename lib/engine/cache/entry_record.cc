@@ -96,7 +96,8 @@ std::vector<std::string> owners_of(const EntryRecord& record) {
 }
 
 OwnerKind kind_of_owner(std::string_view owner) {
-  if (owner == kOperator || owner == kLegacyOwner) return OwnerKind::kOperatorsPin;
+  if (owner == kOperator || owner == kLegacyOwner || owner.starts_with(kImageOwner))
+    return OwnerKind::kOperatorsPin;
   if (owner == "replica for operator") return OwnerKind::kOperatorsReplica;
   return owner.starts_with(kSeedOwner) ? OwnerKind::kSeed : OwnerKind::kOther;
 }

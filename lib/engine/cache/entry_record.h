@@ -130,6 +130,8 @@ struct EntryRecord {
 std::vector<std::string> owners_of(const EntryRecord& record);
 // Followed by the path.
 inline constexpr const char* kSeedOwner = "seed of ";
+// Followed by the name of an image: the operator's pin on each of its blobs.
+inline constexpr const char* kImageOwner = "operator, for the image ";
 // Released agents send only an owner's text, so its kind follows from that.
 enum class OwnerKind { kOperatorsPin, kOperatorsReplica, kSeed, kOther };
 OwnerKind kind_of_owner(std::string_view owner);

@@ -1,6 +1,7 @@
 """Private images while their registry is down, and layers that an HTTPS registry redirects to plain HTTP."""
 
 import contextlib
+import json
 import unittest.mock
 
 from data import noise
@@ -10,7 +11,7 @@ from origin import AUTHORIZED, digest
 from plan import step
 from steps.outages import restart
 from steps.web import mirror_get
-from verdict import ACCESS, BYTES, DEADLINE, check, require
+from verdict import ACCESS, BYTES, DEADLINE, KEEPS, check, require
 
 
 @contextlib.contextmanager
@@ -80,3 +81,22 @@ def pull_from_plain_storage(world, host):
             read(host, f"image/blobs/{digest(layer)}", layer, world.model.must_download(host), "a layer on plain HTTP cannot be pulled")
             secret = mirror_get(host, f"/v2/r.test/private-image/blobs/{digest(origin.current('private-image'))}", headers=AUTHORIZED)
             check(secret is None, ACCESS, "a login follows a redirect to plain HTTP", f"host {host.name}")
+
+
+@step(0.5, host=HOSTS, command=("rm", "unpin"), event=("none", "restart"))
+def pin_image(world, host, command, event):
+    """Two images have the same config, which is named after the second."""
+    require(world.model.is_calm() and world.model.must_download(host) and world.model.has_room(host) and not host.released)
+    first, second = (f"pinned-{world.new_path(world.folder).name}" for _ in range(2))
+    with unittest.mock.patch.object(world.origin, "fault", None):
+        for image in (first, second):
+            world.origin.put_image(image, noise(image))
+            host.succeed("images", "fetch", f"r.test/{image}")
+            host.succeed("pin", f"r.test/{image}")
+    if event == "restart":
+        restart(world, host.name, "SIGKILL")
+    host.succeed(command, f"r.test/{second}")
+    rows = [json.loads(line) for line in host.succeed("list", "--json").out.splitlines()]
+    kept = [row for row in rows if row["state"] == "complete" and f"r.test/{first}:" in str(row["owners"])]
+    check(len(kept) == 3, KEEPS, "a pinned image loses a blob with another image", kept)
+    host.succeed("unpin", f"r.test/{first}")

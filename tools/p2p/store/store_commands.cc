@@ -1,4 +1,6 @@
 // p2p list, pin, unpin, rm, gc, link and status: what the agent of this host has.
+#include <unistd.h>
+
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
@@ -11,6 +13,7 @@
 #include "content/pasted_link.h"
 #include "engine/cache/folder_pins.h"
 #include "images/image_service.h"
+#include "images/store_scan.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "os/state_file.h"
@@ -20,6 +23,7 @@
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
+#include "tools/p2p/store/image_references.h"
 #include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
@@ -97,7 +101,9 @@ Result<int> list_contents(const StoreFlags& options) {
     return kOk;
   }
   P2P_ASSIGN(const Contents contents, agent::list_contents(agent));
-  print_contents(contents);
+  std::vector<images::StoredImage> images;
+  if (isatty(STDOUT_FILENO) != 0) P2P_SET(images, images::stored_images(agent));
+  print_contents(with_image_rows(contents, images));
   if (!agent.status().key_hints().empty()) print_open_contents(contents);
   return kOk;
 }
@@ -199,11 +205,24 @@ Result<engine::Changed> unpin_removed_releases(const agent::Client& agent,
   return changed;
 }
 
+Result<engine::Changed> change_pin(const agent::Client& agent, const std::string& content,
+                                   bool is_pinned) {
+  P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
+  if (image) return is_pinned ? image->pin() : image->unpin();
+
+  P2P_ASSIGN(engine::Changed changed, agent::set_pinned(agent, content, {is_pinned}));
+  if (is_pinned) return changed;
+  // The id of a blob ends all of the operator's pins on it.
+  for (const std::string& owner : std::vector(changed.owners))
+    if (owner.starts_with(engine::kImageOwner))
+      P2P_SET(changed, agent::set_pinned(agent, content, {false, owner}));
+  return unpin_removed_releases(agent, changed);
+}
+
 template <bool kPinned>
 Result<int> pin_contents(const StoreFlags& options) {
   return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
-    P2P_ASSIGN(engine::Changed changed, agent::set_pinned(agent, content, {kPinned}));
-    if (!kPinned) P2P_SET(changed, unpin_removed_releases(agent, changed));
+    P2P_ASSIGN(const engine::Changed changed, change_pin(agent, content, kPinned));
     if (!kPinned && !changed.owners.empty())
       net::log_info(content, " is still kept: ", absl::StrJoin(changed.owners, "; "));
     if (options.json) print_change(changed, "pinned", kPinned);
@@ -213,7 +232,9 @@ Result<int> pin_contents(const StoreFlags& options) {
 
 Result<int> remove_contents(const StoreFlags& options) {
   return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
-    P2P_ASSIGN(const engine::Changed changed, agent::remove_content(agent, content));
+    P2P_ASSIGN(const auto image, ImageReferences::find(agent, content));
+    P2P_ASSIGN(const engine::Changed changed,
+               image ? image->remove() : agent::remove_content(agent, content));
     if (!changed.pinned_title.empty())
       net::log_warn("removed " + changed.pinned_title + ", which was pinned" +
                     (changed.owners.empty() ? "" : " for " + absl::StrJoin(changed.owners, "; ")));

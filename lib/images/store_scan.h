@@ -1,0 +1,21 @@
+// The op images_stored: reads the manifests in an agent's store, and responds with its images.
+#pragma once
+
+#include "agent/client.h"
+#include "agent/requests.h"
+#include "agent/service.h"
+#include "agent/store_blobs.h"
+#include "images/stored_images.h"
+
+namespace p2p::images {
+
+// It does not count as a use of any blob.
+Status scan_images(engine::LocalEngine& engine, const agent::StoreBlobs& blobs,
+                   const agent::StoredImagesRequest& request, const agent::Tell& tell);
+
+// `wanted` may be a name with a digest, which is then among the results if that manifest is stored.
+// Empty for an agent before 0.6.0. Blocks.
+Result<std::vector<StoredImage>> stored_images(const agent::Client& agent,
+                                               const std::string& wanted = {});
+
+}  // namespace p2p::images

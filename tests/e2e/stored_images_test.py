@@ -1,0 +1,111 @@
+"""`pin`, `unpin`, `rm` and `list` of images that share a base layer."""
+
+import os
+import pty
+import subprocess
+import unittest
+
+from harness import BINARY, UNREACHABLE, USAGE
+from replicas_images_test import APP, INDEX, OWN, Images
+from upstream import sha256
+
+OTHER, BASE_BYTES = "r.test/other:v1", 200_000
+
+
+class References(Images):
+    def setUp(self):
+        super().setUp()
+        self.node, self.base = self.mirror(), os.urandom(BASE_BYTES)
+        self.index, self.layers = self.registry.push_image(shared=[self.base])
+        self.registry.push_image("other", [self.base])
+        for image in (APP, OTHER):
+            self.node.run("images", "fetch", image)
+
+    def blobs(self):
+        return self.node.run("list", "--json").json_lines()
+
+    def base_id(self):
+        return next(blob["id"] for blob in self.blobs() if blob["bytes"] == BASE_BYTES)
+
+    def assert_pins(self, count):
+        self.assertEqual(sum(blob["pinned"] for blob in self.blobs()), count)
+
+    def assert_survives(self):
+        self.node.run("gc")
+        self.registry.go_down()
+        self.node.agent.stop()
+        self.node.restart_agent()
+        self.assertEqual(self.get(self.node, "manifests/v1").body, self.index)
+        for layer in self.layers[OWN]:
+            self.assertEqual(self.get(self.node, f"blobs/sha256:{sha256(layer)}").body, layer)
+
+    def test_each_image_has_its_own_pin(self):
+        self.assertEqual([set(line) for line in self.node.run("pin", APP, OTHER, "--json").json_lines()], [{"id", "pinned"}] * 2)
+        self.assert_pins(9)
+        self.assertEqual(self.node.run("unpin", OTHER).error_text(), "")
+        self.assert_pins(5)
+        self.assert_survives()
+        self.node.run("unpin", self.base_id())
+        self.assert_pins(4)
+        self.node.run("unpin", APP)
+        self.assert_pins(0)
+
+    def test_rm_spares_what_another_image_has(self):
+        self.node.run("pin", OTHER)
+        self.assertIn("keeping 1 blob", self.node.run("rm", OTHER).error_text())
+        self.assert_pins(0)
+        for command in ("rm", "pin"):  # the base layer still has that name
+            self.assert_refused(self.node.start(command, OTHER), (USAGE, "only layers"))
+        self.assertEqual(len(self.blobs()), 5)
+        self.node.run("rm", APP)
+        self.assertEqual(self.blobs(), [])
+
+    def test_rm_refuses_a_replica_and_spares_its_layers(self):
+        self.node.run("replicate", APP, "--copies", 1, "--wait")
+        self.assert_refused(self.node.start("rm", APP), (USAGE, "as a replica"))
+        self.node.run("rm", OTHER)
+        self.assertEqual(len(self.blobs()), 5)
+
+    def test_a_pin_fetches_the_rest_or_names_it(self):
+        self.node.run("rm", self.base_id())
+        self.registry.quirk = lambda handler: sha256(self.base) in handler.path and handler.respond(404)
+        self.assert_refused(self.node.start("pin", APP), (UNREACHABLE, f"lacks sha256:{sha256(self.base)}"))
+        self.registry.quirk = self.registry.check_token
+        self.registry.push_image()  # the tag moves
+        self.node.run("pin", APP)
+        self.assert_pins(5)
+        self.assert_survives()
+
+    def test_a_digest_and_a_second_tag_are_references_of_their_own(self):
+        self.registry.put("app", INDEX, self.index, "latest")
+        self.node.run("images", "fetch", "r.test/app")
+        self.node.run("pin", APP, f"r.test/app@sha256:{sha256(self.index)}")
+        self.node.run("unpin", APP)
+        self.node.run("rm", "r.test/app")
+        self.assert_pins(5)
+        self.assert_survives()
+
+    def test_the_pins_of_earlier_versions_end_with_their_images(self):
+        self.node.run("pin", *(blob["id"] for blob in self.blobs()))
+        self.node.run("unpin", OTHER)
+        self.assert_pins(5)
+        self.node.run("unpin", APP)
+        self.assert_pins(0)
+
+    def test_only_a_terminal_gets_one_row_for_each_image(self):
+        self.node.run("pin", APP)
+        ours, theirs = pty.openpty()
+        self.addCleanup(os.close, ours)
+        subprocess.run([BINARY, "list"], env=self.env | self.node.env, stdout=theirs, check=True)
+        os.write(theirs, b"end")
+        os.close(theirs)
+        text = b""
+        while not text.endswith(b"end"):
+            text += os.read(ours, 4096)
+        self.assertEqual([line.split()[:6] for line in text.decode().splitlines()[1:-1]],
+                         [["(image)", name, "294", "KiB", "complete", kept] for name, kept in ((APP, "pinned"), (OTHER, "-"))])
+        self.assertEqual(str(self.node.run("list").out).count("r.test/"), 9)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,179 @@
+#include "tools/p2p/store/image_references.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_join.h"
+#include "base/counted.h"
+#include "images/image_service.h"
+#include "images/logins.h"
+#include "images/store_scan.h"
+#include "net/log.h"
+
+namespace p2p::cli {
+namespace {
+
+using engine::ListedContent;
+using images::StoredImage;
+
+// Of `pin ID`, and of `pin IMAGE` before version 0.6.0.
+bool has_plain_pin(const ListedContent& blob) {
+  return blob.pins.contains(engine::kOperator) || blob.pins.contains(engine::kLegacyOwner);
+}
+
+// Its owners and last use are those of the first blob, which is the manifest. It has no id, since
+// `pin` and `rm` of that would act on the manifest alone.
+ListedContent image_row(const StoredImage& image, const std::vector<const ListedContent*>& blobs) {
+  ListedContent row = *blobs.front();
+  row.id = "(image)";
+  row.name = image.name;
+  row.problem.clear();
+  row.bytes = row.bytes_verified = 0;
+  row.state = image.missing.empty() ? "complete" : "partial";
+  for (const ListedContent* blob : blobs) {
+    row.bytes += blob->bytes;
+    row.bytes_verified += blob->bytes_verified;
+    row.peers = std::max(row.peers, blob->peers);
+    row.in_use |= blob->in_use;
+    if (blob->activity == "fetching") row.activity = blob->activity;
+    if (blob->problem.empty()) continue;
+    row.problem = image.name + ": " + blob->problem;
+    row.problem_kind = blob->problem_kind;
+  }
+  return row;
+}
+
+}  // namespace
+
+Result<std::optional<ImageReferences>> ImageReferences::find(const agent::Client& agent,
+                                                             const std::string& text) {
+  const std::optional<ImageReferences> none;
+  const auto name = images::parse_image_name(text);
+  if (!name || text.find_first_of(":@/") == std::string::npos) return none;
+
+  ImageReferences found(agent, name->to_string());
+  P2P_ASSIGN(const bool is_known, found.load());
+  // A content may be named like the short form of an image, as "build:42".
+  const auto is_namesake = [&](const auto& each) { return each.second.name == text; };
+  if (!is_known || (text != found.image_.name && std::ranges::any_of(found.contents_, is_namesake)))
+    return none;
+  if (found.image_.blobs.empty())
+    return usage_error(Cause::kNotFound, "the agent does not have ", text,
+                       ", but only layers that it shares with other images");
+  return std::optional(std::move(found));
+}
+
+Result<bool> ImageReferences::load() {
+  P2P_ASSIGN(others_, images::stored_images(agent_, image_.name));
+  const auto own = std::ranges::find(others_, image_.name, &StoredImage::name);
+  if (own == others_.end()) return false;
+  image_ = std::move(*own);
+  others_.erase(own);
+
+  P2P_ASSIGN(const auto listed, agent::list_contents(agent_));
+  for (const ListedContent& content : listed) contents_[content.id] = content;
+  return true;
+}
+
+bool ImageReferences::any_of(const Ids& ids, const Test& test) const {
+  return std::ranges::any_of(
+      ids, [&](const std::string& id) { return contents_.contains(id) && test(contents_.at(id)); });
+}
+
+ImageReferences::Ids ImageReferences::blobs_except(
+    const std::function<bool(const StoredImage&)>& is_spared) const {
+  std::set<std::string> spared;
+  for (const StoredImage& other : others_)
+    if (is_spared(other)) spared.insert(other.blobs.begin(), other.blobs.end());
+  Ids ids = image_.blobs;
+  std::erase_if(ids, [&](const std::string& id) { return spared.contains(id); });
+  return ids;
+}
+
+Result<engine::Changed> ImageReferences::change(const Ids& ids,
+                                                const engine::PinChange& how) const {
+  if (ids.empty()) return engine::Changed();
+  return agent::set_pinned(agent_, absl::StrJoin(ids, ","), how);
+}
+
+// By its digest, since the tag may have moved.
+Status ImageReferences::fetch_missing() const {
+  P2P_ASSIGN(images::ImageName name, images::parse_image_name(image_.name));
+  if (!name.digest) name.digest = parse_sha256(image_.digest);
+  net::log_info("fetching the missing parts of ", image_.name);
+  P2P_TRY(images::fetch_image(
+      agent_, {name.to_string(), image_.platforms, images::find_login(name, kNever)},
+      [](const nlohmann::json&) {}));
+  return {};
+}
+
+Result<engine::Changed> ImageReferences::pin() {
+  P2P_ASSIGN(engine::Changed changed, change(image_.blobs, {true, owner()}));
+  if (image_.missing.empty()) return changed;
+
+  const Status fetched = fetch_missing();
+  P2P_TRY(load());
+  P2P_ASSIGN(changed, change(image_.blobs, {true, owner()}));
+  if (image_.missing.empty()) return changed;
+
+  const Error why = fetched ? limit_error("the store has not kept it") : fetched.error();
+  return why.reworded("only a part of ", image_.name, " is pinned; it lacks ",
+                      absl::StrJoin(image_.missing, ", "), ": ", why.message);
+}
+
+Result<engine::Changed> ImageReferences::unpin() const {
+  // A layer keeps the pin even if its manifest was removed by its id.
+  Ids pinned;
+  for (const auto& [id, content] : contents_)
+    if (content.pins.contains(owner())) pinned.push_back(id);
+  P2P_TRY(change(pinned, {false, owner()}));
+
+  if (any_of(image_.blobs, has_plain_pin))
+    P2P_TRY(change(blobs_except([&](const StoredImage& other) {
+                     return other.roots != image_.roots && any_of(other.roots, has_plain_pin);
+                   }),
+                   {false}));
+  // The owners of a shared layer do not keep this image.
+  return change({image_.blobs.front()}, {false, owner()});
+}
+
+Result<engine::Changed> ImageReferences::remove() const {
+  // A further tag of the same manifest keeps it only by a pin.
+  const Ids unshared = blobs_except([&](const StoredImage& other) {
+    const bool is_alias = !other.roots.empty() && other.digest == image_.digest;
+    return !is_alias || any_of(other.roots, [&](const ListedContent& root) {
+      return root.pins.contains(engine::kImageOwner + other.name);
+    });
+  });
+
+  engine::Changed changed{image_.blobs.front(), ""};
+  if (!unshared.empty())
+    P2P_SET(changed, agent::remove_content(agent_, absl::StrJoin(unshared, ",")));
+
+  Ids spared = image_.blobs;
+  std::erase_if(spared,
+                [&](const std::string& id) { return std::ranges::count(unshared, id) > 0; });
+  P2P_TRY(change(spared, {false, owner()}));
+  if (!spared.empty())
+    net::log_info("keeping ", counted(spared.size(), "blob"), " of ", image_.name,
+                  " for other images");
+  return changed;
+}
+
+std::vector<ListedContent> with_image_rows(std::vector<ListedContent> rows,
+                                           const std::vector<StoredImage>& images) {
+  std::map<std::string, ListedContent> by_id;
+  for (const ListedContent& row : rows) by_id[row.id] = row;
+  std::set<std::string> grouped;
+  for (const StoredImage& image : images) grouped.insert(image.blobs.begin(), image.blobs.end());
+  std::erase_if(rows, [&](const ListedContent& row) { return grouped.contains(row.id); });
+
+  for (const StoredImage& image : images) {
+    std::vector<const ListedContent*> blobs;
+    for (const std::string& id : image.blobs)
+      if (by_id.contains(id)) blobs.push_back(&by_id.at(id));
+    if (!blobs.empty()) rows.push_back(image_row(image, blobs));
+  }
+  return rows;
+}
+
+}  // namespace p2p::cli

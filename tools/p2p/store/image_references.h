@@ -1,0 +1,52 @@
+// What `pin`, `unpin`, `rm` and `list` do with an image, which is several blobs that other images
+// may share. Calls block.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+
+#include "agent/store_client.h"
+#include "engine/cache/entry_record.h"
+#include "images/stored_images.h"
+
+namespace p2p::cli {
+
+class ImageReferences {
+ public:
+  // Nothing unless `text` names an image that the agent has or had.
+  static Result<std::optional<ImageReferences>> find(const agent::Client& agent,
+                                                     const std::string& text);
+
+  // Pins what is stored, and fetches and pins the rest. An error names what is still missing.
+  Result<engine::Changed> pin();
+  Result<engine::Changed> unpin() const;
+  // Spares the blobs that other images have too.
+  Result<engine::Changed> remove() const;
+
+ private:
+  using Ids = std::vector<std::string>;
+  using Test = std::function<bool(const engine::ListedContent&)>;
+
+  ImageReferences(agent::Client agent, std::string name)
+      : agent_(std::move(agent)), image_{std::move(name)} {}
+  // False if the agent knows no such name.
+  Result<bool> load();
+  Status fetch_missing() const;
+  std::string owner() const { return engine::kImageOwner + image_.name; }
+  bool any_of(const Ids& ids, const Test& test) const;
+  // Without the blobs of those other images.
+  Ids blobs_except(const std::function<bool(const images::StoredImage&)>& is_spared) const;
+  Result<engine::Changed> change(const Ids& ids, const engine::PinChange& how) const;
+
+  agent::Client agent_;
+  images::StoredImage image_;
+  std::vector<images::StoredImage> others_;
+  std::map<std::string, engine::ListedContent> contents_;  // by id
+};
+
+// Replaces the rows of each image's blobs by one.
+std::vector<engine::ListedContent> with_image_rows(std::vector<engine::ListedContent> rows,
+                                                   const std::vector<images::StoredImage>& images);
+
+}  // namespace p2p::cli
