@@ -253,7 +253,8 @@ class Owner {
 
   // Somebody looks at the swarm. One too many: the one that was looked at longest ago is watched no
   // more.
-  void watch(const SwarmId& swarm, Time now);
+  // With a `lease` below kReportInterval, each peer reports once.
+  void watch(const SwarmId& swarm, Time now, Duration lease = kWatchFor);
   // What is known of a swarm that is watched; null where it is not.
   const WatchedSwarm* watched(const SwarmId& swarm) const {
     const auto found = watched_.find(swarm);
@@ -375,7 +376,7 @@ class Owner {
 
   // owner_watch.cc
   void on_report(ConnectionId id, const Connection& connection, const Report& report);
-  void ask_for_reports(const SwarmId& swarm, WatchedSwarm& watched);
+  void ask_for_reports(const SwarmId& swarm, WatchedSwarm& watched, Duration lease);
 
   // owner_store.cc
   void follow(ConnectionId id, const Announce& announce, bool complete);

@@ -13,7 +13,7 @@ constexpr double kNewestWeight = 0.5;
 
 }  // namespace
 
-void Owner::watch(const SwarmId& swarm, Time now) {
+void Owner::watch(const SwarmId& swarm, Time now, Duration lease) {
   advance(now);
   if (table_.swarm_size(swarm) == 0) return;
   if (!watched_.contains(swarm) && watched_.size() >= kMaxWatchedSwarms)
@@ -23,10 +23,10 @@ void Owner::watch(const SwarmId& swarm, Time now) {
   watched.until = now_ + kWatchFor;
   if (now_ < watched.look_at) return;
   watched.look_at = now_ + kWatchLook;
-  ask_for_reports(swarm, watched);
+  ask_for_reports(swarm, watched, lease);
 }
 
-void Owner::ask_for_reports(const SwarmId& swarm, WatchedSwarm& watched) {
+void Owner::ask_for_reports(const SwarmId& swarm, WatchedSwarm& watched, Duration lease) {
   std::erase_if(watched.peers, [&](const auto& item) {
     const auto entry = table_.find(swarm, item.first);
     return !entry || entry->connection != item.second.connection || !is_connected(*entry);
@@ -45,8 +45,8 @@ void Owner::ask_for_reports(const SwarmId& swarm, WatchedSwarm& watched) {
   }
   for (auto& [peer, of] : watched.peers) {
     if (of.asked_until - now_ > kAskAhead) continue;
-    of.asked_until = now_ + kWatchFor;
-    send(of.connection, Watch{swarm, kWatchFor});
+    of.asked_until = now_ + lease;
+    send(of.connection, Watch{swarm, lease});
   }
 }
 

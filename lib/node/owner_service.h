@@ -31,8 +31,8 @@ class OwnerService {
   void forget_self(const SwarmId& swarm) { owner_.forget_self(swarm); }
 
   // Somebody looks at the swarm (tracker/owner.h).
-  void watch(const SwarmId& swarm) {
-    owner_.watch(swarm, net::Loop::now());
+  void watch(const SwarmId& swarm, Duration lease = tracker::kWatchFor) {
+    owner_.watch(swarm, net::Loop::now(), lease);
     drain();
   }
 

@@ -9,6 +9,7 @@ import urllib.request
 
 import browser
 from harness import OK, EndToEnd, Proxy, free_port
+from replicas_images_test import Registry
 
 # Where pictures of the page go, for a person to look at; none by default.
 SHOTS = os.environ.get("P2P_PAGE_SHOTS")
@@ -192,6 +193,38 @@ class PageTest(EndToEnd):
         self.browser.run("location.hash = ''")
         agent.stop(signal.SIGKILL)
         self.browser.wait_until("return document.querySelector('#hosts tbody tr').children[3].innerText === 'down'")
+        self.assert_no_trouble()
+
+    def test_a_cluster_with_images_has_a_row_for_each(self):
+        flags = ("--tracker", self.tracker_with_page("--cluster-key", self.key), "--cluster-key", self.key)
+        self.addCleanup((registry := Registry()).close)
+        self.env["no_proxy"] = "127.0.0.1"
+        images = [f"team/app{i}" for i in range(8)]
+        for image in images:
+            registry.push_image(image, [os.urandom(1000) for _ in range(2)])
+        for i in range(4):
+            agent = self.start("agent", "--store", f"store{i}", "--socket", f"agent{i}.sock", "--listen", "127.0.0.1:0", *flags, "--min-free", 0,
+                               "--zone", f"rack-{i % 2}", "--images", f"127.0.0.1:{free_port()}", "--registry", f"r.test={registry.url}")
+            agent.wait_line(agent.err, lambda line: "an agent with" in line)
+            for image in images[2 * i:2 * i + 3]:
+                self.assertEqual(self.run_p2p("images", "fetch", f"r.test/{image}:v1", "--agent", f"agent{i}.sock").wait(), OK)
+        _, link = self.seed_behind(Proxy(bytes_per_second=TRICKLE), self.random_file("model.bin", 24 << 20), *flags, "--chunk-size", "64KiB")
+        self.fetch(link, self.folder / "copy", "--cluster-key", self.key)
+
+        def titles():
+            return [row[0].split()[0] for row in self.browser.run(CELLS, "swarms")]
+
+        self.browser.set_size(1280, 900)
+        self.open()
+        self.browser.wait_until("return document.body.innerText.split('in 6 blobs').length === 9")
+        self.shot("images-desktop")
+        self.assertEqual(titles(), ["model.bin", *(f"r.test/{image}:v1" for image in images)])
+        self.assertRegex(self.browser.text(), r"(?s)4 hosts; 1 transfer.*8 idle swarms without a known name")
+        self.browser.run("document.querySelector('#folded button').click()")
+        self.assertEqual(titles().count("swarm"), 8)
+        for text, contents, hosts in (("APP3 team", ["r.test/team/app3:v1"], 0), ("rack-1", [], 2)):
+            self.browser.run("filter.value = arguments[0]; filter.dispatchEvent(new Event('input'))", text)
+            self.assertEqual((titles(), len(self.browser.run(CELLS, "hosts"))), (contents, hosts))
         self.assert_no_trouble()
 
     def open_canned(self, agents, short=(), endpoints=()):

@@ -54,26 +54,35 @@ Json curve_json(const SwarmHistory& history, const std::optional<double>& comple
   return curve;
 }
 
-Json swarm_json(const SwarmView& view, const SwarmHistory& past, std::size_t points) {
+Json brief_json(const SwarmView& view) {
   const SwarmSummary& summary = view.summary;
-  const std::optional<double> completion = past.completion(summary);
   return {{"id", summary.swarm.hex()},
           {"name", valid_utf8(view.name)},
           {"bytes", view.bytes},
           {"chunks", view.chunks},
           {"peers", summary.peers},
           {"complete", summary.complete},
-          {"seeders", summary.peers - summary.fetchers},
-          {"fetchers", past.fetchers(summary)},
-          {"finished", past.finished(summary)},
-          {"fetching", summary.fetchers - summary.finished},
-          {"reporting", view.reporting},
-          {"no_source", view.lacks_source},
-          {"completion", completion ? rounded(*completion, 1000) : Json()},
-          {"down", rounded(view.down)},
-          {"up", rounded(view.up)},
-          {"limit", view.limit ? rounded(*view.limit) : Json()},
-          {"curve", curve_json(past, completion, summary, points)}};
+          {"fetching", summary.fetchers - summary.finished}};
+}
+
+Json swarm_json(const SwarmView& view, const SwarmHistory& past, std::size_t points) {
+  const SwarmSummary& summary = view.summary;
+  const std::optional<double> completion = past.completion(summary);
+  Json json = {
+      {"seeders", summary.peers - summary.fetchers},
+      {"fetchers", past.fetchers(summary)},
+      {"finished", past.finished(summary)},
+      {"reporting", view.reporting},
+      {"slow", std::ranges::count_if(
+                   view.peers, [](const PeerView& peer) { return peer.slow || peer.behind; })},
+      {"no_source", view.lacks_source},
+      {"completion", completion ? rounded(*completion, 1000) : Json()},
+      {"down", rounded(view.down)},
+      {"up", rounded(view.up)},
+      {"limit", view.limit ? rounded(*view.limit) : Json()},
+      {"curve", curve_json(past, completion, summary, points)}};
+  json.update(brief_json(view));
+  return json;
 }
 
 Json rollout_json(const tracker::NameView& view) {
@@ -147,7 +156,7 @@ std::vector<SwarmSummary> TrackerApi::choose() const {
   std::size_t position = 0;
   std::vector<SwarmSummary> all =
       node_.owner_service()->owner().table().summaries(position, kMaxSwarmsToChoose);
-  const std::size_t shown = std::min(all.size(), kMaxListedSwarms);
+  const std::size_t shown = std::min(all.size(), kMaxLabelledSwarms);
   std::partial_sort(all.begin(), all.begin() + static_cast<std::ptrdiff_t>(shown), all.end(),
                     [](const SwarmSummary& a, const SwarmSummary& b) {
                       return std::tuple(a.fetchers - a.finished, a.peers, a.swarm) >
@@ -157,26 +166,65 @@ std::vector<SwarmSummary> TrackerApi::choose() const {
   return all;
 }
 
+SwarmView TrackerApi::labelled_view(const SwarmSummary& summary, Time now) {
+  const tracker::Owner& owner = node_.owner_service()->owner();
+  SwarmView view{summary};
+  if (owner.watched(summary.swarm)) view = view_of(owner, summary.swarm, now).value_or(view);
+
+  Label& label = labels_[summary.swarm];
+  if (view.chunks > 0) label = {view.name, view.bytes, view.chunks, label.asked};
+  std::tie(view.name, view.bytes, view.chunks) = std::tie(label.name, label.bytes, label.chunks);
+  return view;
+}
+
+// Running transfers are watched. Idle swarms take turns in the places that are left, with one
+// report each, since reports count towards a peer's announce rate.
+void TrackerApi::ask_for_reports(const std::vector<SwarmSummary>& chosen, Time now) {
+  OwnerService& service = *node_.owner_service();
+  std::size_t places = tracker::kMaxWatchedSwarms;
+  std::vector<SwarmId> idle;
+  for (const SwarmSummary& summary : chosen) {
+    if (summary.fetchers == summary.finished && chosen.size() > tracker::kMaxWatchedSwarms) {
+      idle.push_back(summary.swarm);
+    } else if (places > 0) {
+      --places;
+      service.watch(summary.swarm);
+    }
+  }
+  if (now < next_idle_round_) return;
+
+  next_idle_round_ = now + tracker::kReportInterval;
+  std::ranges::stable_sort(idle, {}, [&](const SwarmId& swarm) { return labels_[swarm].asked; });
+  idle.resize(std::min(idle.size(), places));
+  for (const SwarmId& swarm : idle) {
+    labels_[swarm].asked = now;
+    service.watch(swarm, tracker::kReportInterval / 2);
+  }
+}
+
 std::string TrackerApi::swarms() {
   const Time now = net::Loop::now();
   if (listed_ != Time::min() && now - listed_ < kListKept) return list_;
   listed_ = now;
-  OwnerService& service = *node_.owner_service();
   const std::vector<SwarmSummary> chosen = choose();
-  for (std::size_t i = 0; i < std::min(chosen.size(), tracker::kMaxWatchedSwarms); ++i)
-    service.watch(chosen[i].swarm);
-  const tracker::PeerTable& table = service.owner().table();
-  Json list = Json::array();
+  auto earlier = std::exchange(labels_, {});
+  Json list = Json::array(), others = Json::array();
   for (const SwarmSummary& summary : chosen) {
-    // Of those that are not watched nothing is known but this.
-    std::optional<SwarmView> view = SwarmView{summary};
-    if (service.owner().watched(summary.swarm)) view = view_of(service.owner(), summary.swarm, now);
-    if (view) list.push_back(swarm_json(*view, histories_.of(summary.swarm), kListedPoints));
+    labels_.insert(earlier.extract(summary.swarm));
+    const SwarmView view = labelled_view(summary, now);
+    if (list.size() < kMaxListedSwarms)
+      list.push_back(swarm_json(view, histories_.of(summary.swarm), kListedPoints));
+    else
+      others.push_back(brief_json(view));
   }
+  ask_for_reports(chosen, now);
+
+  const tracker::PeerTable& table = node_.owner_service()->owner().table();
   return list_ = json_line({{"swarm_count", table.swarm_count()},
                             {"peers", table.entry_count()},
                             {"complete", table.complete_count()},
-                            {"swarms", std::move(list)}});
+                            {"swarms", std::move(list)},
+                            {"others", std::move(others)}});
 }
 
 std::string TrackerApi::names() const {

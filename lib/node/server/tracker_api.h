@@ -16,6 +16,7 @@
 #include "node/node.h"
 #include "tracker/name_table.h"
 #include "tracker/swarm_history.h"
+#include "tracker/swarm_view.h"
 
 namespace p2p::node {
 
@@ -48,6 +49,8 @@ class NameHistories {
 
 // Swarms that the list shows: those with most peers that fetch, then with most peers.
 inline constexpr std::size_t kMaxListedSwarms = 200;
+// Of these, those beyond the list are given with their names and sizes only.
+inline constexpr std::size_t kMaxLabelledSwarms = 2000;
 // Of a tracker's swarms so many are looked at to choose from.
 inline constexpr std::size_t kMaxSwarmsToChoose = 20'000;
 // Points of a curve in the list.
@@ -67,13 +70,25 @@ class TrackerApi {
   std::string names() const;
 
  private:
+  // What the peers of a swarm have last reported of its content.
+  struct Label {
+    std::string name;
+    std::uint64_t bytes = 0;
+    std::uint32_t chunks = 0;
+    Time asked = Time::min();
+  };
+
   std::vector<tracker::SwarmSummary> choose() const;
+  tracker::SwarmView labelled_view(const tracker::SwarmSummary& summary, Time now);
+  void ask_for_reports(const std::vector<tracker::SwarmSummary>& chosen, Time now);
   void sample();
 
   Node& node_;
   tracker::SwarmHistories histories_;
   std::vector<tracker::NameView> names_;  // as they were sampled last
   NameHistories name_histories_;
+  std::map<SwarmId, Label> labels_;  // of the chosen swarms
+  Time next_idle_round_ = Time::min();
   std::string list_;
   Time listed_ = Time::min();
   net::Timer timer_;

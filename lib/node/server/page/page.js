@@ -7,6 +7,8 @@ const kAskAgainAfter = 3000; // where the tracker did not answer
 const kColumns = 64;
 const kMaxLeft = 200; // peers that have left and are still drawn
 const kMaxHosts = 200; // rows of the host table
+const kMaxContents = 200; // rows of their table
+const kMaxUnfolded = 5; // idle swarms without a name; more of them become one line
 const kHostNamesMaxAge = 10000; // a swarm's view reloads the host list less often, since it can be large
 const kShownStall = 60; // seconds without progress, from which a rollout is flagged
 const kLabelWidth = 150; // of a picture's line, where there is room for it
@@ -19,6 +21,7 @@ let last = null; // what was drawn last, to draw again when the window changes
 let members = new Map(); // of the swarm that is shown, by id; those that left too
 let hostNames = new Map(); // by IP:PORT, and by IP
 let hostNamesTime = -Infinity;
+let showsUnnamed = false;
 let timer = 0;
 let asking = 0; // the number of the last question: an answer to an earlier one is dropped
 
@@ -224,6 +227,52 @@ function drawPicture(canvas, rows, chunks) {
 
 // ---- the list ----
 
+function matches(...texts) {
+  const all = texts.join(' ').toLowerCase();
+  return element('filter').value.toLowerCase().split(/\s+/).every((word) => all.includes(word));
+}
+
+// The name of an image without a replica's platforms, or undefined. A tag counts before a digest.
+const imageOf = (name) => /^[^\s/]+\/[a-z0-9][a-z0-9._/-]*(:[\w.-]+|@sha256:[0-9a-f]+)(?=$|@| --platform )/.exec(name)?.[0];
+
+// An image has the id and the curve of its largest blob that is being fetched, or else of its largest.
+function imageRow(name, blobs) {
+  const sum = (value) => blobs.reduce((total, blob) => total + (value(blob) || 0), 0);
+  const most = (key) => Math.max(...blobs.map((blob) => blob[key] || 0));
+  const [lead] = [...blobs].sort((a, b) => Math.sign(b.fetching) - Math.sign(a.fetching) || b.bytes - a.bytes);
+  const bytes = sum((blob) => blob.bytes);
+  return {
+    ...lead, name, bytes, ids: blobs.map((blob) => blob.id), limit: null,
+    peers: most('peers'), fetching: most('fetching'), slow: most('slow'), down: sum((blob) => blob.down),
+    complete: Math.min(...blobs.map((blob) => blob.complete)), no_source: blobs.some((blob) => blob.no_source),
+    completion: lead.fetching ? sum((blob) => blob.bytes * (blob.fetching ? blob.completion : 1)) / bytes : lead.completion
+  };
+}
+
+const urgencyOf = (row) => row.no_source ? 3 : row.slow ? 2 : Math.sign(row.fetching);
+
+function contentsOf({ swarms, others = [] }) {
+  const rows = [], images = new Map();
+  for (const swarm of [...swarms, ...others.map((other) => ({ completion: other.fetching ? 0 : null, curve: [], ...other }))]) {
+    const image = imageOf(swarm.name);
+    if (image) images.set(image, [...images.get(image) || [], swarm]);
+    else rows.push({ ...swarm, ids: [swarm.id] });
+  }
+  for (const [name, blobs] of images) rows.push(imageRow(name, blobs));
+  return rows.sort((a, b) => urgencyOf(b) - urgencyOf(a) || b.fetching - a.fetching || !a.name - !b.name || a.name.localeCompare(b.name));
+}
+
+function summaryText(contents, { agents = [], agent_count: hosts, short_count: short }) {
+  const running = contents.filter((row) => row.fetching);
+  const troubles = [[running.filter((row) => row.slow).length, 'with slow hosts'], [contents.filter((row) => row.no_source).length, 'without a source']];
+  const down = agents.filter((host) => host.state === 'down').length;
+  return [
+    hosts && count(hosts, 'host', 'hosts') + (down ? `, ${down} down` : ''),
+    [running.length ? count(running.length, 'transfer', 'transfers') : 'no transfers', ...troubles.filter(([n]) => n).map((each) => each.join(' '))].join(', '),
+    short && count(short, 'content lacks copies', 'contents lack copies')
+  ].filter(Boolean).join('; ');
+}
+
 function makeSwarmRow(id) {
   const row = make('tr');
   const head = make('th');
@@ -236,7 +285,7 @@ function makeSwarmRow(id) {
   const canvas = make('canvas');
   canvas.setAttribute('role', 'img');
   cell(row, '', 'wide').append(canvas);
-  cell(row, 'Peers', 'number');
+  cell(row, 'Copies', 'number');
   cell(row, 'Rate', 'number');
   cell(row, 'Utilization', 'number');
   return row;
@@ -244,8 +293,9 @@ function makeSwarmRow(id) {
 
 function fillSwarmRow(row, swarm) {
   const [head, share, curve, peers, rate, limit] = row.children;
+  const blobs = swarm.ids.length > 1 ? ` in ${swarm.ids.length} blobs` : '';
   setText(head.querySelector('a'), titleOf(swarm));
-  setText(head.querySelector('small'), swarm.chunks ? bytesText(swarm.bytes) : swarm.name ? '' : 'size unknown');
+  setText(head.querySelector('small'), swarm.chunks ? bytesText(swarm.bytes) + blobs : swarm.name ? '' : 'size unknown');
   share.querySelector('i').hidden = swarm.completion === null;
   if (swarm.completion === null) {
     setText(share.querySelector('span'), 'seeded');
@@ -253,8 +303,10 @@ function fillSwarmRow(row, swarm) {
     setShare(share, swarm.completion);
   }
   curve.firstChild.setAttribute('aria-label', swarm.completion === null ? 'no fetches yet' : `${percentText(swarm.completion)} fetched`);
-  setText(peers, swarm.peers.toLocaleString('en'));
-  rate.classList.toggle('slow', swarm.no_source);
+  const fetching = swarm.fetching ? `, ${swarm.fetching.toLocaleString('en')} fetching` : '';
+  setText(peers, swarm.complete.toLocaleString('en') + fetching + (swarm.slow ? `, ${swarm.slow} slow` : ''));
+  peers.classList.toggle('slow', Boolean(swarm.slow));
+  rate.classList.toggle('slow', Boolean(swarm.no_source));
   setText(rate, swarm.no_source ? 'no source' : swarm.fetching && swarm.reporting ? rateText(swarm.down) : '\u2013');
   setText(limit, limitText(swarm) || '\u2013');
   // On a phone what is not known takes no room.
@@ -264,19 +316,45 @@ function fillSwarmRow(row, swarm) {
 
 function drawList(data) {
   drawReplicas(data.replicas);
-  drawNames(data.names);
+  drawNames(data.names.filter((name) => matches(name.name)));
   drawHosts(data.replicas);
   element('contents-title').hidden = ['replicas', 'following', 'agents'].every((id) => element(id).hidden);
   element('nobody').hidden = data.swarms.length > 0;
-  element('swarms').hidden = data.swarms.length === 0;
-  setText(element('totals'), `${count(data.swarm_count, 'swarm', 'swarms')}, ${count(data.peers, 'peer', 'peers')}, ${data.complete.toLocaleString('en')} complete`);
+  const contents = contentsOf(data);
+  setText(element('totals'), summaryText(contents, data.replicas));
+  drawContents(contents.filter((row) => matches(row.name, ...row.ids.filter(isTyped))), data.swarm_count - data.swarms.length - (data.others?.length || 0));
+}
+
+// Short words occur in most ids by chance.
+function isTyped(id) {
+  const text = element('filter').value.trim();
+  return text.length >= 4 && id.startsWith(text);
+}
+
+// `unknown`: the number of swarms that the tracker has not sent.
+function drawContents(contents, unknown) {
+  const isUnnamed = (row) => !row.name && !urgencyOf(row);
+  const unnamed = contents.filter(isUnnamed).length;
+  const folded = element('folded');
+  folded.hidden = unnamed <= kMaxUnfolded;
+  setText(folded.firstChild, `${count(unnamed, 'idle swarm', 'idle swarms')} without a known name.`);
+  setText(folded.lastChild, showsUnnamed ? 'Hide' : 'Show');
+
+  const wanted = folded.hidden || showsUnnamed ? contents : contents.filter((row) => !isUnnamed(row));
+  const rows = wanted.slice(0, kMaxContents);
+  element('swarms').hidden = rows.length === 0;
   const body = element('swarms').tBodies[0];
-  syncRows(body, data.swarms.map((swarm) => swarm.id), makeSwarmRow);
-  data.swarms.forEach((swarm, i) => fillSwarmRow(body.children[i], swarm));
-  brushes(body.querySelectorAll('canvas')).forEach((area, i) => drawCurve(area, data.swarms[i].curve, false));
-  const unseen = data.swarm_count - data.swarms.length;
-  element('more').hidden = unseen <= 0;
-  setText(element('more'), `${count(unseen, 'more swarm is', 'more swarms are')} not shown; the list has those with the most fetchers.`);
+  syncRows(body, rows.map((row) => row.id), makeSwarmRow);
+  rows.forEach((row, i) => fillSwarmRow(body.children[i], row));
+  brushes(body.querySelectorAll('canvas')).forEach((area, i) => drawCurve(area, rows[i].curve, false));
+
+  const notes = [
+    contents.length === 0 && element('filter').value && 'No content matches the filter.',
+    wanted.length > rows.length && `The filter finds ${(wanted.length - rows.length).toLocaleString('en')} more.`,
+    unknown > 0 && `${count(unknown, 'swarm', 'swarms')} with fewer fetchers cannot be shown.`
+  ].filter(Boolean);
+  element('more').hidden = notes.length === 0;
+  setText(element('more'), notes.join(' '));
 }
 
 // ---- replicas ----
@@ -368,9 +446,10 @@ function fillHostRow(row, host) {
 
 function drawHosts({ agents = [], agent_count: total = 0 }) {
   element('agents').hidden = agents.length === 0;
-  const hosts = agents.slice(0, kMaxHosts);
+  const hosts = agents.filter((host) => matches(host.name, host.address, host.zone, host.state)).slice(0, kMaxHosts);
   const part = total > hosts.length ? ` The table has ${hosts.length} of them, those with problems first; p2p hosts lists all.` : '';
   setText(element('host-totals'), `${count(total, 'agent', 'agents')}.${part}`);
+  element('hosts').hidden = hosts.length === 0;
   const body = element('hosts').tBodies[0];
   // Keyed by position: a replaced host and its successor can have the same name and address.
   syncRows(body, hosts.map((_, i) => String(i)), makeHostRow);
@@ -648,6 +727,11 @@ function show() {
   ask();
 }
 
+element('filter').addEventListener('input', draw);
+element('folded').lastChild.addEventListener('click', () => {
+  showsUnnamed = !showsUnnamed;
+  draw();
+});
 window.addEventListener('hashchange', show);
 window.addEventListener('resize', draw);
 document.addEventListener('visibilitychange', ask);
