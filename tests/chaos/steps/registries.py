@@ -11,7 +11,7 @@ from origin import AUTHORIZED, digest
 from plan import step
 from steps.outages import restart
 from steps.web import mirror_get
-from verdict import ACCESS, BYTES, DEADLINE, KEEPS, check, require
+from verdict import ACCESS, BYTES, DEADLINE, KEPT, check, require
 
 
 @contextlib.contextmanager
@@ -98,5 +98,5 @@ def pin_image(world, host, command, event):
     host.succeed(command, f"r.test/{second}")
     rows = [json.loads(line) for line in host.succeed("list", "--json").out.splitlines()]
     kept = [row for row in rows if row["state"] == "complete" and f"r.test/{first}:" in str(row["owners"])]
-    check(len(kept) == 3, KEEPS, "a pinned image loses a blob with another image", kept)
+    check(len(kept) == 3, KEPT, "a pinned image loses a blob with another image", kept)
     host.succeed("unpin", f"r.test/{first}")
