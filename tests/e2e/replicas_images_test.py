@@ -423,3 +423,28 @@ esac''')
         self.publisher.env["DOCKER_AUTH_CONFIG"] = json.dumps({"auths": {"r.test": {"auth": AUTH}}})
         self.warm()
         self.assertEqual((len(expired), self.replica_sizes(host)[-1]), (1, len(self.layer)))
+
+
+class Logins(Images):
+    @needs("skopeo")
+    def test_skopeo_logs_in_through_the_prefix(self):
+        host, self.registry.is_private = self.mirror(), True
+        layer, = self.registry.push_image()[1][OWN]
+        self.assertIn(sha256(layer), self.skopeo(host, "--src-creds", f"ann:{PASSWORD}"))
+        for flags in (("--src-creds", "ann:wrong"), ("--src-no-creds",)):
+            self.assertRegex(self.skopeo(host, *flags), "unauthorized|authentication required")
+
+    def test_a_used_up_quota_refuses_only_the_get_of_a_manifest(self):
+        def limit(handler):
+            if handler.path == "/v2/":
+                return handler.respond(401, {"WWW-Authenticate": f'Bearer realm="{self.registry.token_server.url}/token"'})
+            is_pull = handler.command == "GET" and "/manifests/" in handler.path
+            return is_pull and handler.headers["Authorization"] not in self.registry.tokens and handler.respond(429)
+
+        host, self.registry.quirk = self.mirror(), limit
+        index, _ = self.registry.push_image()
+        self.assert_refused(host.start("images", "fetch", APP), (UNREACHABLE, "limit of pulls is reached.*docker login"))
+        self.assertEqual(self.get(host, "manifests/v1").status, 429)
+        self.write_logins(auths={"r.test": {"auth": AUTH}})
+        host.run("images", "fetch", APP)
+        self.assertEqual(self.get(self.mirror(), "manifests/v1").body, index)
