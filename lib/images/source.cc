@@ -26,8 +26,8 @@ class SharedRead : public origin::Authorizer {
   explicit SharedRead(std::shared_ptr<origin::Authorizer> own) : own_(std::move(own)) {}
 
   std::stop_source& on_turn() { return on_turn_; }
-  // Must be called. After null, the download sends its own requests.
-  void provide(SharedText text) {
+  // Must be called. After null, the download sends its own requests. An error ends it.
+  void provide(Result<SharedText> text) {
     const std::lock_guard lock(mutex_);
     text_ = std::move(text);
     is_provided_ = true;
@@ -39,7 +39,8 @@ class SharedRead : public origin::Authorizer {
     std::unique_lock lock(mutex_);
     if (!provided_.wait(lock, stop, [this] { return is_provided_; }))
       return interrupted_error("interrupted");
-    if (text_) request.local_file = memory_request(text_).local_file;
+    if (!text_) return text_.error();
+    if (*text_) request.local_file = memory_request(*text_).local_file;
     lock.unlock();
     return own_ ? own_->authorize(request, stop) : Status();
   }
@@ -54,7 +55,7 @@ class SharedRead : public origin::Authorizer {
   std::mutex mutex_;
   std::condition_variable_any provided_;
   // Guarded by mutex_.
-  SharedText text_;
+  Result<SharedText> text_ = SharedText();
   bool is_provided_ = false;
 };
 
@@ -261,12 +262,14 @@ Outcome<FoundManifest> Source::read_once(Registry& registry, const std::string& 
   SharedText text =
       parts_.sender->read(download, std::min(kSwarmManifestTime, parts_.sender->stall_time()),
                           shared->on_turn().get_token());
-  Refused refused = unreadable_manifest(blob.name);
   if (!text) {
     UpstreamReply reply = get_manifest(registry, blob, repository, caller, wait);
     if (reply.status() == 429) {
-      refused = std::move(reply).refusal();
-    } else if (reply.status() == 200) {
+      // Its retries would hold up the next request, which may have a login.
+      shared->provide(refused_error(reply.why));
+      return std::move(reply).refusal();
+    }
+    if (reply.status() == 200) {
       text = read_body(*reply.response, kMaxImageManifestBytes, caller.stop);
       if (const auto stated = reply.response->answer().header("content-type"); !stated.empty())
         type = stated;
@@ -274,7 +277,7 @@ Outcome<FoundManifest> Source::read_once(Registry& registry, const std::string& 
   }
   auto found = parse(blob, text, type);
   shared->provide(found ? found->text : nullptr);
-  if (!found) return refused;
+  if (!found) return unreadable_manifest(blob.name);
   return *std::move(found);
 }
 
