@@ -303,7 +303,7 @@ function fillSwarmRow(row, swarm) {
     setShare(share, swarm.completion);
   }
   curve.firstChild.setAttribute('aria-label', swarm.completion === null ? 'no fetches yet' : `${percentText(swarm.completion)} fetched`);
-  const fetching = swarm.fetching ? `, ${swarm.fetching.toLocaleString('en')} fetching` : '';
+  const fetching = swarm.fetching ? ` + ${swarm.fetching.toLocaleString('en')} fetching` : '';
   setText(peers, swarm.complete.toLocaleString('en') + fetching + (swarm.slow ? `, ${swarm.slow} slow` : ''));
   peers.classList.toggle('slow', Boolean(swarm.slow));
   rate.classList.toggle('slow', Boolean(swarm.no_source));
