@@ -11,7 +11,7 @@ endif()
 
 # p2p_library(NAME PKG ARCHIVES...): a target from an archive where there is one, else through pkg-config.
 function(p2p_library name package)
-  pkg_check_modules(${package} REQUIRED IMPORTED_TARGET ${package})
+  pkg_check_modules(${package} REQUIRED ${package})
   add_library(${name} INTERFACE)
   if(P2P_STATIC)
     pkg_get_variable(folder ${package} libdir)
@@ -19,11 +19,12 @@ function(p2p_library name package)
   else()
     unset(${name}_archive CACHE)
   endif()
+  # A package's other compiler flags would make the precompiled headers unusable.
+  target_include_directories(${name} SYSTEM INTERFACE ${${package}_INCLUDE_DIRS})
   if(${name}_archive)
-    target_include_directories(${name} SYSTEM INTERFACE ${${package}_INCLUDE_DIRS})
     target_link_libraries(${name} INTERFACE ${${name}_archive} Threads::Threads ${CMAKE_DL_LIBS} rt)
   else()
-    target_link_libraries(${name} INTERFACE PkgConfig::${package})
+    target_link_libraries(${name} INTERFACE ${${package}_LINK_LIBRARIES} Threads::Threads ${CMAKE_DL_LIBS})
   endif()
 endfunction()
 

@@ -3,7 +3,7 @@
 #   cmake -DSOURCE=FOLDER -DOUTPUT=FOLDER -P revision.cmake
 #
 # Writes commit.cc for --version, and revision.cmake for package_version.cmake, each only if it changes.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 
 function(git result)
   execute_process(COMMAND git --no-optional-locks ${ARGN} WORKING_DIRECTORY "${SOURCE}"

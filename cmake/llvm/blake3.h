@@ -4,6 +4,7 @@
 #include <llvm-c/blake3.h>
 
 #define BLAKE3_KEY_LEN LLVM_BLAKE3_KEY_LEN
+#define BLAKE3_OUT_LEN LLVM_BLAKE3_OUT_LEN
 #define blake3_hasher llvm_blake3_hasher
 #define blake3_hasher_init llvm_blake3_hasher_init
 #define blake3_hasher_init_keyed llvm_blake3_hasher_init_keyed
