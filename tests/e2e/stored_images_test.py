@@ -1,5 +1,6 @@
 """`pin`, `unpin`, `rm` and `list` of images that share a base layer."""
 
+import json
 import os
 import pty
 import subprocess
@@ -84,6 +85,12 @@ class References(Images):
         self.node.run("rm", "r.test/app")
         self.assert_pins(5)
         self.assert_survives()
+
+    def test_rm_of_an_index_spares_a_pinned_platform(self):
+        own, = (entry["digest"] for entry in json.loads(self.index)["manifests"] if entry["platform"]["architecture"] == OWN)
+        self.node.run("pin", f"r.test/app@{own}")
+        self.node.run("rm", APP)
+        self.assert_pins(4)
 
     def test_the_pins_of_earlier_versions_end_with_their_images(self):
         self.node.run("pin", *(blob["id"] for blob in self.blobs()))

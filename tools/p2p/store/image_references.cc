@@ -138,12 +138,14 @@ Result<engine::Changed> ImageReferences::unpin() const {
 
 Result<engine::Changed> ImageReferences::remove() const {
   // A further tag of the same manifest keeps it only by a pin.
-  const Ids unshared = blobs_except([&](const StoredImage& other) {
-    const bool is_alias = !other.roots.empty() && other.digest == image_.digest;
-    return !is_alias || any_of(other.roots, [&](const ListedContent& root) {
-      return root.pins.contains(engine::kImageOwner + other.name);
+  Ids unshared =
+      blobs_except([&](const StoredImage& other) { return other.digest != image_.digest; });
+  const auto has_other_pin = [&](const ListedContent& blob) {
+    return std::ranges::any_of(blob.pins, [&](const auto& pin) {
+      return pin.first.starts_with(engine::kImageOwner) && pin.first != owner();
     });
-  });
+  };
+  std::erase_if(unshared, [&](const std::string& id) { return any_of({id}, has_other_pin); });
 
   engine::Changed changed{image_.blobs.front(), ""};
   if (!unshared.empty())
