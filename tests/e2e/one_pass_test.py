@@ -15,7 +15,10 @@ NOBODY = 65534
 
 
 def bytes_in(folder):
-    return sum(path.stat().st_blocks * 512 for path in files_in(folder)) if folder.exists() else 0
+    try:
+        return sum(path.stat().st_blocks * 512 for path in files_in(folder)) if folder.exists() else 0
+    except FileNotFoundError:  # the fetch has just renamed or removed a file
+        return 0
 
 
 class Fetching(Hosts):

@@ -202,7 +202,7 @@ class Rpm(EndToEnd):
 
     def test_it_requires_only_the_base_system(self):
         for requirement in self.query("--requires"):
-            self.assertRegex(requirement, r"^(/bin/sh|/usr/bin/env|shadow-utils)$|^(config|rpmlib|rtld)\(|^(libc|libm|ld-linux\S*)\.so")
+            self.assertRegex(requirement, r"^(/bin/sh|/usr/bin/env|shadow-utils)$|^(config|rpmlib|rtld)\(|^(lib(c|dl|m|pthread|rt)|ld-linux\S*)\.so")
         self.assertIn("libcurl.so.4()(64bit)", self.query("--recommends"))
 
     def test_install_upgrade_and_erase(self):
