@@ -44,55 +44,55 @@ ChecksumHasher::ChecksumHasher(Checksum::Kind kind, std::uint64_t file_bytes,
             1);
 
   for (std::uint64_t end = 0; const std::uint64_t bytes : part_bytes)
-    pieces_.push_back({end += bytes});
+    slices_.push_back({end += bytes});
   if (is_composite_) return;
 
   if (algorithm_of(kind).crc != nullptr)
-    for (std::uint64_t end = kCrcPieceBytes; end < file_bytes; end += kCrcPieceBytes)
-      pieces_.push_back({end});
-  pieces_.push_back({file_bytes});
+    for (std::uint64_t end = kCrcSliceBytes; end < file_bytes; end += kCrcSliceBytes)
+      slices_.push_back({end});
+  slices_.push_back({file_bytes});
   if (kind == Checksum::Kind::kGitHash)
-    add(pieces_.front(), bytes_of("blob " + std::to_string(file_bytes) + '\0'));
+    add(slices_.front(), bytes_of("blob " + std::to_string(file_bytes) + '\0'));
 }
 
-// Bytes beyond the file's end go into the last piece, and so spoil the checksum.
-std::size_t ChecksumHasher::piece_at(std::uint64_t offset) const {
-  return std::ranges::upper_bound(pieces_.begin(), pieces_.end() - 1, offset, {}, &Piece::end) -
-         pieces_.begin();
+// Bytes beyond the file's end go into the last slice, and so spoil the checksum.
+std::size_t ChecksumHasher::slice_at(std::uint64_t offset) const {
+  return std::ranges::upper_bound(slices_.begin(), slices_.end() - 1, offset, {}, &Slice::end) -
+         slices_.begin();
 }
 
 std::vector<ChecksumHasher::Range> ChecksumHasher::split(Range range) const {
   std::vector<Range> ranges;
   for (std::uint64_t at = range.first; at < range.end; at = ranges.back().end) {
-    const std::uint64_t end = pieces_[piece_at(at)].end;
+    const std::uint64_t end = slices_[slice_at(at)].end;
     ranges.push_back({at, end > at ? std::min(end, range.end) : range.end});
   }
   return ranges;
 }
 
-void ChecksumHasher::add(Piece& piece, ByteView bytes) const {
+void ChecksumHasher::add(Slice& slice, ByteView bytes) const {
   const Algorithm& algorithm = algorithm_of(kind_);
   if (algorithm.crc != nullptr) {
-    piece.crc = algorithm.crc().extend(piece.crc, bytes);
+    slice.crc = algorithm.crc().extend(slice.crc, bytes);
     return;
   }
 
-  if (!piece.context) {
-    piece.context = {EVP_MD_CTX_new(), EVP_MD_CTX_free};
-    P2P_CHECK(piece.context &&
-              EVP_DigestInit_ex(piece.context.get(), algorithm.digest(), nullptr) == 1);
+  if (!slice.context) {
+    slice.context = {EVP_MD_CTX_new(), EVP_MD_CTX_free};
+    P2P_CHECK(slice.context &&
+              EVP_DigestInit_ex(slice.context.get(), algorithm.digest(), nullptr) == 1);
   }
-  P2P_CHECK(EVP_DigestUpdate(piece.context.get(), bytes.data(), bytes.size()) == 1);
+  P2P_CHECK(EVP_DigestUpdate(slice.context.get(), bytes.data(), bytes.size()) == 1);
 }
 
-std::string ChecksumHasher::value_of(Piece& piece) const {
-  add(piece, {});  // an empty piece has no context yet
+std::string ChecksumHasher::value_of(Slice& slice) const {
+  add(slice, {});  // an empty slice has no context yet
   Bytes value(algorithm_of(kind_).bytes);
-  if (piece.context)
-    P2P_CHECK(EVP_DigestFinal_ex(piece.context.get(), value.data(), nullptr) == 1);
+  if (slice.context)
+    P2P_CHECK(EVP_DigestFinal_ex(slice.context.get(), value.data(), nullptr) == 1);
   else
     for (std::size_t i = 0; i < value.size(); ++i)
-      value[value.size() - 1 - i] = static_cast<std::uint8_t>(piece.crc >> 8 * i);
+      value[value.size() - 1 - i] = static_cast<std::uint8_t>(slice.crc >> 8 * i);
   return std::string(text_of(value));
 }
 
@@ -103,19 +103,19 @@ void ChecksumHasher::update(ByteView bytes) {
 
 void ChecksumHasher::update_at(std::uint64_t offset, ByteView bytes) {
   for (const auto [first, end] : split({offset, offset + bytes.size()}))
-    add(pieces_[piece_at(first)], bytes.subspan(first - offset, end - first));
+    add(slices_[slice_at(first)], bytes.subspan(first - offset, end - first));
 }
 
 std::string ChecksumHasher::finish() {
-  if (!is_composite_ && pieces_.size() == 1) return value_of(pieces_.front());
+  if (!is_composite_ && slices_.size() == 1) return value_of(slices_.front());
 
-  Piece whole;
-  for (Piece& piece : pieces_) {
+  Slice whole;
+  for (Slice& slice : slices_) {
     if (is_composite_)
-      add(whole, bytes_of(value_of(piece)));
+      add(whole, bytes_of(value_of(slice)));
     else
-      whole.crc = algorithm_of(kind_).crc().combine(whole.crc, piece.crc, piece.end - whole.end);
-    whole.end = piece.end;
+      whole.crc = algorithm_of(kind_).crc().combine(whole.crc, slice.crc, slice.end - whole.end);
+    whole.end = slice.end;
   }
   return value_of(whole);
 }

@@ -40,11 +40,11 @@ struct Checksum {
   bool operator==(const Checksum&) const = default;
 };
 
-// The CRC of a whole file is computed in pieces of this size.
-inline constexpr std::uint64_t kCrcPieceBytes = std::uint64_t{16} * 1024 * 1024;
+// The CRC of a whole file is computed in slices of this size.
+inline constexpr std::uint64_t kCrcSliceBytes = std::uint64_t{16} * 1024 * 1024;
 
-// Computes a checksum from pieces that can be hashed independently: the parts of an upload, or
-// slices for a CRC. Any other checksum has one piece.
+// Computes a checksum from slices that can be hashed independently: the parts of an upload, or
+// slices for a CRC. Any other checksum has one slice.
 class ChecksumHasher {
  public:
   struct Range {
@@ -58,8 +58,8 @@ class ChecksumHasher {
   // Takes the file's next bytes.
   void update(ByteView bytes);
 
-  // In place of update(): split() divides a range of the file at the ends of the pieces. Each piece
-  // needs its bytes in order, but different pieces may get theirs on different threads.
+  // In place of update(): split() divides a range of the file at the ends of the slices. Each slice
+  // needs its bytes in order, but different slices may get theirs on different threads.
   std::vector<Range> split(Range range) const;
   void update_at(std::uint64_t offset, ByteView bytes);
 
@@ -67,18 +67,18 @@ class ChecksumHasher {
   std::string finish();
 
  private:
-  struct Piece {
+  struct Slice {
     std::uint64_t end = 0, crc = 0;
     std::unique_ptr<evp_md_ctx_st, void (*)(evp_md_ctx_st*)> context = {nullptr, nullptr};
   };
 
-  std::size_t piece_at(std::uint64_t offset) const;
-  void add(Piece& piece, ByteView bytes) const;
-  std::string value_of(Piece& piece) const;
+  std::size_t slice_at(std::uint64_t offset) const;
+  void add(Slice& slice, ByteView bytes) const;
+  std::string value_of(Slice& slice) const;
 
   Checksum::Kind kind_;
   bool is_composite_;
-  std::vector<Piece> pieces_;
+  std::vector<Slice> slices_;
   std::uint64_t position_ = 0;  // of update()
 };
 

@@ -18,7 +18,7 @@ class Crc {
 
   // The CRC of the earlier bytes followed by `bytes`. That of no bytes is 0.
   std::uint64_t extend(std::uint64_t earlier, ByteView bytes) const;
-  // The CRC of two pieces in a row, from the CRC of each.
+  // The CRC of two slices in a row, from the CRC of each.
   std::uint64_t combine(std::uint64_t first, std::uint64_t second,
                         std::uint64_t second_bytes) const;
 

@@ -91,12 +91,12 @@ Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject) {
 
 bool hash_range(ChecksumHasher& hasher, ChecksumHasher::Range range, const ReadAt& read,
                 const std::stop_token& stop) {
-  const std::vector<ChecksumHasher::Range> pieces = hasher.split(range);
+  const std::vector<ChecksumHasher::Range> slices = hasher.split(range);
   std::atomic<bool> is_read = true;
-  for_each_index(0, pieces.size(), [&](std::size_t i) {
+  for_each_index(0, slices.size(), [&](std::size_t i) {
     Bytes block;
-    for (std::uint64_t at = pieces[i].first; at < pieces[i].end; at += block.size()) {
-      block.resize(std::min(pieces[i].end - at, kMebibyte));
+    for (std::uint64_t at = slices[i].first; at < slices[i].end; at += block.size()) {
+      block.resize(std::min(slices[i].end - at, kMebibyte));
       if (stop.stop_requested() || !read(at, block)) return is_read = false;
       hasher.update_at(at, block);
     }

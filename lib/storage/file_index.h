@@ -34,7 +34,7 @@ Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject);
 // Thread-safe.
 using ReadAt = std::function<bool(std::uint64_t offset, MutableBytes out)>;
 
-// Gives a range of a file to the hasher, whose pieces are hashed in parallel. False if it cannot be
+// Gives a range of a file to the hasher, whose slices are hashed in parallel. False if it cannot be
 // read, or after a stop. Blocks.
 bool hash_range(ChecksumHasher& hasher, ChecksumHasher::Range range, const ReadAt& read,
                 const std::stop_token& stop);

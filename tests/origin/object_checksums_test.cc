@@ -47,14 +47,14 @@ TEST_CASE("a CRC of long input equals that of its single bytes, and of its combi
   }
 }
 
-TEST_CASE("the pieces of a checksum may be hashed in any order") {
-  Bytes bytes(2 * kCrcPieceBytes + 5);
+TEST_CASE("the slices of a checksum may be hashed in any order") {
+  Bytes bytes(2 * kCrcSliceBytes + 5);
   for (std::size_t i = 0; i < bytes.size(); i += 4099) bytes[i] = static_cast<std::uint8_t>(i);
   const auto backwards = [&](ChecksumHasher hasher) {
-    auto pieces = hasher.split({0, bytes.size()});
-    CHECK(pieces.size() == 3);
-    std::ranges::reverse(pieces);
-    for (const auto [first, end] : pieces)
+    auto slices = hasher.split({0, bytes.size()});
+    CHECK(slices.size() == 3);
+    std::ranges::reverse(slices);
+    for (const auto [first, end] : slices)
       hasher.update_at(first, ByteView(bytes).subspan(first, end - first));
     return hasher.finish();
   };

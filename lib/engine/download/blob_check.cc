@@ -16,7 +16,7 @@ namespace {
 
 // A job hashes between these amounts, or the rest of its run. A run has at least the first.
 constexpr std::uint64_t kMinStepBytes = 4 * kMiB, kMaxStepBytes = 64 * kMiB;
-// The pieces of one object are hashed in parallel, so there the limit is for each core.
+// The slices of one object are hashed in parallel, so there the limit is for each core.
 std::uint64_t max_parallel_step_bytes() { return own_resources().cores * kMaxStepBytes; }
 // A hash this far behind is the bottleneck, so its thread leaves the reads to another.
 constexpr std::uint64_t kMinPrefetchStepBytes = 32 * kMiB;
