@@ -37,7 +37,7 @@ BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
 UNLIMITED = {"one": Load(objects=1, mib=1024), "shards": Load(objects=16, mib=1024), "many": Load(objects=4000, mib=250)}
 far = functools.partial(dataclasses.replace, connection_mbit=700, delay_ms=30, has_tls=True)
 FEW_HOSTS = Load(objects=500, mib=7.8125, hosts=3, uses_agents=True)
-ROWS = {
+ROWS: dict[str, Load] = {
     **UNLIMITED,
     **{f"far-{row}": far(load) for row, load in UNLIMITED.items()},
     "requests": far(FEW_HOSTS),
