@@ -35,7 +35,12 @@ from testbed import Command, executable, positive, run_lab  # noqa: E402
 
 BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
 UNLIMITED = {"one": Load(objects=1, mib=1024), "shards": Load(objects=16, mib=1024), "many": Load(objects=4000, mib=250)}
-far = functools.partial(dataclasses.replace, connection_mbit=700, delay_ms=30, has_tls=True)
+
+
+def far(load: Load, flags: tuple[str, ...] = ()) -> Load:
+    return dataclasses.replace(load, connection_mbit=700, delay_ms=30, has_tls=True, flags=load.flags + flags)
+
+
 FEW_HOSTS = Load(objects=500, mib=7.8125, hosts=3, uses_agents=True)
 ROWS: dict[str, Load] = {
     **UNLIMITED,
