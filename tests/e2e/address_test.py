@@ -105,7 +105,9 @@ class Addresses(EndToEnd):
                         $P2P {owner} :7000 >owner 2>&1 & wait_for 7000 owner
                         $P2P seed f {flag} head:7000 --listen :7947 >link 2>log & wait_for p2p: link
                         link=$(sed 's,/s=[^/#]*,,' link)
-                        $b $P2P fetch "$link" -o got 2>log; $b $P2P lookup "$link" --json | grep '"peer"' """)
+                        $b $P2P fetch "$link" -o got
+                        # A seeder that has only just joined may have announced itself to no other member yet.
+                        timeout 30 sh -c "until $b $P2P lookup '$link' --json | grep '[{{,].peer.:'; do sleep 0.2; done" """)
                     self.assertIn("192.0.2.1:7947", said)
 
     def test_such_a_name_still_leads_to_a_tracker_on_loopback(self):
