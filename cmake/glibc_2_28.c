@@ -1,4 +1,4 @@
-// What Debian 12's C++ library uses, and glibc 2.28 lacks. See also glibc_compat.c.
+// Defines the symbols that Debian 12's C++ library uses and glibc 2.28 lacks. See also glibc_compat.c.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <pthread.h>

@@ -42,7 +42,7 @@ struct Job {
   // After a failure before any output: prepares another attempt, without the agent or after a
   // pause, or returns the error to report. Blocks.
   Status retry(const Error& failure);
-  // What its engine supports.
+  // Returns the kind of retry that the job's engine supports.
   engine::Relisting relisting() const;
   // Adds what only the command knows to an engine's error.
   Error explain(Error failure) const;

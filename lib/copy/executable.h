@@ -1,4 +1,4 @@
-// What `cp` needs to know of a binary of p2p that it sends to hosts.
+// Reads the requirements of a p2p binary, so that `cp` can tell which hosts can run it.
 #pragma once
 
 #include <istream>

@@ -31,7 +31,7 @@ struct StoredImage {
   std::vector<std::string> blobs = {};
   std::vector<std::string> roots = {};  // the blobs that the name has stood for, the current first
 
-  // Of the current version. A missing part is its digest, or "the manifest".
+  // These describe the current version. A missing part is its digest, or "the manifest".
   std::string digest = {};
   std::vector<std::string> missing = {}, platforms = {};
 

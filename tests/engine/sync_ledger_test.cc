@@ -18,7 +18,7 @@ struct History {
   Ledger ledger;
   Version last = Ledger::Version{0, 10};  // of the restless object
   unsigned named = 0, unnamed = 0;        // failures
-  // Of this attempt:
+  // These describe the current attempt.
   std::array<unsigned, 3> reads = {}, not_found = {};
   bool has_found_others = false;
 };

@@ -100,7 +100,7 @@ TEST_CASE("the judge finds damage only without a doubt, and identifies a file on
   const Checksum md5{kMd5, "right"}, crc{kCrc32, "right"};
   struct Row {
     Expected expected;
-    // Of a download with the right and with wrong bytes, and the same for an existing file.
+    // The verdicts on a right and a wrong download, and then on a right and a wrong existing file.
     std::array<Verdict, 4> verdicts;
     bool detects_damage;
   };

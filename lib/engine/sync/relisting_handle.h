@@ -8,7 +8,7 @@
 
 namespace p2p::engine {
 
-// Who decides whether another attempt follows.
+// Selects the side that decides whether another attempt follows.
 enum class Relisting {
   kByEngine,  // see UrlSource::retry_key
   kByCount,   // for an agent of 0.4.0, which does not count the attempts of each object

@@ -48,7 +48,7 @@ class SyncAttempts {
   // Whether the origin has let an earlier attempt read the object with this key.
   bool was_allowed(const Digest& key) const { return std::ranges::binary_search(allowed_, key); }
 
-  // Of the attempts that have failed.
+  // These describe the failed attempts.
   ContentId content;
   FetchProgress progress;
 

@@ -127,16 +127,16 @@ class SyncLedger {
   Read first_reads() const;
   Action after_reads() const;
 
-  // Of all attempts.
+  // These span all attempts.
   unsigned failed_attempts_ = 0, unnamed_failures_ = 0;
   std::map<std::string, unsigned> failures_;
   std::set<std::string> spooled_, damaged_;
 
-  // Of the previous attempt.
+  // These describe the previous attempt.
   std::set<std::string> stale_;
   bool has_missed_objects_ = false;
 
-  // Of this attempt.
+  // These describe the current attempt.
   bool is_listed_ = false;
   std::vector<Object> objects_;
   std::set<std::string> unusable_;

@@ -49,7 +49,7 @@ class NameHistories {
 
 // Swarms that the list shows: those with most peers that fetch, then with most peers.
 inline constexpr std::size_t kMaxListedSwarms = 200;
-// Of these, those beyond the list are given with their names and sizes only.
+// Further swarms, up to this number in all, are given with only their names and sizes.
 inline constexpr std::size_t kMaxLabelledSwarms = 2000;
 // Of a tracker's swarms so many are looked at to choose from.
 inline constexpr std::size_t kMaxSwarmsToChoose = 20'000;
@@ -70,7 +70,7 @@ class TrackerApi {
   std::string names() const;
 
  private:
-  // What the peers of a swarm have last reported of its content.
+  // A swarm's content, as its peers have last reported it.
   struct Label {
     std::string name;
     std::uint64_t bytes = 0;

@@ -15,7 +15,7 @@ namespace {
 using engine::ListedContent;
 using images::StoredImage;
 
-// Of `pin ID`, and of `pin IMAGE` before version 0.6.0.
+// `pin ID` makes such a pin, as did `pin IMAGE` before version 0.6.0.
 bool has_plain_pin(const ListedContent& blob) {
   return blob.pins.contains(engine::kOperator) || blob.pins.contains(engine::kLegacyOwner);
 }

@@ -1,4 +1,4 @@
-// What `pin`, `unpin`, `rm` and `list` do with an image, which is several blobs that other images
+// Applies `pin`, `unpin`, `rm` and `list` to an image, which is several blobs that other images
 // may share. Calls block.
 #pragma once
 
