@@ -116,7 +116,8 @@ bool StoreBlobs::serves_private(const std::string& name) const {
 
 std::map<std::string, Sha256> StoreBlobs::digests_by_name() const {
   std::map<std::string, Sha256> digests;
-  for (const auto& [name, known] : names_) digests.emplace(name, known.own.digest);
+  for (const auto& [name, known] : names_)
+    if (!known.own.is_withdrawal()) digests.emplace(name, known.own.digest);
   return digests;
 }
 

@@ -126,6 +126,11 @@ std::vector<StoredImage> group_images(const std::vector<ImageBlob>& blobs,
       image.missing = {"the manifest"};
     else
       graph.describe(named.roots, image);
+    // The tag has moved to a manifest that is not stored.
+    if (const auto tag = tags.find(name); tag != tags.end() && !graph.manifest(tag->second)) {
+      image.digest = "sha256:" + tag->second.hex();
+      image.missing = {"the manifest"};
+    }
     for (const ImageBlob* blob : named.loose) image.blobs.push_back(blob->id);
   }
   return images;
