@@ -18,6 +18,7 @@
 #include "origin/retry.h"
 #include "origin/url.h"
 #include "os/rooted.h"
+#include "os/unnamed_file.h"
 
 namespace p2p::origin {
 namespace {
@@ -301,11 +302,8 @@ Status read_file(Client& client, const Request& request, FileState& state, std::
 Status spool_file(Client& client, Listing& listing, const std::filesystem::path& folder,
                   const std::function<Status(std::size_t)>& on_received,
                   const std::stop_token& stop) {
-  // Not every file system has O_TMPFILE.
-  std::string name = folder / ".p2p-spool-XXXXXX";
-  const auto file = std::make_shared<const Fd>(mkostemp(name.data(), O_CLOEXEC));
-  if (!*file) return system_error("create a temporary file in", folder, errno);
-  unlink(name.c_str());
+  P2P_ASSIGN(Fd made, make_unnamed_file(folder));
+  const auto file = std::make_shared<const Fd>(std::move(made));
   std::uint64_t size = 0;
   const auto append = [&](ByteView bytes) -> Status {
     P2P_TRY(on_received(bytes.size()));

@@ -7,6 +7,7 @@
 
 #include "origin/document.h"
 #include "origin/object_checksums.h"
+#include "os/unnamed_file.h"
 
 namespace p2p::engine {
 namespace {
@@ -31,10 +32,7 @@ bool is_version_of(const origin::Object& listed, const origin::Object& read,
 ObjectSpool::ObjectSpool(origin::Client& client, const origin::Listing& listing,
                          const SpoolOptions& options, std::uint64_t room)
     : client_(client), listing_(listing), options_(options), room_(room) {
-  // Not every file system has O_TMPFILE.
-  std::string name = options.folder / ".p2p-spool-XXXXXX";
-  *file_ = Fd(mkostemp(name.data(), O_CLOEXEC));
-  if (*file_) unlink(name.c_str());
+  if (auto made = make_unnamed_file(options.folder)) *file_ = *std::move(made);
 
   source_ = std::make_shared<ObjectSource>(
       ObjectSource::Kind::kSpool,
