@@ -5,7 +5,8 @@
 namespace p2p::agent {
 
 Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers handlers,
-           Service (*own_service)(engine::LocalEngine&), OnInterrupt on_interrupt)
+           const std::function<Service(engine::LocalEngine&)>& own_service,
+           OnInterrupt on_interrupt, const Fd& file)
     : handlers_(std::move(handlers)),
       on_interrupt_(on_interrupt),
       tell_(lifetime_.guard([this, &loop = callee.loop](const Result<nlohmann::json>& event) {
@@ -16,7 +17,7 @@ Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers han
     Started own = service_(request, tell_);
     session_ = std::move(own.session);
     if (!own.status) tell_(own.status.error());
-  } else if (auto started = callee.agent->start(callee.loop, request, tell_)) {
+  } else if (auto started = callee.agent->start(callee.loop, request, tell_, file)) {
     connection_ = *std::move(started);
   } else {
     tell_(started.error());

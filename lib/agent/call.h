@@ -35,10 +35,10 @@ class Call {
   // kForward: the op takes the line {"interrupt": true}, and ends when it has cleaned up.
   enum class OnInterrupt { kFail, kForward };
 
-  // `own_service` is used if there is no agent.
+  // `own_service` is used if there is no agent. An agent gets `file` with the request.
   Call(const Callee& callee, const nlohmann::json& request, CallHandlers handlers,
-       Service (*own_service)(engine::LocalEngine&) = nullptr,
-       OnInterrupt on_interrupt = OnInterrupt::kFail);
+       const std::function<Service(engine::LocalEngine&)>& own_service = nullptr,
+       OnInterrupt on_interrupt = OnInterrupt::kFail, const Fd& file = {});
 
   // `on_end` follows.
   void interrupt();

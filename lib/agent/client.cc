@@ -1,6 +1,7 @@
 #include "agent/client.h"
 
 #include <poll.h>
+#include <sys/socket.h>
 
 #include <cerrno>
 #include <cstring>
@@ -16,6 +17,7 @@
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "net/stepped_loop.h"
+#include "os/descriptor_passing.h"
 #include "os/state_folder.h"
 #include "storage/suspects.h"
 
@@ -27,15 +29,25 @@ constexpr Duration kStatusTimeout = std::chrono::seconds(30);
 constexpr Duration kGrantPortConnectTimeout = std::chrono::seconds(3);
 constexpr Duration kGrantPortRetry = std::chrono::milliseconds(500);
 
+// Sends the request for a channel, and blocks until the agent has taken the socket over.
+bool request_channel(const Fd& socket, const nlohmann::json& request) {
+  pollfd readable{socket.get(), POLLIN, 0};
+  return net::send_all(socket, dump_exact(request) + "\n") &&
+         poll(&readable, 1, static_cast<int>(1000 * to_seconds(kResponseTimeout))) > 0 &&
+         receive_greeting(socket, 0);
+}
+
+Status send_request_with_file(const Fd& socket, const nlohmann::json& request, const Fd& file) {
+  const bool is_sent = request_channel(socket, request) &&
+                       send_with_descriptor(socket, bytes_of("f"), file, MSG_NOSIGNAL);
+  return is_sent ? Status() : agent_gone();
+}
+
 Result<Fd> encrypt_for_grant(Fd socket, const Link& grant) {
   const nlohmann::json request = {{"op", "encrypt"},
                                   {"link", Link{grant.content, {}, {}, {}, {}}.to_string()},
                                   {"grant_id", id_of_grant(*grant.secret).hex()}};
-  pollfd readable{socket.get(), POLLIN, 0};
-  if (!net::send_all(socket, dump_exact(request) + "\n") ||
-      poll(&readable, 1, static_cast<int>(1000 * to_seconds(kResponseTimeout))) <= 0 ||
-      !receive_greeting(socket, 0))
-    return agent_gone();
+  if (!request_channel(socket, request)) return agent_gone();
   P2P_ASSIGN(auto session, net::shake_hands(socket, Handshake::Role::kInitiator, {*grant.secret},
                                             kResponseTimeout));
   return net::relay_encrypted(std::make_shared<const Fd>(std::move(socket)), std::move(session));
@@ -184,7 +196,7 @@ Status Client::understands(const nlohmann::json& request) const {
 }
 
 Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohmann::json& request,
-                                                  OnEvent on_event) const {
+                                                  OnEvent on_event, const Fd& file) const {
   Fd socket = connect();
   if (!socket) {
     const int failure = errno;
@@ -199,8 +211,9 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
             ? "; only the agent's user and group may use its socket; " + group_advice(socket_)
             : "; check that `" + service_command("agent") + "` is running");
   }
+  if (file) P2P_TRY(send_request_with_file(socket, request, file));
   auto connection = std::make_unique<Connection>(loop, std::move(socket), std::move(on_event));
-  connection->send(request);
+  if (!file) connection->send(request);
   return connection;
 }
 

@@ -89,9 +89,10 @@ class Client {
     return understands({{"op", op}, {key, op}}).has_value();
   }
 
-  // The caller checks understands() for the keys that matter.
+  // The caller checks understands() for the keys that matter. For `file`, see
+  // Control::serve_with_file().
   Result<std::unique_ptr<Connection>> start(net::Loop& loop, const nlohmann::json& request,
-                                            OnEvent on_event) const;
+                                            OnEvent on_event, const Fd& file = {}) const;
   // Checks understands(), and blocks until the event "done", which it returns. `on_event` gets the
   // events before that. kInterrupted after SIGINT or SIGTERM.
   using OnInterim = std::function<void(const nlohmann::json&, Connection&)>;

@@ -1,13 +1,38 @@
 #include "agent/control.h"
 
+#include <sys/socket.h>
+
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/str_cat.h"
+#include "agent/client.h"
+#include "agent/read_channel.h"
 #include "base/exit_code.h"
 #include "base/json.h"
 #include "base/redact.h"
+#include "net/jobs.h"
+#include "os/descriptor_passing.h"
 
 namespace p2p::agent {
+namespace {
+
+Status read_request(const std::function<Status()>& body) {
+  try {
+    return body();
+  } catch (const nlohmann::json::exception& problem) {
+    return malformed_error("invalid request for this version of p2p: ", problem.what());
+  }
+}
+
+// Blocks. Empty on failure.
+Fd receive_file(const Fd& socket) {
+  net::set_timeout(socket, SO_RCVTIMEO, kResponseTimeout);
+  Fd file;
+  std::array<std::uint8_t, 1> byte{};
+  if (!send_greeting(socket, {}) || !receive_with_descriptor(socket, byte, file, 0)) return {};
+  return file;
+}
+
+}  // namespace
 
 net::LineHandlers Control::handlers() {
   net::LineHandlers handlers;
@@ -41,7 +66,7 @@ void Control::adopt(Fd socket, std::string from) {
 Status Control::on_line(net::LineClientId id, std::string_view line) {
   if (is_nested_too_deeply(line))
     return Error{ErrorCode::kMalformed, "the request is nested too deeply"};
-  try {
+  return read_request([&]() -> Status {
     nlohmann::json request = parse_exact(line);
     clamp_fractions(request);
     if (const auto open = sessions_.find(id); open != sessions_.end())
@@ -66,15 +91,32 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
       server_->close(id);
       return {};
     }
-    auto [session, status] = service->second(
-        request,
-        lifetime_.guard([this, id](Result<nlohmann::json> event) { send(id, std::move(event)); }));
-    sessions_[id] = session ? std::move(session) : std::make_unique<Session>();
-    return status;
-  } catch (const nlohmann::json::exception& problem) {
-    return Error{ErrorCode::kMalformed,
-                 absl::StrCat("invalid request for this version of p2p: ", problem.what())};
-  }
+    return start(id, service->second, request);
+  });
+}
+
+Status Control::start(net::LineClientId id, const Service& service, const nlohmann::json& request) {
+  auto [session, status] = service(
+      request,
+      lifetime_.guard([this, id](Result<nlohmann::json> event) { send(id, std::move(event)); }));
+  sessions_[id] = session ? std::move(session) : std::make_unique<Session>();
+  return status;
+}
+
+void Control::serve_with_file(const std::string& op, const FileService& service) {
+  serve_channel(op, [this, service](const nlohmann::json& request, Fd taken) {
+    const auto socket = std::make_shared<Fd>(std::move(taken));
+    const auto on_file = [this, service, request, socket](Fd file) {
+      const auto id = file ? server_->adopt(std::move(*socket)) : std::nullopt;
+      if (!id) return;
+      const Status started = read_request([&] {
+        return start(*id, service(std::make_shared<const Fd>(std::move(file))), request);
+      });
+      if (!started) send(*id, started.error());
+    };
+    net::run_job(
+        loop_, [socket] { return receive_file(*socket); }, lifetime_.guard(on_file));
+  });
 }
 
 void Control::send(net::LineClientId id, Result<nlohmann::json> event) {

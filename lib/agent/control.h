@@ -43,10 +43,15 @@ class Control {
   // The connections of this op are handed over, as blocking sockets.
   using Channel = std::function<void(const nlohmann::json& request, Fd socket)>;
   void serve_channel(const std::string& op, Channel channel) { channels_[op] = std::move(channel); }
+  // A request of this op first gets an empty greeting (agent/read_channel.h), and the client then
+  // sends one byte with a descriptor. So the agent needs no access to the client's folders.
+  using FileService = std::function<Service(const std::shared_ptr<const Fd>& file)>;
+  void serve_with_file(const std::string& op, const FileService& service);
 
  private:
   net::LineHandlers handlers();
   Status on_line(net::LineClientId id, std::string_view line);
+  Status start(net::LineClientId id, const Service& service, const nlohmann::json& request);
   void send(net::LineClientId id, Result<nlohmann::json> event);
 
   net::Loop& loop_;
