@@ -12,6 +12,7 @@ dependencies:
   - cli11
   - expat
   - libabseil
+  - libarchive
   - libcurl
   - libevent
   - libfuse3

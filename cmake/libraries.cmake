@@ -56,12 +56,18 @@ p2p_library(lib_sodium libsodium libsodium.a)
 p2p_library(lib_crypto libcrypto libcrypto.a)
 p2p_library(lib_utf8proc libutf8proc libutf8proc.a)
 p2p_library(lib_zstd libzstd libzstd.a)
+p2p_library(lib_zlib zlib libz.a)
 if(lib_crypto_archive AND "z" IN_LIST libcrypto_STATIC_LIBRARIES) # as on Debian 13
-  p2p_library(lib_zlib zlib libz.a)
   target_link_libraries(lib_crypto INTERFACE lib_zlib lib_zstd)
-  install(CODE "set(P2P_ZLIB_PACKAGE zlib1g-dev)") # for the third-party notices
 endif()
 p2p_library(lib_expat expat libexpat.a)
+# Only its readers of tar and of four compressions are linked, so it needs none of its other libraries.
+p2p_library(lib_archive libarchive libarchive.a)
+if(lib_archive_archive)
+  p2p_library(lib_lzma liblzma liblzma.a)
+  find_library(BZIP2_LIBRARY NAMES libbz2.a bz2 REQUIRED) # it has no file for pkg-config
+  target_link_libraries(lib_archive INTERFACE lib_zlib lib_zstd lib_lzma ${BZIP2_LIBRARY})
+endif()
 
 # absl and spdlog (with its fmt) come as shared objects by default; both can be had without.
 add_library(lib_absl INTERFACE)

@@ -36,6 +36,16 @@ struct NameRecord {
 // Begins the names of --serve-private, followed by "REGISTRY/". No public name has a space there.
 inline constexpr char kPrivateNamePrefix[] = "private ";
 
+// The manifest that the tag of an imported image stands for.
+struct ImportedTag {
+  Sha256 digest;
+  std::int64_t imported = 0;  // Unix time
+  std::string outage;         // why no planner has confirmed it; empty if one has
+};
+// An error has Cause::kNotFound only if the tag certainly does not exist.
+using OnImportedTag = std::function<void(const Result<ImportedTag>&)>;
+using ResolveImport = std::function<void(const std::string& name, const OnImportedTag& done)>;
+
 class Blobs {
  public:
   virtual ~Blobs() = default;

@@ -52,7 +52,7 @@ Requests own_requests() {
                   RemoveRequest, GcRequest, CopyInRequest, VerifyRequest, SuspectsRequest,
                   GrantRequest, RevokeRequest, RevocationsRequest, NameRequest, ReplicateRequest,
                   ReplicasRequest, HostsRequest, DrainRequest, HolderStatusRequest, DoctorRequest,
-                  MirrorStatusRequest, StoredImagesRequest, StopRequest>();
+                  MirrorStatusRequest, StoredImagesRequest, UploadRequest, StopRequest>();
   for (const char* op : kQueryOps) requests[op] = keys_of(QueryRequest{op});
   for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});
   return requests;

@@ -9,6 +9,7 @@
 #include <set>
 #include <string>
 
+#include "crypto/sha256.h"
 #include "engine/options_json.h"
 #include "engine/seed.h"
 
@@ -294,6 +295,19 @@ struct ImageRequest {
 };
 inline constexpr const char* kImagesFetchOp = "images_fetch";
 inline constexpr const char* kImagesHoldOp = "images_hold";
+
+// Comes with a file; see Control::serve_with_file().
+struct UploadRequest {
+  static constexpr const char* kOp = "images_upload";
+  struct Blob {
+    Sha256 digest;
+    std::uint64_t offset = 0, bytes = 0;
+    friend void json_fields(auto& f, Blob& r) { P2P_KEYS(kRequired, digest, offset, bytes); }
+  };
+  std::string image;
+  std::vector<Blob> blobs;
+  friend void json_fields(auto& f, UploadRequest& r) { P2P_KEYS(kRequired, image, blobs); }
+};
 
 // The keys of each request, beside "op".
 using Requests = std::map<std::string, std::set<std::string>>;

@@ -9,12 +9,16 @@ add_library(p2p_images STATIC
   hub_path.cc
   image_manifest.cc
   image_service.cc
+  import/blob_upload.cc
+  import/saved_image.cc
+  import/spooled_tar.cc
   login_file.cc
   logins.cc
   mirror.cc
   name.cc
   output.cc
   registry.cc
+  registry_list.cc
   route.cc
   source.cc
   store_scan.cc
@@ -23,6 +27,6 @@ add_library(p2p_images STATIC
   upstream.cc
   waiting.cc
 )
-target_link_libraries(p2p_images PUBLIC p2p_agent p2p_origin)
+target_link_libraries(p2p_images PUBLIC p2p_agent p2p_origin PRIVATE lib_archive)
 p2p_compile_alone(hub_json.cc image_manifest.cc tokens.cc)
 add_subdirectory(setup)

@@ -18,6 +18,8 @@ inline constexpr std::size_t kMaxImageManifestBytes = 4 * 1024 * 1024;
 // Blobs of one image, or platforms of an index. Runtimes stack 128 layers at most; models that are
 // brought as images have some hundreds of files.
 inline constexpr std::size_t kMaxManifestItems = 10'000;
+// An index may name another one.
+inline constexpr int kMaxIndexDepth = 3;
 
 struct Platform {
   std::string os = "linux";

@@ -7,6 +7,7 @@
 
 #include "engine/report.h"
 #include "images/fetch.h"
+#include "images/import/blob_upload.h"
 #include "images/store_scan.h"
 
 namespace p2p::images {
@@ -40,7 +41,7 @@ std::shared_ptr<LoginTokens> login_tokens_of(const agent::ImageRequest& request,
 
 Result<RegistryAddress> registry_to_read(const agent::ImageRequest& request, const ImageName& image,
                                          const std::shared_ptr<Source>& mirror) {
-  const Registry* const listed = mirror ? mirror->registry(image.registry) : nullptr;
+  const auto listed = mirror ? mirror->registry(image.registry) : nullptr;
   if (listed != nullptr && request.registry.empty()) return listed->address();
   return parse_registry_address(request.registry.empty() ? image.registry : request.registry);
 }
@@ -93,6 +94,7 @@ agent::Service own_hold_service(engine::LocalEngine& engine) {
 }  // namespace
 
 void ImageService::serve(agent::Control& control) {
+  serve_uploads(control, engine_);
   control.serve<agent::StoredImagesRequest>(
       std::bind_front(scan_images, std::ref(engine_), std::cref(blobs_)));
   control.serve(kImagesFetchOp, agent::typed_service<agent::ImageRequest>(
@@ -114,7 +116,7 @@ agent::Started ImageService::fetch_for_mirror(const agent::ImageRequest& request
   const std::shared_ptr<Source> source = mirror_.lock();
   if (!source) return no_mirror_error();
   P2P_ASSIGN(auto order, fetch_order_of(request));
-  if (const Registry* const listed = source->registry(order.image.registry))
+  if (const auto listed = source->registry(order.image.registry))
     order.login = login_tokens_of(request, listed->address(), order.image, engine_);
   const auto on_done = [tell](const Result<FetchedImage>& fetched) {
     if (!fetched) return tell(fetched.error());

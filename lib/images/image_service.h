@@ -5,6 +5,7 @@
 //   images_hold    It reads any registry, and takes no remembered tag. Events: progress, ready. The
 //                  image stays in the store until the connection is closed
 //   images_stored  See images/store_scan.h
+//   images_upload  See images/import/blob_upload.h
 #pragma once
 
 #include <memory>

@@ -76,6 +76,12 @@ Caller caller_of(const Call& call, const Route& route) {
 // Signatures, attestations and lists of referrers have tags that begin with their image's digest.
 bool is_attachment(const Route& route) { return route.name.tag.starts_with("sha256-"); }
 
+// Podman and CRI-O look for signatures only where they got the manifest.
+bool falls_back(const http::HttpRequest& request, const Route& route) {
+  return is_from_runtime(request, route) && route.kind != Route::Kind::kOther &&
+         (route.has_ns || !is_attachment(route));
+}
+
 FileAnswer answer_by_digest(const Sha256& digest, const std::string& type) {
   const std::string name = "sha256:" + digest.hex();
   return {type,
@@ -95,13 +101,15 @@ class RegistryCall {
         source_(source),
         registry_(source.registry(route.name.registry)),
         caller_(caller_of(call, route)),
-        // Podman and CRI-O look for signatures only where they got the manifest.
-        falls_back_(is_from_runtime(call.request, route) && route.kind != Route::Kind::kOther &&
-                    (route.has_ns || !is_attachment(route))),
+        is_import_(source.is_import(route.name)),
+        falls_back_(!is_import_ && falls_back(call.request, route)),
         wait_(falls_back_ ? Wait::kUntilSilent : Wait::kUntilDown) {}
 
   void answer() {
-    if (registry_ == nullptr) return refuse(not_listed(route_.name));
+    if (!registry_ && !is_import_) return refuse(not_listed(route_.name));
+    if (is_import_ && route_.kind == Route::Kind::kOther)
+      return send_registry_error(call_.reply, 404, "UNSUPPORTED",
+                                 "imported images have no lists here; see `p2p replicas`");
     // Only a runtime's pull has another way to the registry.
     if (route_.kind == Route::Kind::kOther) return forward(Wait::kFull);
     auto refused = route_.kind == Route::Kind::kBlob ? send_blob() : send_manifest();
@@ -128,7 +136,7 @@ class RegistryCall {
     auto refused = parts_.sender->send(
         call_, {std::move(found.order),
                 answer_by_digest(*route_.name.digest, "application/octet-stream"),
-                &registry_->upstream(),
+                is_import_ ? nullptr : &registry_->upstream(),
                 {wait_, true}});
     if (!refused) count_answer(found.is_remembered);
     // The caller's login may get what an anonymous request did not.
@@ -171,7 +179,9 @@ class RegistryCall {
       return falls_back_ ? send_registry_error(call_.reply, 404, "NAME_UNKNOWN", refused.why)
                          : send_registry_error(call_.reply, 403, "DENIED", refused.why);
     // 404 sends every runtime on to the registry. Other clients would believe it, and retry a 502.
-    if (!falls_back_) return send_registry_error(call_.reply, 502, "UNAVAILABLE", refused.why);
+    const bool is_unknown_tag = is_import_ && refused.reason == Refusal::kAbsent;
+    if (!falls_back_ && !is_unknown_tag)
+      return send_registry_error(call_.reply, 502, "UNAVAILABLE", refused.why);
     send_registry_error(call_.reply, 404,
                         route_.kind == Route::Kind::kBlob ? "BLOB_UNKNOWN" : "MANIFEST_UNKNOWN",
                         refused.why);
@@ -205,8 +215,9 @@ class RegistryCall {
   const Route& route_;
   Source& source_;
   const MirrorParts& parts_ = source_.parts();
-  Registry* const registry_;
+  const std::shared_ptr<Registry> registry_;  // null for an import
   const Caller caller_;
+  const bool is_import_;
   const bool falls_back_;  // after a 404, the client asks the registry itself
   const Wait wait_;
 };
@@ -222,7 +233,7 @@ Mirror::Mirror(net::Loop& loop, MirrorParts parts, const MirrorConfig& config)
 }
 
 void Mirror::recheck() {
-  for (const auto& [name, registry] : source_->registries()) registry->recheck();
+  for (const auto& registry : source_->registries()) registry->recheck();
   if (hub_) hub_->recheck();
   recheck_timer_.arm(net::Loop::now() + kRecheckTick);
 }
@@ -230,8 +241,8 @@ void Mirror::recheck() {
 Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blobs,
                                               const std::shared_ptr<origin::Client>& client,
                                               MirrorConfig config) {
-  MirrorParts parts{client, std::make_shared<Waiting>(loop, blobs), config.serves_remembered_tags,
-                    config.limits};
+  MirrorParts parts{client, std::make_shared<Waiting>(loop, blobs, config.resolve_import),
+                    config.serves_remembered_tags, config.limits};
   std::unique_ptr<Mirror> made(new Mirror(loop, std::move(parts), config));
   http::HttpLimits limits{.queues_connections = true,
                           .body_bytes = kMaxMirrorBodyBytes,
@@ -251,7 +262,7 @@ Mirror::~Mirror() {
 
 std::vector<UpstreamReport> Mirror::upstreams() const {
   std::vector<UpstreamReport> reports;
-  for (const auto& [name, registry] : source_->registries()) reports.push_back(registry->report());
+  for (const auto& registry : source_->registries()) reports.push_back(registry->report());
   if (hub_) reports.push_back(hub_->health());
   std::erase_if(reports, [](const UpstreamReport& each) {
     return each.health.state() == net::ServiceHealth::State::kUnknown;
@@ -292,7 +303,9 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
     if (registry.serves_private && agent.network().config().cluster_keys.empty())
       return usage_error("--serve-private needs --cluster-key");
     service->registries_.push_back(registry.name);
-    service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
+    const bool has_url = !is_registry_pattern(registry.name) && !registry.is_import();
+    service->registry_urls_.push_back(registry.name +
+                                      (has_url ? "=" + origin::shown_url(registry.url) : ""));
   }
   config.limits = {agent.network().bandwidth(), agent.forwarded_files()};
   P2P_ASSIGN(service->mirror_,

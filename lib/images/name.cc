@@ -56,6 +56,20 @@ Error wrong(std::string_view text, std::string_view why) {
 // Docker Hub's registry endpoint. The host in image names serves a web site instead.
 constexpr char kDockerHubUrl[] = "https://registry-1.docker.io";
 
+// Whoever can create a pod chooses the rest of the name, and must not get to any server or address.
+Result<RegistryAddress> parse_registry_pattern(std::string_view text) {
+  const std::string pattern(text.substr(0, text.find('=')));
+  if (pattern != text)
+    return usage_error("the pattern '", pattern, "' takes no URL; its registries must use HTTPS");
+  const std::string_view domain = text.starts_with("*.") ? text.substr(2) : "";
+  const std::size_t dot = domain.rfind('.');
+  if (!is_registry(domain) || dot == domain.npos ||
+      !absl::ascii_isalpha(static_cast<unsigned char>(domain[dot + 1])))
+    return usage_error("invalid pattern '", pattern,
+                       "': write '*.' and a domain of at least two labels, as in '*.pkg.dev'");
+  return RegistryAddress{pattern, ""};
+}
+
 }  // namespace
 
 bool is_registry(std::string_view text) {
@@ -171,6 +185,7 @@ std::string RegistryAddress::api_root() const {
 
 Result<RegistryAddress> parse_registry_address(std::string_view text) {
   const std::size_t sign = text.find('=');
+  if (text.find('*') < sign) return parse_registry_pattern(text);
   RegistryAddress address;
   address.name = text.substr(0, sign);
   if (!is_registry(address.name))

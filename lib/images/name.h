@@ -11,6 +11,7 @@
 
 #include "base/id.h"
 #include "base/result.h"
+#include "content/import_registry.h"
 
 namespace p2p::images {
 
@@ -44,9 +45,10 @@ bool looks_like_registry(std::string_view first_part);
 // Which registries may be asked, and where each is really reached.
 
 struct RegistryAddress {
-  std::string name;             // as names of images have it: "docker.io"
-  std::string url;              // "https://registry-1.docker.io", without a slash at its end
-  bool serves_private = false;  // --serve-private
+  std::string name;              // as names of images have it: "docker.io"
+  std::string url;               // "https://registry-1.docker.io", without a slash at its end
+  bool serves_private = false;   // --serve-private
+  bool is_from_pattern = false;  // it may be a stranger's, so no redirect leaves HTTPS
 
   // Repositories lie below it. That is URL/v2/, unless the URL's path has a /v2 already, as that of
   // a Harbor project does.
@@ -57,14 +59,23 @@ struct RegistryAddress {
     return api().substr(api_root().size()) + repository;
   }
   bool is_encrypted() const { return url.starts_with("https://"); }
+  // It stands for the imported images, and has no server.
+  bool is_import() const { return name == kImportRegistry && url == "https://" + name; }
   bool operator==(const RegistryAddress&) const = default;
 };
+
+// A pattern, such as "*.pkg.dev", stands for all registries below a domain.
+inline bool is_registry_pattern(std::string_view name) { return name.starts_with('*'); }
+inline bool matches_pattern(std::string_view registry, std::string_view pattern) {
+  return is_registry_pattern(pattern) && is_registry(registry) &&
+         registry.ends_with(pattern.substr(1));
+}
 
 // The scheme, host and port of a base URL.
 std::string server_of_url(const std::string& url);
 
 // "HOST" or "HOST=URL", where URL is http:// or https://, a host and, if need be, a port and a
-// path. kUsage says what is wrong.
+// path; or a pattern, which gets no URL. kUsage says what is wrong.
 Result<RegistryAddress> parse_registry_address(std::string_view text);
 
 // Those from which most public images come.

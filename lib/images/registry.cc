@@ -92,7 +92,8 @@ bool Registry::proves_not_public(const UpstreamReply& reply, const std::string& 
 
 origin::Request Registry::request_for(const Item& item, const Caller& caller) const {
   const ImageName& name = item.name;
-  origin::Request request{.follows_to_registry = true, .follows_to_plain_http = !item.is_manifest};
+  origin::Request request{.follows_to_registry = true,
+                          .follows_to_plain_http = !item.is_manifest && !address_.is_from_pattern};
   request.url =
       absl::StrCat(address_.api(), name.repository, item.is_manifest ? "/manifests/" : "/blobs/",
                    name.digest ? "sha256:" + name.digest->hex() : name.tag);
@@ -282,6 +283,7 @@ UpstreamReply Registry::forward(origin::Request request, const Caller& caller,
                                 const std::string& repository, const Upstream::Options& options) {
   std::erase_if(request.headers, [](const auto& each) { return each.first == "authorization"; });
   request.follows_to_registry = true;
+  request.follows_to_plain_http &= !address_.is_from_pattern;
   Caller accepted = caller;
   bool may_renew = true;
   if (caller.authorization.empty()) {
@@ -300,6 +302,11 @@ Registry::Access Registry::access(const std::string& repository) const {
   const Access* const found = access_.find(repository);
   if (found != nullptr && net::Loop::now() < found->until) return *found;
   return {.needs_login = found != nullptr && found->needs_login};
+}
+
+bool Registry::has_served() const {
+  const std::lock_guard lock(mutex_);
+  return access_.size() > 0;
 }
 
 void Registry::on_response(const std::string& repository, int status) {

@@ -85,6 +85,8 @@ class Registry {
   bool is_down(const Item& item, const std::stop_token& stop);
   // Whether the registry has last demanded a login for a repository that it had served before.
   bool needs_login(const std::string& repository) const { return access(repository).needs_login; }
+  // Whether it has granted any request for an image.
+  bool has_served() const;
   // After a refusal, the repository no longer counts as public.
   void on_response(const std::string& repository, int status);
   // Sends a client's request. If it has no credentials, an anonymous token is tried first.

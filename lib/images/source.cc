@@ -104,6 +104,12 @@ Refused to_be_forwarded(const std::string& why) {
   return {Refusal::kFailed, why, nullptr, "", true};
 }
 
+Refused no_copy_of(const Sha256& digest) {
+  return {Refusal::kIncomplete,
+          "no reachable host has sha256:" + digest.hex() +
+              "; check `p2p replicas`, and that the imported archive had this platform"};
+}
+
 Refused unreadable_manifest(const std::string& image) {
   return to_be_forwarded("the manifest of " + image +
                          " cannot be read by its digest, or has an unknown format");
@@ -134,15 +140,7 @@ Refused not_listed(const ImageName& name) {
 }
 
 Source::Source(MirrorParts parts, const std::vector<RegistryAddress>& registries)
-    : parts_(std::move(parts)) {
-  for (const RegistryAddress& address : registries)
-    registries_[address.name] = std::make_unique<Registry>(address, parts_.client);
-}
-
-Registry* Source::registry(const std::string& name) const {
-  const auto found = registries_.find(name);
-  return found == registries_.end() ? nullptr : found->second.get();
-}
+    : parts_(std::move(parts)), registries_(registries, parts_.client) {}
 
 std::string Source::key_of(const ImageName& name, const Sha256& digest) {
   return absl::StrCat(name.registry, "/", name.repository, "@", digest.hex());
@@ -194,8 +192,8 @@ std::variant<Described, UpstreamReply> Source::describe(Registry& registry, Item
 }
 
 void Source::record_layers(ImageName name, FoundManifest found, Caller caller) {
-  Registry& listed = *registry(name.registry);
-  if (!listed.address().serves_private || found.is_remembered) return;
+  const auto listed = registry(name.registry);
+  if (!listed || !listed->address().serves_private || found.is_remembered) return;
   const std::string key = key_of(name, found.digest);
   std::unique_lock lock(mutex_);
   if (const Time* const due = next_records_.find(key); due && net::Loop::now() < *due) return;
@@ -213,7 +211,7 @@ void Source::record_layers(ImageName name, FoundManifest found, Caller caller) {
   for (std::size_t i = 0; i < std::min(blobs.size(), kMaxRecordedLayers); ++i) {
     if (blobs[i].is_elsewhere) continue;
     name.digest = blobs[i].digest;
-    const auto told = describe(listed, {found.manifest->is_index, name}, caller, Wait::kUntilDown);
+    const auto told = describe(*listed, {found.manifest->is_index, name}, caller, Wait::kUntilDown);
     const auto* const layer = std::get_if<Described>(&told);
     if (layer == nullptr) return;
     if (caller.retries_upstream)  // containerd, and not a tool that only inspects images
@@ -305,7 +303,8 @@ Outcome<FoundManifest> Source::read(Registry& registry, const ImageName& name, D
 }
 
 Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& caller, Wait wait) {
-  Registry* const listed = registry(name.registry);
+  if (is_import(name)) return imported_manifest(name, caller);
+  const auto listed = registry(name.registry);
   if (listed == nullptr) return not_listed(name);
   auto told = describe(*listed, {true, name}, caller, wait);
   std::optional<agent::NameRecord> tag;
@@ -324,6 +323,40 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& cal
                      : read(*listed, name, std::get<Described>(std::move(told)), caller, wait);
   if (const auto* found = std::get_if<FoundManifest>(&outcome)) learn(name, *found);
   return outcome;
+}
+
+// A digest needs no planner. It finds only public blobs, as it does in an outage.
+Source::Search Source::search_for_import(const ImageName& name) const {
+  const bool is_expected = !name.digest || known(name);
+  return {name, false, net::Loop::now() + (is_expected ? kQueuedSearchTime : kOutageSearchTime)};
+}
+
+Outcome<FoundManifest> Source::imported_manifest(const ImageName& name, const Caller& caller) {
+  const auto tag = name.digest ? agent::ImportedTag{*name.digest}
+                               : parts_.waiting->resolve_import(name.to_string());
+  if (!tag)
+    return Refused{
+        .reason = tag.error().cause == Cause::kNotFound ? Refusal::kAbsent : Refusal::kFailed,
+        .why = tag.error().message,
+        .cause = tag.error().cause};
+  const bool is_remembered = !tag->outage.empty();
+  if (is_remembered && !parts_.serves_remembered_tags)
+    return Refused{Refusal::kOutage, tag->outage};
+
+  auto found = read_from_cluster(tag->digest, search_for_import(name), caller);
+  if (!found) return no_copy_of(tag->digest);
+  if (is_remembered) parts_.counter->add_remembered(name.to_string(), tag->imported, tag->outage);
+  found->is_remembered = is_remembered;
+  learn(name, *found);
+  return *std::move(found);
+}
+
+Outcome<FoundBlob> Source::imported_blob(const ImageName& name) {
+  auto copy = find({*name.digest}, false, search_for_import(name)).front();
+  if (!copy) return no_copy_of(*name.digest);
+  if (const auto before = known(name)) copy->bytes = before->bytes;
+  copy->name = image_of(name);
+  return FoundBlob{*std::move(copy)};
 }
 
 // The one place that opens private images to a caller whom the registry has not accepted.
@@ -437,7 +470,8 @@ Refused Source::missed(const ImageName& name, UpstreamReply failure) {
 }
 
 Outcome<FoundBlob> Source::blob(const ImageName& name, const Caller& caller, Wait wait) {
-  Registry* const listed = registry(name.registry);
+  if (is_import(name)) return imported_blob(name);
+  const auto listed = registry(name.registry);
   if (listed == nullptr) return not_listed(name);
   auto told = describe(*listed, {false, name}, caller, wait);
   if (auto* described = std::get_if<Described>(&told)) {

@@ -13,6 +13,7 @@
 #include "images/blob_sender.h"
 #include "images/image_manifest.h"
 #include "images/registry.h"
+#include "images/registry_list.h"
 
 namespace p2p::images {
 
@@ -20,8 +21,6 @@ namespace p2p::images {
 // how long they are: those of some hundred images.
 inline constexpr std::size_t kMaxKeptManifestBytes = 32 * 1024 * 1024;
 inline constexpr std::size_t kMaxKnownBlobs = 50'000;
-// An index may name another one.
-inline constexpr int kMaxIndexDepth = 3;
 // Source::record_layers() sends a request for each. Runtimes stack 128 layers at most.
 inline constexpr std::size_t kMaxRecordedLayers = 128;
 // A manifest that the swarm has not delivered in this time is read from the registry.
@@ -73,9 +72,17 @@ class Source {
   Source(MirrorParts parts, const std::vector<RegistryAddress>& registries);
   const MirrorParts& parts() const { return parts_; }
 
-  // Null if it is not listed.
-  Registry* registry(const std::string& name) const;
-  const std::map<std::string, std::unique_ptr<Registry>>& registries() const { return registries_; }
+  // See RegistryList.
+  std::shared_ptr<Registry> registry(const std::string& name) const {
+    return registries_.find(name, net::Loop::now());
+  }
+  std::vector<std::shared_ptr<Registry>> registries() const {
+    return registries_.all(net::Loop::now());
+  }
+  // Such an image has no registry, and comes only from the cluster.
+  bool is_import(const ImageName& name) const {
+    return name.registry == kImportRegistry && registries_.has_imports();
+  }
 
   Outcome<FoundManifest> manifest(const ImageName& name, const Caller& caller, Wait wait);
   // What is needed to open the blob with the name's digest.
@@ -116,6 +123,10 @@ class Source {
   std::optional<FoundManifest> parse(const engine::BlobSource& blob, const SharedText& text,
                                      const std::string& type);
 
+  Outcome<FoundManifest> imported_manifest(const ImageName& name, const Caller& caller);
+  Outcome<FoundBlob> imported_blob(const ImageName& name);
+  Search search_for_import(const ImageName& name) const;
+
   // While the registry fails.
   Search begin_search(const Item& item, const UpstreamReply& failure, const Caller& caller) const;
   Outcome<FoundManifest> from_cluster(const ImageName& name, std::optional<agent::NameRecord> tag,
@@ -129,7 +140,7 @@ class Source {
   Refused missed(const ImageName& name, UpstreamReply failure);
 
   const MirrorParts parts_;
-  std::map<std::string, std::unique_ptr<Registry>> registries_;  // by name
+  mutable RegistryList registries_;
   mutable std::mutex mutex_;
   // Guarded by mutex_.
   // By blob id, so that a request for a public manifest never finds a private one.

@@ -3,6 +3,7 @@ add_library(p2p_replica_core STATIC
   authority.cc
   holder.cc
   holder_file.cc
+  imports.cc
   lister.cc
   message_codec.cc
   placement.cc
@@ -23,6 +24,7 @@ add_library(p2p_replica STATIC
   planner_service.cc
   request_service.cc
   status_json.cc
+  tag_resolver.cc
   withdrawal_plan.cc
 )
 target_link_libraries(p2p_replica PUBLIC p2p_replica_core p2p_agent)

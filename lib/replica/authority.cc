@@ -2,6 +2,7 @@
 
 #include "base/fields.h"
 #include "crypto/digest.h"
+#include "replica/imports.h"
 
 namespace p2p::replica {
 namespace {
@@ -70,8 +71,10 @@ bool Authority::admits(const Request& request, std::int64_t unix_time) const {
 bool Authority::may_follow(const Request& later, const Request& earlier,
                            std::int64_t unix_time) const {
   const bool has_expired = earlier.expires != 0 && earlier.expires <= unix_time;
-  return admits(later, unix_time) &&
-         (has_expired || !weakens(later, earlier) || is_authorized(later));
+  // Any unsigned version would keep the tag of an import from resolving.
+  const bool needs_signature =
+      weakens(later, earlier) || (is_import(earlier) && !earlier.is_withdrawn());
+  return admits(later, unix_time) && (has_expired || !needs_signature || is_authorized(later));
 }
 
 bool Authority::replaces(const Request& next, const Request& known, std::int64_t unix_time) const {

@@ -457,6 +457,11 @@ HolderState Holder::stored() const {
   return state;
 }
 
+RequestPtr Holder::request(const RequestId& id) const {
+  const auto found = slots_.find(id);
+  return found != slots_.end() ? found->second.request : nullptr;
+}
+
 std::size_t Holder::count(CopyState state) const {
   return static_cast<std::size_t>(
       std::ranges::count_if(slots_, [&](const auto& each) { return each.second.state == state; }));

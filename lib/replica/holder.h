@@ -92,6 +92,8 @@ class Holder : public Client {
   std::optional<HolderAction> poll_action();
 
   HolderState stored() const;
+  // Null if this host does not store it.
+  RequestPtr request(const RequestId& id) const;
   std::uint64_t space() const { return space_; }
   Role role() const { return hello_.role; }
   bool is_draining() const { return is_draining_; }

@@ -14,6 +14,7 @@
 #include "replica/items.h"
 #include "replica/planner_links.h"
 #include "replica/planner_service.h"
+#include "replica/tag_resolver.h"
 
 namespace p2p::replica {
 
@@ -97,6 +98,7 @@ class AgentReplicas {
   AgentReplicas(engine::LocalEngine& agent, agent::Control& control, HolderConfig config);
 
   void set_space(std::uint64_t space);
+  TagResolver& tags() { return tags_; }
   // See HolderService::stop().
   void stop(std::function<void()> done);
   void add_metrics(http::MetricsText& metrics) const;
@@ -112,6 +114,9 @@ class AgentReplicas {
   std::vector<std::shared_ptr<void>> marks_;  // of the stored replicas, while there is no holder
   net::ServiceHealth loading_{"reading the list of replicas"};
   net::Timer load_timer_;
+  TagResolver tags_{agent_, config_.operators, [this](const RequestId& id) {
+                      return holder_ ? holder_->holder().request(id) : nullptr;
+                    }};
 };
 
 }  // namespace p2p::replica

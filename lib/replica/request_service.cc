@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "engine/network.h"
 #include "os/host_name.h"
+#include "replica/imports.h"
 #include "replica/items.h"
 #include "replica/planner.h"
 #include "replica/planner_links.h"
@@ -76,6 +77,9 @@ Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder
   change.is_only_source =
       !order.stored.empty() && (!engine.config().is_daemon ||
                                 engine.report(request.items.front().content)->record.is_transient);
+  // An import stands only with all its copies. Its tag follows them, and so needs no lease.
+  if (is_import(request) && !order.stored.empty())
+    change.needs_all = change.is_only_source = !is_import_tag(request);
   // A planner would close the session on a request that it cannot decode.
   Request checked = request;
   if (!change.text.empty() && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};

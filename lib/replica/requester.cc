@@ -8,6 +8,7 @@
 #include "absl/strings/str_join.h"
 #include "base/units.h"
 #include "content/bare_id.h"
+#include "replica/imports.h"
 
 namespace p2p::replica {
 namespace {
@@ -259,6 +260,7 @@ Status Requester::check_rights(const Request& request) const {
         "run this as the user of `p2p init` on the host that has it");
   };
   if (change_.request.purges) return refuse("a purge");
+  if (is_import(request)) return refuse("importing or changing an image");
   const bool is_own =
       role_ == Role::kSigner && request.id == request_id(base_, change_.signer->id());
   std::vector<RequestPtr> weakened;

@@ -3,6 +3,7 @@
 #include <array>
 
 #include "crypto/rendezvous.h"
+#include "replica/imports.h"
 
 namespace p2p::replica {
 namespace {
@@ -16,13 +17,19 @@ std::size_t fit_of(const Host& host, const Request& request) {
   return bytes <= host.health.capacity ? 1 : 2;
 }
 
+// Requests that share data prefer the same hosts: those of different owners for one content, and
+// the versions of an imported image.
+SwarmId placement_key(const Request& request) {
+  if (const auto content = request.content()) return {content->bytes};
+  return {is_import(request) ? request_id(repository_of(request)).bytes : request.id.bytes};
+}
+
 }  // namespace
 
 Targets choose_targets(const Ledger& ledger, const Entry& entry, const Zones& zones, Time now) {
   using Cost = Candidate::Cost;
   const Request& request = *entry.request;
-  // By content, so that the requests of different owners prefer the same hosts.
-  const Rendezvous scores(SwarmId{request.content() ? request.content()->bytes : request.id.bytes});
+  const Rendezvous scores(placement_key(request));
   const auto candidate = [&](HostNumber number, const Host& host, Cost cost) {
     Candidate made{number, host.hello.label.zone, cost};
     if (request.is_for_all()) return made;

@@ -679,7 +679,7 @@ class Chart(Rendering):
                                  ({"store": {"path": "/var/lib/containerd"}}, "only p2p uses"),
                                  ({"store": {"path": "/var/lib"}}, "only p2p uses"), ({"store": {"minFree": "120%"}}, "below 100"),
                                  ({"store": {"maxIdle": "long"}}, "not a duration"), ({"containerd": {"hostsDir": "hosts"}}, "absolute path"),
-                                 ({"registries": ["*"]}, "no wildcard"), ({"agent": {"ports": {"grants": 7947}}}, "are both 7947"),
+                                 ({"registries": ["*"]}, "two fixed labels"), ({"agent": {"ports": {"grants": 7947}}}, "are both 7947"),
                                  ({"agent": {"drain": {"timeoutSeconds": 0}}}, "timeoutSeconds"),
                                  ({"tracker": {"persistence": {"size": "1GiB"}}}, "not a Kubernetes quantity"),
                                  ({"agent": {"resources": {"limit": {}}}}, "limit"),

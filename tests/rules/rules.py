@@ -53,6 +53,7 @@ LIBRARIES = [
     (re.compile(r"ev(ent2?|http)(\.h|/)"), re.compile(r"http/\w+\.cc"), "libevent belongs to the sources of http/"),
     (re.compile(r"curl/"), re.compile(r"origin/\w+\.cc"), "libcurl belongs to the sources of origin/"),
     (re.compile(r"expat"), re.compile(r"origin/xml\.cc"), "Expat belongs to origin/xml.cc"),
+    (re.compile(r"archive(_entry)?\.h"), re.compile(r"images/import/spooled_tar\.cc"), "libarchive belongs to images/import/spooled_tar.cc"),
     (re.compile(r"fuse"), re.compile(r"mount/\w+\.cc"), "libfuse3 belongs to the sources of mount/"),
     (re.compile(r"sodium(\.h|/)"), re.compile(r"crypto/"), "libsodium belongs to crypto/"),
     (re.compile(r"openssl/"), re.compile(r"crypto/"), "OpenSSL belongs to crypto/"),

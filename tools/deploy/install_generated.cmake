@@ -39,7 +39,7 @@ compress(doc/p2p/changelog)
 file(READ "${P2P_DEPLOY}/debian/copyright" copyright)
 foreach(package libuv1-dev libsodium-dev libssl-dev libabsl-dev libutf8proc-dev libhiredis-dev libevent-dev libtomlplusplus-dev
                 "lib*blake3-dev" libmsgpack-cxx-dev libcli11-dev libspdlog-dev libfmt-dev nlohmann-json3-dev libexpat1-dev
-                libzstd-dev ${P2P_ZLIB_PACKAGE} "libstdc++-*-dev")
+                libzstd-dev zlib1g-dev libarchive-dev libbz2-dev liblzma-dev "libstdc++-*-dev")
   file(GLOB files "/usr/share/doc/${package}/copyright")
   if(NOT files)
     message(WARNING "/usr/share/doc/${package}/copyright is not here: it is missing in the package's copyright")

@@ -47,6 +47,7 @@ void add_kubernetes(CommandSpec& app, Run& run);
 void add_grant(CommandSpec& app, Run& run);
 void add_images(CommandSpec& app, Run& run);
 void add_runtime_setup(CommandSpec& images, Run& run);  // `setup` of `p2p images`
+void add_image_import(CommandSpec& images, Run& run);
 void add_store_commands(CommandSpec& app, Run& run);
 void add_node(CommandSpec& app, Run& run);
 void add_members(CommandSpec& app, Run& run);

@@ -82,7 +82,8 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   config.awaits_check = source.awaits_check;
   if (!source.origin.url.empty()) {
     config.origin = context.origin_host;
-    config.origin_only = refused_.size() + 1 >= kMaxBlobAttempts;
+    // A local file costs no origin anything, so this host need not wait for its turn.
+    config.origin_only = source.origin.local_file || refused_.size() + 1 >= kMaxBlobAttempts;
   }
   return std::make_unique<BlobFetch>(context, std::move(config), entry);
 }

@@ -381,6 +381,9 @@ Status set_up_endpoints(RuntimeFiles& files, const ConfigFile& file, const Mirro
   files.replace(file.path, original);
   P2P_ASSIGN(const TomlText stock, read_toml(files, file.path));
   std::set<std::string> registries(setup.registries.begin(), setup.registries.end());
+  if (!setup.patterns.empty()) registries.insert("*");
+  for (const auto& each : stock.at(file.registry_key("mirrors")).items())
+    if (matches_any_pattern(each.key(), setup)) registries.insert(each.key());
   for (const auto& each : file.toml.at(file.registry_key("mirrors")).items())
     if (!setup.prunes &&
         each.value() != setting_of(stock.at(file.registry_key("mirrors")), each.key()))

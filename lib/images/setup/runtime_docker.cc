@@ -377,6 +377,9 @@ Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup
   notes.lines.push_back(
       "registries other than docker.io use the mirror only from Docker 29 on, with the containerd "
       "image store");
+  if (std::ranges::count(setup.registries, kImportRegistry) > 0)
+    notes.lines.push_back(absl::StrCat("earlier versions pull an imported image as ", setup.mirror,
+                                       "/", kImportRegistry, "/NAME:TAG"));
   return notes;
 }
 

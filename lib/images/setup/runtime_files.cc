@@ -229,7 +229,13 @@ Result<std::vector<std::string>> RuntimeFiles::list(const fs::path& folder) {
 
 bool RuntimeFiles::has_folder(const fs::path& folder) {
   const auto place = place_of(folder);
-  if (std::error_code failure; place && fs::is_directory(*place, failure)) return true;
+  const auto takes_folder_along = [&](const auto& each) {
+    const auto& [path, file] = each;
+    return file.removal == Removal::kWithFolder && !file.after && path.parent_path() == *place;
+  };
+  if (std::error_code failure; place && fs::is_directory(*place, failure) &&
+                               std::ranges::none_of(files_, takes_folder_along))
+    return true;
   const auto prepared = list(folder);
   return prepared && !prepared->empty();
 }

@@ -1,6 +1,7 @@
 // hosts.toml, as containerd's docs/hosts.md and core/remotes/docker/config/hosts.go have it.
 #include <algorithm>
 #include <map>
+#include <span>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -213,6 +214,61 @@ Status leave_tags_to_cache(RuntimeFiles& files, const fs::path& path, const std:
                      "http://" + setup.mirror + kFallbackSuffix);
 }
 
+// The folder "host_5000_" is that of "host:5000".
+std::string registry_of_folder(std::string name) {
+  if (!name.ends_with('_')) return name;
+  name.pop_back();
+  std::ranges::replace(name, '_', ':');
+  return name;
+}
+
+// Returns a folder with settings that a _default in the first root would hide, or an empty path.
+// nerdctl reads Docker's root too, whatever containerd's configuration says.
+Result<fs::path> hidden_by_default(RuntimeFiles& files, std::vector<fs::path> roots) {
+  roots.emplace_back(kDockerHostsRoot);
+  for (const fs::path& root : std::span(roots).subspan(1)) {
+    P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
+    for (const std::string& name : names) {
+      if (!files.has_folder(root / name) || has_only_mirror(files, root / name)) continue;
+      const fs::path first = hosts_folder_of(files, {roots[0]}, registry_of_folder(name));
+      if (first.empty() || has_only_mirror(files, first)) return root / name;
+    }
+  }
+  return fs::path();
+}
+
+// Makes the folder _default for the patterns. Returns the names to set up: the registries, the
+// patterns unless they are skipped, and their matches that have a folder of their own.
+Result<std::vector<std::string>> expand_patterns(RuntimeFiles& files,
+                                                 const std::vector<fs::path>& roots,
+                                                 const MirrorSetup& setup, RuntimeNotes& notes) {
+  std::vector<std::string> wanted = setup.registries;
+  if (setup.patterns.empty()) return wanted;
+  for (const fs::path& root : roots) {
+    P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
+    for (const std::string& name : names)
+      if (const std::string registry = registry_of_folder(name);
+          matches_any_pattern(registry, setup) && std::ranges::count(wanted, registry) == 0)
+        wanted.push_back(registry);
+  }
+
+  const fs::path folder = roots[0] / "_default";
+  if (!files.has_folder(folder) || has_only_mirror(files, folder)) {
+    P2P_ASSIGN(const fs::path hidden, hidden_by_default(files, roots));
+    if (!hidden.empty()) {
+      P2P_TRY(take_out_of_folder(files, folder));
+      note_skipped(
+          notes, absl::StrJoin(setup.patterns, ", "),
+          absl::StrCat("a _default would hide ", files.shown(hidden).string(),
+                       "; copy that folder to ", files.shown(roots[0]).string(), " and retry"));
+      return wanted;
+    }
+    P2P_TRY(add_to_hosts(files, folder, setup.mirror));
+  }
+  wanted.insert(wanted.end(), setup.patterns.begin(), setup.patterns.end());
+  return wanted;
+}
+
 }  // namespace
 
 Result<std::string> restriction_in(RuntimeFiles& files, const std::filesystem::path& folder,
@@ -265,9 +321,10 @@ fs::path hosts_folder_of(RuntimeFiles& files, const std::vector<fs::path>& roots
 
 Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
                     const MirrorSetup& setup, RuntimeNotes& notes) {
+  P2P_ASSIGN(const std::vector<std::string> wanted, expand_patterns(files, roots, setup, notes));
   // Registries share _default, so a restriction for one of them keeps the mirror from all.
   std::map<fs::path, std::vector<std::string>> folders;
-  for (const std::string& registry : setup.registries) {
+  for (const std::string& registry : wanted) {
     const fs::path there = hosts_folder_of(files, roots, registry);
     for (const fs::path& hiding : existing_folders(files, roots, registry)) {
       if (hiding == there) break;

@@ -1,6 +1,7 @@
 // What the files of the runtimes have in common, for runtime_setup.cc and those beside it.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <filesystem>
 #include <string>
@@ -8,6 +9,7 @@
 #include <vector>
 
 #include "base/result.h"
+#include "images/name.h"
 #include "images/setup/runtime_files.h"
 #include "images/setup/runtime_setup.h"
 #include "images/setup/runtime_toml.h"
@@ -77,6 +79,12 @@ Result<std::string> tls_exception_in(RuntimeFiles& files, const std::filesystem:
 // For a list that has our mirror first, and cannot leave tags to the next one, unlike hosts.toml.
 void note_bypassed_cache(const nlohmann::json& mirrors, const std::string& registry,
                          const std::string& file, const MirrorSetup& setup, RuntimeNotes& notes);
+
+inline bool matches_any_pattern(const std::string& registry, const MirrorSetup& setup) {
+  return std::ranges::any_of(setup.patterns, [&](const std::string& pattern) {
+    return matches_pattern(registry, pattern);
+  });
+}
 
 inline void note_skipped(RuntimeNotes& notes, const std::string& images, const std::string& why) {
   notes.skipped.push_back("images of " + images + " do not use the mirror: " + why);

@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/endpoint.h"
+#include "images/name.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {
@@ -91,19 +92,34 @@ Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
   setup.mirror = place->to_string();
   for (const std::string& each : registries) {
     const std::string name = each.substr(0, each.find('='));
+    if (name.find('*') != name.npos) {
+      P2P_TRY(parse_registry_address(each));
+      setup.patterns.push_back(name);
+      continue;
+    }
     if (!is_registry(name))
       return usage_error("invalid registry '", name, "'; write it as in an image name, ",
                          "like quay.io or registry.example:5000");
     if (std::ranges::count(setup.registries, name) == 0) setup.registries.push_back(name);
     if (name != each) setup.urls.emplace(name, each.substr(name.size() + 1));
   }
-  if (setup.registries.empty()) return usage_error("no registry to set up; pass --registry HOST");
+  if (setup.registries.empty() && setup.patterns.empty())
+    return usage_error("no registry to set up; pass --registry HOST");
   return setup;
 }
 
 Result<RuntimeNotes> set_up_runtime(Runtime runtime, RuntimeFiles& files,
                                     const MirrorSetup& setup) {
-  return driver_of(runtime).set_up(files, setup);
+  if (runtime == Runtime::kContainerd) return driver_of(runtime).set_up(files, setup);
+
+  // With a pattern, Podman would not tell the mirror the registry, and dockerd would ignore its
+  // registry-mirrors and insecure-registries.
+  MirrorSetup named = setup;
+  named.patterns.clear();
+  P2P_ASSIGN(RuntimeNotes notes, driver_of(runtime).set_up(files, named));
+  for (const std::string& pattern : setup.patterns)
+    note_skipped(notes, pattern, "only containerd takes a pattern; pass each --registry by name");
+  return notes;
 }
 
 Result<RuntimeNotes> take_out_of_runtime(Runtime runtime, RuntimeFiles& files,

@@ -32,8 +32,9 @@ struct MirrorSetup {
   // Paths on the host. Empty: the defaults of containerd, k3s and RKE2. With `containerd_hosts`,
   // config.toml is never changed.
   std::filesystem::path containerd_config = {}, containerd_hosts = {};
+  std::vector<std::string> patterns = {};  // "*.pkg.dev"; they are not among `registries`
 };
-// Takes what --images and --registry of the agent take: HOST or HOST=URL for each registry.
+// Takes what --images and --registry of the agent take: HOST, HOST=URL or a pattern.
 Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
                                        const std::vector<std::string>& registries);
 

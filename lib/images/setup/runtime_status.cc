@@ -108,7 +108,10 @@ std::string setup_command(const fs::path& root, const MirrorSetup& setup) {
   const auto is_same = [&](const std::string& name, const RegistryAddress& usual) {
     return name == usual.name && (!setup.urls.contains(name) || setup.urls.at(name) == usual.url);
   };
-  if (std::ranges::equal(setup.registries, public_registries(), is_same)) return command;
+  for (const std::string& pattern : setup.patterns)
+    absl::StrAppend(&command, " --registry ", shell_word(pattern));
+  if (setup.patterns.empty() && std::ranges::equal(setup.registries, public_registries(), is_same))
+    return command;
   for (const std::string& name : setup.registries) {
     const auto url = setup.urls.find(name);
     absl::StrAppend(

@@ -101,6 +101,7 @@ Result<std::optional<images::ImageName>> image_named(const std::string& text,
     if (is_content) return none;
   }
   if (!image) return image.error();
+  if (image->registry == kImportRegistry && image->digest) image->tag.clear();
   return std::optional(*std::move(image));
 }
 
@@ -115,6 +116,13 @@ Result<nlohmann::json> replicate_image(const images::ImageName& image, const Ima
     const auto registry = images::parse_registry_address(text);
     if (!registry) return usage_error("--registry: " + registry.error().message);
     if (registry->name == image.registry) hold.registry = text;
+  }
+  if (image.registry == kImportRegistry && hold.registry.empty()) {
+    if (!platforms.empty()) return usage_error("--platform does not apply to an imported image");
+    order.text = image.to_string();
+    auto done = run_order(std::move(order), options, agent, on_event);
+    if (done || done.error().cause != Cause::kNotFound) return done;
+    return done.error().reworded(image.to_string(), " is not imported; see `p2p images import`");
   }
   if (agent) P2P_TRY(images::check_can_hold(*agent, hold));
   hold.login = images::find_login(image, limit.deadline());

@@ -40,16 +40,19 @@ void print_images(const std::vector<images::MirrorStatus::Image>& images) {
         {image.image, absl::StrCat(image.answers), ago(std::max(image.answered, image.refused))});
   if (!images.empty()) print(table_text(rows));
   for (const auto& image : images) {
+    const bool is_import = image.image.starts_with(absl::StrCat(kImportRegistry, "/"));
     if (image.remembered)
-      print(net::terminal_text(image.image),
-            ": the registry did not respond; served the cached tag\n");
+      print(net::terminal_text(image.image), is_import ? ": the tracker" : ": the registry",
+            " did not respond; served the cached tag\n");
     const auto refused = image.refused;
     // Each private pull begins with a challenge.
     const bool is_login = image.refusal == "login";
     if (refused == 0 || (is_login && image.answered >= refused)) continue;
     print(net::terminal_text(image.image),
-          is_login ? ": needed a valid login " : ": fell back to the registry ", ago(refused), ": ",
-          net::terminal_text(image.why), "\n");
+          is_login    ? ": needed a valid login "
+          : is_import ? ": failed "
+                      : ": fell back to the registry ",
+          ago(refused), ": ", net::terminal_text(image.why), "\n");
   }
 }
 
@@ -118,11 +121,12 @@ Result<int> fetch_image(const ImagesCommandOptions& options) {
 
 void add_images(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ImagesCommandOptions>();
-  CommandSpec* command =
-      app.add_subcommand("images", "Show or set up the registry mirror, or pre-pull an image");
+  CommandSpec* command = app.add_subcommand(
+      "images", "Show or set up the registry mirror, or pre-pull or import an image");
   add_agent_options(*command, options->agent, false);
   add_json_flag(*command, options->json)->envname("P2P_JSON");
   add_runtime_setup(*command, run);
+  add_image_import(*command, run);
 
   CommandSpec* fetch = command->add_subcommand("fetch", "Pre-pull an image into the agent's store");
   add_option(*fetch, "IMAGE", options->image,

@@ -11,8 +11,8 @@ namespace p2p::cli {
 Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
                                         const std::optional<agent::Client>& agent,
                                         replica::ReplicateOrder order, const TimeLimit& limit,
-                                        const OnReplicaEvent& on_event,
-                                        const StartRead& start_read) {
+                                        const OnReplicaEvent& on_event, const StartRead& start_read,
+                                        const NextOrder& next) {
   std::unique_ptr<TemporaryFolder> folder;
   net::Loop loop;
   std::unique_ptr<engine::Engine> engine;
@@ -39,11 +39,14 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
     interrupt_read = nullptr;
     engine->stop({}, [&] { loop.stop(); });
   };
-  const auto on_read = [&](const Status& read) {
-    if (!read) return end(read.error());
+  const std::function<void()> submit = [&] {
     order.timeout_seconds = to_seconds(limit.left());
-    call = replica::start_order(callee, order, {on_event, end});
+    const auto on_end = [&](const Result<nlohmann::json>& last) {
+      next&& next(order, last) ? submit() : end(last);
+    };
+    call = replica::start_order(callee, order, {on_event, on_end});
   };
+  const auto on_read = [&](const Status& read) { read ? submit() : end(read.error()); };
   interrupt_read = start_read({callee, *engine, order, on_read});
   net::Timer timeout(loop, [&] {
     if (interrupt_read && !call) end(limit.timed_out(order.name + " is still downloading"));

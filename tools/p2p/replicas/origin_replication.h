@@ -25,11 +25,15 @@ struct ReadContext {
 // long as that function exists.
 using StartRead = std::function<std::function<void()>(const ReadContext&)>;
 
+// Gets an order that has ended, and its result. If it returns true, the changed order runs next,
+// while the data is still in the store.
+using NextOrder = std::function<bool(replica::ReplicateOrder&, const Result<nlohmann::json>&)>;
+
 // Blocks until the op is done, or until Ctrl-C.
 Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
                                         const std::optional<agent::Client>& agent,
                                         replica::ReplicateOrder order, const TimeLimit& limit,
-                                        const OnReplicaEvent& on_event,
-                                        const StartRead& start_read);
+                                        const OnReplicaEvent& on_event, const StartRead& start_read,
+                                        const NextOrder& next = nullptr);
 
 }  // namespace p2p::cli

@@ -13,7 +13,8 @@ void add_images_options(CommandSpec& command, ImagesOptions& options) {
       ->frequent();
   add_list_option(command, "--registry HOST[=URL]", options.registries,
                   "A registry to mirror, as image names spell it; add =URL if it is reached "
-                  "elsewhere. The common public registries by default")
+                  "elsewhere. '*.DOMAIN' stands for all below a domain, and p2p.invalid for "
+                  "imported images. The common public registries by default")
       ->group(FlagGroup::kMirror);
   add_flag_option(
       command, "--hub URL", options.hub,
@@ -45,6 +46,8 @@ Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& o
     if (!registry) return registry.error().prefixed("--registry: ");
     config.registries.push_back(*std::move(registry));
   }
+  if (std::ranges::any_of(options.private_registries, images::is_registry_pattern))
+    return usage_error("--serve-private takes no pattern; name the HOST here and in a --registry");
   for (const std::string& name : options.private_registries)
     if (std::ranges::count(config.registries, name, &images::RegistryAddress::name) == 0)
       return usage_error("--serve-private: '" + name +

@@ -12,7 +12,8 @@ clusterKey:
 # Empty: any node may.
 operators: []
 
-# The registries to mirror, each as HOST, or HOST=URL if it is reached elsewhere or by plain HTTP. There is no wildcard.
+# The registries to mirror, each as HOST, or HOST=URL if it is reached elsewhere or by plain HTTP.
+# "*.DOMAIN" stands for all registries below a domain, and p2p.invalid for the images of `p2p images import`.
 # Empty: the well-known public registries, and that of `image`.
 registries: []
 # Mirrored registries, each as HOST, whose private images are served without a login while that registry is down.

@@ -25,8 +25,11 @@
 {{- end }}
 
 {{- range $index, $registry := .Values.registries }}
-{{- if contains "*" $registry }}{{ fail "registries has no wildcard; list each registry, such as {docker.io,ghcr.io}" }}{{ end }}
-{{- if not (regexMatch "^[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]+)?(=https?://[^\\s,@]+)?$" $registry) }}
+{{- if contains "*" $registry }}
+{{- if not (regexMatch "^\\*(\\.[A-Za-z0-9-]+)+\\.[A-Za-z][A-Za-z0-9-]*(:[0-9]+)?$" $registry) }}
+{{- fail (printf "registries[%d]: a pattern needs at least two fixed labels and no URL, such as *.pkg.dev" $index) }}
+{{- end }}
+{{- else if not (regexMatch "^[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]+)?(=https?://[^\\s,@]+)?$" $registry) }}
 {{- /* The entry is not quoted, since it may contain a password. */}}
 {{- fail (printf "registries[%d] must be a host without a scheme or path, such as docker.io, or HOST=URL without a login, such as r.example=http://10.0.0.5:5000" $index) }}
 {{- end }}
@@ -36,7 +39,7 @@
 {{- if not $.Values.mirror.enabled }}{{ fail "servePrivate needs mirror.enabled" }}{{ end }}
 {{- $mirrored := regexReplaceAll "=[^,]*|\"" (include "p2p.registries" $) "" | splitList "," }}
 {{- range $index, $registry := . }}
-{{- if not (has $registry $mirrored) }}{{ fail (printf "servePrivate[%d] must be the host of a mirrored registry; add it to registries" $index) }}{{ end }}
+{{- if or (contains "*" $registry) (not (has $registry $mirrored)) }}{{ fail (printf "servePrivate[%d] must be the host of a mirrored registry; add it to registries" $index) }}{{ end }}
 {{- end }}
 {{- /* A missing Secret is generated or may come later, and no agent starts without it. */}}
 {{- with lookup "v1" "Secret" $.Release.Namespace (include "p2p.keySecret" $ | trimAll "\"") }}

@@ -1,0 +1,34 @@
+#include "replica/imports.h"
+
+#include "content/import_registry.h"
+
+namespace p2p::replica {
+
+bool is_import(const Request& request) {
+  const std::string_view name = request.name;
+  return name.substr(0, name.find('/')) == kImportRegistry && name != kImportRegistry &&
+         !request.is_image && request.link.empty();
+}
+
+bool is_import_tag(const Request& request) { return request.name.find('@') == std::string::npos; }
+
+std::string_view repository_of(const Request& request) {
+  return std::string_view(request.name).substr(0, request.name.find_first_of(":@"));
+}
+
+Status check_tag(const Request* request, const std::string& name, const Authority& authority) {
+  const bool is_own = request != nullptr && request->id == request_id(name) &&
+                      request->name == name && is_import(*request);
+  if (!is_own || request->is_withdrawn())
+    return unreachable_error(Cause::kNotFound, name,
+                             is_own ? " was withdrawn" : " was not imported",
+                             "; `p2p replicas` lists the imported images");
+  // No other signer has this id, so only an operator is authorised.
+  if (!authority.is_authorized(*request))
+    return refused_error(Cause::kPermissionDenied, name,
+                         " is not signed by one of this agent's `operators`; import it again as "
+                         "an operator");
+  return {};
+}
+
+}  // namespace p2p::replica

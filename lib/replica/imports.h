@@ -1,0 +1,22 @@
+// The requests of imported images, which have no registry. Each import makes two, with the same
+// items: "p2p.invalid/app@sha256:DIGEST", and then "p2p.invalid/app:TAG", which is the tag itself.
+//
+// Neither has `is_image`, since holders announce the tags of such requests as unsigned records.
+#pragma once
+
+#include <string_view>
+
+#include "replica/authority.h"
+
+namespace p2p::replica {
+
+bool is_import(const Request& request);
+// These two need a request for which is_import() holds.
+bool is_import_tag(const Request& request);
+std::string_view repository_of(const Request& request);
+
+// Checks that `request`, which may be null, sets the tag `name`. The cause is kNotFound if there
+// is no such tag, and the code kRefused if it lacks an operator's signature.
+Status check_tag(const Request* request, const std::string& name, const Authority& authority);
+
+}  // namespace p2p::replica

@@ -1,0 +1,94 @@
+#include "replica/tag_resolver.h"
+
+#include "engine/local_engine.h"
+#include "replica/imports.h"
+#include "replica/lister.h"
+#include "replica/planner_links.h"
+#include "replica/request_service.h"
+
+namespace p2p::replica {
+
+// Concurrent pulls of a tag share one.
+struct TagResolver::Lookup {
+  Lookup(const RequestId& id, Duration timeout)
+      : lister({Query::Kind::kById, id}), deadline(net::Loop::now() + timeout) {}
+
+  Lister lister;
+  const Time deadline;
+  std::optional<PlannerLinks> links;
+  std::vector<agent::OnImportedTag> waiting;
+  bool has_ended = false;
+};
+
+TagResolver::TagResolver(engine::LocalEngine& engine, Operators operators, Stored stored)
+    : engine_(engine),
+      has_own_operators_(!operators.empty()),
+      authority_(std::move(operators)),
+      stored_(std::move(stored)) {}
+
+TagResolver::~TagResolver() = default;
+
+void TagResolver::resolve(const std::string& name, const agent::OnImportedTag& done) {
+  auto trackers = planning_trackers(engine_, {});
+  if (!trackers)
+    return done(trackers.error().prefixed("this agent cannot serve imported images: "));
+
+  std::unique_ptr<Lookup>& lookup = lookups_[name];
+  if (!lookup) {
+    const RequestId id = request_id(name);
+    lookup = std::make_unique<Lookup>(
+        id, newest_known(id) ? kKnownTagTimeout : ContactWatch::kFirstContactTimeout);
+    lookup->links.emplace(engine_.network().node(), *std::move(trackers), lookup->lister,
+                          [this, name] { on_change(name); });
+  }
+  lookup->waiting.push_back(done);
+}
+
+RequestPtr TagResolver::newest_known(const RequestId& id) const {
+  const RequestPtr* const resolved = resolved_.find(id);
+  RequestPtr stored = stored_(id);
+  if (resolved == nullptr) return stored;
+  return stored && stored->supersedes(**resolved) ? stored : *resolved;
+}
+
+void TagResolver::on_change(const std::string& name) {
+  Lookup& lookup = *lookups_.at(name);
+  const auto& listing = lookup.lister.outcome();
+  const bool is_unreachable = lookup.links->connected() == 0 && net::Loop::now() >= lookup.deadline;
+  if ((!listing && !is_unreachable) || std::exchange(lookup.has_ended, true)) return;
+
+  std::optional<Error> outage;
+  if (!listing)
+    outage = unreachable_error(lookup.links->problem().message);
+  else if (!listing->overview.is_settled && listing->rows.empty())
+    outage = unreachable_error("the agents have not reported to the tracker or member yet");
+  // Posted, since the links must outlive their callback.
+  engine_.loop().post(lifetime_.guard([this, name, result = result_of(name, lookup, outage)] {
+    const auto ended = lookups_.extract(name);
+    for (const agent::OnImportedTag& done : ended.mapped()->waiting) done(result);
+  }));
+}
+
+Result<agent::ImportedTag> TagResolver::result_of(const std::string& name, const Lookup& lookup,
+                                                  const std::optional<Error>& outage) {
+  const auto& listing = lookup.lister.outcome();
+  if (listing && !has_own_operators_) authority_ = Authority(listing->overview.operators);
+
+  // A planner that has just restarted may be outdated, and a tag must not move back.
+  const RequestId id = request_id(name);
+  RequestPtr request = newest_known(id);
+  if (listing && !listing->rows.empty()) {
+    const RequestPtr& listed = listing->rows.front().tally.request;
+    const bool keeps_known = request && authority_.is_authorized(*request) &&
+                             !authority_.replaces(*listed, *request, engine::wall_clock_seconds());
+    if (!keeps_known) request = listed;
+    resolved_.put(id, request);
+  }
+
+  const Status checked = check_tag(request.get(), name, authority_);
+  if (!checked) return outage ? outage->prefixed("cannot resolve " + name + ": ") : checked.error();
+  return agent::ImportedTag{request->items.front().blob->digest, request->resolved,
+                            outage ? outage->message : ""};
+}
+
+}  // namespace p2p::replica

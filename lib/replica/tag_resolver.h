@@ -1,0 +1,53 @@
+// TagResolver: asks the planners what the tags of imported images stand for (replica/imports.h).
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+
+#include "agent/blobs.h"
+#include "base/recent.h"
+#include "net/lifetime.h"
+#include "replica/authority.h"
+
+namespace p2p::engine {
+class LocalEngine;
+}
+
+namespace p2p::replica {
+
+inline constexpr std::size_t kMaxResolvedTags = 1000;
+// The wait for any planner if this host knows an earlier version of the tag.
+inline constexpr Duration kKnownTagTimeout = std::chrono::seconds(3);
+
+class TagResolver {
+ public:
+  // Returns the request that this host stores as a holder or witness, or null.
+  using Stored = std::function<RequestPtr(const RequestId&)>;
+
+  // The engine must outlive it. Without `operators`, those of the planners count.
+  TagResolver(engine::LocalEngine& engine, Operators operators, Stored stored);
+  ~TagResolver();
+
+  // While no planner responds, the result is the newest version that this host has seen.
+  void resolve(const std::string& name, const agent::OnImportedTag& done);
+
+ private:
+  struct Lookup;
+
+  RequestPtr newest_known(const RequestId& id) const;
+  void on_change(const std::string& name);
+  Result<agent::ImportedTag> result_of(const std::string& name, const Lookup& lookup,
+                                       const std::optional<Error>& outage);
+
+  engine::LocalEngine& engine_;
+  const bool has_own_operators_;
+  Authority authority_;
+  const Stored stored_;
+  Recent<RequestId, RequestPtr> resolved_{kMaxResolvedTags};
+  std::map<std::string, std::unique_ptr<Lookup>> lookups_;
+  net::Lifetime lifetime_;
+};
+
+}  // namespace p2p::replica
