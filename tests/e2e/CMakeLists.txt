@@ -133,6 +133,8 @@ add_e2e_classes(retention References Folders Seeds Purges Drain Damage ControlSt
                 Upgraded6581126 Upgradede5ca2ea Upgraded2c84110)
 add_e2e_classes(withdrawal Refusals Choices Failures)
 add_e2e_classes(state_files Table Store Cluster Tracker Member Follower Deployment Publisher Seed Update Part Resume ResumeUrl Doubts)
+add_e2e_classes(import Archives Tags Trust Beside2c84110)
+add_e2e_classes(import_runtimes Runtimes)
 add_e2e_classes(stored_images References)
 add_e2e_classes(replicas_images Public AirGap Private Logins)
 add_e2e_classes(private_images Scope Outages Containerd PlainStorage Besidee5ca2ea Beside2c84110)

@@ -14,6 +14,7 @@ from harness import BINARY, CORRUPT, FAILED, OK, UNREACHABLE, USAGE, free_port
 from hosts import NO_FUSE, Host, Hosts, wait_until
 from mount_test import setUpModule  # noqa: F401 (unittest calls it)
 from replicas_images_test import APP, Registry
+from saved_images import docker_files, tar
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # `keys` only groups its subcommands.
@@ -142,6 +143,8 @@ class Json(Hosts):
         self.assertFalse(self.result("drain", "--undo")[-1]["draining"])
         self.assertFalse(self.result("verify", self.link)[0]["repaired"])
         self.assertEqual(self.result("images fetch", APP)[-1]["event"], "done")
+        (self.folder / "app.tar").write_bytes(tar(docker_files([b"layer"])))
+        self.assertIn("digest", self.result("images import", "app.tar", "--as", "p2p.invalid/app", "--copies", 1)[-1])
         for name in ("images", "status", "list"):
             self.result(name)
         other = self.result("seed", self.random_file("other", 10))[0]["id"]

@@ -16,13 +16,12 @@ from hosts import files_in, http_get, wait_until
 from images_setup_test import needs
 from replicas_test import Cluster
 from retention_test import A_YEAR_AHEAD, FAKETIME
+from saved_images import INDEX, OWN
 from upstream import MANIFEST, Upstream, request, sha256
 
-INDEX = "application/vnd.oci.image.index.v1+json"
 PASSWORD, REFRESH_TOKEN = "correct-horse-battery", "refresh+token/1"
 AUTH = base64.b64encode(f"ann:{PASSWORD}".encode()).decode()
 APP = "r.test/app:v1"
-OWN = {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]
 
 
 class Registry(Upstream):

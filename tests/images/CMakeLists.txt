@@ -5,8 +5,11 @@ p2p_test(images
   mirror_test.cc
   name_test.cc
   parts_test.cc
+  registry_list_test.cc
   registry_test.cc
+  saved_image_test.cc
   scripted_registry.cc
+  stored_images_test.cc
   ../http/client.cc
 )
 add_subdirectory(setup)

@@ -3,6 +3,7 @@
 #include <catch2/catch.hpp>
 
 #include "replica/holder.h"
+#include "replica/imports.h"
 #include "replica/planner.h"
 #include "replica/requester.h"
 #include "tests/replica/samples.h"
@@ -178,4 +179,27 @@ TEST_CASE("a command without a signature leaves nothing that it cannot change") 
     REQUIRE(requester.outcome());
     CHECK_THAT(requester.outcome()->error().message, Catch::Contains("may remain active"));
   }
+}
+
+TEST_CASE("only an operator's request sets the tag of an import, and no other replaces it") {
+  const Keys keys;
+  const Authority authority({keys.boss.id()});
+  const std::string name = "p2p.invalid/app:1";
+  Request tag{.id = request_id(name), .version = 5, .copies = 2, .name = name};
+  tag.items = {{{}, 1, Item::Blob()}};
+  const Request known = sign_request(tag, tag.id, keys.boss);
+  CHECK(check_tag(&known, name, authority));
+  CHECK(check_tag(&tag, name, Authority()));
+  CHECK(check_tag(&known, "p2p.invalid/app:2", authority).error().cause == Cause::kNotFound);
+
+  tag.version = tag.copies = 6;
+  Request own = tag;
+  own.id = request_id(tag.id, keys.worker.id());
+  own = sign_request(own, tag.id, keys.worker);
+  CHECK_FALSE(check_tag(&own, name, authority));
+  for (const Request& forged : {tag, sign_request(tag, tag.id, keys.worker)}) {
+    CHECK(check_tag(&forged, name, authority).error().code == ErrorCode::kRefused);
+    CHECK_FALSE(authority.replaces(forged, known, 0));
+  }
+  CHECK(authority.replaces(sign_request(tag, tag.id, keys.boss), known, 0));
 }

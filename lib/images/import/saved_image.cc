@@ -84,7 +84,7 @@ Result<BlobInfo> add_docker_manifest(SpooledTar& tar, const nlohmann::json& entr
                              {"layers", nlohmann::json::array()}};
   for (std::size_t i = 0; i < diff_ids.size(); ++i)
     P2P_SET(manifest["layers"][i], describe_layer(tar, diff_ids[i], paths[i]));
-  P2P_ASSIGN(const SpooledFile added, tar.add(json_line(manifest)));
+  P2P_ASSIGN(const SpooledFile added, tar.add(SpooledTar::input_of(bytes_of(json_line(manifest)))));
   return BlobInfo{added.digest, added.bytes};
 }
 

@@ -131,13 +131,13 @@ Result<SpooledFile> SpooledTar::add(const Input& data) {
   return file;
 }
 
-Result<SpooledFile> SpooledTar::add(std::string_view text) {
-  return add([&](MutableBytes out) -> Result<std::size_t> {
-    const std::size_t bytes = std::min(text.size(), out.size());
-    std::copy_n(text.begin(), bytes, out.begin());
-    text.remove_prefix(bytes);
-    return bytes;
-  });
+SpooledTar::Input SpooledTar::input_of(ByteView bytes) {
+  return [bytes](MutableBytes out) mutable -> Result<std::size_t> {
+    const std::size_t count = std::min(bytes.size(), out.size());
+    std::copy_n(bytes.begin(), count, out.begin());
+    bytes = bytes.subspan(count);
+    return count;
+  };
 }
 
 const SpooledFile* SpooledTar::find(const std::string& path) const {

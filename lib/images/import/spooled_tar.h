@@ -28,6 +28,7 @@ class SpooledTar {
  public:
   // Returns the number of bytes that it has put into the buffer, and 0 at the end.
   using Input = std::function<Result<std::size_t>(MutableBytes)>;
+  static Input input_of(ByteView bytes);
 
   // The archive may be compressed by gzip, bzip2, xz or zstd. The spool is an unnamed file in
   // `folder`. Reads the input to its end, so that the writer of a pipe succeeds.
@@ -41,13 +42,12 @@ class SpooledTar {
   // At most the first `max_bytes`.
   Result<std::string> text_of(const SpooledFile& file, std::size_t max_bytes) const;
   Result<Sha256> decompressed_digest(const SpooledFile& file) const;
-  Result<SpooledFile> add(std::string_view text);
+  Result<SpooledFile> add(const Input& data);
 
   const std::shared_ptr<const Fd>& spool() const { return spool_; }
 
  private:
   SpooledTar() = default;
-  Result<SpooledFile> add(const Input& data);
 
   std::filesystem::path folder_;
   std::shared_ptr<const Fd> spool_;

@@ -1,7 +1,7 @@
 """Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
 
 from data import ITEMS
-from steps import (access, busy, copies, disk, doubts, fetch, fleet, hostile, idle_lists, messages, mounts, names, objects,  # noqa: F401
+from steps import (access, busy, copies, disk, doubts, fetch, fleet, hostile, idle_lists, imports, messages, mounts, names, objects,  # noqa: F401
                    only_copies, outages, outcomes, owners, prefixes, refusals, registries, replicas, rollouts, scrub, store, system_disks,
                    targets, updates, volumes, web, workers)
 

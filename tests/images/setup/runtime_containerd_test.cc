@@ -391,3 +391,45 @@ TEST_CASE("a configuration that cannot be looked up is not taken for a missing o
     CHECK(contains(host.refusal(Runtime::kContainerd), folder));
   }
 }
+
+TEST_CASE("a pattern uses _default and the folders of its matches, and hides nothing") {
+  const std::string root = "/etc/containerd/certs.d/", fallback = root + "_default/hosts.toml";
+  RuntimeHost host;
+  host.setup.patterns = {"*.a.test"};
+  host.write(root + "x.a.test/ca.crt", "");
+  host.write(root + "b.test/ca.crt", "");
+  host.write(root + "y.a.test/hosts.toml", "capabilities = [\"push\"]\n");
+  CHECK(host.change(Runtime::kContainerd) ==
+        Paths{fallback, root + "x.a.test/hosts.toml", kConfig});
+  CHECK(host.read(fallback) == kOurHost);
+  CHECK(contains(host.read(root + "x.a.test/hosts.toml"), "ca = [\"ca.crt\"]"));
+  CHECK(contains(host.said(), "images of y.a.test do not use"));
+  CHECK(host.change(Runtime::kContainerd).empty());
+
+  host.write("/etc/docker/certs.d/c.test/ca.crt", "");
+  CHECK(host.change(Runtime::kContainerd) == Paths{fallback, kHosts});
+  CHECK(contains(host.said(), "a _default would hide"));
+  CHECK(host.change(Runtime::kContainerd).empty());
+  host.write(root + "c.test/ca.crt", "");
+  CHECK(host.change(Runtime::kContainerd) == Paths{fallback, kHosts});
+
+  host.write(fallback, "server = \"https://cache.test\"\n");
+  CHECK(host.change(Runtime::kContainerd).empty());
+  CHECK(contains(host.said(), "*.a.test do not use"));
+  for (const Runtime other : {Runtime::kPodman, Runtime::kDocker}) {
+    host.change(other);
+    CHECK(contains(host.said(), "only containerd takes a pattern"));
+  }
+}
+
+TEST_CASE("a pattern extends registry.mirrors by its wildcard") {
+  RuntimeHost host;
+  host.setup.patterns = {"*.a.test"};
+  host.write(kConfig,
+             "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".registry.mirrors.\"x.a.test\"]\n"
+             "  endpoint = [\"https://x.a.test\"]\n");
+  CHECK(host.change(Runtime::kContainerd) == Paths{kConfig});
+  CHECK(contains(host.read(kConfig), "\"*\"]\n  endpoint = [\"http://127.0.0.1:7949\"]"));
+  CHECK(contains(host.read(kConfig), "7949\",\"https://x.a.test\"]"));
+  CHECK(host.change(Runtime::kContainerd).empty());
+}

@@ -1,0 +1,71 @@
+"""Imported images, in a cluster of their own from `p2p init`: a tag names the last import that has succeeded, whole."""
+
+import json
+import shutil
+import signal
+
+from data import noise
+from e2e import OK, docker_files, tar
+from plan import YES_NO, step
+from steps.web import mirror_get
+from steps.workers import configure
+from verdict import BYTES, KEPT, LIVENESS, check, eventually, require
+
+
+def check_pull(host, reference, layers):
+    def attempt(timeout):
+        manifest = mirror_get(host, f"/v2/p2p.invalid/app/manifests/{reference}", timeout)
+        if manifest is None:
+            return False
+        got = [mirror_get(host, f"/v2/p2p.invalid/app/blobs/{layer['digest']}", timeout) for layer in json.loads(manifest)["layers"]]
+        check(None in got or got == layers, BYTES, "an imported image has the layers of another import", reference)
+        return got == layers
+
+    host.retry(attempt, True, "an imported image cannot be pulled")
+
+
+@step(0.3, second=("moves", "moves", "by a worker", "truncated", "too many copies"), event=("none", "restart", "amnesia", "holder lost"),
+      pulled=YES_NO)
+def import_image(world, second, event, pulled):
+    first, holder, worker = hosts = [world.new_host() for _ in range(3)]
+    require(all(b"import" in host.run("images", "--help").out for host in hosts))
+    tracker = configure(first, "tracker", listen=first.http)
+    agents = [configure(host, "agent", listen=host.listen, socket=host.socket, store=host.store, images=host.mirror, registry="p2p.invalid",
+                        **{"replica-space": "0" if host is worker else "8MiB"}) for host in hosts]
+    invite = json.loads(first.succeed("init", "--json").out)["invite"]
+    old, new = ([noise("base"), noise(top)] for top in ("old", "new"))
+
+    def run_import(host, layers, copies=2, length=None):
+        (archive := world.new_path(host.folder)).write_bytes(tar(docker_files(layers))[:length])
+        return host.run("images", "import", archive, "--as", "p2p.invalid/app:1", "--copies", copies)
+
+    try:
+        tracker.start()
+        for host, agent in zip(hosts, agents):
+            host.succeed("join", invite)
+            agent.start()
+        check(eventually(lambda: b"2 agents offer" in first.run("replicas").out), LIVENESS, "agents do not report", tracker.process)
+        earlier = run_import(first, old)
+        check(earlier.code == OK, LIVENESS, "an operator cannot import an image", earlier)
+        if pulled == "yes":
+            check_pull(worker, "1", old)
+
+        later = run_import(worker if second == "by a worker" else first, new, 2 + (second == "too many copies"),
+                           1000 if second == "truncated" else None)
+        check((later.code == OK) == (second == "moves"), KEPT, f"exit code {later.code} for a second import: {second}", later)
+
+        if event == "holder lost":
+            agents[0].stop(signal.SIGKILL)
+        elif event != "none":
+            for daemon in (tracker, *agents):
+                daemon.stop(signal.SIGKILL)
+            if event == "amnesia":
+                shutil.rmtree(first.folder / ".local/state/p2p/trackers")
+            for daemon in (tracker, *agents):
+                daemon.start()
+        holder.succeed("gc")
+        check_pull(worker, "1", new if second == "moves" else old)
+        check_pull(worker, earlier.out.decode().strip(), old)
+    finally:
+        for daemon in (tracker, *agents):
+            daemon.stop(signal.SIGKILL)
