@@ -37,7 +37,7 @@ TEST_CASE("a damaged archive is refused, or still has the same image") {
     if (random.chance(0.2)) damaged.resize(random.below(damaged.size()));
     const auto found = digest_of_archive(damaged);
     refused += !found;
-    REQUIRE(found.value_or(digest) == digest);
+    if (found) REQUIRE(*found == digest);
   }
   CHECK(refused > 50);
 }
