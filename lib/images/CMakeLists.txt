@@ -1,5 +1,6 @@
 add_library(p2p_images STATIC
   blob_sender.cc
+  circuit_breaker.cc
   counts.cc
   fetch.cc
   forwarder.cc

@@ -5,6 +5,7 @@
 #include <condition_variable>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -18,13 +19,6 @@ namespace {
 
 // One for each client, and as many for requests that are being cancelled.
 constexpr unsigned kUpstreamThreads = 2 * net::kMostHttp;
-constexpr Duration kUpstreamPoll = std::chrono::milliseconds(250);
-// While a server is silent, requests try it once in this time, so that a pull waits only once.
-constexpr Duration kTrialInterval = std::chrono::seconds(3);
-// A slow server or an unreachable storage is remembered for this long.
-constexpr Duration kFaultMemory = std::chrono::minutes(1);
-// A failure that comes sooner, such as a refused connection, costs too little to be remembered.
-constexpr Duration kQuickFailure = std::chrono::seconds(1);
 // The pauses between the pings of a failing server grow with the outage, up to this.
 constexpr Duration kMaxRecheckInterval = std::chrono::minutes(1);
 
@@ -61,12 +55,13 @@ Refused UpstreamReply::refusal() && {
 
 // Guarded by the state's mutex.
 struct Upstream::Pending {
-  const Time began = net::Loop::now();
+  CircuitBreaker::Attempt attempt;
+  std::string url, ping_url;
+  std::string storage;  // the URL, once the request is on its way there
   std::stop_source stop;
   std::condition_variable_any changed;
+  Time wakes_at = kNever;
   std::optional<UpstreamReply> reply;
-  std::string storage;  // the URL, once the request is on its way there
-  Time storage_since;
 };
 
 struct Upstream::State {
@@ -80,104 +75,102 @@ struct Upstream::State {
   void run_pings(const std::string& url);
 
   // These need the mutex.
-  void on_response(Time began);
-  void on_outcome(const UpstreamReply& reply);
+  bool may_connect_again(const origin::Request& request, const Error& error, Time began) const;
   UpstreamReply reply_of(Result<std::unique_ptr<origin::Response>> opened, Time began,
                          bool is_from_storage);
-  Fault on_error(const Error& error, Time began);
-  Time deadline(Wait wait, Time now);
   UpstreamReply silence(Time since);
+  void on_outcome(const UpstreamReply& reply);
+  bool should_wake(const Pending& pending) const;
+  void wake_waiters() const;
 
   const Config config;
   const std::shared_ptr<origin::Client> client;
   std::stop_source ended;
+
   std::mutex mutex;
   // Guarded by mutex.
+  CircuitBreaker breaker{config.down_time};
   net::ServiceHealth health;
-  Time last_response = Time::min();
-  std::optional<Time> silent_since;
-  bool is_unreachable = false;  // while silent: a request has failed for good
+  std::set<Pending*> waiters;
   bool is_pinging = false;
-  Time slow_until = Time::min(), storage_down_until = Time::min();
-  Time trial_began = Time::min();
   Time recheck_at = kNever;
   std::string recheck_url;
-  std::optional<origin::Request> overdue;  // while it is set, a ping proves no recovery
+  origin::Request overdue;  // takes the place of pings while the server hangs
 };
-
-void Upstream::State::on_response(Time began) {
-  const Time now = net::Loop::now();
-  if (last_response < began && now - began > kSilenceTime) slow_until = now + kFaultMemory;
-  last_response = now;
-  silent_since.reset();
-  is_unreachable = false;
-}
 
 void Upstream::State::on_outcome(const UpstreamReply& reply) {
   const Time now = net::Loop::now();
   reply.is_unavailable() ? health.on_failure(reply.why, now) : health.on_success(now);
-  if (!health.is_down()) overdue.reset();
+  if (!health.is_down()) breaker.on_recovered();
   recheck_at = now + std::clamp(health.down_for(now), kTrialInterval, kMaxRecheckInterval);
 }
 
 UpstreamReply Upstream::State::reply_of(Result<std::unique_ptr<origin::Response>> opened,
                                         Time began, bool is_from_storage) {
+  const Time now = net::Loop::now();
   if (!opened)
-    return {nullptr, is_from_storage ? Fault::kOther : on_error(opened.error(), began),
+    return {nullptr, is_from_storage ? Fault::kOther : breaker.on_error(opened.error(), began, now),
             opened.error().message, "", opened.error().cause};
+
   UpstreamReply reply{*std::move(opened)};
   reply.why = absl::StrCat(config.name, " responded with status ", reply.status());
-  if (!reply.is_down() || net::Loop::now() - began < kQuickFailure) {
-    if (!is_from_storage) on_response(began);
-  } else if (!is_from_storage && last_response < began) {
-    // A gateway's timeout is its backend's silence, which a later request has to confirm.
-    slow_until = Time::min();
-    silent_since = silent_since.value_or(began);
-    is_unreachable |= began > *silent_since + kQuickFailure;
-  }
+  if (!is_from_storage)
+    reply.is_down() ? breaker.on_server_error(began, now) : breaker.on_response(began, now);
   return reply;
 }
 
-Fault Upstream::State::on_error(const Error& error, Time began) {
-  // A certificate that is not trusted, or a broken proxy, says nothing about the server.
-  if (error.code != ErrorCode::kUnreachable || last_response >= began) return Fault::kOther;
-  const bool is_own = error.cause == Cause::kProxy;
-  slow_until = Time::min();
-  if (net::Loop::now() - began < kQuickFailure)
-    silent_since.reset();
-  else if (!silent_since)
-    silent_since = began;
-  is_unreachable = silent_since && !is_own;
-  return is_own ? Fault::kOther : Fault::kDown;
+UpstreamReply Upstream::State::silence(Time since) {
+  UpstreamReply reply{nullptr, breaker.on_silence(since, net::Loop::now()),
+                      config.name + " is not responding"};
+  on_outcome(reply);
+  return reply;
+}
+
+bool Upstream::State::should_wake(const Pending& pending) const {
+  return pending.reply || breaker.next(pending.attempt, net::Loop::now()).at < pending.wakes_at;
+}
+
+void Upstream::State::wake_waiters() const {
+  for (Pending* const pending : waiters)
+    if (should_wake(*pending)) pending->changed.notify_all();
+}
+
+// The short connect time is no verdict if the server is alive, or the name lookup used it up.
+bool Upstream::State::may_connect_again(const origin::Request& request, const Error& error,
+                                        Time began) const {
+  const bool has_timed_out = request.connect_time && error.code == ErrorCode::kUnreachable &&
+                             net::Loop::now() - began >= kConnectTime;
+  if (!has_timed_out || !request.method.empty()) return false;
+  return breaker.has_responded_since(began) || error.cause == Cause::kDns;
 }
 
 void Upstream::State::run(origin::Request request, Pending& pending) {
+  const Time began = pending.attempt.began;
   const auto on_redirect = [&](const origin::Answer& answer) {
     const std::string_view location = answer.header("location");
     const std::lock_guard lock(mutex);
     if (!pending.storage.empty()) return;
-    on_response(pending.began);
-    if (!is_http_url(location) || location.starts_with(config.url + "/")) return;
-    pending.storage = location;
-    pending.storage_since = net::Loop::now();
-    pending.changed.notify_all();
+    breaker.on_response(began, net::Loop::now());
+    if (is_http_url(location) && !location.starts_with(config.url + "/")) {
+      pending.storage = location;
+      pending.attempt.at_storage_since = net::Loop::now();
+    }
+    wake_waiters();
   };
+
   auto opened = client->open(request, pending.stop.get_token(), on_redirect);
   std::unique_lock lock(mutex);
-  // The short connect time is no verdict if the server is alive, or the name lookup used it up.
-  if (!opened && request.connect_time && net::Loop::now() - pending.began >= kConnectTime &&
-      opened.error().code == ErrorCode::kUnreachable && request.method.empty() &&
-      (last_response >= pending.began || opened.error().cause == Cause::kDns)) {
+  if (!opened && may_connect_again(request, opened.error(), began)) {
     request.connect_time.reset();
     lock.unlock();
     opened = client->open(request, pending.stop.get_token(), on_redirect);
     lock.lock();
   }
+
   if (pending.stop.stop_requested()) return;
-  UpstreamReply reply = reply_of(std::move(opened), pending.began, !pending.storage.empty());
-  on_outcome(reply);
-  pending.reply = std::move(reply);
-  pending.changed.notify_all();
+  pending.reply = reply_of(std::move(opened), began, !pending.storage.empty());
+  on_outcome(*pending.reply);
+  wake_waiters();
 }
 
 void Upstream::State::run_pings(const std::string& url) {
@@ -185,35 +178,15 @@ void Upstream::State::run_pings(const std::string& url) {
   do {
     const Time began = net::Loop::now();
     auto opened = client->open({.url = url, .head = true, .follows_redirects = false}, stop);
+
     const std::lock_guard lock(mutex);
     if (stop.stop_requested()) return;
     const UpstreamReply reply = reply_of(std::move(opened), began, false);
-    if (health.is_down() && !overdue) on_outcome(reply);
-    is_pinging = silent_since.has_value();
+    if (health.is_down() && !breaker.is_hanging()) on_outcome(reply);
+    wake_waiters();
+    is_pinging = breaker.is_silent();
     if (!is_pinging) return;
   } while (origin::pause_for(kTrialInterval, stop));
-}
-
-Time Upstream::State::deadline(Wait wait, Time now) {
-  if (wait == Wait::kFull) return kNever;
-  if (!silent_since) return now + (wait == Wait::kUntilSilent ? kSilenceTime : config.down_time);
-  if (now > trial_began + kTrialInterval || wait == Wait::kUntilDown) trial_began = now;
-  const Time trial_end = trial_began + kKnownFaultTime;
-  if (wait == Wait::kUntilSilent) return trial_end;
-  return std::max(now + kLastChanceTime, is_unreachable ? now : *silent_since + config.down_time);
-}
-
-UpstreamReply Upstream::State::silence(Time since) {
-  const Time now = net::Loop::now();
-  if (!silent_since) {
-    silent_since = since;
-    trial_began = now - kKnownFaultTime;  // this request was the trial
-  }
-  const bool is_down = is_unreachable || now - *silent_since >= config.down_time;
-  UpstreamReply reply{nullptr, is_down ? Fault::kDown : Fault::kSilent,
-                      config.name + " is not responding"};
-  on_outcome(reply);
-  return reply;
 }
 
 Upstream::Upstream(Config config, std::shared_ptr<origin::Client> client)
@@ -225,69 +198,91 @@ Upstream::~Upstream() { state_->ended.request_stop(); }
 UpstreamReply Upstream::open(origin::Request request, const Options& options,
                              const std::stop_token& stop) {
   State& state = *state_;
+  const Time began = net::Loop::now();
   const auto pending = std::make_shared<Pending>();
-  const Time began = pending->began;
-  const std::string url = request.url;
-  const std::string ping_url = state.config.ping_url.empty() ? url : state.config.ping_url;
-  Time due = std::max(options.due, began + kLastChanceTime);
+  pending->url = request.url;
+  pending->ping_url = state.config.ping_url.empty() ? request.url : state.config.ping_url;
   pending->storage = options.storage;
-  pending->storage_since = began;
 
   std::unique_lock lock(state.mutex);
-  state.recheck_url = ping_url;
-  const Time deadline = options.storage.empty() ? state.deadline(options.wait, began) : kNever;
-  if (deadline <= began) return state.silence(began);
-  if (deadline != kNever && !state.silent_since && began >= state.slow_until)
-    request.connect_time = kConnectTime;
-  const Duration storage_time = began < state.storage_down_until ? kKnownFaultTime : kStorageTime;
+  state.recheck_url = pending->ping_url;
+  const bool is_for_storage = !options.storage.empty();
+  pending->attempt = state.breaker.begin(is_for_storage ? Wait::kFull : options.wait, options.due,
+                                         options.may_redirect, began);
+  if (is_for_storage) pending->attempt.at_storage_since = began;
+  if (pending->attempt.deadline <= began) return state.silence(began);
+  if (pending->attempt.limits_connect) request.connect_time = kConnectTime;
   lock.unlock();
   threads_.post(
       [state = state_, pending, request = std::move(request)]() mutable {
         state->run(std::move(request), *pending);
       },
       [] {});
-  lock.lock();
 
-  for (bool has_pinged = false; !pending->reply;) {
-    const Time now = net::Loop::now();
-    const bool is_at_storage = !pending->storage.empty();
-    const bool is_alive = is_at_storage || state.last_response >= began || now < state.slow_until;
-    Time until = is_alive ? kNever : deadline;
-    if (is_at_storage && options.may_redirect) until = pending->storage_since + storage_time;
-    if (stop.stop_requested()) {
-      pending->reply = {nullptr, Fault::kOther, "interrupted"};
-    } else if (now >= until && is_at_storage) {
-      state.storage_down_until = now + kFaultMemory;
-      pending->reply = {nullptr, Fault::kOther,
-                        "the storage of " + state.config.name + " is not responding"};
-    } else if (now >= until) {
-      pending->reply = state.silence(began);
-    } else if (now >= due && !is_at_storage && !state.silent_since && (is_alive || state.overdue)) {
-      due = kNever;
-      state.overdue = {.url = url, .head = true, .authorizer = options.anonymous};
-      lock.unlock();
-      const bool has_copy = options.has_copy();
-      lock.lock();
-      if (!has_copy || pending->reply) continue;
-      pending->reply = {nullptr, Fault::kOverdue, "requests to " + state.config.name + " hang"};
-      state.on_outcome(*pending->reply);
-    } else if (!is_alive && deadline != kNever && now >= began + kPingDelay &&
-               !std::exchange(has_pinged, true)) {
-      lock.unlock();
-      ping(ping_url);
-      lock.lock();
-    } else {
-      pending->changed.wait_for(lock, stop, std::min(until - now, kUpstreamPoll),
-                                [&] { return pending->reply.has_value(); });
-    }
-  }
+  lock.lock();
+  while (!pending->reply) take_step(*pending, options, lock, stop);
   pending->stop.request_stop();
+
   UpstreamReply reply = *std::move(pending->reply);
   if (!reply.response && options.may_redirect) reply.redirect = pending->storage;
-  const bool is_silent = state.silent_since.has_value();
+  const bool is_silent = state.breaker.is_silent();
   lock.unlock();
-  if (is_silent) ping(ping_url);
+  if (is_silent) ping(pending->ping_url);
   return reply;
+}
+
+void Upstream::take_step(Pending& pending, const Options& options,
+                         std::unique_lock<std::mutex>& lock, const std::stop_token& stop) {
+  if (stop.stop_requested()) {
+    pending.reply = {nullptr, Fault::kOther, "interrupted"};
+    return;
+  }
+
+  State& state = *state_;
+  const Time now = net::Loop::now();
+  const CircuitBreaker::Step step = state.breaker.next(pending.attempt, now);
+  if (step.at > now) {
+    pending.wakes_at = std::min(step.at, now + std::chrono::hours(1));  // kNever would overflow
+    state.waiters.insert(&pending);
+    pending.changed.wait_for(lock, stop, pending.wakes_at - now,
+                             [&] { return state.should_wake(pending); });
+    state.waiters.erase(&pending);
+    return;
+  }
+
+  switch (step.action) {
+    case CircuitBreaker::Action::kGiveUp:
+      pending.reply = state.silence(pending.attempt.began);
+      return;
+    case CircuitBreaker::Action::kGiveUpStorage:
+      state.breaker.on_storage_silence(now);
+      pending.reply = {nullptr, Fault::kOther,
+                       "the storage of " + state.config.name + " is not responding"};
+      return;
+    case CircuitBreaker::Action::kCheckForCopy:
+      return check_for_copy(pending, options, lock);
+    case CircuitBreaker::Action::kPing:
+      pending.attempt.ping_at = kNever;
+      lock.unlock();
+      ping(pending.ping_url);
+      return lock.lock();
+  }
+}
+
+void Upstream::check_for_copy(Pending& pending, const Options& options,
+                              std::unique_lock<std::mutex>& lock) {
+  State& state = *state_;
+  pending.attempt.due = kNever;
+  state.overdue = {.url = pending.url, .head = true, .authorizer = options.anonymous};
+  state.breaker.on_overdue();
+  state.wake_waiters();
+
+  lock.unlock();
+  const bool has_copy = options.has_copy();
+  lock.lock();
+  if (!has_copy || pending.reply) return;
+  pending.reply = {nullptr, Fault::kOverdue, "requests to " + state.config.name + " hang"};
+  state.on_outcome(*pending.reply);
 }
 
 void Upstream::ping(const std::string& url) {
@@ -298,16 +293,20 @@ void Upstream::ping(const std::string& url) {
 void Upstream::recheck() {
   std::unique_lock lock(state_->mutex);
   if (!state_->health.is_down() || net::Loop::now() < state_->recheck_at) return;
-  const std::string url = state_->recheck_url;
-  const auto overdue = state_->overdue;
-  if (overdue) state_->recheck_at = net::Loop::now() + kMaxRecheckInterval;
-  lock.unlock();
-  if (!overdue) return ping(url);
-  const auto repeat = [state = state_, request = *overdue] {
+  if (!state_->breaker.is_hanging()) {
+    const std::string url = state_->recheck_url;
+    lock.unlock();
+    return ping(url);
+  }
+
+  state_->recheck_at = net::Loop::now() + kMaxRecheckInterval;
+  const auto repeat = [state = state_, request = state_->overdue] {
     auto opened = state->client->open(request, state->ended.get_token());
     const std::lock_guard relock(state->mutex);
-    if (opened && state->overdue) state->on_outcome(state->reply_of(std::move(opened), {}, true));
+    if (opened && state->breaker.is_hanging())
+      state->on_outcome(state->reply_of(std::move(opened), {}, true));
   };
+  lock.unlock();
   threads_.post(repeat, [] {});
 }
 

@@ -1,17 +1,15 @@
-// Upstream: sends the mirror's requests to one registry or hub, and tells a slow server from one
-// that is down. Calls block; thread-safe.
-//
-// If a request gets no response for kPingDelay, a ping goes out beside it. Any response but a slow
-// 5xx shows that the server is alive, and the request then waits as a direct one would. Without
-// any, the server is silent: pings go on until it responds, and meanwhile requests fail quickly.
+// Upstream: sends the mirror's requests to one registry or hub, and waits for each as long as
+// its CircuitBreaker allows. Calls block; thread-safe.
 #pragma once
 
 #include <memory>
+#include <mutex>
 #include <stop_token>
 #include <string>
 #include <string_view>
 #include <variant>
 
+#include "images/circuit_breaker.h"
 #include "net/disk_thread.h"
 #include "net/service_health.h"
 #include "origin/client.h"
@@ -48,17 +46,6 @@ struct Refused {
 template <typename T>
 using Outcome = std::variant<T, Refused>;
 
-inline constexpr Duration kPingDelay = std::chrono::milliseconds(1500);
-// A server that accepts no connection in this time is down. TCP has sent its third SYN by then.
-inline constexpr Duration kConnectTime = std::chrono::milliseconds(3200);
-// A server without any response for this long is silent.
-inline constexpr Duration kSilenceTime = std::chrono::milliseconds(3500);
-// For the storage that a server redirects to, if the client can be sent there instead.
-inline constexpr Duration kStorageTime = std::chrono::milliseconds(1200);
-// Replaces the two times above once the fault is known.
-inline constexpr Duration kKnownFaultTime = std::chrono::milliseconds(400);
-// A server that was down may be back, so it gets this long before each remembered response.
-inline constexpr Duration kLastChanceTime = std::chrono::milliseconds(600);
 // One failed request is no outage, so another one follows after this pause.
 inline constexpr Duration kConfirmationPause = std::chrono::milliseconds(100);
 
@@ -68,21 +55,7 @@ struct UpstreamReport {
   net::ServiceHealth health;
 };
 
-// How long a request waits for a server that does not respond at all.
-enum class Wait {
-  kUntilSilent,  // the client has another way to the server
-  kUntilDown,    // the mirror has a remembered response
-  kFull,         // until the request times out
-};
-
 struct UpstreamReply {
-  enum class Fault {
-    kNone,
-    kSilent,  // no response so far, but the server may only be slow
-    kDown,
-    kOverdue,  // the server responds, but not to this request; see Options::due
-    kOther,    // the server is up, or the fault is on this host
-  };
   std::unique_ptr<origin::Response> response;  // null if there is a fault
   Fault fault = Fault::kNone;
   std::string why = {};
@@ -97,8 +70,6 @@ struct UpstreamReply {
   // For a reply that is not the wanted file.
   Refused refusal() &&;
 };
-
-using Fault = UpstreamReply::Fault;
 
 class Upstream {
  public:
@@ -130,6 +101,10 @@ class Upstream {
  private:
   struct Pending;
   struct State;
+  // Both may release the lock for a while.
+  void take_step(Pending& pending, const Options& options, std::unique_lock<std::mutex>& lock,
+                 const std::stop_token& stop);
+  void check_for_copy(Pending& pending, const Options& options, std::unique_lock<std::mutex>& lock);
   void ping(const std::string& url);
 
   const std::shared_ptr<State> state_;  // shared with the threads

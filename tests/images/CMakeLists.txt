@@ -1,4 +1,5 @@
 p2p_test(images
+  circuit_breaker_test.cc
   hub_test.cc
   login_test.cc
   memory_blobs.cc
