@@ -84,8 +84,9 @@ std::string credentials_hash(const Call& call) {
 // about the caller's own token, a 403 may come from a firewall, and a plain 404 from an ingress.
 bool is_not_public(const Call& call, const origin::Answer& answer) {
   const std::string_view code = answer.header("x-error-code");
-  return (answer.status == 404 && !code.empty()) || code == "GatedRepo" ||
-         (answer.status == 401 && credentials_hash(call).empty());
+  const bool is_absent = answer.status == 404 && !code.empty();
+  const bool needs_login = answer.status == 401 && credentials_hash(call).empty();
+  return is_absent || needs_login || code == "GatedRepo";
 }
 
 HubResponse whole_response(http::HttpHeaders headers, SharedText body) {

@@ -21,8 +21,8 @@ bool is_lower_or_digit(char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c
 // Between two letters or digits there may be a dot, one or two underscores, or any number of
 // dashes.
 bool is_separator(std::string_view text) {
-  return text == "." || text == "_" || text == "__" ||
-         (!text.empty() && text.find_first_not_of('-') == std::string_view::npos);
+  const bool is_dashes = !text.empty() && text.find_first_not_of('-') == std::string_view::npos;
+  return text == "." || text == "_" || text == "__" || is_dashes;
 }
 
 bool is_repository_part(std::string_view part) {
@@ -162,9 +162,9 @@ Result<std::string> parse_base_url(std::string_view url, std::string_view what) 
   const bool has_scheme = host.size() < url.size();
   while (host.ends_with('/')) host.remove_suffix(1);
   const std::string_view path = host.substr(std::min(host.find('/'), host.size()));
-  if (!has_scheme || !is_registry(host.substr(0, host.find('/'))) ||
-      origin::encode_path(path) != path || path.find("/.") != path.npos ||
-      path.find("//") != path.npos)
+  const bool is_plain_path = origin::encode_path(path) == path && path.find("/.") == path.npos &&
+                             path.find("//") == path.npos;
+  if (!has_scheme || !is_registry(host.substr(0, host.find('/'))) || !is_plain_path)
     return usage_error(std::string(what),
                        " must have the form http://HOST[:PORT][/PATH] or "
                        "https://HOST[:PORT][/PATH], as in http://10.0.0.5:5000");

@@ -104,9 +104,9 @@ void adopt_new_name(Config& config) {
     return !file.toml.at({"plugins", plugin, "registry"}).is_null();
   };
   const auto uses_new_name = [&](const ConfigFile& file) {
-    return file.plugin == plugin_of(3) ||
-           (file.plugin == plugin_of(1) && config.running_major == 2) ||
-           (has_registry(file, plugin_of(3)) && !has_registry(file, file.plugin));
+    if (file.plugin == plugin_of(3)) return true;
+    if (file.plugin == plugin_of(1) && config.running_major == 2) return true;
+    return has_registry(file, plugin_of(3)) && !has_registry(file, file.plugin);
   };
   if (config.running_major == 1 || std::ranges::none_of(config.files, uses_new_name)) return;
   for (ConfigFile& file : config.files)
@@ -249,10 +249,12 @@ bool reads_several_roots(const Config& config) {
     return !file.toml.at(file.registry_key("configs")).empty() ||
            !file.toml.at(file.registry_key("auths")).empty();
   };
-  return config.running_major == 1 || std::ranges::any_of(config.files, has_logins) ||
-         is_set_to("image_pull_with_sync_fs", true) || is_set_to("use_local_image_pull", true) ||
-         is_set_to("discard_unpacked_layers", true) ||
-         is_set_to("disable_snapshot_annotations", false);
+  const bool selects_local_pulls = is_set_to("image_pull_with_sync_fs", true) ||
+                                   is_set_to("use_local_image_pull", true) ||
+                                   is_set_to("discard_unpacked_layers", true) ||
+                                   is_set_to("disable_snapshot_annotations", false);
+  return config.running_major == 1 || selects_local_pulls ||
+         std::ranges::any_of(config.files, has_logins);
 }
 
 // Without config_path, newer versions also read Docker's folders. Describes a restriction there
@@ -461,8 +463,10 @@ Result<std::vector<fs::path>> prepare_roots(RuntimeFiles& files, const Config& c
     P2P_TRY(check_for_conflicts({{config.decides()}, 0, config.config_path}));
   const std::vector<fs::path> roots = roots_of(config);
   // In containerd 1, a drop-in file such as NVIDIA's replaces the whole table of the plugin.
-  if (config.decides().config_path().empty() && config.decides().plugin != plugin_of(3) &&
-      config.running_major != 2 && !is_disabled(config) && !config.is_generated()) {
+  const bool may_be_version_1 =
+      config.decides().plugin != plugin_of(3) && config.running_major != 2;
+  const bool may_lose_path = may_be_version_1 && config.decides().config_path().empty();
+  if (may_lose_path && !is_disabled(config) && !config.is_generated()) {
     P2P_TRY(check_for_conflicts({{config.decides()}, 0, config.config_path}));
     P2P_ASSIGN(const std::string obstacle, tls_exception_in(files, roots[0], setup));
     if (!obstacle.empty()) {

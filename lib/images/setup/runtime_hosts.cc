@@ -27,8 +27,10 @@ std::string endpoint_of(absl::string_view url) {
 // Whether the URL is neither the registry, nor the mirror, nor the agent's upstream.
 bool is_cache(const std::string& url, const std::string& registry, const MirrorSetup& setup) {
   const std::string server = endpoint_of(url);
+  const bool is_upstream =
+      setup.urls.contains(registry) && server == endpoint_of(setup.urls.at(registry));
   return !server.empty() && server != endpoint_of(registry) && server != setup.mirror &&
-         (!setup.urls.contains(registry) || server != endpoint_of(setup.urls.at(registry)));
+         !is_upstream;
 }
 
 std::string cache_advice(const std::string& registry) {

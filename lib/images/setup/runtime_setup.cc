@@ -57,7 +57,8 @@ bool is_registry(std::string_view name) {
     return std::isalnum(static_cast<unsigned char>(c)) ||
            std::string_view("-.:_[]").find(c) != std::string_view::npos;
   };
-  return !name.empty() && name.size() <= kMaxRegistryBytes && name[0] != '.' && name[0] != '_' &&
+  const bool is_reserved = name.starts_with('.') || name.starts_with('_');  // "..", "_default"
+  return !name.empty() && name.size() <= kMaxRegistryBytes && !is_reserved &&
          std::ranges::all_of(name, fits);
 }
 
