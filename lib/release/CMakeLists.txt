@@ -2,6 +2,7 @@
 add_library(p2p_release_core STATIC
   earlier_versions.cc
   fleet_view.cc
+  host_health.cc
   host_orders.cc
   host_report.cc
   name_link.cc

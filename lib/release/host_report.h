@@ -96,7 +96,7 @@ struct HostReport {
   bool has_rejected = false;     // kFailed: by its command or check, while other hosts were healthy
   bool was_healthy = false;      // on the release, at any time
   bool has_stopped = false;      // the follower's last report
-  bool is_newcomer = false;      // it was not healthy before, so its failure may be its own
+  bool is_newcomer = false;      // it was not healthy before; see NewcomerReason
   bool has_just_joined = false;  // it has run no earlier release
   bool is_forked = false;        // the name's history lacks its release
   bool is_failing = false;       // on the earlier release that it runs
@@ -158,7 +158,7 @@ struct HostMemory {
   std::uint8_t canary_stage = 0;
   tracker::Turn::State turn = tracker::Turn::State::kNone;  // never kWaiting
   ReleaseTag turn_attempt = 0;
-  bool is_newcomer = false;
+  bool is_newcomer = false;  // only for storage: a running follower asks HostHealth
   // 1 plus the seconds since it was first healthy on `installed`, up to kProbation; 0: it never
   // was.
   std::uint32_t age = 0;

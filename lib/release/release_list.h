@@ -153,6 +153,7 @@ struct Release {
   // Names the release from one promotion to the next.
   ReleaseTag attempt() const { return tag() + promotions; }
   bool has_waves() const { return max_unavailable > 0 || (canary && !canary->waves.empty()); }
+  bool is_direct_rollback() const { return restores != 0 && !canary; }
   bool is_same_as(const Release& other) const;
   bool is_good() const { return state == ReleaseState::kPromoted && !is_unproven; }
   Link link(const NameLink& name) const {

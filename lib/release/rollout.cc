@@ -16,6 +16,13 @@ using TurnState = tracker::Turn::State;
 // Unlike Release::attempt(), it stays when concurrent publishers renumber the release.
 std::uint32_t turn_id(const Release& release) { return release.nonce + release.promotions; }
 
+// Returns HostReport::checked_ms for a host that has a check.
+std::uint32_t reported_check_age(const HostHealth& health, Time now) {
+  if (!health.healthy_since() || !health.is_steady()) return HostReport::kCheckFails;
+  const Duration age = now - *health.last_healthy();
+  return 1 + static_cast<std::uint32_t>(age / std::chrono::milliseconds(1));
+}
+
 }  // namespace
 
 HostReport as_stopped(HostReport report, const tracker::ShownRollout& shown) {
@@ -31,19 +38,35 @@ HostReport as_stopped(HostReport report, const tracker::ShownRollout& shown) {
 
 HostRollout::HostRollout(RolloutConfig config, HostMemory stored, std::optional<ContentId> current)
     : config_(std::move(config)), orders_(std::move(stored), config_.rolls_back) {
-  HostMemory& memory = orders_.memory();
-  if (const std::uint32_t before = std::exchange(memory.machine, config_.host.machine);
-      before != memory.machine) {
-    memory.canary_number = memory.canary_tag = memory.age = 0;
-    memory.turn = TurnState::kNone;
-    // The machine that this disk was cloned from was never healthy, so it may have been the cause.
-    if (before != 0 && memory.is_newcomer) memory.rejected.clear();
-    memory.is_newcomer = before != 0 || !current;
-  }
+  adopt_memory(current.has_value());
   orders_.set_current(current);
-  is_started_ = is_serving() && (memory.turn != TurnState::kSwitching || memory.age > 0);
+
+  const HostMemory& memory = orders_.memory();
+  const bool was_starting = memory.turn == TurnState::kSwitching && memory.age == 0;
+  if (is_serving() && !was_starting) health_.on_found_running();
+
   // A host that has no release yet reports too, so that it can be drawn for the first one.
   report();
+}
+
+// The stored memory is from an earlier run on this machine, from another machine, or empty.
+void HostRollout::adopt_memory(bool has_release) {
+  HostMemory& memory = orders_.memory();
+  const std::uint32_t stored_by = std::exchange(memory.machine, config_.host.machine);
+  if (stored_by == memory.machine) {
+    if (memory.is_newcomer) health_.mark_newcomer(NewcomerReason::kStoredByEarlierRun);
+    return;
+  }
+
+  memory.canary_number = memory.canary_tag = memory.age = 0;
+  memory.turn = TurnState::kNone;
+  if (stored_by != 0) {
+    // The machine that this disk was cloned from was never healthy, so it may have been the cause.
+    if (memory.is_newcomer) memory.rejected.clear();
+    health_.mark_newcomer(NewcomerReason::kCloned);
+  } else if (!has_release) {
+    health_.mark_newcomer(NewcomerReason::kNothingInstalled);
+  }
 }
 
 void HostRollout::advance(Time now) {
@@ -52,8 +75,7 @@ void HostRollout::advance(Time now) {
     age = static_cast<std::uint32_t>(std::min(
         age + (now - Time()) / kSecond - (now_ - Time()) / kSecond, 1 + kProbation / kSecond));
   now_ = now;
-  if (healthy_from_ && heartbeat_at_ < now - kMaxHeartbeatDelay)
-    healthy_from_ = healthy_until_ = now;
+  if (heartbeat_at_ < now - kMaxHeartbeatDelay) health_.on_resumed(now);
 }
 
 // ---- which release ----
@@ -73,6 +95,13 @@ bool HostRollout::is_target(const Release& release) const {
 
 bool HostRollout::runs(const Release* release) const {
   return release != nullptr && orders_.current() == release->content;
+}
+
+// Whether the host went to the target of a rollback before that `order`, and has not recovered.
+bool HostRollout::has_fallen_back_in_vain(const Release& order) const {
+  const bool has_fallen_back =
+      order.is_direct_rollback() && runs(&order) && !runs(orders_.newest());
+  return has_fallen_back && health_.is_broken() && orders_.memory().age == 0;
 }
 
 void HostRollout::become_canary(std::uint8_t stage) {
@@ -101,9 +130,9 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
   if (is_first && config_.legacy_uptime &&
       !recover_memory(memory, releases, config_.host, config_.zone, orders_.current()))
     config_.legacy_uptime.reset();
-  // It has fallen back before the rollback, and has not recovered.
-  memory.is_newcomer |= is_new && !is_first && listed->restores != 0 && !listed->canary &&
-                        runs(listed) && !runs(orders_.newest()) && is_broken_ && memory.age == 0;
+  if (is_new && !is_first && has_fallen_back_in_vain(*listed))
+    health_.mark_newcomer(NewcomerReason::kFailingAtRollback);
+
   const std::vector<ReleaseTag> struck = orders_.adopt(rank, releases);
   is_unsigned_ = listed->canary.has_value();
   if (is_first || watch_->outcome().attempt != listed->attempt()) {
@@ -129,7 +158,7 @@ void HostRollout::reconsider() {
   // No report can clear a release that has been replaced, or marked as failed. A newcomer gives no
   // evidence, so it need not repeat the comparison of other hosts.
   if (suspected_at_ != kNever && (!is_target(newest) || newest.state == ReleaseState::kFailed ||
-                                  (memory.is_newcomer && watch_->has_failed())))
+                                  (health_.is_newcomer() && watch_->has_failed())))
     reject();
   const Release* const good = orders_.releases().last_good();
   if (!orders_.is_forked() && (memory.canary_number > newest.number ||
@@ -193,12 +222,12 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
     actions_.push_back(RolloutNews{RolloutNews::Kind::kRollingBack, *chosen});
   if (before) config_.legacy_uptime.reset();
   retry_.reset();
-  failed_commands_ = 0;
+  health_.on_new_target();
   is_in_outage_ = false;
   retry_at_ = suspected_at_ = kNever;
   phase_ = Phase::kFetching;
   install();
-  if (is_target(*orders_.newest()) && runs(&*target_)) healthy_from_.reset();
+  if (is_target(*orders_.newest()) && runs(&*target_)) health_.restart_healthy_time();
 }
 
 void HostRollout::install() {
@@ -209,7 +238,7 @@ void HostRollout::install() {
   const bool is_installed = memory.installed && memory.installed->content == target_->content;
   if (is_installed && orders_.current() == target_->content) orders_.on_switch(*target_);
   if (has_stayed()) memory.turn = TurnState::kNone;
-  if (is_installed && !memory.is_newcomer && memory.turn == TurnState::kSwitching &&
+  if (is_installed && !health_.is_newcomer() && memory.turn == TurnState::kSwitching &&
       is_target(*orders_.newest()))
     memory.turn_attempt = turn_id(*target_);
   save_memory();
@@ -239,7 +268,7 @@ void HostRollout::on_staged(Time now) {
 // its switch. So the hosts that a release has broken are the first to get the next one. A
 // failure on the fallback may be an outage, which must not lift the limit.
 std::uint32_t HostRollout::turn_limit() const {
-  const bool has_worked = orders_.memory().age > 0 && runs(orders_.releases().fallback());
+  const bool has_worked = orders_.memory().age > 0 && runs_fallback();
   const bool is_down =
       !is_serving() || (orders_.memory().turn == TurnState::kSwitching && !has_worked);
   return is_down || orders_.is_rollback(*target_) ? 0 : target_->max_unavailable;
@@ -250,10 +279,12 @@ void HostRollout::pass_gate() {
   if (gate_.limit() != turn_limit()) gate_.enter(turn_limit(), now_);
   const bool is_rollback = orders_.is_rollback(*target_);
   if (gate_.state() != SwitchGate::State::kOpen && !is_rollback) return;
+
+  // No other host will be left to tell whether an earlier failure has ended.
+  if (health_.is_failing() && runs_fallback() && !has_control_group())
+    health_.mark_newcomer(NewcomerReason::kFailingAtSwitch);
+
   HostMemory& memory = orders_.memory();
-  // It fails already, and no other host will be left to tell whether that has ended.
-  memory.is_newcomer |= (is_broken_ || failed_checks_ > 0) && !has_control_group() &&
-                        runs(orders_.releases().fallback());
   orders_.on_switch(*target_);
   if (!is_rollback && is_serving()) {
     memory.turn = TurnState::kSwitching;
@@ -262,11 +293,7 @@ void HostRollout::pass_gate() {
   gate_.leave();
   phase_ = Phase::kStarting;
   switched_at_ = now_;
-  inherited_checks_ =
-      is_flapping_ && !is_broken_ && runs(orders_.releases().fallback()) ? kFailedChecks : 0;
-  is_started_ = is_broken_ = false;
-  checks_to_pass_ = 0;
-  healthy_from_.reset();
+  health_.on_switch(runs_fallback());
   check_at_ = kNever;
   save_memory();
   actions_.emplace_back(SwitchRelease{});
@@ -277,7 +304,7 @@ bool HostRollout::on_current_lost(Time now) {
   if (!watch_ || !orders_.current()) return false;
   orders_.set_current(std::nullopt);
   target_.reset();
-  is_started_ = false;
+  health_.on_release_deleted();
   retry_at_ = check_at_ = kNever;
   reconsider();
   return true;
@@ -300,11 +327,8 @@ void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_cu
   seen_.reset();
   if (is_current) orders_.on_switch(*target_);
   orders_.set_current(is_current ? target_->content : orders_.current());
-  if (is_current) {
-    is_started_ = !failure;
-    failed_checks_ = 0;
-    failed_commands_ = failure ? failed_commands_ + 1 : 0;
-  }
+  if (is_current) health_.on_command(!failure);
+
   if (failure) {
     retry_at_ = now + retry_.current();
     fail(*failure, retry_.next());
@@ -320,31 +344,25 @@ void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_cu
 void HostRollout::run_check() {
   const HostMemory& memory = orders_.memory();
   check_at_ = kNever;
-  if (config_.check_interval && is_started_ && memory.installed)
+  if (config_.check_interval && health_.is_started() && memory.installed)
     actions_.push_back(RunCheck{*memory.installed, memory.previous});
 }
 
 void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
   advance(now);
-  if (!is_started_ || !config_.check_interval) return;
+  if (!health_.is_started() || !config_.check_interval) return;
   check_at_ = now + *config_.check_interval;
-  const bool is_of_target = target_ && runs(&*target_) && phase_ != Phase::kFetching;
-  failed_checks_ = failure ? failed_checks_ + 1 : 0;
-  is_flapping_ |= failure && checks_to_pass_ > 0;
-  checks_to_pass_ = failure ? kFailedChecks : std::max(checks_to_pass_ - 1, 0);
-  if (inherited_checks_ > 0) inherited_checks_ = failure ? kFailedChecks : inherited_checks_ - 1;
-  is_flapping_ &= checks_to_pass_ + inherited_checks_ > 0;
+
   if (failure) {
-    is_broken_ |= failed_checks_ >= kFailedChecks;
-    // Among many canaries, some would otherwise always be beginning again.
-    if (is_broken_ || healthy_until_ < bake_end()) healthy_from_.reset();
+    health_.on_check_failed(bake_end());
     config_.legacy_uptime.reset();
-  }
-  if (failure && is_of_target) {
-    failure_ = *failure;
-    if (failed_checks_ == kFailedChecks) fail(*failure, std::nullopt);
-    if (failed_checks_ > kFailedChecks) suspect();
-  } else if (!failure) {
+    if (target_ && runs(&*target_) && phase_ != Phase::kFetching) {
+      failure_ = *failure;
+      if (health_.failed_checks() == kFailedChecks) fail(*failure, std::nullopt);
+      if (health_.failed_checks() > kFailedChecks) suspect();
+    }
+  } else {
+    health_.on_check_passed();
     become_healthy();
     if (bake_end() > now) check_at_ = std::min(check_at_, bake_end());
   }
@@ -355,15 +373,17 @@ void HostRollout::become_healthy() {
   if (seen_ && seen_ != orders_.current() && target_ && runs(&*target_) &&
       phase_ != Phase::kFetching)
     return phase_ == Phase::kFailed ? suspect() : fail({"it was switched by hand"}, std::nullopt);
+
   HostMemory& memory = orders_.memory();
-  const bool was_baked = healthy_until_ >= bake_end();
-  if (!healthy_from_)
-    healthy_from_ = now_ - std::exchange(config_.legacy_uptime, {}).value_or(Duration());
-  healthy_until_ = now_;
-  if (checks_to_pass_ == 0) memory.age = std::max(memory.age, 1u);
   // A failure without health before it said nothing about the release, so the host tries again.
-  if (memory.is_newcomer) memory.rejected.clear();
-  is_broken_ = is_in_outage_ = memory.is_newcomer = false;
+  if (health_.is_newcomer()) memory.rejected.clear();
+
+  const bool was_baked = health_.has_baked(bake_end());
+  const auto uptime =
+      health_.healthy_since() ? std::nullopt : std::exchange(config_.legacy_uptime, {});
+  health_.mark_healthy(now_, uptime.value_or(Duration()));
+  if (health_.is_steady()) memory.age = std::max(memory.age, 1u);
+  is_in_outage_ = false;
   // It is up again, so it needs a turn for the next release.
   if (memory.turn == TurnState::kSwitching) memory.turn = TurnState::kFailed;
   if (!target_ || !runs(&*target_) || (phase_ == Phase::kFetching && config_.check_interval))
@@ -389,23 +409,23 @@ void HostRollout::fail(const Failure& failure, std::optional<Duration> retry) {
                                  quotes ? failure.why + ": " + failure.output : failure.why, retry,
                                  runs(&*target_)});
   if (!runs(&*target_)) return;
-  is_broken_ = true;
-  healthy_from_.reset();
-  if (failed_commands_ != 1) suspect();
+
+  health_.mark_broken();
+  if (!health_.awaits_first_retry()) suspect();
 }
 
 // The newest release has the bytes of its fallback, as a rollback does, and this host ran them
 // before that order. A canary is on trial all the same.
 bool HostRollout::has_stayed() const {
-  return runs(orders_.newest()) && !orders_.newest()->canary &&
-         runs(orders_.releases().fallback()) && orders_.memory().age > 0 &&
+  return runs(orders_.newest()) && !orders_.newest()->canary && runs_fallback() &&
+         orders_.memory().age > 0 &&
          orders_.memory().turn_attempt - orders_.newest()->nonce > orders_.newest()->promotions;
 }
 
 // A failure on the fallback, or after the probation, says nothing about the release.
 bool HostRollout::is_on_trial() const {
   return is_target(*orders_.newest()) ? watch_->outcome().stage != kRolloutComplete && !has_stayed()
-                                      : !runs(orders_.releases().fallback());
+                                      : !runs_fallback();
 }
 
 // The owners may have been down when it ended, so a failure needs the reports of all hosts.
@@ -426,17 +446,18 @@ void HostRollout::suspect() {
   HostMemory& memory = orders_.memory();
   if (!is_on_trial() || orders_.has_rejected(*target_) || suspected_at_ != kNever) return;
   // After a reboot, no command waits for the program to start. A canary may be in a crash loop.
-  if (memory.age > 0 && !is_baking() && healthy_until_ == Time::min() && failed_checks_ > 0 &&
-      failed_checks_ * *config_.check_interval < kHostSilence)
+  if (memory.age > 0 && !is_baking() && !health_.last_healthy() && health_.failed_checks() > 0 &&
+      health_.failed_checks() * *config_.check_interval < kHostSilence)
     return;
   // Evidence needs a host that was healthy on an earlier release.
-  memory.is_newcomer |= own_report().has_just_joined && orders_.releases().fallback() != nullptr;
-  if (!memory.is_newcomer) {
+  if (own_report().has_just_joined && orders_.releases().fallback() != nullptr)
+    health_.mark_newcomer(NewcomerReason::kNoEarlierRelease);
+  if (!health_.is_newcomer()) {
     memory.turn = TurnState::kSwitching;
     memory.turn_attempt = turn_id(*target_);
   }
   suspected_at_ = now_;
-  if (failed_checks_ <= kFailedChecks || (target_->max_unavailable > 0 && memory.age == 0))
+  if (health_.failed_checks() <= kFailedChecks || (target_->max_unavailable > 0 && memory.age == 0))
     watch_->poll_soon(now_);
 }
 
@@ -456,17 +477,25 @@ void HostRollout::compare_with_control_group() {
     if (retry_at_ != kNever) retry_at_ = std::min(retry_at_, now_ + kHostSilence);
     undo_lone_rollback();
   }
-  // A host that fails while most are healthy says nothing about a rollback. Nor about the next
-  // release, unless an earlier one has left it so: each bad release would take down another host.
-  const Release *const newest = orders_.newest(), *const fallback = orders_.releases().fallback();
-  const bool is_excused = (newest->restores != 0 && !newest->canary) ||
-                          (runs(fallback) && (memory.age > 0 || memory.rejected.empty() ||
-                                              orders_.has_rejected(*fallback)));
-  if (is_broken_ && !runs(newest) && is_excused &&
-      group.healthy + group.ahead > group.unhealthy + group.undecided) {
-    memory.is_newcomer = true;
+
+  if (fails_alone(group)) {
+    health_.mark_newcomer(NewcomerReason::kFailingAlone);
     if (memory.turn != TurnState::kNone) memory.turn = TurnState::kFailed;
   }
+}
+
+// A host that fails while most are healthy says nothing about a rollback. Nor about the next
+// release, unless an earlier one has left it so: each bad release would take down another host.
+bool HostRollout::fails_alone(const ControlGroup& group) const {
+  const bool are_most_healthy = group.healthy + group.ahead > group.unhealthy + group.undecided;
+  if (!health_.is_broken() || runs(orders_.newest()) || !are_most_healthy) return false;
+  if (orders_.newest()->is_direct_rollback()) return true;
+  if (!runs_fallback()) return false;
+
+  const HostMemory& memory = orders_.memory();
+  const bool was_left_broken = memory.age == 0 && !memory.rejected.empty() &&
+                               !orders_.has_rejected(*orders_.releases().fallback());
+  return !was_left_broken;
 }
 
 void HostRollout::reject() {
@@ -479,9 +508,10 @@ void HostRollout::reject() {
 }
 
 Time HostRollout::bake_end() const {
-  return healthy_from_ && is_baking() && runs(orders_.newest()) && is_target(*orders_.newest())
-             ? *healthy_from_ + std::chrono::seconds(orders_.newest()->canary->bake_seconds)
-             : kNever;
+  const Release* const newest = orders_.newest();
+  const std::optional<Time> since = health_.healthy_since();
+  if (!since || !is_baking() || !runs(newest) || !is_target(*newest)) return kNever;
+  return *since + std::chrono::seconds(newest->canary->bake_seconds);
 }
 
 // ---- reports ----
@@ -492,7 +522,7 @@ FleetView::Scope HostRollout::poll_scope() const {
     return FleetView::Scope::kSample;
   const bool needs_sample =
       has_control_group()
-          ? is_in_doubt || (gate_.is_next() && (is_broken_ || !orders_.newest()->canary))
+          ? is_in_doubt || (gate_.is_next() && (health_.is_broken() || !orders_.newest()->canary))
           : (is_in_doubt && may_be_past_probation()) || (gate_.is_next() && !orders_.current());
   return needs_sample ? FleetView::Scope::kSample : watch_->scope(runs(orders_.newest()));
 }
@@ -521,10 +551,10 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
                                     : scope == FleetView::Scope::kSample && gate_.limit() > 0);
   // A host whose command has not succeeded cannot recover by waiting.
   const bool may_go_on =
-      !is_judged ||
-      (!is_newest          ? fleet.may_spread(*target_, now)
-       : gate_.limit() > 0 ? fleet.tally(orders_.releases(), now).may_go_on(true)
-                           : !is_started_ || fleet.may_skip_queue(sent_.report, *target_, now));
+      !is_judged || (!is_newest          ? fleet.may_spread(*target_, now)
+                     : gate_.limit() > 0 ? fleet.tally(orders_.releases(), now).may_go_on(true)
+                                         : !health_.is_started() ||
+                                               fleet.may_skip_queue(sent_.report, *target_, now));
   // Polls can overlap, and one without reports must not end a hold.
   if (scope == poll_scope() || is_judged || gate_.state() != SwitchGate::State::kWaiting ||
       !gate_.is_next())
@@ -537,7 +567,7 @@ HostReport HostRollout::own_report() const {
   HostReport own{config_.host, "", 0, FollowerState::kWaiting};
   own.zone = zone_hash(config_.zone);
   own.outcome = memory.outcome;
-  own.is_newcomer = memory.is_newcomer;
+  own.is_newcomer = health_.is_newcomer();
   const Release* const newest = orders_.newest();
   if (newest == nullptr) return own;
   own.number = newest->number;
@@ -550,42 +580,38 @@ HostReport HostRollout::own_report() const {
           orders_.current() ? orders_.releases().find_content(*orders_.current()) : nullptr)
     own.runs = runs->number;
 
-  if (config_.check_interval) own.checked_ms = HostReport::kCheckFails;
-  if (healthy_from_) {
-    own.healthy_seconds =
-        static_cast<std::uint32_t>((healthy_until_ - *healthy_from_) / std::chrono::seconds(1));
-    if (config_.check_interval && checks_to_pass_ == 0)
-      own.checked_ms =
-          1 + static_cast<std::uint32_t>((now_ - healthy_until_) / std::chrono::milliseconds(1));
-  }
+  own.healthy_seconds =
+      static_cast<std::uint32_t>(health_.healthy_time() / std::chrono::seconds(1));
+  if (config_.check_interval) own.checked_ms = reported_check_age(health_, now_);
+
   const bool is_running_it = is_target(*newest);
   const bool is_down = memory.turn == TurnState::kSwitching;
-  own.is_failing = (is_broken_ && !(is_running_it && runs(newest))) ||
+  own.is_failing = (health_.is_broken() && !(is_running_it && runs(newest))) ||
                    (!is_running_it && phase_ == Phase::kStarting && is_down &&
                     now_ > switched_at_ + kHostSilence);
   own.age = memory.age;
-  own.is_exempt = has_stayed() || (inherited_checks_ > 0 && !is_broken_);
+  own.is_exempt = has_stayed() || health_.has_inherited_flapping();
   own.was_healthy = runs(newest) && memory.age > 0;
-  own.has_just_joined = !orders_.current() ||
-                        (!memory.previous && runs(newest) && !runs(orders_.releases().fallback()));
+  own.has_just_joined =
+      !orders_.current() || (!memory.previous && runs(newest) && !runs_fallback());
   own.has_rejected = orders_.has_rejected(*newest) && left_alone_at_ == kNever;
   if (const bool is_failing_now = is_running_it && phase_ == Phase::kFailed;
       is_failing_now || orders_.has_rejected(*newest)) {
     own.state = FollowerState::kFailed;
     own.is_unconfirmed =
-        !own.has_rejected && runs(newest) && (is_on_trial() || failed_commands_ == 1);
+        !own.has_rejected && runs(newest) && (is_on_trial() || health_.awaits_first_retry());
     own.why = is_failing_now ? failure_.why : memory.why;
     own.output = is_failing_now ? failure_.output : memory.output;
   } else if (!is_running_it || gate_.state() == SwitchGate::State::kWaiting) {
     own.why = wait_reason_;
-  } else if (phase_ == Phase::kHealthy && (healthy_from_ || !is_baking())) {
+  } else if (phase_ == Phase::kHealthy && (health_.healthy_since() || !is_baking())) {
     own.state = FollowerState::kCurrent;
   } else {
     own.state = FollowerState::kFetching;
     own.is_starting = phase_ != Phase::kFetching || gate_.state() != SwitchGate::State::kIdle ||
                       (is_down && runs(newest));
   }
-  if (is_running_it && runs(newest) && phase_ != Phase::kFailed && checks_to_pass_ > 0) {
+  if (is_running_it && runs(newest) && phase_ != Phase::kFailed && !health_.is_steady()) {
     own.why = "one of its last three checks has failed";
     own.output = failure_.output;
   }
@@ -600,7 +626,7 @@ SendReport HostRollout::describe() const {
   if (!watch_) return action;
   // A host that was broken before must block neither a canary stage nor the queue.
   if (turn.state == TurnState::kSwitching &&
-      ((own.is_failing && orders_.newest()->canary) || (own.is_newcomer && is_broken_)))
+      ((own.is_failing && orders_.newest()->canary) || (own.is_newcomer && health_.is_broken())))
     turn.state = TurnState::kFailed;
   if (gate_.state() != SwitchGate::State::kIdle && is_serving())
     turn = {
@@ -633,7 +659,7 @@ SendReport HostRollout::describe() const {
   shown.is_forked = own.is_forked;
   if (own.state == FollowerState::kFailed || own.is_forked)
     shown.why = own.why.substr(0, tracker::kMaxShownWhyBytes);
-  else if (own.is_failing || (is_flapping_ && checks_to_pass_ > 0))
+  else if (own.is_failing || health_.is_flapping())
     shown.why = absl::StrCat("it is not healthy on release ", own.runs);
   return action;
 }
@@ -677,6 +703,7 @@ void HostRollout::report(bool has_stopped) {
 
 void HostRollout::save_memory() {
   HostMemory memory = orders_.memory();
+  memory.is_newcomer = health_.is_newcomer();
   if (memory.age > 0) memory.age -= (memory.age - 1) % kSavedAgeStep;
   // After a restart, it could no longer ask whether that was an outage.
   if (left_alone_at_ != kNever) std::erase(memory.rejected, orders_.newest()->tag());

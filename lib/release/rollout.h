@@ -10,7 +10,7 @@
 //   5. PollReports: respond with on_report() for each report, then on_reports_end().
 //
 // HostOrders chooses the release, StageWatch says how far its rollout has come, and SwitchGate when
-// this host may switch.
+// this host may switch. HostHealth keeps the results of commands and checks.
 #pragma once
 
 #include <cstdint>
@@ -22,6 +22,7 @@
 
 #include "base/backoff.h"
 #include "base/time.h"
+#include "release/host_health.h"
 #include "release/host_orders.h"
 #include "release/stage_watch.h"
 #include "release/switch_gate.h"
@@ -38,9 +39,6 @@ inline constexpr Duration kInstallHeartbeat = std::chrono::seconds(15);
 inline constexpr Duration kIdleHeartbeat = std::chrono::seconds(30);
 // A canary whose heartbeat is this late was frozen, and begins the bake time again.
 inline constexpr Duration kMaxHeartbeatDelay = std::chrono::seconds(5);
-// This many failed checks in a row fail the host, and a rollout goes on only after as many passed
-// ones. Each failed check restarts an unfinished bake time.
-inline constexpr int kFailedChecks = 3;
 // HostMemory::age is saved in steps of this many seconds.
 inline constexpr std::uint32_t kSavedAgeStep = 30;
 // While its checks may confirm a canary's failure, a waiting host reports more often: after this
@@ -143,11 +141,14 @@ class HostRollout {
  private:
   enum class Phase { kFetching, kStarting, kHealthy, kFailed };
 
+  void adopt_memory(bool has_release);
   void advance(Time now);
   bool is_canary() const;
   bool is_baking() const;
   bool is_target(const Release& release) const;
   bool runs(const Release* release) const;
+  bool runs_fallback() const { return runs(orders_.releases().fallback()); }
+  bool has_fallen_back_in_vain(const Release& order) const;
   void become_canary(std::uint8_t stage);
   // Acts on any change of the orders, the stage or the gate.
   void reconsider();
@@ -155,7 +156,7 @@ class HostRollout {
   void set_target(const std::optional<Release>& chosen);
   void install();
   bool may_prefetch() const;
-  bool is_serving() const { return orders_.current() && !orders_.memory().is_newcomer; }
+  bool is_serving() const { return orders_.current() && !health_.is_newcomer(); }
   std::uint32_t turn_limit() const;
   void pass_gate();
   void run_check();
@@ -167,6 +168,7 @@ class HostRollout {
   bool has_control_group() const;
   void suspect();
   void compare_with_control_group();
+  bool fails_alone(const ControlGroup& group) const;
   void reject();
   Time lone_rollback_time() const;
   void undo_lone_rollback();
@@ -203,15 +205,8 @@ class HostRollout {
   bool is_in_outage_ = false;   // the control group has failed too since this host was healthy
 
   // The health of the current release, which is checked until the switch to the next.
-  bool is_started_ = false;           // its command has succeeded
-  bool is_broken_ = false;            // its command or check has failed the host
-  std::optional<Time> healthy_from_;  // the first and the last passed check without interruption
-  Time healthy_until_ = Time::min();
-  std::optional<ContentId> seen_;
-  int failed_checks_ = 0, failed_commands_ = 0;  // in a row
-  int checks_to_pass_ = 0;                       // until the last kFailedChecks have passed
-  int inherited_checks_ = 0;  // the same, if they have not since before the switch
-  bool is_flapping_ = false;  // another check has failed before they had
+  HostHealth health_;
+  std::optional<ContentId> seen_;  // by see_current()
 
   Backoff retry_{kFirstReleaseRetry, kLastReleaseRetry}, prefetch_retry_ = retry_;
 

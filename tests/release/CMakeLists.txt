@@ -1,5 +1,6 @@
 p2p_test(release
   canary_test.cc
+  host_health_test.cc
   name_client_test.cc
   name_link_test.cc
   name_members_test.cc
