@@ -192,8 +192,7 @@ HostStanding FleetView::standing(const Host& host, const Release& release, Time 
   return is_in_stage || !is_done ? kSilent : kGone;
 }
 
-// Hosts that were unhealthy before, or were shut down, hold up nothing. Nor do new machines that
-// have gone again, or any dead host once the rollout is over.
+// New machines that have gone again hold up nothing. Nor does a dead host once the rollout is over.
 bool FleetView::has_switched(const Host& host, HostStanding standing,
                              const Release& release) const {
   const HostReport& report = host.report;
@@ -201,8 +200,22 @@ bool FleetView::has_switched(const Host& host, HostStanding standing,
       (!has_died(host) || report.has_just_joined || outcome(release).stage == kRolloutComplete))
     return false;
   return is_about(report, release) && knows_attempt(report, release) &&
-         report.runs == report.number && !report.is_newcomer && !report.has_stopped &&
-         !report.is_exempt && standing != HostStanding::kFailed;
+         SwitchedHosts::may_include(report, release) && standing != HostStanding::kFailed;
+}
+
+// A report's state is about the newest release, so standing() says nothing about the fallback. Only
+// the host's liveness and checks do.
+SwitchedHosts FleetView::switched_to_fallback(const Release& fallback, Time now) const {
+  SwitchedHosts switched;
+  for (const auto& [id, host] : hosts_) {
+    const HostReport& report = host.report;
+    if (!SwitchedHosts::may_include(report, fallback) || silence(host, now) > kProbation) continue;
+
+    ++switched.count;
+    const bool is_healthy = is_live(host, now) && report.checked_ms != HostReport::kCheckFails;
+    if (report.age > 0 && !is_healthy) switched.ailing.push_back(report);
+  }
+  return switched;
 }
 
 StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) const {
@@ -235,9 +248,9 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
       ages[report.has_just_joined].push_back(its < kSilent ? age_on(release, host, now)
                                                            : std::nullopt);
     if (its != kEvidence && !has_switched(host, its, release)) continue;
-    ++tally.switched;
+    ++tally.switched.count;
     if (its != kEvidence && (its >= kTroubled || report.is_unsteady()))
-      (its == kGone ? dead : tally.ailing).push_back(with_reason(report, its));
+      (its == kGone ? dead : tally.switched.ailing).push_back(with_reason(report, its));
   }
 
   if (plan != nullptr) {
@@ -253,7 +266,7 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
     const std::size_t drawn_earlier = std::max(
         std::min(before, most), before * std::min(seen, drawn) / std::max<std::size_t>(drawn, 1));
     if (!is_whole_ && before > kSureSample)
-      tally.switched += drawn_earlier - std::min(drawn_earlier, earlier.hosts);
+      tally.switched.count += drawn_earlier - std::min(drawn_earlier, earlier.hosts);
     tally.has_failed = is_over_a_tenth(tally.evidence, tally.hosts) ||
                        is_over_a_tenth(earlier.evidence, std::max(earlier.hosts, drawn_earlier));
     tally.has_passed = (tally.hosts > 0 || (known.stage > 0 && absent == Absent::kLeftOut)) &&
@@ -270,7 +283,7 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
         is_most(still_failing, live);
   }
   if (tally.probation_left != Duration::zero())
-    tally.ailing.insert(tally.ailing.end(), dead.begin(), dead.end());
+    tally.switched.ailing.insert(tally.switched.ailing.end(), dead.begin(), dead.end());
   // Failed hosts keep their turns, so no other host can switch.
   const auto blocks_queue = [&](std::size_t hosts) {
     return release.max_unavailable > 0 && hosts >= release.max_unavailable && tally.waiting > 0;
@@ -290,9 +303,10 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
       !tally.has_failed && !tally.awaited.empty() &&
       (tally.lacks_canaries || is_over_a_tenth(missing + tally.evidence, tally.hosts) ||
        blocks_queue(missing + tally.evidence));
-  if (!tally.has_failed && !tally.is_halted && !tally.ailing.empty() && !tally.may_go_on()) {
+  if (!tally.has_failed && !tally.is_halted && !tally.switched.ailing.empty() &&
+      !tally.may_go_on()) {
     tally.is_halted = true;
-    tally.awaited = tally.ailing;
+    tally.awaited = tally.switched.ailing;
   }
   tally.is_outage = tally.is_halted && control_group(list, now).is_unhealthy();
   return tally;
@@ -324,19 +338,10 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
   return group;
 }
 
-bool FleetView::may_spread(const Release& fallback, Time now) const {
-  std::size_t switched = 0, ailing = 0;
-  for (const auto& [id, host] : hosts_) {
-    const HostReport& report = host.report;
-    if (report.runs != fallback.number || report.is_newcomer || report.has_stopped ||
-        report.is_exempt || silence(host, now) > kProbation)
-      continue;
-    ++switched;
-    ailing +=
-        report.age > 0 && (!is_live(host, now) || report.checked_ms == HostReport::kCheckFails);
-  }
+bool FleetView::may_spread(const ReleaseList& list, const Release& release, Time now) const {
+  if (release.tag() == list.newest()->tag()) return tally(list, now).switched.may_go_on();
   // The hosts that a rollback has yet to reach may be the cause.
-  return fallback.restores != 0 || !is_over_a_tenth(ailing, switched);
+  return release.restores != 0 || switched_to_fallback(release, now).may_go_on();
 }
 
 bool FleetView::may_skip_queue(const HostReport& own, const Release& release, Time now) const {

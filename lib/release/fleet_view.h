@@ -71,6 +71,23 @@ struct ControlGroup {
   bool is_unhealthy() const { return unhealthy > 0 && unhealthy >= healthy + undecided; }
 };
 
+// The hosts that have switched to a release, in any stage. They decide whether it may reach more.
+struct SwitchedHosts {
+  std::size_t count = 0;
+  // These are silent or have failed one of their last three checks, without being evidence.
+  std::vector<HostReport> ailing = {};
+
+  // Hosts that were unhealthy before, were shut down or are exempt hold up nothing.
+  static bool may_include(const HostReport& host, const Release& release) {
+    return host.runs == release.number && !host.is_newcomer && !host.has_stopped && !host.is_exempt;
+  }
+  // The one test of stages, turns and --wait: all but a tenth of the hosts are healthy.
+  bool may_go_on(std::size_t evidence = 0) const {
+    return !is_over_a_tenth(ailing.size() + evidence, count);
+  }
+  bool are_all_ailing() const { return ailing.size() >= count; }
+};
+
 // The hosts of the open stage of the newest release.
 struct StageTally {
   std::uint8_t stage = 0, stages = 0;  // `stages`: of canaries, or 0 once it is promoted
@@ -80,10 +97,7 @@ struct StageTally {
   std::uint32_t healthy_seconds = 0;  // the least among the running ones
   const HostReport* failure = nullptr;
   std::vector<HostReport> awaited = {};  // the hosts that hold up the stage, each with its `why`
-  // Of all stages: the hosts that have switched, and those of them that are silent or have failed
-  // one of their last three checks, without being evidence.
-  std::size_t switched = 0;
-  std::vector<HostReport> ailing = {};
+  SwitchedHosts switched = {};
   std::optional<Duration> probation_left = {};  // none before the probation, and after it
   bool has_failed = false, has_passed = false;
   // It is healthy nowhere, and fails on most hosts, which were failing before. That is no evidence,
@@ -94,11 +108,8 @@ struct StageTally {
   bool is_outage = false;    // the control group fails too
   std::uint16_t needed = 0;  // for the StageOutcome, if the present reports fail the stage
 
-  // The one test of stages, turns and --wait. A host with evidence keeps its turn instead.
-  bool may_go_on(bool is_turn = false) const {
-    return !is_over_a_tenth(ailing.size() + (is_turn ? 0 : evidence), switched);
-  }
-  bool is_healthy_nowhere() const { return stage == kFleetStage && ailing.size() >= switched; }
+  bool may_go_on() const { return switched.may_go_on(evidence); }
+  bool is_healthy_nowhere() const { return stage == kFleetStage && switched.are_all_ailing(); }
   std::string text() const;       // a summary of a canary stage
   std::string halt_text() const;  // the cause and the hosts; empty unless it is halted
 };
@@ -143,8 +154,9 @@ class FleetView {
   StageTally tally(const ReleaseList& list, Time now, Absent absent = Absent::kAwaited) const;
   // With `at`, a host is healthy only if its checks have passed from before that time until after.
   ControlGroup control_group(const ReleaseList& list, Time now, std::optional<Time> at = {}) const;
-  // As StageTally::may_go_on(), for a fallback whose turns were not over at the next order.
-  bool may_spread(const Release& fallback, Time now) const;
+  // Whether another host may take a turn for `release`. That is the newest release, or a fallback
+  // whose turns were not over at the next order. Evidence does not count: its host keeps a turn.
+  bool may_spread(const ReleaseList& list, const Release& release, Time now) const;
   // For a host that is down, and so needs no turn. The cause may be an outage, so until the release
   // is healthy somewhere, only as many of them switch as its limit allows.
   bool may_skip_queue(const HostReport& own, const Release& release, Time now) const;
@@ -163,6 +175,7 @@ class FleetView {
     return !host.report.has_stopped && host.poll + 1 >= polls_;
   }
   bool has_switched(const Host& host, HostStanding standing, const Release& release) const;
+  SwitchedHosts switched_to_fallback(const Release& fallback, Time now) const;
 
   bool is_whole_;
   std::map<HostId, Host> hosts_;

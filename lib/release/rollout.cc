@@ -274,6 +274,13 @@ std::uint32_t HostRollout::turn_limit() const {
   return is_down || orders_.is_rollback(*target_) ? 0 : target_->max_unavailable;
 }
 
+bool HostRollout::does_fleet_allow_switch() const {
+  const FleetView& fleet = watch_->fleet();
+  if (gate_.limit() > 0) return fleet.may_spread(orders_.releases(), *target_, now_);
+  // A host whose command has not succeeded cannot recover by waiting.
+  return !health_.is_started() || fleet.may_skip_queue(sent_.report, *target_, now_);
+}
+
 void HostRollout::pass_gate() {
   if (gate_.state() == SwitchGate::State::kIdle) return;
   if (gate_.limit() != turn_limit()) gate_.enter(turn_limit(), now_);
@@ -544,17 +551,12 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
   } else if (scope == FleetView::Scope::kSample && poll.is_settled()) {
     compare_with_control_group();
   }
-  const FleetView& fleet = watch_->fleet();
+
   const bool is_newest = is_target(*orders_.newest());
   const bool is_judged = gate_.state() != SwitchGate::State::kIdle &&
                          (is_newest ? scope != FleetView::Scope::kStatus
                                     : scope == FleetView::Scope::kSample && gate_.limit() > 0);
-  // A host whose command has not succeeded cannot recover by waiting.
-  const bool may_go_on =
-      !is_judged || (!is_newest          ? fleet.may_spread(*target_, now)
-                     : gate_.limit() > 0 ? fleet.tally(orders_.releases(), now).may_go_on(true)
-                                         : !health_.is_started() ||
-                                               fleet.may_skip_queue(sent_.report, *target_, now));
+  const bool may_go_on = !is_judged || does_fleet_allow_switch();
   // Polls can overlap, and one without reports must not end a hold.
   if (scope == poll_scope() || is_judged || gate_.state() != SwitchGate::State::kWaiting ||
       !gate_.is_next())

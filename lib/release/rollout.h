@@ -158,6 +158,7 @@ class HostRollout {
   bool may_prefetch() const;
   bool is_serving() const { return orders_.current() && !health_.is_newcomer(); }
   std::uint32_t turn_limit() const;
+  bool does_fleet_allow_switch() const;
   void pass_gate();
   void run_check();
   void become_healthy();

@@ -26,7 +26,7 @@ class SwitchGate {
   // `limit` 0: none.
   void enter(std::uint32_t limit, Time now);
   void leave() { move_to(State::kIdle, kNever); }
-  // `may_go_on`: see StageTally, or without a limit FleetView::may_skip_queue().
+  // `may_go_on`: FleetView::may_spread(), or without a limit FleetView::may_skip_queue().
   void on_poll_end(const OwnersPoll& poll, bool may_go_on, Time now);
   // True if the owners are to be polled.
   bool on_timeout(Time now);

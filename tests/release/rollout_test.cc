@@ -586,7 +586,7 @@ TEST_CASE("a host that never left the target of a limited rollback does not hold
   fleet.add(host.sent.report, host.now);
   fleet.add(report_on(*list.newest(), 1, FollowerState::kWaiting), now);
   CHECK_FALSE(fleet.tally(list, now).has_failed);
-  CHECK(fleet.tally(list, now).may_go_on(true));
+  CHECK(fleet.may_spread(list, *list.newest(), now));
 }
 
 TEST_CASE("a flapping host shows at the tracker, and blocks turns unless it flapped before") {
@@ -602,7 +602,7 @@ TEST_CASE("a flapping host shows at the tracker, and blocks turns unless it flap
   const auto may_go_on = [&] {
     FleetView fleet;
     fleet.add(host.sent.report, host.now);
-    return fleet.tally(list, host.now).may_go_on(true);
+    return fleet.may_spread(list, *list.newest(), host.now);
   };
   flap();
   CHECK(host.sent.shown.why == "it is not healthy on release 1");
@@ -735,7 +735,7 @@ TEST_CASE("a host that was failing beside healthy ones holds no turn of a rollba
   fleet.add(host.sent.report, host.now);
   fleet.add(host.sample->front(), host.now);
   CHECK_FALSE(fleet.tally(list, host.now).has_failed);
-  CHECK(fleet.tally(list, host.now).may_go_on(true));
+  CHECK(fleet.may_spread(list, *list.newest(), host.now));
 }
 
 TEST_CASE("a program gets time to start after a reboot") {
