@@ -72,9 +72,12 @@ bool has_passed_unreported(const std::map<HostId, FleetView::Host>& hosts, const
     ++all;
     current += host.report.is_legacy() && host.report.state == FollowerState::kCurrent;
   }
-  return (release.canary->canaries == 0 || release.canary->needs_volunteer()) && all > 0 &&
-         !is_over_a_tenth(all - current, all) &&
-         unix_time - release.time >= release.canary->bake_seconds;
+
+  const CanaryStage& stage = *release.canary;
+  const bool expects_canaries = stage.canaries > 0 && !stage.needs_volunteer();
+  const bool runs_nearly_everywhere = all > 0 && !is_over_a_tenth(all - current, all);
+  return !expects_canaries && runs_nearly_everywhere &&
+         unix_time - release.time >= stage.bake_seconds;
 }
 
 // Publishers before 0.3 count no promotions, and sign no origin.

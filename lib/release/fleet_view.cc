@@ -23,6 +23,14 @@ HostReport with_reason(HostReport report, HostStanding standing) {
   return report;
 }
 
+// Whether the release may be the cause if the host falls silent after this report.
+bool is_at_risk(const HostReport& report, const Release& release, bool is_in_stage) {
+  if (is_in_stage && report.runs == report.number)
+    return report.state != FollowerState::kCurrent ||
+           report.healthy_seconds < release.canary->bake_seconds;
+  return (report.is_starting || report.is_unconfirmed) && !report.was_healthy;
+}
+
 // Returns false if the host is excused.
 bool count(StageTally& tally, const FleetView::Host& host, HostStanding standing,
            const Release& release, Time now) {
@@ -32,9 +40,11 @@ bool count(StageTally& tally, const FleetView::Host& host, HostStanding standing
   const bool is_excused = standing == kGone || standing == kFailed;
   if (standing == kTroubled || standing == kSilent || (is_excused && is_canary_stage))
     tally.awaited.push_back(with_reason(report, standing));
+
   // New machines come and go, so they do not dilute evidence.
-  if (is_excused || report.is_forked ||
-      (!is_canary_stage && report.is_newcomer && standing != kEvidence && release.hosts > 0)) {
+  const bool would_dilute =
+      !is_canary_stage && report.is_newcomer && standing != kEvidence && release.hosts > 0;
+  if (is_excused || report.is_forked || would_dilute) {
     ++tally.excused;
     return false;
   }
@@ -180,13 +190,11 @@ HostStanding FleetView::standing(const Host& host, const Release& release, Time 
     const bool has_switched = report.has_rejected || report.runs == report.number;
     return has_switched && !report.is_unconfirmed ? kFailed : kTroubled;
   }
-  const bool is_at_risk =
-      is_in_stage && report.runs == report.number
-          ? report.state != FollowerState::kCurrent ||
-                report.healthy_seconds < release.canary->bake_seconds
-          : (report.is_starting || report.is_unconfirmed) && !report.was_healthy;
-  if (!is_expected_back(host, now))
-    return is_at_risk && is_witness && has_died(host) ? kEvidence : kGone;
+
+  if (!is_expected_back(host, now)) {
+    const bool was_killed = has_died(host) && is_at_risk(report, release, is_in_stage);
+    return was_killed && is_witness ? kEvidence : kGone;
+  }
   const bool is_done = report.state == FollowerState::kCurrent || report.has_rejected ||
                        (report.is_unconfirmed && !is_witness);
   return is_in_stage || !is_done ? kSilent : kGone;
@@ -277,13 +285,15 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
     if (known.stage == kFleetStage)
       tally.probation_left = probation_left(std::move(ages[ages[0].empty()]));
     tally.has_passed = tally.probation_left == Duration::zero() && tally.waiting == 0;
-    tally.is_in_doubt =
-        known.stage == kFleetStage && tally.running == 0 &&
-        (list.fallback() == nullptr || list.fallback()->content != release.content) &&
-        is_most(still_failing, live);
+
+    const bool changes_content =
+        list.fallback() == nullptr || list.fallback()->content != release.content;
+    tally.is_in_doubt = known.stage == kFleetStage && changes_content && tally.running == 0 &&
+                        is_most(still_failing, live);
   }
   if (tally.probation_left != Duration::zero())
     tally.switched.ailing.insert(tally.switched.ailing.end(), dead.begin(), dead.end());
+
   // Failed hosts keep their turns, so no other host can switch.
   const auto blocks_queue = [&](std::size_t hosts) {
     return release.max_unavailable > 0 && hosts >= release.max_unavailable && tally.waiting > 0;
@@ -299,10 +309,10 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
   if (tally.failure == nullptr) tally.failure = earlier.failure;
 
   const std::size_t missing = tally.awaited.size() - (plan != nullptr ? tally.excused : 0);
-  tally.is_halted =
-      !tally.has_failed && !tally.awaited.empty() &&
-      (tally.lacks_canaries || is_over_a_tenth(missing + tally.evidence, tally.hosts) ||
-       blocks_queue(missing + tally.evidence));
+  const bool lacks_hosts = tally.lacks_canaries ||
+                           is_over_a_tenth(missing + tally.evidence, tally.hosts) ||
+                           blocks_queue(missing + tally.evidence);
+  tally.is_halted = !tally.has_failed && !tally.awaited.empty() && lacks_hosts;
   if (!tally.has_failed && !tally.is_halted && !tally.switched.ailing.empty() &&
       !tally.may_go_on()) {
     tally.is_halted = true;
@@ -324,11 +334,14 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
                                 (runs != list.newest() && runs->is_good());
     const Time until = host.heard - std::chrono::milliseconds(report.checked_ms);
     const bool is_timed = at && report.checked_ms != HostReport::kNoCheck;
+    const bool fails_now =
+        report.is_failing || report.is_unconfirmed || report.checked_ms == HostReport::kCheckFails;
+    const bool has_recovered_since =
+        is_timed && until - std::chrono::seconds(report.healthy_seconds) > *at;
+
     if (!is_live(host, now))
       group.undecided += is_on_fallback && is_expected_back(host, now);
-    else if (report.is_failing || report.is_unconfirmed ||
-             report.checked_ms == HostReport::kCheckFails ||
-             (is_timed && until - std::chrono::seconds(report.healthy_seconds) > *at))
+    else if (fails_now || has_recovered_since)
       group.unhealthy += is_on_fallback;
     else if (is_timed && until < *at + kReportDelay)
       group.undecided += is_on_fallback || runs != list.newest();
@@ -356,10 +369,12 @@ bool FleetView::may_skip_queue(const HostReport& own, const Release& release, Ti
     if (its == HostStanding::kHealthy && !report.is_unsteady()) return true;
     // One broken host must not keep a fleet that is down from its rollback.
     if (release.restores != 0 && report.state == FollowerState::kFailed) continue;
-    const bool is_down =
-        (report.runs == release.number && !report.was_healthy) ||
-        (its == HostStanding::kPending && report.runs == own.runs &&
-         (report.is_failing || report.is_starting || report.state == FollowerState::kFailed));
+
+    const bool is_down_on_release = report.runs == release.number && !report.was_healthy;
+    const bool has_yet_to_switch = its == HostStanding::kPending && report.runs == own.runs;
+    const bool is_unavailable =
+        report.is_failing || report.is_starting || report.state == FollowerState::kFailed;
+    const bool is_down = is_down_on_release || (has_yet_to_switch && is_unavailable);
     ahead += is_down && is_live(host, now) && !report.is_forked && position(report) < position(own);
   }
   return ahead < release.max_unavailable;
@@ -371,9 +386,9 @@ std::optional<bool> FleetView::is_established(const ReleaseList& list, const Rel
   for (const auto& [id, host] : hosts_) {
     const HostReport& report = host.report;
     const Release* const runs = list.find(report.runs);
-    const bool was_healthy = is_about(report, *list.newest()) && runs != nullptr &&
-                             runs->content == release.content &&
-                             (report.was_healthy || report.age > 0);
+    const bool runs_it =
+        is_about(report, *list.newest()) && runs != nullptr && runs->content == release.content;
+    const bool was_healthy = runs_it && (report.was_healthy || report.age > 0);
     healthy += was_healthy;
     hosts += was_healthy || (is_live(host, now) && !report.is_newcomer);
     failing += is_live(host, now) && report.state == FollowerState::kFailed;
@@ -385,9 +400,9 @@ void FleetView::apply_progress(ReleaseList& list, Time now,
                                std::optional<std::int64_t> unix_time) const {
   const Release& release = *list.newest();
   StageOutcome known = outcome(release);
-  if (release.canary && known.stage + 1 == release.canary->stages() &&
-      (tally(list, now).has_passed ||
-       (unix_time && has_passed_unreported(hosts_, release, *unix_time))))
+  const bool is_last_stage = release.canary && known.stage + 1 == release.canary->stages();
+  if (is_last_stage && (tally(list, now).has_passed ||
+                        (unix_time && has_passed_unreported(hosts_, release, *unix_time))))
     known.stage = kFleetStage;
   list.apply(known);
 }
@@ -397,9 +412,10 @@ ReleaseList FleetView::assess(ReleaseList list, Time now, std::int64_t unix_time
   apply_progress(list, now, unix_time);
   const StageTally hosts = tally(list, now);
   if (hosts.has_failed) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
+
   // A fetch must not take it for good, also if the hosts have fallen back.
-  if ((hosts.is_in_doubt || hosts.is_halted || hosts.hosts == 0) && hosts.is_healthy_nowhere() &&
-      list.fallback() != nullptr)
+  const bool is_stalled = hosts.is_in_doubt || hosts.is_halted || hosts.hosts == 0;
+  if (is_stalled && hosts.is_healthy_nowhere() && list.fallback() != nullptr)
     list.releases.back().is_unproven |= is_established(list, *list.newest(), now) == false;
   return list;
 }

@@ -43,7 +43,7 @@ class HostHealth {
 
   // ---- verdicts ----
 
-  // If the healthy time begins with this call, it begins at `uptime`.
+  // `uptime` counts as healthy too, unless the healthy time is running already.
   void mark_healthy(Time now, Duration uptime = {});
   void mark_broken();
   // A host that is a newcomer already keeps its reason.
@@ -58,7 +58,8 @@ class HostHealth {
   bool is_started() const { return is_started_; }
   // A command or kFailedChecks checks have failed, and the host has not been healthy since.
   bool is_broken() const { return is_broken_; }
-  bool is_failing() const { return is_broken_ || failed_checks_ > 0; }
+  // The host is broken, or its last check has failed.
+  bool has_failure() const { return is_broken_ || failed_checks_ > 0; }
   // A failed command counts against the release only once its first retry has failed too.
   bool awaits_first_retry() const { return failed_commands_ == 1; }
 
@@ -72,7 +73,7 @@ class HostHealth {
 
   // The start of the healthy time without interruption. If it is set, so is last_healthy().
   std::optional<Time> healthy_since() const { return healthy_since_; }
-  // On any release. None if the host has not been healthy since the follower started.
+  // None if the host has been healthy on no release since the follower started.
   std::optional<Time> last_healthy() const { return last_healthy_; }
   Duration healthy_time() const;
   bool has_baked(Time bake_end) const { return last_healthy_ && *last_healthy_ >= bake_end; }

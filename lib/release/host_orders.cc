@@ -96,29 +96,36 @@ std::optional<std::uint64_t> HostOrders::first_allowed() const {
   return first_by_clock(releases_, own);
 }
 
-std::optional<Release> HostOrders::choose(bool is_due) const {
-  const Release* const fallback = releases_.fallback();
+// Whether the host leaves or skips the release because it has failed here.
+bool HostOrders::avoids(const Release& release) const {
+  if (!rolls_back_ || !has_rejected(release) || release.restores != 0) return false;
+
   // A release that has worked here is a better risk than a fallback to which a rollback has failed.
-  const bool stays = memory_.age > 0 && releases_.has_failed_rollback(fallback);
-  const auto avoids = [&](const Release& one) {
-    return rolls_back_ && has_rejected(one) && one.restores == 0 &&
-           !(stays && current_ == one.content);
-  };
+  const bool has_worked = current_ == release.content && memory_.age > 0;
+  return !has_worked || !releases_.has_failed_rollback(releases_.fallback());
+}
+
+// A host that has the files of the canaries need not go to the fallback and back.
+bool HostOrders::awaits_canaries(const Release& fallback) const {
+  const bool may_pass = newest()->canary && memory_.outcome.needed == 0;
+  return may_pass && current_ == newest()->content && current_ != fallback.content;
+}
+
+std::optional<Release> HostOrders::choose(bool is_due) const {
   std::optional<Release> own;
   if (const auto& installed = memory_.installed)
     own = find(*installed) != nullptr ? *find(*installed) : unlisted_release(*installed);
-  if (const auto first = first_allowed()) {
-    if (is_due && !avoids(*newest())) return *newest();
+
+  const auto first = first_allowed();
+  if (first && is_due && !avoids(*newest())) return *newest();
+
+  if (const Release* const fallback = releases_.fallback(); first && fallback != nullptr) {
     // Deleted files are not restored for a release that the host would not install now.
     const bool must_leave = own && (avoids(*own) || current_ != own->content);
-    // A host that has the files of the canaries need not go to the fallback and back.
-    const bool awaits_canaries = newest()->canary && memory_.outcome.needed == 0 &&
-                                 current_ == newest()->content && fallback &&
-                                 current_ != fallback->content;
-    if (fallback != nullptr &&
-        (must_leave || (fallback->number >= *first && !avoids(*fallback) && !awaits_canaries)))
-      return *fallback;
+    const bool is_allowed = fallback->number >= *first && !avoids(*fallback);
+    if (must_leave || (is_allowed && !awaits_canaries(*fallback))) return *fallback;
   }
+
   return own && (current_ == own->content || own->state != ReleaseState::kFailed) ? own
                                                                                   : std::nullopt;
 }

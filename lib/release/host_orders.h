@@ -44,6 +44,8 @@ class HostOrders {
   const Release* find(const Installation& installation) const;
   Installation installation_of(const Release& release) const;
   std::optional<std::uint64_t> first_allowed() const;
+  bool avoids(const Release& release) const;
+  bool awaits_canaries(const Release& fallback) const;
 
   HostMemory memory_;
   bool rolls_back_;

@@ -17,14 +17,18 @@ std::size_t end_of_name(std::string_view text) {
   return end != std::string_view::npos && text[end] == '@' ? end : std::string_view::npos;
 }
 
+bool is_valid_link_name(std::string_view name) {
+  if (name.empty() || name.size() > kMaxNameBytes) return false;
+  if (name.front() == '.' || name.front() == '-') return false;
+  return std::ranges::all_of(name, [](unsigned char c) {
+    return absl::ascii_isalnum(c) || c == '-' || c == '_' || c == '.';
+  });
+}
+
 }  // namespace
 
 Status NameLink::check_name(std::string_view name) {
-  const bool is_right = !name.empty() && name.size() <= kMaxNameBytes && name.front() != '.' &&
-                        name.front() != '-' && std::ranges::all_of(name, [](unsigned char c) {
-                          return absl::ascii_isalnum(c) || c == '-' || c == '_' || c == '.';
-                        });
-  if (is_right) return {};
+  if (is_valid_link_name(name)) return {};
   return usage_error("'", std::string(name), "' is not a valid name: it must have 1 to ",
                      kMaxNameBytes,
                      " letters, digits, '-', '_' and '.', and must not begin with '-' or '.'");
@@ -48,8 +52,8 @@ Result<NameLink> NameLink::parse(std::string_view text) {
   // The rest has the syntax of a content's link.
   const auto rest = parse_pasted_link(
       absl::StrCat(std::string(text.substr(0, begin)), std::string(text.substr(begin + end + 1))));
-  if (!rest || !rest->secret || !rest->seeders.empty() ||
-      (rest->trackers.empty() && rest->members.empty()))
+  const bool has_owners = rest && (!rest->trackers.empty() || !rest->members.empty());
+  if (!has_owners || !rest->secret || !rest->seeders.empty())
     return malformed_error(
         "incomplete name link: 'NAME@' must be followed by the publisher's key, trackers "
         "or members, and a secret after '#'; copy the whole link");

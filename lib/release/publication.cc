@@ -31,6 +31,22 @@ Error lost_race(const std::string& name) {
                       " at the same time; check `p2p releases`, and run this again");
 }
 
+// A host without a check counts only if it has rejected `release`, and so has tried both.
+bool is_healthy_on_other_release(const HostReport& host, const Release& release) {
+  const bool runs_other = is_about(host, release) && host.runs != host.number;
+  const bool is_tested = host.has_rejected || host.checked_ms != HostReport::kNoCheck;
+  const bool is_unhealthy =
+      host.is_newcomer || host.is_failing || host.checked_ms == HostReport::kCheckFails;
+  return runs_other && is_tested && !is_unhealthy;
+}
+
+// Whether a rollback from `newest` to `target` also marks the release `earlier` as failed.
+bool is_failed_by_rollback(const Release& earlier, const Release& newest, const Release& target) {
+  if (earlier.state != ReleaseState::kPromoted || earlier.content == target.content) return false;
+  if (earlier.number > target.number) return true;
+  return earlier.content == newest.content && newest.state == ReleaseState::kPromoted;
+}
+
 }  // namespace
 
 Duration full_poll_interval(const FleetView& fleet, Duration least) {
@@ -122,8 +138,9 @@ void Publication::after_read(const OwnersPoll& poll) {
     actions_.push_back(PublicationNotice{absl::StrCat(
         "no earlier release of ", config_.name, " was found, so a publish begins a new history")});
   base_ = top_;
+  const bool is_signed_by_this_key = rank_ && rank_->first == config_.serial;
   owners_are_steady_ =
-      rank_ && rank_->first == config_.serial && poll.is_complete && poll.uptime &&
+      is_signed_by_this_key && poll.is_complete && poll.uptime &&
       std::chrono::milliseconds(std::abs(unix_ms() - top_.confirmed_ms)) < *poll.uptime;
   if (change_.kind == Kind::kNone) return finish(Published{top_, {}});
   if (const auto fork = find_fork()) {
@@ -183,20 +200,8 @@ std::optional<Error> Publication::find_fork() const {
 // Fixes what the change refers to, so that a retry on another publisher's record means the same.
 Status Publication::prepare(const OwnersPoll& poll) {
   Release& release = change_.release;
-  const bool has_plan = adds_release() || change_.kind == Kind::kPromote;
-  if (has_plan && !poll.status &&
-      (release.max_unavailable > 0 || change_.unavailable_permille > 0 ||
-       !change_.wave_permilles.empty()))
-    return refused_error(Cause::kUnsupported,
-                         "--max-unavailable and several canary stages need p2p 0.3.0 on the "
-                         "trackers or members, and on the agents; upgrade them first");
-  if (has_plan) set_limit();
-  if (has_plan && !poll.is_complete && release.hosts == 0 && !change_.starts_over &&
-      std::chrono::milliseconds(top_.confirmed_ms - unix_ms()) > kReconnectTime)
-    return unreachable_error(
-        "nothing was published: the last order is dated in this machine's future, and a "
-        "tracker that does not respond may have a later one. Correct the clock, or wait "
-        "for that tracker or for a host");
+  if (adds_release() || change_.kind == Kind::kPromote) P2P_TRY(prepare_plan(poll));
+
   const ReleaseList list = merged();
   const Release* const newest = list.newest();
   is_stable_ = newest != nullptr && fleet_.is_established(list, *newest, now_) != false;
@@ -213,10 +218,7 @@ Status Publication::prepare(const OwnersPoll& poll) {
     if (tally.has_failed) {
       // A host that is healthy on another release shows that there is no outage.
       const bool is_compared = std::ranges::any_of(fleet_.hosts(), [&](const auto& one) {
-        const HostReport& host = one.second.report;
-        return (host.has_rejected || host.checked_ms != HostReport::kNoCheck) &&
-               is_about(host, *newest) && !host.is_newcomer && host.runs != host.number &&
-               !host.is_failing && host.checked_ms != HostReport::kCheckFails &&
+        return is_healthy_on_other_release(one.second.report, *newest) &&
                fleet_.is_live(one.second, now_);
       });
       if (established_ != *newest || is_compared) failed_ = {*newest};
@@ -241,6 +243,27 @@ Status Publication::prepare(const OwnersPoll& poll) {
     return usage_error(Cause::kNotFound, "nothing has been published as ", config_.name, " yet");
   if (change_.kind == Kind::kPromote) return prepare_promotion(list);
   if (change_.kind == Kind::kConfirm) release = *newest;
+  return {};
+}
+
+Status Publication::prepare_plan(const OwnersPoll& poll) {
+  const bool needs_status = change_.release.max_unavailable > 0 ||
+                            change_.unavailable_permille > 0 || !change_.wave_permilles.empty();
+  if (needs_status && !poll.status)
+    return refused_error(Cause::kUnsupported,
+                         "--max-unavailable and several canary stages need p2p 0.3.0 on the "
+                         "trackers or members, and on the agents; upgrade them first");
+
+  set_limit();
+
+  const bool may_lack_orders =
+      !poll.is_complete && change_.release.hosts == 0 && !change_.starts_over;
+  const std::chrono::milliseconds clock_lag(top_.confirmed_ms - unix_ms());
+  if (may_lack_orders && clock_lag > kReconnectTime)
+    return unreachable_error(
+        "nothing was published: the last order is dated in this machine's future, and a "
+        "tracker that does not respond may have a later one. Correct the clock, or wait "
+        "for that tracker or for a host");
   return {};
 }
 
@@ -317,9 +340,10 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   if (change_.target != 0 && newest != nullptr) {
     const bool has_failed = fleet_.tally(list, now_).has_failed;
     const bool is_there = newest->restores == change_.target || keeps_content;
+    const bool repeats_canary_rollback =
+        newest->canary && change_.release.canary && newest->restores != 0;
     is_repeated_ =
-        is_there && (newest->state == ReleaseState::kPromoted ||
-                     (newest->canary && change_.release.canary && newest->restores != 0));
+        is_there && (newest->state == ReleaseState::kPromoted || repeats_canary_rollback);
     is_repeated_ &= !has_failed || newest->restores != change_.target;  // it gets another try
     if (is_repeated_ && has_failed)
       return exists_error(
@@ -363,11 +387,7 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
                         "--max-unavailable ",
                         newest->max_unavailable, " with --rollback"));
   for (const Release& one : list.releases)
-    if (&one == newest ||
-        (one.state == ReleaseState::kPromoted && one.content != good->content &&
-         (one.number > good->number ||
-          (one.content == newest->content && newest->state == ReleaseState::kPromoted))))
-      failed_.push_back(one);
+    if (&one == newest || is_failed_by_rollback(one, *newest, *good)) failed_.push_back(one);
   Release& release = change_.release;
   release.restores = good->number;
   // Concurrent commands that give the same order add one release.
@@ -397,10 +417,11 @@ void Publication::draw_canaries() {
     if (fleet_.is_live(host, now_) ||
         (host.report.last_canary != 0 && fleet_.is_expected_back(host, now_)))
       live.push_back(host.report);
+
   // A host that fails on a good release would fail any stage. If most do, it is an outage.
+  const bool is_previous_good = is_stable_ && previous == list.last_good() && failed_.empty();
   const auto is_sick = [&](const HostReport& host) {
-    return is_stable_ && previous == list.last_good() && failed_.empty() &&
-           is_about(host, *previous) && host.state == FollowerState::kFailed;
+    return is_previous_good && is_about(host, *previous) && host.state == FollowerState::kFailed;
   };
   CanaryStage& stage = *change_.release.canary;
   if (stage.zone.empty() && !is_most(std::ranges::count_if(live, is_sick), live.size()))
@@ -413,15 +434,18 @@ void Publication::draw_canaries() {
     stage.draw_waves(live, change_.release.content, change_.wave_permilles);
 }
 
+// Whether this command found no history, although `other` was signed well before it began.
+bool Publication::is_lost_history(const ReleaseList& other) const {
+  if (!base_.releases.empty() || change_.starts_over || other.releases.empty()) return false;
+  return std::chrono::milliseconds(config_.epoch_unix_ms - other.confirmed_ms) > kForkTimeout;
+}
+
 // The highest record, with what concurrent publishers have added, and the passes that hosts report.
 ReleaseList Publication::merged() const {
   ReleaseList list = top_;
   for (const ReleaseList& other : others_) {
     // A lost history that turns up while a new one begins comes before it.
-    const bool is_recovered =
-        base_.releases.empty() && !change_.starts_over && !other.releases.empty() &&
-        std::chrono::milliseconds(config_.epoch_unix_ms - other.confirmed_ms) > kForkTimeout &&
-        list.find_same(*other.newest()) == nullptr;
+    const bool is_recovered = is_lost_history(other) && list.find_same(*other.newest()) == nullptr;
     if (is_recovered || (list.origin && other.origin > list.origin && other.origin > base_.origin))
       list = other;
   }

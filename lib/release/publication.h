@@ -52,8 +52,8 @@ struct ListChange {
 
   // Whether hosts would act on the earlier releases, so that a stale list could mislead them.
   bool depends_on_history() const {
-    return kind == Kind::kRollBack || kind == Kind::kPromote ||
-           (kind == Kind::kPublish && release.canary && !starts_over);
+    if (kind == Kind::kPublish) return release.canary && !starts_over;
+    return kind == Kind::kRollBack || kind == Kind::kPromote;
   }
 };
 
@@ -126,11 +126,13 @@ class Publication {
   std::optional<Error> find_fork() const;
   Status prepare(const OwnersPoll& poll);
   Status prepare_promotion(const ReleaseList& list);
+  Status prepare_plan(const OwnersPoll& poll);
   void set_limit();
   void notify(std::string text);
   Status prepare_roll_back(const ReleaseList& list);
   void draw_canaries();
   void after_read_back();
+  bool is_lost_history(const ReleaseList& other) const;
   ReleaseList merged() const;
   void append(ReleaseList& list, Release release) const;
   Result<ReleaseList> changed(ReleaseList list) const;

@@ -143,10 +143,12 @@ Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
   publisher.record_ = own;
   change.is_dry_run = true;
   P2P_ASSIGN(publisher.plan_, publisher.run(owners.loop(), change));
-  if (const auto& found = publisher.record_;
-      found && !change.starts_over &&
-      found->record.appointment.serial < publisher.key_.appointment().serial &&
-      (!own || own->record != found->record))
+
+  const auto& found = publisher.record_;
+  const bool is_from_other_machine = found && (!own || own->record != found->record);
+  const bool has_previous_key =
+      found && found->record.appointment.serial < publisher.key_.appointment().serial;
+  if (is_from_other_machine && has_previous_key && !change.starts_over)
     net::log_warn("the history of ", name,
                   " continues with releases that another machine has signed with the previous key. "
                   "If that key was stolen, publish with --start-over to drop them");

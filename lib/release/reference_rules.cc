@@ -78,21 +78,24 @@ std::optional<engine::PinChange> ReferenceRules::pin_change(const engine::Listed
   // Before 0.3.0 a publisher pinned the releases that were needed, and named no owner.
   const bool adopts =
       content.pins.contains(engine::kLegacyOwner) && needed_before.contains(content.id);
+
+  if (release == needed.end()) {
+    const bool has_stale_pin = agent_knows_owners
+                                   ? adopts || (has_pin && pin->second < next_number())
+                                   : needed_before.contains(content.id);
+    if (has_stale_pin) return engine::PinChange{false, owner};
+    return std::nullopt;
+  }
+
   // A rollback may restore a release whose pin has ended.
-  const auto is_restored = [&] {
-    return !next && !needed_before.contains(content.id) && content.state == "complete" &&
-           std::ranges::none_of(after.releases, [&](const Release& one) {
-             return one.number == release->second && one.has_copies;
-           });
-  };
-  if (release != needed.end() &&
-      (adopts || (has_pin ? pin->second < release->second
-                          : is_restored() || (next && content.id == next->hex() && !wants_copies))))
-    return engine::PinChange{true, owner, release->second};
-  if (release == needed.end() &&
-      (agent_knows_owners ? adopts || (has_pin && pin->second < next_number())
-                          : needed_before.contains(content.id)))
-    return engine::PinChange{false, owner};
+  const bool has_copies = std::ranges::any_of(after.releases, [&](const Release& one) {
+    return one.number == release->second && one.has_copies;
+  });
+  const bool is_restored =
+      !next && !needed_before.contains(content.id) && content.state == "complete" && !has_copies;
+  const bool is_added = next && content.id == next->hex() && !wants_copies;
+  const bool needs_pin = has_pin ? pin->second < release->second : is_restored || is_added;
+  if (adopts || needs_pin) return engine::PinChange{true, owner, release->second};
   return std::nullopt;
 }
 

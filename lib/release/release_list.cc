@@ -262,8 +262,9 @@ const Release* ReleaseList::last_proven() const {
 
 bool ReleaseList::is_needed(const Release& listed) const {
   const Release* const good = newest()->restores != 0 && fallback() ? fallback() : last_good();
-  return &listed == newest() || &listed == good || &listed == last_proven() ||
-         (good != nullptr && &listed == last_good(good->content));
+  const Release* const other_good = good != nullptr ? last_good(good->content) : nullptr;
+  return &listed == newest() || &listed == good || &listed == other_good ||
+         &listed == last_proven();
 }
 
 void ReleaseList::apply(ReleaseTag tag, ReleaseEvent event) {

@@ -97,6 +97,10 @@ bool HostRollout::runs(const Release* release) const {
   return release != nullptr && orders_.current() == release->content;
 }
 
+bool HostRollout::has_switched_to_target() const {
+  return target_ && runs(&*target_) && phase_ != Phase::kFetching;
+}
+
 // Whether the host went to the target of a rollback before that `order`, and has not recovered.
 bool HostRollout::has_fallen_back_in_vain(const Release& order) const {
   const bool has_fallen_back =
@@ -155,11 +159,8 @@ void HostRollout::reconsider() {
   HostMemory& memory = orders_.memory();
   orders_.apply(watch_->outcome());
   const Release& newest = *orders_.newest();
-  // No report can clear a release that has been replaced, or marked as failed. A newcomer gives no
-  // evidence, so it need not repeat the comparison of other hosts.
-  if (suspected_at_ != kNever && (!is_target(newest) || newest.state == ReleaseState::kFailed ||
-                                  (health_.is_newcomer() && watch_->has_failed())))
-    reject();
+  if (suspected_at_ != kNever && is_comparison_needless()) reject();
+
   const Release* const good = orders_.releases().last_good();
   if (!orders_.is_forked() && (memory.canary_number > newest.number ||
                                (good != nullptr && good->number >= memory.canary_number)))
@@ -193,14 +194,17 @@ void HostRollout::follow_orders() {
   const Release& newest = *orders_.newest();
   const bool is_due = newest.canary ? is_canary() : newest.state == ReleaseState::kPromoted;
   const bool is_starting = target_ && phase_ == Phase::kStarting;
+
   // A host that has the bytes risks nothing, and any release is better than none.
-  const bool has_choice = !runs(&newest) && !(is_starting && is_target(newest)) &&
-                          (orders_.current() || orders_.releases().fallback() != nullptr);
-  const auto chosen = orders_.choose(is_due && !(watch_->has_failed() && has_choice));
-  // Otherwise all hosts that are just starting a release would skip the queue for the next one.
-  if (is_starting && chosen && !is_target(*chosen) && chosen->max_unavailable > 0 &&
-      now_ < switched_at_ + kHostSilence)
-    return;
+  const bool has_newest = runs(&newest) || (is_starting && is_target(newest));
+  const bool has_alternative = orders_.current() || orders_.releases().fallback() != nullptr;
+  const bool avoids_newest = watch_->has_failed() && !has_newest && has_alternative;
+  const auto chosen = orders_.choose(is_due && !avoids_newest);
+
+  // A host first finishes its start, or all starting hosts would skip the next release's queue.
+  const bool needs_turn = chosen && !is_target(*chosen) && chosen->max_unavailable > 0;
+  if (needs_turn && is_starting && now_ < switched_at_ + kHostSilence) return;
+
   set_target(chosen);
   pass_gate();
 }
@@ -247,9 +251,11 @@ void HostRollout::install() {
 
 bool HostRollout::may_prefetch() const {
   const Release* const newest = orders_.newest();
-  return newest != nullptr && newest->canary && newest->has_waves() && !is_canary() &&
-         (!target_ || phase_ == Phase::kHealthy) && orders_.current() != newest->content &&
-         !watch_->has_failed() && !orders_.is_forked();
+  if (newest == nullptr || !newest->canary || !newest->has_waves()) return false;
+
+  const bool is_busy = target_ && phase_ != Phase::kHealthy;
+  const bool awaits_later_stage = !is_canary() && !runs(newest);
+  return !is_busy && awaits_later_stage && !watch_->has_failed() && !orders_.is_forked();
 }
 
 void HostRollout::on_prefetched(bool has_succeeded, Time now) {
@@ -288,7 +294,7 @@ void HostRollout::pass_gate() {
   if (gate_.state() != SwitchGate::State::kOpen && !is_rollback) return;
 
   // No other host will be left to tell whether an earlier failure has ended.
-  if (health_.is_failing() && runs_fallback() && !has_control_group())
+  if (health_.has_failure() && runs_fallback() && !has_control_group())
     health_.mark_newcomer(NewcomerReason::kFailingAtSwitch);
 
   HostMemory& memory = orders_.memory();
@@ -363,7 +369,7 @@ void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
   if (failure) {
     health_.on_check_failed(bake_end());
     config_.legacy_uptime.reset();
-    if (target_ && runs(&*target_) && phase_ != Phase::kFetching) {
+    if (has_switched_to_target()) {
       failure_ = *failure;
       if (health_.failed_checks() == kFailedChecks) fail(*failure, std::nullopt);
       if (health_.failed_checks() > kFailedChecks) suspect();
@@ -377,8 +383,7 @@ void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
 }
 
 void HostRollout::become_healthy() {
-  if (seen_ && seen_ != orders_.current() && target_ && runs(&*target_) &&
-      phase_ != Phase::kFetching)
+  if (seen_ && seen_ != orders_.current() && has_switched_to_target())
     return phase_ == Phase::kFailed ? suspect() : fail({"it was switched by hand"}, std::nullopt);
 
   HostMemory& memory = orders_.memory();
@@ -424,9 +429,12 @@ void HostRollout::fail(const Failure& failure, std::optional<Duration> retry) {
 // The newest release has the bytes of its fallback, as a rollback does, and this host ran them
 // before that order. A canary is on trial all the same.
 bool HostRollout::has_stayed() const {
-  return runs(orders_.newest()) && !orders_.newest()->canary && runs_fallback() &&
-         orders_.memory().age > 0 &&
-         orders_.memory().turn_attempt - orders_.newest()->nonce > orders_.newest()->promotions;
+  const Release* const newest = orders_.newest();
+  if (!runs(newest) || newest->canary || !runs_fallback()) return false;
+
+  // The unsigned difference matches the turn_id() of every promotion so far.
+  const bool took_turn = orders_.memory().turn_attempt - newest->nonce <= newest->promotions;
+  return orders_.memory().age > 0 && !took_turn;
 }
 
 // A failure on the fallback, or after the probation, says nothing about the release.
@@ -448,14 +456,22 @@ bool HostRollout::has_control_group() const {
          watch_->outcome().stage != kRolloutComplete;
 }
 
+// After a reboot, no command waits for the program to start, so its checks get kHostSilence to
+// pass. A baking canary gets no such time, because it may be in a crash loop.
+bool HostRollout::may_be_booting() const {
+  const bool was_healthy_only_before_restart = orders_.memory().age > 0 && !health_.last_healthy();
+  if (!was_healthy_only_before_restart || is_baking()) return false;
+
+  const int failed = health_.failed_checks();
+  return failed > 0 && failed * *config_.check_interval < kHostSilence;
+}
+
 // The current release has just failed. The next poll decides whether that is evidence.
 void HostRollout::suspect() {
   HostMemory& memory = orders_.memory();
   if (!is_on_trial() || orders_.has_rejected(*target_) || suspected_at_ != kNever) return;
-  // After a reboot, no command waits for the program to start. A canary may be in a crash loop.
-  if (memory.age > 0 && !is_baking() && !health_.last_healthy() && health_.failed_checks() > 0 &&
-      health_.failed_checks() * *config_.check_interval < kHostSilence)
-    return;
+  if (may_be_booting()) return;
+
   // Evidence needs a host that was healthy on an earlier release.
   if (own_report().has_just_joined && orders_.releases().fallback() != nullptr)
     health_.mark_newcomer(NewcomerReason::kNoEarlierRelease);
@@ -466,6 +482,14 @@ void HostRollout::suspect() {
   suspected_at_ = now_;
   if (health_.failed_checks() <= kFailedChecks || (target_->max_unavailable > 0 && memory.age == 0))
     watch_->poll_soon(now_);
+}
+
+bool HostRollout::is_comparison_needless() const {
+  // No report can clear a release that has been replaced, or marked as failed.
+  const Release& newest = *orders_.newest();
+  if (!is_target(newest) || newest.state == ReleaseState::kFailed) return true;
+  // A newcomer gives no evidence, so it need not repeat the comparison of other hosts.
+  return health_.is_newcomer() && watch_->has_failed();
 }
 
 void HostRollout::compare_with_control_group() {
@@ -523,15 +547,19 @@ Time HostRollout::bake_end() const {
 
 // ---- reports ----
 
-FleetView::Scope HostRollout::poll_scope() const {
+// A host reads a sample of all reports to confirm its own failure, or before it switches.
+bool HostRollout::needs_sample() const {
   const bool is_in_doubt = std::min(suspected_at_, left_alone_at_) != kNever;
-  if (gate_.is_next() && gate_.limit() > 0 && !is_target(*orders_.newest()))
-    return FleetView::Scope::kSample;
-  const bool needs_sample =
-      has_control_group()
-          ? is_in_doubt || (gate_.is_next() && (health_.is_broken() || !orders_.newest()->canary))
-          : (is_in_doubt && may_be_past_probation()) || (gate_.is_next() && !orders_.current());
-  return needs_sample ? FleetView::Scope::kSample : watch_->scope(runs(orders_.newest()));
+  if (is_in_doubt && (has_control_group() || may_be_past_probation())) return true;
+  if (!gate_.is_next()) return false;
+
+  const Release& newest = *orders_.newest();
+  if (gate_.limit() > 0 && !is_target(newest)) return true;
+  return has_control_group() ? health_.is_broken() || !newest.canary : !orders_.current();
+}
+
+FleetView::Scope HostRollout::poll_scope() const {
+  return needs_sample() ? FleetView::Scope::kSample : watch_->scope(runs(orders_.newest()));
 }
 
 void HostRollout::on_report(const HostReport& report, Time now, const ReportLease& lease) {
@@ -564,6 +592,15 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
   reconsider();
 }
 
+bool HostRollout::fails_on_earlier_release() const {
+  if (is_target(*orders_.newest())) return health_.is_broken() && !runs(orders_.newest());
+
+  const bool is_stuck_starting = phase_ == Phase::kStarting &&
+                                 orders_.memory().turn == TurnState::kSwitching &&
+                                 now_ > switched_at_ + kHostSilence;
+  return health_.is_broken() || is_stuck_starting;
+}
+
 HostReport HostRollout::own_report() const {
   const HostMemory& memory = orders_.memory();
   HostReport own{config_.host, "", 0, FollowerState::kWaiting};
@@ -588,9 +625,7 @@ HostReport HostRollout::own_report() const {
 
   const bool is_running_it = is_target(*newest);
   const bool is_down = memory.turn == TurnState::kSwitching;
-  own.is_failing = (health_.is_broken() && !(is_running_it && runs(newest))) ||
-                   (!is_running_it && phase_ == Phase::kStarting && is_down &&
-                    now_ > switched_at_ + kHostSilence);
+  own.is_failing = fails_on_earlier_release();
   own.age = memory.age;
   own.is_exempt = has_stayed() || health_.has_inherited_flapping();
   own.was_healthy = runs(newest) && memory.age > 0;
@@ -620,16 +655,28 @@ HostReport HostRollout::own_report() const {
   return own;
 }
 
+bool HostRollout::is_polled(const HostReport& own) const {
+  const auto& plan = orders_.newest()->canary;
+  const bool is_current = own.state == FollowerState::kCurrent;
+  if (!plan) return is_unsigned_ && (own.is_canary || is_current);
+  if (!own.is_canary) return false;
+
+  // Healthy hosts of large earlier stages would crowd the open one out of the sample.
+  const bool has_passed = !is_baking() && is_current && !own.is_unsteady();
+  return !has_passed || plan->drawn_before(own.outcome.stage) <= kMaxListedCanaries;
+}
+
 SendReport HostRollout::describe() const {
   const HostMemory& memory = orders_.memory();
   SendReport action{own_report()};
   const HostReport& own = action.report;
   tracker::Turn& turn = action.mark.turn = {memory.turn, config_.host.hash(), memory.turn_attempt};
   if (!watch_) return action;
+
   // A host that was broken before must block neither a canary stage nor the queue.
-  if (turn.state == TurnState::kSwitching &&
-      ((own.is_failing && orders_.newest()->canary) || (own.is_newcomer && health_.is_broken())))
-    turn.state = TurnState::kFailed;
+  const bool was_broken_before =
+      (own.is_failing && orders_.newest()->canary) || (own.is_newcomer && health_.is_broken());
+  if (turn.state == TurnState::kSwitching && was_broken_before) turn.state = TurnState::kFailed;
   if (gate_.state() != SwitchGate::State::kIdle && is_serving())
     turn = {
         gate_.state() == SwitchGate::State::kWaiting ? TurnState::kWaiting : TurnState::kSwitching,
@@ -637,18 +684,12 @@ SendReport HostRollout::describe() const {
   action.mark = {turn, orders_.rank().second, memory.outcome.attempt, memory.outcome.progress()};
 
   const Release& newest = *orders_.newest();
-  const bool is_current = own.state == FollowerState::kCurrent;
-  // Healthy hosts of large earlier stages would crowd the open one out of the sample.
-  action.is_polled =
-      newest.canary ? own.is_canary &&
-                          (is_baking() || !is_current || own.is_unsteady() ||
-                           newest.canary->drawn_before(memory.outcome.stage) <= kMaxListedCanaries)
-                    : is_unsigned_ && (own.is_canary || is_current);
+  const bool is_witness =
+      own.is_canary || config_.host.rank() % std::max(newest.hosts, 1u) < kWitnessesAtAllOwners;
   // Under a limit, an owner that the host has left would go on counting its turn.
-  action.to_all_owners =
-      (action.is_polled && (own.is_canary || config_.host.rank() % std::max(newest.hosts, 1u) <
-                                                 kWitnessesAtAllOwners)) ||
-      newest.max_unavailable > 0 || (target_ && target_->max_unavailable > 0);
+  const bool is_limited = newest.max_unavailable > 0 || (target_ && target_->max_unavailable > 0);
+  action.is_polled = is_polled(own);
+  action.to_all_owners = (action.is_polled && is_witness) || is_limited;
 
   tracker::ShownRollout& shown = action.shown;
   if (const auto& plan = newest.canary) {

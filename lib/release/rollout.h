@@ -148,6 +148,7 @@ class HostRollout {
   bool is_target(const Release& release) const;
   bool runs(const Release* release) const;
   bool runs_fallback() const { return runs(orders_.releases().fallback()); }
+  bool has_switched_to_target() const;
   bool has_fallen_back_in_vain(const Release& order) const;
   void become_canary(std::uint8_t stage);
   // Acts on any change of the orders, the stage or the gate.
@@ -167,16 +168,21 @@ class HostRollout {
   bool is_on_trial() const;
   bool may_be_past_probation() const;
   bool has_control_group() const;
+  bool may_be_booting() const;
   void suspect();
+  bool is_comparison_needless() const;
   void compare_with_control_group();
   bool fails_alone(const ControlGroup& group) const;
   void reject();
   Time lone_rollback_time() const;
   void undo_lone_rollback();
+  bool needs_sample() const;
   FleetView::Scope poll_scope() const;
   Duration heartbeat_interval() const;
   Time bake_end() const;
+  bool fails_on_earlier_release() const;
   HostReport own_report() const;
+  bool is_polled(const HostReport& own) const;
   SendReport describe() const;
   // Sends a report if it differs from the last one, or if a heartbeat is due.
   void report(bool has_stopped = false);

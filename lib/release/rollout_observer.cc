@@ -158,9 +158,10 @@ void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) const {
       ++progress.current;
     else
       progress.pending.push_back(report);
-    progress.troubled +=
-        standing == kTroubled || (standing == kFailed && (will_retry(report) || report.is_exempt) &&
-                                  now - host.state_since < kHostSilence);
+
+    const bool may_recover =
+        (will_retry(report) || report.is_exempt) && now - host.state_since < kHostSilence;
+    progress.troubled += standing == kTroubled || (standing == kFailed && may_recover);
   }
 }
 
@@ -235,11 +236,14 @@ void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& t
            (!is_over || host.state != FollowerState::kWaiting);
   });
   const bool is_done = !is_busy && now >= settled_at_;
+
   // Troubled hosts may yet succeed, or give evidence.
-  if (is_done && (has_failed || (progress.troubled == 0 && fails_on_many && !is_outage))) {
+  const bool cannot_succeed = fails_on_many && progress.troubled == 0 && !is_outage;
+  const bool runs_nearly_everywhere =
+      progress.current > 0 && missing.empty() && !is_over_a_tenth(hosts - progress.current, hosts);
+  if (is_done && (has_failed || cannot_succeed)) {
     progress.outcome = Outcome::kFailed;
-  } else if (is_done && progress.current > 0 && missing.empty() && tally.may_go_on() &&
-             !is_over_a_tenth(hosts - progress.current, hosts)) {
+  } else if (is_done && runs_nearly_everywhere && tally.may_go_on()) {
     progress.outcome = Outcome::kRolledOut;
   } else {
     progress.halted = missing.empty() ? tally.halt_text() : missing;

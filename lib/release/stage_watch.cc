@@ -104,17 +104,23 @@ void StageWatch::judge(const ReleaseList& list, const OwnersPoll& poll, const Ho
   next.needed = tally.needed;
   if (poll.is_settled()) fleet_.add_outcome(next);
   outcome_ = fleet_.outcome(release_);
+
   // A new host needs no turn, so it would pass the hosts that a halt holds back.
-  has_failed_ = tally.has_failed || tally.is_in_doubt ||
-                (own.runs == 0 && list.fallback() && tally.is_halted && tally.is_healthy_nowhere());
+  const bool would_bypass_halt =
+      own.runs == 0 && list.fallback() && tally.is_halted && tally.is_healthy_nowhere();
+  has_failed_ = tally.has_failed || tally.is_in_doubt || would_bypass_halt;
   text_ = plan ? tally.text() : has_failed_ ? "the newest release fails on other hosts" : "";
 
   lacking_since_ = tally.lacks_canaries && !has_failed_ ? std::min(lacking_since_, now) : kNever;
   needs_volunteer_ = false;
+  if (lacking_since_ == kNever) return;
+
+  const bool is_reserved_for_zone = outcome_.stage == 0 && !plan->zone.empty();
   // Newcomers give no evidence, so a bad release could go through them one by one.
-  if (lacking_since_ == kNever || (outcome_.stage == 0 && !plan->zone.empty()) ||
-      (own.is_newcomer && std::ranges::any_of(tally.awaited, &HostReport::has_rejected)))
-    return;
+  const bool may_fail_in_vain =
+      own.is_newcomer && std::ranges::any_of(tally.awaited, &HostReport::has_rejected);
+  if (is_reserved_for_zone || may_fail_in_vain) return;
+
   const Time turn =
       lacking_since_ + (was_canary_ ? Duration() : kMinCanaryPoll + own_share(kMaxVolunteerDelay));
   needs_volunteer_ = now >= turn;

@@ -5,6 +5,15 @@
 #include "absl/strings/str_cat.h"
 
 namespace p2p {
+namespace {
+
+bool were_failed_hosts_unhealthy_before(const RolloutProgress& progress) {
+  if (progress.failed.empty()) return false;
+  const bool is_new_fleet = progress.current == 0 && progress.failed.front().has_just_joined;
+  return !is_new_fleet && std::ranges::all_of(progress.failed, &HostReport::is_newcomer);
+}
+
+}  // namespace
 
 Time WaitOptions::deadline(Time start, const Release& release) const {
   if (timeout_seconds)
@@ -53,9 +62,7 @@ std::string closing_text(const std::string& name, const RolloutProgress& progres
     absl::StrAppend(&text, ". It stays promoted, because at least half of the hosts are healthy");
   if (std::ranges::any_of(progress.failed, &HostReport::is_forked))
     absl::StrAppend(&text, ". To end the fork, publish a release with --start-over");
-  else if (ending.code == kRolloutFailed && !progress.failed.empty() &&
-           (progress.current > 0 || !progress.failed.front().has_just_joined) &&
-           std::ranges::all_of(progress.failed, &HostReport::is_newcomer))
+  else if (ending.code == kRolloutFailed && were_failed_hosts_unhealthy_before(progress))
     absl::StrAppend(
         &text, ". The failed hosts were not healthy before it either",
         progress.release.restores != 0 || progress.release.state != ReleaseState::kPromoted

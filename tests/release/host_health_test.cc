@@ -29,7 +29,7 @@ struct CheckedHost {
 }  // namespace
 
 TEST_CASE_METHOD(CheckedHost, "a host's recent checks make it steady, flapping or broken") {
-  const auto [results, is_steady, is_flapping, is_failing, is_broken] =
+  const auto [results, is_steady, is_flapping, has_failure, is_broken] =
       GENERATE(table<std::string, bool, bool, bool, bool>({
           {"", true, false, false, false},
           {"+-", false, false, true, false},
@@ -45,7 +45,7 @@ TEST_CASE_METHOD(CheckedHost, "a host's recent checks make it steady, flapping o
   check(results);
   CHECK(health.is_steady() == is_steady);
   CHECK(health.is_flapping() == is_flapping);
-  CHECK(health.is_failing() == is_failing);
+  CHECK(health.has_failure() == has_failure);
   CHECK(health.is_broken() == is_broken);
 }
 
