@@ -3,6 +3,7 @@ find_package(Catch2 REQUIRED)
 # Only the system's Python sees the modules that ./dev installs.
 find_program(Python3_EXECUTABLE python3 HINTS /usr/bin)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
+set(P2P_PYTHON ${CMAKE_CURRENT_SOURCE_DIR}/env.sh ${Python3_EXECUTABLE} -B)
 include(Catch)
 include(unity.cmake)
 # The code under test is compiled as it is shipped. The tests themselves are compiled for a short build.
@@ -46,10 +47,13 @@ function(p2p_discover_tests name)
                        PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT} SKIP_RETURN_CODE 77 PROCESSORS ${processors})
 endfunction()
 
-# p2p_python_test(NAME TESTS [PROPERTY VALUE]...): TESTS is a unittest file or MODULE.CLASS in this folder.
+# p2p_python_test(NAME TESTS [PROPERTY VALUE]...): TESTS is a unittest file or MODULE.CLASS, relative to this folder.
 function(p2p_python_test name tests)
+  file(RELATIVE_PATH tests ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/${tests})
+  string(REGEX REPLACE "\\.py$" "" tests ${tests})
+  string(REPLACE "/" "." tests ${tests})
   add_test(NAME "${name}"
-           COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tests/support/run_unittest.py ${tests}
+           COMMAND ${P2P_PYTHON} ${CMAKE_SOURCE_DIR}/tests/support/run_unittest.py ${tests}
            WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
   set_tests_properties("${name}" PROPERTIES TIMEOUT ${P2P_PYTHON_TIMEOUT} SKIP_RETURN_CODE 77 ${ARGN}
                        ENVIRONMENT "P2P_BINARY=$<TARGET_FILE:p2p>;P2P_BUILD=${CMAKE_BINARY_DIR};PYTHONDONTWRITEBYTECODE=1")

@@ -1,5 +1,5 @@
 # The fixed seeds of docs/chaos.md. Sanitized binaries need several times the CPU for a step.
-set(chaos ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p>)
+set(chaos ${P2P_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p>)
 # Where the kernel shares the CPU between sessions (autogroup), each job gets as much as all other tests together.
 # Tests with a browser therefore wait for this one, by the resource lock.
 function(add_chaos_test name labels timeout)

@@ -7,10 +7,10 @@ import re
 import subprocess
 import time
 
-from e2e import CORRUPT, DISK_FULL, FAILED, LIMIT, OK, REFUSED, UNREACHABLE
-from losses import Losses
-from processes import Daemon
-from verdict import DAEMONS, DEADLINE, EXIT_CODE, LIVENESS, SILENT, check, eventually
+from tests.chaos.losses import Losses
+from tests.chaos.processes import Daemon
+from tests.chaos.verdict import DAEMONS, DEADLINE, EXIT_CODE, LIVENESS, SILENT, check, eventually
+from tests.kit.harness import CORRUPT, DISK_FULL, FAILED, LIMIT, OK, REFUSED, UNREACHABLE
 
 HOSTS = ("a", "b", "c")
 DISK_BYTES = 32 << 20

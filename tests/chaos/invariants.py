@@ -5,10 +5,10 @@ import contextlib
 import json
 import os
 
-from data import files_below, read_tree, summary
-from steps.fetch import collect_fetch
-from steps.replicas import intact_on
-from verdict import BYTES, DAEMONS, DESTROYS, KEPT, LIVENESS, SILENT, Violation, eventually
+from tests.chaos.data import files_below, read_tree, summary
+from tests.chaos.steps.fetch import collect_fetch
+from tests.chaos.steps.replicas import intact_on
+from tests.chaos.verdict import BYTES, DAEMONS, DESTROYS, KEPT, LIVENESS, SILENT, Violation, eventually
 
 # Far above the needs of a few small contents. VmHWM is in KiB.
 USAGE_LIMITS = {"VmHWM": 400 * 1024, "Threads": 200, "files": 500}

@@ -7,8 +7,8 @@ import pathlib
 import re
 import time
 
-from e2e import EXISTS, LIMIT, MALFORMED, OK, REFUSED, USAGE
-from verdict import DEADLINE, DESTROYS, KEPT, check, eventually
+from tests.chaos.verdict import DEADLINE, DESTROYS, KEPT, check, eventually
+from tests.kit.harness import EXISTS, LIMIT, MALFORMED, OK, REFUSED, USAGE
 
 # With other exit codes, a command may have done its work, or a part of it.
 REFUSALS = (USAGE, MALFORMED, REFUSED, EXISTS, LIMIT)

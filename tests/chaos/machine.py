@@ -6,17 +6,18 @@ import os
 import pathlib
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
 
-from e2e import ROOT, NoBinary, memory_folder, released_binary
-from plan import RELEASES
-from verdict import TEST_ERROR
+from tests.chaos.plan import RELEASES
+from tests.chaos.verdict import TEST_ERROR
+from tests.kit.checkout import ROOT, python_command
+from tests.kit.harness import memory_folder
+from tests.kit.released_binaries import NoBinary, released_binary
 
 NAMESPACES = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
               "sh", "-c", 'PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@"', "sh"]
-FUSE_PROBE = "import sys; sys.path.append(sys.argv[1]); import mount_test; sys.exit(mount_test.what_is_missing())"
+FUSE_PROBE = "import sys; from tests.kit import fuse; sys.exit(fuse.what_is_missing())"
 
 
 def why_not(*command):
@@ -46,7 +47,7 @@ class Machine:
         tested = describe(binary)
         self._abilities = {
             "tmpfs": self._supports("full disks", no_namespaces or why_not(*self._prefix, "mount", "-t", "tmpfs", "none", scratch)),
-            "fuse": self._supports("mounts", no_namespaces or why_not(*self._prefix, sys.executable, "-Bc", FUSE_PROBE, ROOT / "tests/e2e")),
+            "fuse": self._supports("mounts", no_namespaces or why_not(*self._prefix, *python_command("-c", FUSE_PROBE))),
             "faketime": self._faketime(tested),
             "binaries": {"tested": tested, **dict(self._released())},
         }
@@ -72,7 +73,7 @@ class Machine:
     def run(self, **job):
         """Returns the report of scenario.py. May be called from several threads."""
         with tempfile.TemporaryDirectory(prefix="p2p-chaos-", dir=memory_folder()) as folder:
-            process = subprocess.Popen([*self._prefix, sys.executable, "-B", ROOT / "tests/chaos/scenario.py"], cwd=folder,
+            process = subprocess.Popen([*self._prefix, *python_command(ROOT / "tests/chaos/scenario.py")], cwd=folder,
                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
             with self._lock:
                 self._running.add(process)

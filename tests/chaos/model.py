@@ -4,9 +4,9 @@ import collections
 import math
 import time
 
-from data import SEEDED_BY, content_id
-from e2e import DISK_FULL, LIMIT
-from references import Kept
+from tests.chaos.data import SEEDED_BY, content_id
+from tests.chaos.references import Kept
+from tests.kit.harness import DISK_FULL, LIMIT
 
 # Seconds in which every running process has read a changed key file, even on a loaded machine.
 KEY_DELAY = 15

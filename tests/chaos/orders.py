@@ -1,6 +1,6 @@
 """The model of guarantee 7. It knows the operator's commands, and what each host's --then command has logged."""
 
-from verdict import ORDERS, check
+from tests.chaos.verdict import ORDERS, check
 
 
 class Orders:

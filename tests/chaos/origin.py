@@ -10,8 +10,8 @@ import threading
 import time
 import urllib.parse
 
-from data import CHUNK, noise, program, sha256
-from e2e import object_stores
+from tests.chaos.data import CHUNK, noise, program, sha256
+from tests.kit import object_stores
 
 URLS = ("etag", "dated", "bare", "head-zero", "private-file")  # named after how the server treats them
 IMAGES = ("image", "private-image")

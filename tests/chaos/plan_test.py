@@ -5,9 +5,9 @@ import math
 import random
 import unittest
 
-import plan
-import steps  # noqa: F401 (registers the steps)
-from shrink import by_subject, shrink
+from tests.chaos import steps  # noqa: F401 (registers the steps)
+from tests.chaos import plan
+from tests.chaos.shrink import by_subject, shrink
 
 
 def drawn(seed):

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 
-from verdict import DEADLINE, LIVENESS, check, eventually
+from tests.chaos.verdict import DEADLINE, LIVENESS, check, eventually
 
 # Protects the machine from a daemon that allocates whatever a remote size says.
 DATA_LIMIT = 2 << 30

@@ -1,6 +1,6 @@
 """The operator's record of what the cluster was told to keep (guarantee 6). It follows the commands, and never asks p2p."""
 
-from data import content_id, noise
+from tests.chaos.data import content_id, noise
 
 OPERATOR = "operator"
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../env.sh" /usr/bin/python3 -B "$0" "$@"'
 """Searches for violations of p2p's guarantees with random commands and faults. See docs/chaos.md."""
 
 import argparse
@@ -15,11 +15,11 @@ import sys
 import tempfile
 import time
 
-import plan
-import steps  # noqa: F401 (registers the steps)
-from machine import Machine
-from shrink import by_subject, shrink
-from verdict import KINDS
+from tests.chaos import steps  # noqa: F401 (registers the steps)
+from tests.chaos import plan
+from tests.chaos.machine import Machine
+from tests.chaos.shrink import by_subject, shrink
+from tests.chaos.verdict import KINDS
 
 STEPS_PER_SEED = 150
 JOBS_PER_CORE = 8  # a scenario mostly waits for timeouts

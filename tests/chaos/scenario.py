@@ -7,11 +7,10 @@ import sys
 import time
 import traceback
 
-import plan
-import steps
-from invariants import INVARIANTS
-from verdict import DEADLINE, LIVENESS, TEST_ERROR, NotApplicable, Violation
-from world import World
+from tests.chaos import plan, steps
+from tests.chaos.invariants import INVARIANTS
+from tests.chaos.verdict import DEADLINE, LIVENESS, TEST_ERROR, NotApplicable, Violation
+from tests.chaos.world import World
 
 STEP_WATCHDOG = 6 * DEADLINE
 

@@ -2,12 +2,12 @@
 
 import pathlib
 
-from data import CONTENTS, write_tree
-from e2e import free_port
-from host import HOSTS, Host
-from model import Model
-from origin import Origin
-from processes import Daemon, Processes
+from tests.chaos.data import CONTENTS, write_tree
+from tests.chaos.host import HOSTS, Host
+from tests.chaos.model import Model
+from tests.chaos.origin import Origin
+from tests.chaos.processes import Daemon, Processes
+from tests.kit.harness import free_port
 
 OWNERS = ("t1", "t2")  # trackers, or members without contents
 SMALL_STORE = "1200KiB"  # holds any one content, but not all

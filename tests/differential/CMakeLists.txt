@@ -1,7 +1,7 @@
 # Fixed seeds with the clients that apt has: see docs/testing.md.
 function(add_differential_test name)
   add_test(NAME "differential: ${name}"
-           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p> ${ARGN})
+           COMMAND ${P2P_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p> ${ARGN})
   set_tests_properties("differential: ${name}" PROPERTIES LABELS "differential;slow" COST 100 TIMEOUT 600 SKIP_RETURN_CODE 77)
 endfunction()
 

@@ -6,7 +6,7 @@ import io
 import json
 import tarfile
 
-from upstream import main_file
+from tests.differential.upstream import main_file
 
 OCI = {"index": "application/vnd.oci.image.index.v1+json", "manifest": "application/vnd.oci.image.manifest.v1+json",
        "config": "application/vnd.oci.image.config.v1+json", "layer": "application/vnd.oci.image.layer.v1.tar+gzip"}

@@ -11,11 +11,11 @@ import sys
 import threading
 import time
 
-from clients import CLIENTS, Pull
-from cluster import Cluster
-from plan import parse
-from rules import judge
-from server import HOSTS, Server, make_certificate
+from tests.differential.clients import CLIENTS, Pull
+from tests.differential.cluster import Cluster
+from tests.differential.plan import parse
+from tests.differential.rules import judge
+from tests.differential.server import HOSTS, Server, make_certificate
 
 WORK = pathlib.Path("/run/differential")
 PEM = WORK / "test.pem"

@@ -7,18 +7,16 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 import urllib.parse
 
-from hub import Hub
-from processes import DEADLINE, Outcome, files_in, run, sha256
-from registry import ChartRegistry, FileRegistry, Registry
-from upstream import PASSWORD, USER, basic
-from web import Web
+from tests.differential.hub import Hub
+from tests.differential.processes import DEADLINE, Outcome, files_in, run, sha256
+from tests.differential.registry import ChartRegistry, FileRegistry, Registry
+from tests.differential.upstream import PASSWORD, USER, basic
+from tests.differential.web import Web
+from tools.lab.cluster import containerd
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.append(str(HERE.parents[1] / "tools/lab/cluster"))
-import containerd  # noqa: E402
 
 
 class Pull:

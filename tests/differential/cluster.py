@@ -9,8 +9,8 @@ import socket
 import subprocess
 import urllib.request
 
-from processes import wait_for_port
-from upstream import PASSWORD, basic
+from tests.differential.processes import wait_for_port
+from tests.differential.upstream import PASSWORD, basic
 
 TRACKER_PORT, PROXY_PORT = 7000, 3128
 

@@ -4,9 +4,9 @@ import hashlib
 import re
 import urllib.parse
 
-from processes import sha256
-from server import Response
-from upstream import FILE_NAMES, PASSWORD, Upstream, as_json, main_file, redirect
+from tests.differential.processes import sha256
+from tests.differential.server import Response
+from tests.differential.upstream import FILE_NAMES, PASSWORD, Upstream, as_json, main_file, redirect
 
 API = re.compile(r"/api/(?:models|datasets)/(?P<name>.+?)(?:/(?P<verb>revision|tree|paths-info)/(?P<revision>[^/]+)(?:/(?P<path>.*))?)?")
 

@@ -3,7 +3,7 @@
 import dataclasses
 import random
 
-from quirks import REQUEST, SERVER, SETUP
+from tests.differential.quirks import REQUEST, SERVER, SETUP
 
 QUIRKS = REQUEST + SERVER + SETUP
 

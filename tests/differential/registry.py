@@ -3,9 +3,9 @@
 import re
 import urllib.parse
 
-from artifacts import OCI, Artifacts, digest
-from server import Response
-from upstream import PASSWORD, Upstream, as_json, basic, redirect
+from tests.differential.artifacts import OCI, Artifacts, digest
+from tests.differential.server import Response
+from tests.differential.upstream import PASSWORD, Upstream, as_json, basic, redirect
 
 ROUTE = re.compile(r"/v2/(.+)/(manifests|blobs|tags|referrers)/([^/]+)")
 EXPIRING_TOKEN_USES = 4

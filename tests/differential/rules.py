@@ -1,7 +1,7 @@
 """Judges one pull. The outcomes must be equal; each exception is listed here with its reason."""
 
-from processes import sha256
-from upstream import main_file
+from tests.differential.processes import sha256
+from tests.differential.upstream import main_file
 
 
 def must_survive_outage(plan, client):

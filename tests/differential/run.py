@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../env.sh" python3 -B "$0" "$@"'
 """Runs real clients directly and through p2p, against upstreams with random quirks, and compares the outcomes (root).
 
 Exit code 0: no difference; 1: a difference; 77: no difference, but something was skipped.
@@ -17,9 +17,9 @@ import sys
 import textwrap
 import time
 
-sys.dont_write_bytecode = True
-from clients import CLIENTS, HERE  # noqa: E402
-from plan import draw, each_alone, parse  # noqa: E402
+from tests.differential.clients import CLIENTS, HERE
+from tests.differential.plan import draw, each_alone, parse
+from tests.kit.checkout import ROOT, python_command
 
 NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 SKIPPED = 77
@@ -32,7 +32,7 @@ def seeds(text):
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--binary", type=pathlib.Path, default=HERE.parents[1] / "build/release/bin/p2p")
+    parser.add_argument("--binary", type=pathlib.Path, default=ROOT / "build/release/bin/p2p")
     parser.add_argument("--seeds", type=seeds, nargs="+", metavar="N[-M]", help="100 new ones by default")
     parser.add_argument("--clients", nargs="+", choices=CLIENTS, default=list(CLIENTS), metavar="NAME", help=", ".join(CLIENTS))
     parser.add_argument("--quirks", nargs="*", metavar="NAME[=VARIANT]", help="run each client once with exactly these, in place of seeds")
@@ -55,7 +55,7 @@ def obstacle():
 
 def run_case(plan, options):
     env = {name: os.environ[name] for name in ("PATH", "P2P_DEADLINE", "ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS") if name in os.environ}
-    done = subprocess.run([*NAMESPACES, sys.executable, "-B", HERE / "case.py", options.binary.resolve(), plan.client, *plan.text().split()],
+    done = subprocess.run([*NAMESPACES, *python_command(HERE / "case.py"), options.binary.resolve(), plan.client, *plan.text().split()],
                           stdin=subprocess.DEVNULL, capture_output=True, text=True, env={**env, "LANG": "C.UTF-8"})
     if done.returncode or "Traceback" in done.stderr:
         return {"problems": [f"the test itself failed: {done.stderr[-2000:]}"], "verdicts": [], "details": []}

@@ -10,7 +10,7 @@ import threading
 import time
 import urllib.parse
 
-from processes import wait_for_port
+from tests.differential.processes import wait_for_port
 
 HOSTS = ["registry.test", "other.test", "auth.test", "cdn.test", "hub.test", "web.test"]
 BLOCK = 1 << 16

@@ -9,8 +9,8 @@ import random
 import re
 import time
 
-from processes import sha256
-from server import BLOCK, Response
+from tests.differential.processes import sha256
+from tests.differential.server import BLOCK, Response
 
 THROTTLED_ABOVE = 10_000_000
 USER, PASSWORD = "user", "hf_SecretOfTheCaller"

@@ -2,8 +2,8 @@
 
 import urllib.parse
 
-from server import Response
-from upstream import FILE_NAMES, PASSWORD, Upstream, basic, main_file
+from tests.differential.server import Response
+from tests.differential.upstream import FILE_NAMES, PASSWORD, Upstream, basic, main_file
 
 # Endings of the URL as the user types them, where they differ from an encoded file name.
 TYPED = {"plus": "a+b=c&d.bin", "query": "get?name=a%2Fb&v=1+2", "fragment": "data.bin#sha256=0", "dots": "a/../data.bin", "slash": "latest/"}

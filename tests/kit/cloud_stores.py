@@ -14,7 +14,7 @@ from email.utils import formatdate
 from urllib.parse import parse_qsl, unquote
 from xml.sax.saxutils import escape
 
-from object_stores import PAGE, Mock
+from tests.kit.object_stores import PAGE, Mock
 
 UPLOAD_TIME = 1369353600  # 24 May 2013
 CRC_TABLE = [functools.reduce(lambda crc, _: crc >> 1 ^ (0x82F63B78 if crc & 1 else 0), range(8), byte) for byte in range(256)]

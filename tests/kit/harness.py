@@ -15,8 +15,10 @@ import threading
 import time
 import unittest
 
+from tests.kit.checkout import ROOT
+
 BINARY = os.environ.get("P2P_BINARY",
-                        str(pathlib.Path(__file__).resolve().parents[2] / "build/release/bin/p2p"))
+                        str(ROOT / "build/release/bin/p2p"))
 # Nothing here takes longer than seconds; a run that hits this hangs.
 DEADLINE = float(os.environ.get("P2P_DEADLINE", "60"))
 

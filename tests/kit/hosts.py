@@ -12,9 +12,9 @@ import subprocess
 import tempfile
 import unittest
 
-from harness import BINARY, DEADLINE, OK, EndToEnd, Poll, free_port
-from mount_test import what_is_missing
-from wire import Origin, Relay
+from tests.kit.fuse import what_is_missing
+from tests.kit.harness import BINARY, DEADLINE, OK, EndToEnd, Poll, free_port
+from tests.kit.wire import Origin, Relay
 
 MIB = 1024 * 1024
 CHUNK = 64 * 1024

@@ -13,7 +13,7 @@ import time
 from urllib.parse import parse_qsl, quote, quote_plus, unquote
 from xml.sax.saxutils import escape
 
-from harness import DEADLINE
+from tests.kit.harness import DEADLINE
 
 PAGE = 3  # entries in a page of a listing
 BLOCK = 16384

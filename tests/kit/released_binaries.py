@@ -6,7 +6,8 @@ import lzma
 import os
 import pathlib
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from tests.kit.checkout import ROOT
+
 SHARED = ROOT.parent / "shared/release"
 # The folder with p2p-COMMIT.xz.
 RELEASED = pathlib.Path(os.environ.get("P2P_RELEASED", SHARED if SHARED.exists() else ROOT / "build/released"))

@@ -6,7 +6,7 @@ import json
 import os
 import tarfile
 
-from upstream import MANIFEST, sha256
+from tests.kit.upstream import MANIFEST, sha256
 
 INDEX = "application/vnd.oci.image.index.v1+json"
 OWN = {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../env.sh" python3 -B "$0" "$@"'
 """Makes an archive of what a released p2p keeps on disk, for the tests of later ones.
 
     make.py BINARY COMMIT     writes COMMIT.tar.xz beside this script
@@ -14,16 +14,15 @@ import tarfile
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "e2e"))
 os.environ["P2P_BINARY"] = str(pathlib.Path(sys.argv[1]).resolve())
 
-import contents  # noqa: E402
-from harness import BINARY, CORRUPT, flip_bytes, free_port  # noqa: E402
-from hosts import Host, Hosts, files_in, http_get, wait_release, wait_until  # noqa: E402
-from object_stores import Hub  # noqa: E402
-from private_images_test import LOGIN, OPT_IN, demand_login, saved_names  # noqa: E402
-from upstream import Upstream, request, sha256  # noqa: E402
-from wire import Relay  # noqa: E402
+from tests.e2e.images.private_images_test import LOGIN, OPT_IN, demand_login, saved_names  # noqa: E402
+from tests.kit.harness import BINARY, CORRUPT, flip_bytes, free_port  # noqa: E402
+from tests.kit.hosts import Host, Hosts, files_in, http_get, wait_release, wait_until  # noqa: E402
+from tests.kit.object_stores import Hub  # noqa: E402
+from tests.kit.upstream import Upstream, request, sha256  # noqa: E402
+from tests.kit.wire import Relay  # noqa: E402
+from tests.released import contents  # noqa: E402
 
 UNFINISHED_SHARE = 0.45  # that an unfinished fetch has received
 

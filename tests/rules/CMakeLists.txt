@@ -6,7 +6,7 @@ add_test(NAME "rules: each violation is found" COMMAND ${rules} --self-test)
 # A sanitized build leaves out some tests on purpose.
 if(NOT P2P_SANITIZE)
   add_test(NAME "rules: every test is in an entry"
-           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/registered.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
+           COMMAND ${P2P_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/registered.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
 endif()
 p2p_python_test("rules: each test without an entry is found" registered_test.py)
 p2p_python_test("rules: ./dev asks before it installs large packages, and lints what has changed" dev_test.py)

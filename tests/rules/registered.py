@@ -2,13 +2,13 @@
 """Checks that a CTest entry runs every test: each Python test class and method, and each C++ file with test cases.
 
     registered.py ROOT BUILD  checks a checkout against its build folder; exits 1 if a test is in no entry
+
+ROOT must be in PYTHONPATH, as tests/env.sh sets it.
 """
 
 import ast
 import collections
-import importlib
 import json
-import multiprocessing
 import os
 import re
 import subprocess
@@ -20,8 +20,8 @@ from pathlib import Path
 RUNNER = "run_unittest.py"
 CATCH_TEST = re.compile(r"^(\w*TEST_CASE\w*|SCENARIO)\(", re.M)
 RUN_ELSEWHERE = {
-    "tests/e2e/shipped_test.py",  # `./dev package --check` runs it, on the packages that it has built
-    "tests/e2e/mirror_figures.py",  # a benchmark, which needs an idle machine
+    "tests/e2e/installation/shipped_test.py",  # `./dev package --check` runs it, on the packages that it has built
+    "tests/e2e/images/mirror_figures.py",  # a benchmark, which needs an idle machine
 }
 UNITY_INCLUDE = re.compile(r'^#include "(.+\.cc)"', re.M)
 
@@ -58,15 +58,15 @@ def place_of(test_class):
     return Path(sys.modules[test_class.__module__].__file__).resolve(), test_class.__name__
 
 
-def load_folder(folder, names):
-    """Returns the tests that these names select, their definitions, and all tests of the folder. Each is (file, class, method).
+def collect_tests(root, names):
+    """Returns the tests that these names select, their definitions, and all tests of the checkout. Each is (file, class, method).
 
     A method is defined in one class, and is a test of each class that inherits it.
     """
-    sys.path.insert(0, str(folder))
     loader = unittest.TestLoader()
-    selected = cases_in(loader.loadTestsFromNames(name.removesuffix(".py") for name in names))
-    present = [case for path in folder.glob("*_test.py") for case in cases_in(loader.loadTestsFromModule(importlib.import_module(path.stem)))]
+    selected = cases_in(loader.loadTestsFromNames(names))
+    modules = [".".join(path.relative_to(root).with_suffix("").parts) for path in root.glob("tests/**/*_test.py")]
+    present = cases_in(loader.loadTestsFromNames(modules))
     if loader.errors:
         raise ImportError("\n".join(loader.errors))
 
@@ -88,14 +88,9 @@ def written_tests(path):
 
 
 def unregistered_python(root, entries):
-    names = {path.parent: [] for path in root.glob("tests/**/*_test.py")}
-    for entry in entries:
-        if (command := entry.get("command", []))[1:] and Path(command[1]).name == RUNNER:
-            names.setdefault(Path(entry["properties"]["WORKING_DIRECTORY"]).resolve(), []).extend(command[2:])
-    # Folders have modules of the same name, so each is imported by a process of its own.
-    with multiprocessing.get_context("fork").Pool(1, maxtasksperchild=1) as pool:
-        loaded = pool.starmap(load_folder, names.items(), chunksize=1)
-    selected, defined, present = (set().union(*(each[part] for each in loaded)) for part in range(3))
+    commands = [[os.path.basename(word) for word in entry.get("command", ())] for entry in entries]
+    names = [name for command in commands if RUNNER in command for name in command[command.index(RUNNER) + 1:]]
+    selected, defined, present = collect_tests(root, names)
     written = collections.Counter(test for path in root.glob("tests/**/*.py") for test in written_tests(path))
     problems = dict.fromkeys((present - selected) | (written.keys() - defined), "no CTest entry runs")
     problems |= {test: "a later definition hides" for test, count in written.items() if count > 1}

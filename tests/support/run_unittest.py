@@ -9,7 +9,6 @@ from skip_summary import SKIPPED_EXIT_CODE, SKIPPED_PREFIX
 
 
 def main():
-    sys.path.insert(0, os.getcwd())
     # Hundreds of entries import the same modules. Their bytecode is kept outside the sources.
     if build := os.environ.get("P2P_BUILD"):
         sys.pycache_prefix, sys.dont_write_bytecode = os.path.join(build, "pycache"), False

@@ -32,7 +32,7 @@ class Skips(unittest.TestCase):
             pathlib.Path(folder, "samples.py").write_text(PYTHON_SAMPLES)
             pathlib.Path(folder, "CTestTestfile.cmake").write_text("".join(
                 f"add_test({name} {command}{name})\nset_tests_properties({name} PROPERTIES SKIP_RETURN_CODE 77)\n" for name in outcomes))
-            output = subprocess.run(["ctest"], cwd=folder, capture_output=True, text=True).stdout
+            output = subprocess.run(["ctest"], cwd=folder, env={**os.environ, "PYTHONPATH": folder}, capture_output=True, text=True).stdout
             self.assertEqual(dict(re.findall(r"Test +#\d+: (\w+) [.* ]+(\w+)", output)), outcomes)
             printed = subprocess.check_output([sys.executable, HERE / "skip_summary.py", folder], text=True)
             self.assertEqual(" ".join(printed.split()), summary)

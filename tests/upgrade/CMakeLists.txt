@@ -6,7 +6,7 @@ set_tests_properties("upgrade: the released charts" PROPERTIES LABELS "upgrade;s
 if(NOT P2P_SANITIZE)
   function(add_upgrade_test name labels)
     add_test(NAME "upgrade: ${name}"
-             COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p> --jobs 16 --seeds ${ARGN})
+             COMMAND ${P2P_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p> --jobs 16 --seeds ${ARGN})
     set_tests_properties("upgrade: ${name}" PROPERTIES LABELS "upgrade;slow;${labels}" TIMEOUT 600 SKIP_RETURN_CODE 77
                          PROCESSORS ${P2P_CORE} COST 100)
   endfunction()

@@ -4,16 +4,12 @@ import contextlib
 import json
 import os
 import shutil
-import sys
 import unittest
 
-from shared import ROOT
-
-sys.path.insert(0, str(ROOT / "tools/lab/cluster"))
-
-import network  # noqa: E402
-from kube_control import CHART, CONTROL, CONTROL_PROGRAMS, ControlPlane, extract_chart  # noqa: E402
-from testbed import Command, Failed  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.kube_control import CHART, CONTROL, CONTROL_PROGRAMS, ControlPlane, extract_chart
+from tools.lab.cluster.testbed import Command, Failed
 
 PATH = os.pathsep.join([str(ROOT / "build/lab/kubernetes/bin"), os.environ["PATH"]])
 VERSION_0_3, VERSION_0_4, VERSION_0_5 = "6581126", "e5ca2ea", "2c84110"

@@ -9,8 +9,9 @@ import json
 import os
 import time
 
-from shared import S3, Azure, Google, Handler
-from sources import bytes_at, bytes_of, time_at
+from tests.kit.cloud_stores import Azure, Google
+from tests.kit.object_stores import S3, Handler
+from tests.upgrade.sources import bytes_at, bytes_of, time_at
 
 CLONED_BYTES = 4096
 BEFORE_ALL_OBJECTS = 10 ** 9

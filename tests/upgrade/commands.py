@@ -4,8 +4,8 @@ import fnmatch
 import posixpath
 import shlex
 
-from jobs import job_of
-from shared import EXISTS, LIMIT, OK
+from tests.kit.harness import EXISTS, LIMIT, OK
+from tests.upgrade.jobs import job_of
 
 # The kinds of facts that are about a path.
 ON_DISK = ("file", "mode", "group", "time")

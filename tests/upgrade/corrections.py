@@ -12,9 +12,9 @@ import functools
 import posixpath
 import re
 
-from commands import Copy, CopyOfTwo, Sync
-from shared import DISK_FULL, EXISTS, LIMIT, OK, REFUSED, USAGE
-from sources import BYTES, DISK_BYTES
+from tests.kit.harness import DISK_FULL, EXISTS, LIMIT, OK, REFUSED, USAGE
+from tests.upgrade.commands import Copy, CopyOfTwo, Sync
+from tests.upgrade.sources import BYTES, DISK_BYTES
 
 # After a correction that is `final`, the two hosts differ in so much that the rest of the script is not compared.
 Correction = collections.namedtuple("Correction", "commits covers final loss")

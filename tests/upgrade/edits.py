@@ -3,7 +3,7 @@
 import contextlib
 import os
 
-from sources import bytes_at, time_at
+from tests.upgrade.sources import bytes_at, time_at
 
 
 class Edits:

@@ -18,11 +18,11 @@ import sys
 import time
 import zlib
 
-import sources
-from clouds import Clouds
-from edits import Edits
-from scripts import CAPACITY, LISTED, REPLICAS, has_jobs, offers
-from shared import DEADLINE, UNREACHABLE, Process
+from tests.kit.harness import DEADLINE, UNREACHABLE, Process
+from tests.upgrade import sources
+from tests.upgrade.clouds import Clouds
+from tests.upgrade.edits import Edits
+from tests.upgrade.scripts import CAPACITY, LISTED, REPLICAS, has_jobs, offers
 
 HOME = pathlib.Path("/run/p2p-upgrade")
 WORK, DISK = HOME / "work", HOME / "disk"

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../env.sh" /usr/bin/python3 -B "$0" "$@"'
 """Runs random scripts twice, on a released binary and with an upgrade in between, and compares the results. See docs/testing.md."""
 
 import argparse
@@ -17,9 +17,12 @@ import subprocess
 import sys
 import time
 
-import scripts
-from shared import NAMESPACES, NoBinary, released_binary, shrink, why_not
-from verdicts import check_limit, compare
+from tests.chaos.machine import NAMESPACES, why_not
+from tests.chaos.shrink import shrink
+from tests.kit.checkout import python_command
+from tests.kit.released_binaries import NoBinary, released_binary
+from tests.upgrade import scripts
+from tests.upgrade.verdicts import check_limit, compare
 
 HERE = pathlib.Path(__file__).resolve().parent
 JOBS_PER_CORE = 8  # scripts with names and replicas mostly wait
@@ -27,7 +30,7 @@ SKIPPED = 77
 MAX_DETAILS = 12
 SETUPS = {f"setup {commit} {name}" for commit in scripts.COMMITS for name, theme in scripts.THEMES.items() if scripts.offers(commit, theme.first)}
 # A change to one of these outdates the results in --cache.
-RECORDER = ("player.py", "sources.py", "edits.py", "clouds.py", "../e2e/object_stores.py", "../e2e/cloud_stores.py")
+RECORDER = ("player.py", "sources.py", "edits.py", "clouds.py", "../kit/object_stores.py", "../kit/cloud_stores.py")
 
 
 class CannotRun(Exception):
@@ -113,7 +116,7 @@ class Players:
         try:
             player = self._idle.get_nowait()
         except queue.Empty:
-            player = subprocess.Popen([*self._prefix, sys.executable, "-B", HERE / "player.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            player = subprocess.Popen([*self._prefix, *python_command(HERE / "player.py")], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                       text=True)
             self._all.append(player)
         job = {"script": script, "released": released, "tested": released if tested == "same" else tested, "faketime": self._faketime}

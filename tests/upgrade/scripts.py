@@ -7,7 +7,7 @@ In a command, @NAME is the link of a content, %NAME its id, $WEB the web server,
 import collections
 import random
 
-import jobs
+from tests.upgrade import jobs
 
 VERSIONS = {"1cb07e5": "0.1.0", "95243c0": "0.1.0", "724bd89": "0.2.0", "6581126": "0.3.0", "e5ca2ea": "0.4.0", "2c84110": "0.5.0"}  # oldest first
 COMMITS = tuple(VERSIONS)

@@ -2,11 +2,11 @@
 
 import collections
 
-from commands import ON_DISK
-from corrections import CORRECTIONS
-from jobs import job_of
-from scripts import LISTED, has_jobs
-from shared import DISK_FULL, LIMIT, OK
+from tests.kit.harness import DISK_FULL, LIMIT, OK
+from tests.upgrade.commands import ON_DISK
+from tests.upgrade.corrections import CORRECTIONS
+from tests.upgrade.jobs import job_of
+from tests.upgrade.scripts import LISTED, has_jobs
 
 # `old` and `new` are the fact's values in the two runs, or None. The lines and the records of the runs end with the step that differs.
 Difference = collections.namedtuple("Difference", "commit theme lines old_steps new_steps fact old new")

@@ -3,10 +3,10 @@
 import unittest
 from unittest import mock
 
-import scripts
-from commands import matches
-from corrections import Correction
-from verdicts import check_limit, compare
+from tests.upgrade import scripts
+from tests.upgrade.commands import matches
+from tests.upgrade.corrections import Correction
+from tests.upgrade.verdicts import check_limit, compare
 
 
 def records(*all_facts, free_bytes=0):
@@ -128,7 +128,7 @@ class Refusals(unittest.TestCase):
 
     def test_a_correction_without_a_loss_excuses_no_refusal(self):
         for loss in (None, "a file"):
-            with mock.patch("verdicts.CORRECTIONS", [Correction(("e5ca2ea",), lambda _: True, False, loss)]):
+            with mock.patch("tests.upgrade.verdicts.CORRECTIONS", [Correction(("e5ca2ea",), lambda _: True, False, loss)]):
                 self.assertEqual(self.agrees("gc", {}, {}, {}), bool(loss))
 
     def test_cp_may_refuse_a_new_folder_only_inside_its_namesake(self):

@@ -3,16 +3,16 @@
 import shutil
 import time
 
-from data import CONTENTS, ITEMS, remove, sha256
-from e2e import DISK_FULL, LIMIT, MALFORMED, OK, USAGE
-from host import HOSTS, SHORT_WAIT
-from model import KEY_DELAY
-from origin import INTERNAL_PAGE, descriptor, digest
-from plan import RARELY, step
-from steps.fetch import check_target, collect_fetch
-from steps.mounts import Mount
-from steps.web import mirror_get, model_path
-from verdict import ACCESS, check, eventually, require
+from tests.chaos.data import CONTENTS, ITEMS, remove, sha256
+from tests.chaos.host import HOSTS, SHORT_WAIT
+from tests.chaos.model import KEY_DELAY
+from tests.chaos.origin import INTERNAL_PAGE, descriptor, digest
+from tests.chaos.plan import RARELY, step
+from tests.chaos.steps.fetch import check_target, collect_fetch
+from tests.chaos.steps.mounts import Mount
+from tests.chaos.steps.web import mirror_get, model_path
+from tests.chaos.verdict import ACCESS, check, eventually, require
+from tests.kit.harness import DISK_FULL, LIMIT, MALFORMED, OK, USAGE
 
 
 def advance_rotation(world):

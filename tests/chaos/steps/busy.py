@@ -6,13 +6,13 @@ import random
 import string
 import time
 
-from data import CHUNK, remove, write_tree
-from e2e import OK
-from host import HOSTS
-from plan import step
-from steps import outages
-from steps.fetch import check_target
-from verdict import DEADLINE, LIVENESS, require
+from tests.chaos.data import CHUNK, remove, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import step
+from tests.chaos.steps import outages
+from tests.chaos.steps.fetch import check_target
+from tests.chaos.verdict import DEADLINE, LIVENESS, require
+from tests.kit.harness import OK
 
 FAULTS = {"pause": outages.pause, "kill": outages.kill}
 

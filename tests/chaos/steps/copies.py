@@ -3,12 +3,12 @@
 import os
 import threading
 
-from data import CONTENTS, FOLDERS, read_tree, summary, write_tree
-from e2e import EXISTS, OK, UNREACHABLE
-from host import HOSTS
-from plan import YES_NO, step
-from steps.updates import ENDINGS, OWN, files_at
-from verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, require
+from tests.chaos.data import CONTENTS, FOLDERS, read_tree, summary, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.steps.updates import ENDINGS, OWN, files_at
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, require
+from tests.kit.harness import EXISTS, OK, UNREACHABLE
 
 RECEIVERS = ("a", "b", "c")
 SHELL = """sh -c 'cd "$RECEIVERS/$0" && exec "$1"'"""

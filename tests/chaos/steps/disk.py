@@ -5,13 +5,13 @@ import errno
 import os
 import shutil
 
-from data import CHUNK, CONTENTS, ITEMS, files_below, main_file, noise, read_tree
-from e2e import flip_bytes
-from host import DISK_BYTES, HOSTS
-from origin import BLOBS, Resource
-from plan import step
-from steps.store import entries
-from verdict import DESTROYS, check, eventually, require
+from tests.chaos.data import CHUNK, CONTENTS, ITEMS, files_below, main_file, noise, read_tree
+from tests.chaos.host import DISK_BYTES, HOSTS
+from tests.chaos.origin import BLOBS, Resource
+from tests.chaos.plan import step
+from tests.chaos.steps.store import entries
+from tests.chaos.verdict import DESTROYS, check, eventually, require
+from tests.kit.harness import flip_bytes
 
 RECORDS = ("manifest", "holding", "files", "proofs", "index", "journal")
 HOW = ("flip", "flip", "truncate", "delete")

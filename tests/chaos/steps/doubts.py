@@ -5,14 +5,14 @@ import os
 import resource
 import time
 
-from data import CONTENTS, ITEMS, files_below, remove
-from e2e import OK
-from host import HOSTS, SHORT_PATIENCE, SHORT_WAIT
-from plan import step
-from steps.fetch import check_target
-from steps.outages import running
-from steps.store import entries
-from verdict import DESTROYS, SILENT, check, eventually, require
+from tests.chaos.data import CONTENTS, ITEMS, files_below, remove
+from tests.chaos.host import HOSTS, SHORT_PATIENCE, SHORT_WAIT
+from tests.chaos.plan import step
+from tests.chaos.steps.fetch import check_target
+from tests.chaos.steps.outages import running
+from tests.chaos.steps.store import entries
+from tests.chaos.verdict import DESTROYS, SILENT, check, eventually, require
+from tests.kit.harness import OK
 
 STATE_FILES = ("clock", "names", "published", "detached", "revoked", "replicas", "replica-extras")
 OBEY_MODES = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]

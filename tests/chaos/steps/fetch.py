@@ -3,11 +3,11 @@
 import collections
 import os
 
-from data import CHUNK, CONTENTS, FOLDERS, ITEMS, main_file, read_tree, remove, summary
-from e2e import OK
-from host import HOSTS, SHORT_WAIT
-from plan import RARELY, YES_NO, step
-from verdict import BYTES, DEADLINE, DESTROYS, LIVENESS, SILENT, eventually, require
+from tests.chaos.data import CHUNK, CONTENTS, FOLDERS, ITEMS, main_file, read_tree, remove, summary
+from tests.chaos.host import HOSTS, SHORT_WAIT
+from tests.chaos.plan import RARELY, YES_NO, step
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, LIVENESS, SILENT, eventually, require
+from tests.kit.harness import OK
 
 VIA = ("agent", "agent", "agent", "alone")
 SLOTS = ("1", "2")

@@ -7,17 +7,17 @@ import signal
 import time
 import unittest.mock
 
-from data import remove
-from e2e import OK, UNREACHABLE, USAGE
-from host import GRACE, HOSTS, SHORT_WAIT
-from model import KEPT_ITEMS
-from plan import step
-from steps import outages
-from steps.fetch import collect_fetch
-from steps.replicas import CALM_WAIT, check_references, collect_garbage, corrupt_on, holders, intact_on, network_flags, with_copies
-from steps.store import seed
-from verdict import DEADLINE, EXIT_CODE, KEPT, LIVENESS, SILENT, check, eventually, require
-from world import OWNERS
+from tests.chaos.data import remove
+from tests.chaos.host import GRACE, HOSTS, SHORT_WAIT
+from tests.chaos.model import KEPT_ITEMS
+from tests.chaos.plan import step
+from tests.chaos.steps import outages
+from tests.chaos.steps.fetch import collect_fetch
+from tests.chaos.steps.replicas import CALM_WAIT, check_references, collect_garbage, corrupt_on, holders, intact_on, network_flags, with_copies
+from tests.chaos.steps.store import seed
+from tests.chaos.verdict import DEADLINE, EXIT_CODE, KEPT, LIVENESS, SILENT, check, eventually, require
+from tests.chaos.world import OWNERS
+from tests.kit.harness import OK, UNREACHABLE, USAGE
 
 
 def requested(world):

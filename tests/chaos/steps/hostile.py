@@ -3,13 +3,13 @@
 import contextlib
 import socket
 
-from data import noise
-from host import HOSTS, SHORT_WAIT
-from origin import OCI, Resource, digest
-from plan import step
-from steps.outages import SERVICES
-from steps.web import mirror_get, model_path
-from verdict import BYTES, check, require
+from tests.chaos.data import noise
+from tests.chaos.host import HOSTS, SHORT_WAIT
+from tests.chaos.origin import OCI, Resource, digest
+from tests.chaos.plan import step
+from tests.chaos.steps.outages import SERVICES
+from tests.chaos.steps.web import mirror_get, model_path
+from tests.chaos.verdict import BYTES, check, require
 
 SIZES = {"2^62": 2 ** 62, "2^63": 2 ** 63, "2^64-1": 2 ** 64 - 1, "2^50": 2 ** 50, "2^42": 2 ** 42, "-1": -1, "0": 0, "short": 1000}
 MANIFESTS = {"nested": b"[" * 200000, "types": b'{"schemaVersion": 2, "config": 1, "layers": [null, {"digest": 5, "size": "x"}], "manifests": {}}',

@@ -3,12 +3,12 @@
 import os
 import time
 
-from data import noise, remove, write_tree
-from host import HOSTS
-from plan import YES_NO, step
-from steps.fetch import check_target
-from steps.prefixes import can_fetch
-from verdict import require
+from tests.chaos.data import noise, remove, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.steps.fetch import check_target
+from tests.chaos.steps.prefixes import can_fetch
+from tests.chaos.verdict import require
 
 FILES = 120  # above kMinUnloadedEntries
 

@@ -4,12 +4,13 @@ import json
 import shutil
 import signal
 
-from data import noise
-from e2e import OK, docker_files, tar
-from plan import YES_NO, step
-from steps.web import mirror_get
-from steps.workers import configure
-from verdict import BYTES, KEPT, LIVENESS, check, eventually, require
+from tests.chaos.data import noise
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.steps.web import mirror_get
+from tests.chaos.steps.workers import configure
+from tests.chaos.verdict import BYTES, KEPT, LIVENESS, check, eventually, require
+from tests.kit.harness import OK
+from tests.kit.saved_images import docker_files, tar
 
 
 def check_pull(host, reference, layers):

@@ -2,13 +2,13 @@
 
 import re
 
-from data import ITEMS
-from e2e import OK
-from host import HOSTS
-from plan import step
-from steps.fetch import fetch_arguments
-from steps.web import mirror_get
-from verdict import SILENT, check, eventually, require
+from tests.chaos.data import ITEMS
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import step
+from tests.chaos.steps.fetch import fetch_arguments
+from tests.chaos.steps.web import mirror_get
+from tests.chaos.verdict import SILENT, check, eventually, require
+from tests.kit.harness import OK
 
 
 def has_warned(daemon, *subjects):

@@ -3,13 +3,13 @@
 import signal
 import subprocess
 
-from data import CONTENTS, ITEMS
-from e2e import OK
-from host import HOSTS
-from plan import YES_NO, step
-from processes import Daemon
-from steps.fetch import VIA
-from verdict import BYTES, check, eventually, require
+from tests.chaos.data import CONTENTS, ITEMS
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.processes import Daemon
+from tests.chaos.steps.fetch import VIA
+from tests.chaos.verdict import BYTES, check, eventually, require
+from tests.kit.harness import OK
 
 MOUNT_PATIENCE = 3
 

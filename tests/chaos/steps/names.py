@@ -3,13 +3,13 @@
 import json
 import signal
 
-from data import program, read_tree, remove
-from e2e import OK, USAGE
-from host import HOSTS
-from plan import YES_NO, step
-from processes import Daemon
-from steps.fetch import VIA, check_target
-from verdict import BYTES, EXIT_CODE, LIVENESS, SILENT, check, eventually, require
+from tests.chaos.data import program, read_tree, remove
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.processes import Daemon
+from tests.chaos.steps.fetch import VIA, check_target
+from tests.chaos.verdict import BYTES, EXIT_CODE, LIVENESS, SILENT, check, eventually, require
+from tests.kit.harness import OK, USAGE
 
 ROLLOUT_FAILED, TIMED_OUT = 10, 11
 

@@ -3,13 +3,14 @@
 import itertools
 import unittest.mock
 
-from data import CHUNK, read_tree, remove
-from e2e import OK, object_stores
-from host import HOSTS
-from origin import HUB_TOKEN, REPOSITORIES, corrupt, is_private
-from plan import RARELY, step
-from steps.fetch import COPIES, VIA, check_target, copy_flags
-from verdict import ACCESS, require
+from tests.chaos.data import CHUNK, read_tree, remove
+from tests.chaos.host import HOSTS
+from tests.chaos.origin import HUB_TOKEN, REPOSITORIES, corrupt, is_private
+from tests.chaos.plan import RARELY, step
+from tests.chaos.steps.fetch import COPIES, VIA, check_target, copy_flags
+from tests.chaos.verdict import ACCESS, require
+from tests.kit import object_stores
+from tests.kit.harness import OK
 
 SELECTIONS = ("all", "all", "file", "only")
 

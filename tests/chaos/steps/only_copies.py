@@ -4,14 +4,14 @@ import contextlib
 import os
 import subprocess
 
-from data import CHUNK, noise, read_tree, remove, summary, write_tree
-from e2e import DISK_FULL, OK
-from host import HOSTS
-from plan import YES_NO, step
-from processes import Daemon
-from steps.fetch import check_target, copy_flags
-from steps.prefixes import Bucket, can_fetch
-from verdict import BYTES, DESTROYS, EXIT_CODE, LIVENESS, check, eventually, require
+from tests.chaos.data import CHUNK, noise, read_tree, remove, summary, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.processes import Daemon
+from tests.chaos.steps.fetch import check_target, copy_flags
+from tests.chaos.steps.prefixes import Bucket, can_fetch
+from tests.chaos.verdict import BYTES, DESTROYS, EXIT_CODE, LIVENESS, check, eventually, require
+from tests.kit.harness import DISK_FULL, OK
 
 # Disks have room for some objects and a half, so that the agent's records never decide whether a fetch fits.
 OBJECT_BYTES = 6 * CHUNK

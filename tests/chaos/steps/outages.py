@@ -3,10 +3,10 @@
 import signal
 import time
 
-from host import HOSTS
-from plan import step
-from verdict import require
-from world import OWNERS
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import step
+from tests.chaos.verdict import require
+from tests.chaos.world import OWNERS
 
 SERVICES = HOSTS + OWNERS
 

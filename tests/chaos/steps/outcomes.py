@@ -3,11 +3,11 @@
 import contextlib
 import signal
 
-from data import remove
-from e2e import OK
-from plan import step
-from steps.rollouts import PLACES, service_of, ship_fix
-from verdict import DEADLINE, LIVENESS, ORDERS, check, eventually, require
+from tests.chaos.data import remove
+from tests.chaos.plan import step
+from tests.chaos.steps.rollouts import PLACES, service_of, ship_fix
+from tests.chaos.verdict import DEADLINE, LIVENESS, ORDERS, check, eventually, require
+from tests.kit.harness import OK
 
 ROLLOUT_FAILED = 10
 FAILED_CHECKS = 4  # one more than it takes to fail a host

@@ -2,14 +2,14 @@
 
 import contextlib
 
-from data import content_id, noise, remove, write_tree
-from host import HOSTS
-from plan import YES_NO, step
-from references import OPERATOR, Kept
-from steps.outages import running
-from steps.replicas import check_fetch, source_of
-from steps.store import entries
-from verdict import DESTROYS, KEPT, check, eventually, require
+from tests.chaos.data import content_id, noise, remove, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.references import OPERATOR, Kept
+from tests.chaos.steps.outages import running
+from tests.chaos.steps.replicas import check_fetch, source_of
+from tests.chaos.steps.store import entries
+from tests.chaos.verdict import DESTROYS, KEPT, check, eventually, require
 
 
 def neighbour(world, host):

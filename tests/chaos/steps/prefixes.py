@@ -7,12 +7,13 @@ import subprocess
 import threading
 import unittest.mock
 
-from data import CHUNK, CONTENTS, noise, read_tree, remove, summary
-from e2e import LIMIT, OK, USAGE, object_stores
-from host import HOSTS
-from plan import YES_NO, step
-from steps.fetch import COPIES, VIA, check_target, copy_flags, fetch_arguments
-from verdict import ACCESS, BYTES, DEADLINE, LIVENESS, SILENT, check, eventually, require
+from tests.chaos.data import CHUNK, CONTENTS, noise, read_tree, remove, summary
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.steps.fetch import COPIES, VIA, check_target, copy_flags, fetch_arguments
+from tests.chaos.verdict import ACCESS, BYTES, DEADLINE, LIVENESS, SILENT, check, eventually, require
+from tests.kit import object_stores
+from tests.kit.harness import LIMIT, OK, USAGE
 
 WORKERS = 3
 SHARD_BYTES = 9 * CHUNK  # two of them are worth a search among peers

@@ -1,13 +1,13 @@
 """Commands that must be refused. losses.py then shows whether they have taken anything away."""
 
-from data import CHUNK, noise
-from e2e import EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE
-from host import HOSTS, REPLICA_SPACE
-from model import KEPT_ITEMS
-from plan import step
-from steps.names import await_membership
-from steps.replicas import WAYS, holders, may_publish, network_flags, publish_tree, publisher_key, source_of, usable, with_copies
-from verdict import EXIT_CODE, check, require
+from tests.chaos.data import CHUNK, noise
+from tests.chaos.host import HOSTS, REPLICA_SPACE
+from tests.chaos.model import KEPT_ITEMS
+from tests.chaos.plan import step
+from tests.chaos.steps.names import await_membership
+from tests.chaos.steps.replicas import WAYS, holders, may_publish, network_flags, publish_tree, publisher_key, source_of, usable, with_copies
+from tests.chaos.verdict import EXIT_CODE, check, require
+from tests.kit.harness import EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE
 
 FULL_NAME = "crowded"
 # The last two releases never give up their replicas.

@@ -4,14 +4,15 @@ import contextlib
 import json
 import unittest.mock
 
-from data import noise
-from e2e import Upstream, make_certificate
-from host import HOSTS
-from origin import AUTHORIZED, digest
-from plan import step
-from steps.outages import restart
-from steps.web import mirror_get
-from verdict import ACCESS, BYTES, DEADLINE, KEPT, check, require
+from tests.chaos.data import noise
+from tests.chaos.host import HOSTS
+from tests.chaos.origin import AUTHORIZED, digest
+from tests.chaos.plan import step
+from tests.chaos.steps.outages import restart
+from tests.chaos.steps.web import mirror_get
+from tests.chaos.verdict import ACCESS, BYTES, DEADLINE, KEPT, check, require
+from tests.kit.harness import make_certificate
+from tests.kit.upstream import Upstream
 
 
 @contextlib.contextmanager

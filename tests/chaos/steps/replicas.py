@@ -6,16 +6,16 @@ import signal
 import time
 import unittest.mock
 
-from data import ITEMS, noise, read_tree, remove, write_tree
-from e2e import EXISTS, LIMIT, OK, REFUSED, UNREACHABLE
-from host import GRACE, HOSTS, SHORT_WAIT
-from model import KEPT_ITEMS
-from plan import YES_NO, step
-from references import OPERATOR
-from steps import outages
-from steps.disk import fill
-from steps.names import await_membership
-from verdict import BYTES, DEADLINE, EXIT_CODE, KEPT, LIVENESS, Violation, check, eventually, require
+from tests.chaos.data import ITEMS, noise, read_tree, remove, write_tree
+from tests.chaos.host import GRACE, HOSTS, SHORT_WAIT
+from tests.chaos.model import KEPT_ITEMS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.references import OPERATOR
+from tests.chaos.steps import outages
+from tests.chaos.steps.disk import fill
+from tests.chaos.steps.names import await_membership
+from tests.chaos.verdict import BYTES, DEADLINE, EXIT_CODE, KEPT, LIVENESS, Violation, check, eventually, require
+from tests.kit.harness import EXISTS, LIMIT, OK, REFUSED, UNREACHABLE
 
 WAYS = ("agent", "alone")
 NAMES = ("prod", "staging")

@@ -6,12 +6,12 @@ import signal
 import time
 import unittest.mock
 
-from data import remove
-from e2e import EXISTS, OK, UNREACHABLE, USAGE
-from orders import Orders
-from plan import RARELY, YES_NO, step
-from processes import Daemon
-from verdict import DEADLINE, EXIT_CODE, LIVENESS, ORDERS, check, eventually, require
+from tests.chaos.data import remove
+from tests.chaos.orders import Orders
+from tests.chaos.plan import RARELY, YES_NO, step
+from tests.chaos.processes import Daemon
+from tests.chaos.verdict import DEADLINE, EXIT_CODE, LIVENESS, ORDERS, check, eventually, require
+from tests.kit.harness import EXISTS, OK, UNREACHABLE, USAGE
 
 PLACES = tuple("0123")  # the first has an agent, and the last may run a released version
 MACHINES = ("first", "second", "fresh", "released")

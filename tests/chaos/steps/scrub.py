@@ -1,12 +1,12 @@
 """Replicas that rot on disk, and the ways in which p2p finds them."""
 
-from e2e import CORRUPT, OK, USAGE
-from model import KEPT_ITEMS
-from plan import YES_NO, step
-from steps import outages
-from steps.disk import HOW, damage
-from steps.replicas import await_surplus, change_copies, holders, intact_on, stored_tree, with_copies
-from verdict import BYTES, KEPT, check, eventually, require
+from tests.chaos.model import KEPT_ITEMS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.steps import outages
+from tests.chaos.steps.disk import HOW, damage
+from tests.chaos.steps.replicas import await_surplus, change_copies, holders, intact_on, stored_tree, with_copies
+from tests.chaos.verdict import BYTES, KEPT, check, eventually, require
+from tests.kit.harness import CORRUPT, OK, USAGE
 
 WHICH = ("0", "1")
 

@@ -3,11 +3,11 @@
 import json
 import re
 
-from data import ITEMS
-from e2e import OK
-from host import HOSTS
-from plan import YES_NO, step
-from verdict import ACCESS, DESTROYS, LIVENESS, SILENT, check, require
+from tests.chaos.data import ITEMS
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.verdict import ACCESS, DESTROYS, LIVENESS, SILENT, check, require
+from tests.kit.harness import OK
 
 
 def entries(host):

@@ -4,14 +4,14 @@ import contextlib
 import shutil
 import subprocess
 
-from data import CHUNK, CONTENTS, FOLDERS, noise, remove, write_tree
-from host import HOSTS
-from plan import YES_NO, step
-from processes import Daemon
-from steps.fetch import check_target
-from steps.only_copies import small_disk
-from steps.prefixes import can_fetch
-from verdict import LIVENESS, SILENT, check, eventually, require
+from tests.chaos.data import CHUNK, CONTENTS, FOLDERS, noise, remove, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.processes import Daemon
+from tests.chaos.steps.fetch import check_target
+from tests.chaos.steps.only_copies import small_disk
+from tests.chaos.steps.prefixes import can_fetch
+from tests.chaos.verdict import LIVENESS, SILENT, check, eventually, require
 
 
 @contextlib.contextmanager

@@ -3,12 +3,12 @@
 import os
 import tomllib
 
-from data import CHUNK, CONTENTS, ITEMS, main_file, read_tree, write_tree
-from e2e import EXISTS, OK, USAGE, flip_bytes
-from host import HOSTS
-from plan import step
-from steps.fetch import SLOTS, VIA, fetch_arguments, target_of
-from verdict import DESTROYS, SILENT, check, require
+from tests.chaos.data import CHUNK, CONTENTS, ITEMS, main_file, read_tree, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import step
+from tests.chaos.steps.fetch import SLOTS, VIA, fetch_arguments, target_of
+from tests.chaos.verdict import DESTROYS, SILENT, check, require
+from tests.kit.harness import EXISTS, OK, USAGE, flip_bytes
 
 PRECIOUS = b"the user's only copy"
 

@@ -3,13 +3,13 @@
 import os
 import unittest.mock
 
-from data import CHUNK, CONTENTS, FOLDERS, noise, program, read_tree, remove, summary, write_tree
-from e2e import LIMIT, OK
-from host import HOSTS
-from plan import RARELY, YES_NO, step
-from steps.fetch import COPIES, VIA, copy_flags, fetch_arguments
-from steps.objects import undetectable
-from verdict import BYTES, DESTROYS, eventually, require
+from tests.chaos.data import CHUNK, CONTENTS, FOLDERS, noise, program, read_tree, remove, summary, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import RARELY, YES_NO, step
+from tests.chaos.steps.fetch import COPIES, VIA, copy_flags, fetch_arguments
+from tests.chaos.steps.objects import undetectable
+from tests.chaos.verdict import BYTES, DESTROYS, eventually, require
+from tests.kit.harness import LIMIT, OK
 
 OWN = {"logs/today": b"the user's only copy"}
 ENDINGS = ("never", "never", "never", "0.02", "0.05", "0.2")

@@ -5,13 +5,13 @@ import json
 import os
 import unittest.mock
 
-from data import CHUNK, read_tree, remove, summary
-from e2e import OK
-from host import HOSTS
-from plan import YES_NO, step
-from processes import Daemon
-from steps.prefixes import Bucket, can_fetch
-from verdict import BYTES, LIVENESS, check, eventually, require
+from tests.chaos.data import CHUNK, read_tree, remove, summary
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.processes import Daemon
+from tests.chaos.steps.prefixes import Bucket, can_fetch
+from tests.chaos.verdict import BYTES, LIVENESS, check, eventually, require
+from tests.kit.harness import OK
 
 
 @step(0.4, host=HOSTS, damage=("rot", "write", "delete", "add", "rm"), killed=YES_NO)

@@ -1,12 +1,12 @@
 """URLs, images and models, and the faults of their origin."""
 
-from data import CHUNK, remove, sha256
-from e2e import OK
-from host import HOSTS, SHORT_WAIT, Host
-from origin import AUTHORIZED, BLOBS, CONFIG, FAULTS, IMAGES, LOGIN, MODELS, TREES, URLS, Origin, corrupt, digest, is_private
-from plan import RARELY, YES_NO, step
-from steps.fetch import VIA, check_target
-from verdict import BYTES, require
+from tests.chaos.data import CHUNK, remove, sha256
+from tests.chaos.host import HOSTS, SHORT_WAIT, Host
+from tests.chaos.origin import AUTHORIZED, BLOBS, CONFIG, FAULTS, IMAGES, LOGIN, MODELS, TREES, URLS, Origin, corrupt, digest, is_private
+from tests.chaos.plan import RARELY, YES_NO, step
+from tests.chaos.steps.fetch import VIA, check_target
+from tests.chaos.verdict import BYTES, require
+from tests.kit.harness import OK
 
 
 def mirror_get(host, path, timeout=SHORT_WAIT, headers=None):

@@ -4,11 +4,11 @@ import json
 import shutil
 import signal
 
-from data import CONTENTS, FOLDERS, read_tree, write_tree
-from e2e import OK
-from plan import YES_NO, step
-from processes import Daemon
-from verdict import KEPT, LIVENESS, check, eventually, require
+from tests.chaos.data import CONTENTS, FOLDERS, read_tree, write_tree
+from tests.chaos.plan import YES_NO, step
+from tests.chaos.processes import Daemon
+from tests.chaos.verdict import KEPT, LIVENESS, check, eventually, require
+from tests.kit.harness import OK
 
 ATTACKS = {"purge": ("0", "--purge"), "withdraw": ("0",), "lower": ("1",), "expire": ("2", "--for", "1s")}
 

@@ -12,9 +12,8 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-from harness import (DEADLINE, EXISTS, INTERRUPTED, LIMIT, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process,
-                     Proxy, flip_bytes)
-from hosts import wait_until
+from tests.kit.harness import DEADLINE, EXISTS, INTERRUPTED, LIMIT, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process, Proxy, flip_bytes
+from tests.kit.hosts import wait_until
 
 
 class Agents(EndToEnd):

@@ -11,9 +11,9 @@ import subprocess
 import time
 import unittest
 
-from harness import BINARY, CORRUPT, DEADLINE, LIMIT, OK, UNREACHABLE, USAGE, flip_bytes, free_port
-from hosts import (COPIES_WITH_READERS, IN_FLIGHT, MIB, NO_FUSE, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted,
-                   wait_release, wait_until)
+from tests.kit.harness import BINARY, CORRUPT, DEADLINE, LIMIT, OK, UNREACHABLE, USAGE, flip_bytes, free_port
+from tests.kit.hosts import (COPIES_WITH_READERS, IN_FLIGHT, MIB, NO_FUSE, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted,
+                             wait_release, wait_until)
 
 NOBODY = 65534
 

@@ -4,8 +4,8 @@ import os
 import pathlib
 import unittest
 
-from harness import BINARY
-from hosts import MIB, Host, Hosts, http_get, needs_fuse, wait_release, wait_until
+from tests.kit.harness import BINARY
+from tests.kit.hosts import MIB, Host, Hosts, http_get, needs_fuse, wait_release, wait_until
 
 LOOP_WATCH = pathlib.Path(os.environ.get("P2P_BUILD", pathlib.Path(BINARY).parents[1]), "tests/e2e/libloop_watch.so")
 

@@ -7,9 +7,9 @@ import signal
 import socket
 import unittest
 
-from harness import CORRUPT, DEADLINE, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, Proxy, flip_bytes, free_port
-from hosts import MIB, Host, Hosts, files_in, http_get, needs_fuse, wait_until
-from released_test import free_gossip_port
+from tests.e2e.upgrade.released_test import free_gossip_port
+from tests.kit.harness import CORRUPT, DEADLINE, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, Proxy, flip_bytes, free_port
+from tests.kit.hosts import MIB, Host, Hosts, files_in, http_get, needs_fuse, wait_until
 
 
 class Grants(Hosts):

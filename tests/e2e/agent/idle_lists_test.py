@@ -4,11 +4,11 @@ import os
 import shutil
 import unittest
 
-from harness import flip_bytes
-from hosts import CHUNK, http_get, needs_fuse, wait_until
-from live_objects_test import cases
-from own_target_test import LINK, URL, Sources
-from sync_test import OBJECT, PREFIX, PROBES, stored_bytes
+from tests.e2e.agent.own_target_test import LINK, URL, Sources
+from tests.e2e.object_stores.live_objects_test import cases
+from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES, stored_bytes
+from tests.kit.harness import flip_bytes
+from tests.kit.hosts import CHUNK, http_get, needs_fuse, wait_until
 
 SMALL_FILES = 150  # above kMinUnloadedEntries
 OVERHEAD = 160 * SMALL_FILES

@@ -8,8 +8,8 @@ import shutil
 import signal
 import unittest
 
-from harness import CORRUPT, OK, USAGE, flip_bytes, free_port
-from hosts import MIB, Host, Hosts, files_in, wait_until
+from tests.kit.harness import CORRUPT, OK, USAGE, flip_bytes, free_port
+from tests.kit.hosts import MIB, Host, Hosts, files_in, wait_until
 
 NOBODY = 65534
 

@@ -11,12 +11,12 @@ import threading
 import unittest
 import zlib
 
-from builds import Builds
-from harness import BINARY, EXISTS, LIMIT, OK
-from hosts import CHUNK, MIB, files_in, samples, wait_until
-from live_objects_test import Live, cases
-from suspects_test import corrupt
-from sync_test import OBJECT, PREFIX, stored_bytes
+from tests.e2e.guarantees.suspects_test import corrupt
+from tests.e2e.object_stores.live_objects_test import Live, cases
+from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, stored_bytes
+from tests.e2e.support.builds import Builds
+from tests.kit.harness import BINARY, EXISTS, LIMIT, OK
+from tests.kit.hosts import CHUNK, MIB, files_in, samples, wait_until
 
 URL, LINK = "prefix", "link"
 NONE = ("--copy", "none")

@@ -4,12 +4,12 @@ import os
 import signal
 import unittest
 
-from harness import DISK_FULL, LIMIT, OK, free_port
-from hosts import IN_FLIGHT, MIB, SAMPLE_STEP, http_get, needs_fuse, samples, wait_release, wait_until
-from live_objects_test import cases
-from own_target_test import LINK, URL, Sources
-from released_test import OLD, Versions
-from sync_test import OBJECT, stored_bytes
+from tests.e2e.agent.own_target_test import LINK, URL, Sources
+from tests.e2e.object_stores.live_objects_test import cases
+from tests.e2e.object_stores.sync_test import OBJECT, stored_bytes
+from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.kit.harness import DISK_FULL, LIMIT, OK, free_port
+from tests.kit.hosts import IN_FLIGHT, MIB, SAMPLE_STEP, http_get, needs_fuse, samples, wait_release, wait_until
 
 DISK, MAX_SIZE = "disk", "max_size"
 NOTICE = "goes only to the target"

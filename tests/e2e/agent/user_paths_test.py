@@ -5,10 +5,10 @@ import shutil
 import subprocess
 import unittest
 
-from builds import Builds
-from harness import BINARY, LIMIT
-from hosts import CHUNK, Host, Hosts, wait_until
-from live_objects_test import cases
+from tests.e2e.object_stores.live_objects_test import cases
+from tests.e2e.support.builds import Builds
+from tests.kit.harness import BINARY, LIMIT
+from tests.kit.hosts import CHUNK, Host, Hosts, wait_until
 
 NOBODY = 65534
 DENIED, MISSING, OTHER = "denied", "missing", "other"

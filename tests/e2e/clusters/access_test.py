@@ -3,9 +3,9 @@
 import hashlib
 import unittest
 
-from harness import OK, REFUSED, USAGE, free_port
-from hosts import MIB, Host, wait_release, wait_until
-from released_test import OLD, Versions, free_gossip_port
+from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
+from tests.kit.harness import OK, REFUSED, USAGE, free_port
+from tests.kit.hosts import MIB, Host, wait_release, wait_until
 
 # A rotation from key a to key b. Each letter is a line of the key file.
 STAGES = ("a", "ab", "ba", "b")

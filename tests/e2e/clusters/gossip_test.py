@@ -1,14 +1,13 @@
 """A cluster without trackers: its members know who has what, and commands look at it from outside."""
 
 import contextlib
-import json
 import shutil
 import signal
 import socket
 import time
 import unittest
 
-from harness import (DEADLINE, FAILED, OK, UNREACHABLE, USAGE, EndToEnd, Proxy)
+from tests.kit.harness import DEADLINE, FAILED, OK, UNREACHABLE, USAGE, EndToEnd, Proxy
 
 MIB = 1024 * 1024
 

@@ -10,10 +10,10 @@ import subprocess
 import time
 import unittest
 
-from harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from hosts import MIB, Host, Hosts, wait_until
-from json_test import documented
-from released_test import OLD, Versions
+from tests.e2e.reference.json_test import documented
+from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.kit.harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
+from tests.kit.hosts import MIB, Host, Hosts, wait_until
 
 
 @unittest.skipIf(os.geteuid() == 0 and os.path.exists("/run/systemd/system"), "would set up this machine's services")

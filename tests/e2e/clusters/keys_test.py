@@ -4,7 +4,7 @@ import os
 import subprocess
 import unittest
 
-from harness import BINARY, EXISTS, LIMIT, MALFORMED, OK, REFUSED, USAGE, EndToEnd
+from tests.kit.harness import BINARY, EXISTS, LIMIT, MALFORMED, OK, REFUSED, USAGE, EndToEnd
 
 MIB = 1024 * 1024
 

@@ -8,8 +8,8 @@ import signal
 import socket
 import unittest
 
-from harness import DEADLINE, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, port_of
-from hosts import Host, Hosts, wait_until
+from tests.kit.harness import DEADLINE, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, port_of
+from tests.kit.hosts import Host, Hosts, wait_until
 
 MAX_QUERIES = 8
 MAX_QUERY_ADDRESSES = 128

@@ -7,8 +7,8 @@ import shutil
 import subprocess
 import unittest
 
-from harness import BINARY, EndToEnd
-from transcripts import ROOT
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, EndToEnd
 
 DEPLOY = ROOT / "tools/deploy"
 DROP_IN = "/etc/systemd/system/p2p-agent.service.d/p2p-store.conf"

@@ -6,9 +6,9 @@ import shutil
 import subprocess
 import unittest
 
-from harness import BINARY, OK
-from hosts import MIB, Hosts, wait_until
-from store_test import SERVER
+from tests.e2e.clusters.store_test import SERVER
+from tests.kit.harness import BINARY, OK
+from tests.kit.hosts import MIB, Hosts, wait_until
 
 PUBLIC = "198.51.100.1"
 SIZE = 4 * MIB

@@ -7,11 +7,10 @@ import re
 import shutil
 import signal
 import socket
-import subprocess
 import threading
 import time
 
-from harness import DEADLINE, USAGE, EndToEnd, Process, Proxy, free_port
+from tests.kit.harness import DEADLINE, USAGE, EndToEnd, Process, Proxy, free_port
 
 # Debian's redis-tools has the server under this name; it is what it is called as.
 SERVER = shutil.which("redis-server") or "/usr/bin/redis-check-rdb"

@@ -4,7 +4,7 @@ import shutil
 import signal
 import unittest
 
-from harness import OK, UNREACHABLE, USAGE, EndToEnd, free_port
+from tests.kit.harness import OK, UNREACHABLE, USAGE, EndToEnd, free_port
 
 MIB = 1024 * 1024
 

@@ -7,9 +7,9 @@ import os
 import threading
 import time
 
-from cp_test import Copies
-from harness import CORRUPT, EXISTS, OK
-from hosts import MIB, files_in, wait_until
+from tests.e2e.cp.cp_test import Copies
+from tests.kit.harness import CORRUPT, EXISTS, OK
+from tests.kit.hosts import MIB, files_in, wait_until
 
 
 @contextlib.contextmanager

@@ -7,9 +7,9 @@ import shutil
 import subprocess
 import unittest
 
-from cp_live_test import running
-from cp_test import Copies
-from harness import CORRUPT, EXISTS, OK, USAGE
+from tests.e2e.cp.cp_live_test import running
+from tests.e2e.cp.cp_test import Copies
+from tests.kit.harness import CORRUPT, EXISTS, OK, USAGE
 
 FIRST_SEED, SEEDS = int(os.environ.get("P2P_CP_FIRST_SEED", "1")), int(os.environ.get("P2P_CP_SEEDS", "80"))
 FOLDERS, FILES = ("logs", "a", "model"), ("x.log", ".env", "b c", "cache", "y\\z")

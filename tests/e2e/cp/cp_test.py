@@ -12,13 +12,13 @@ import subprocess
 import sys
 import unittest
 
-from builds import glibc_needed_by
-from harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd, free_port
-from hosts import MIB, wait_until
-from json_test import documented, keys_in
-from random_tree import ACCESS_ACL, DEFAULT_ACL, acl
-from released_test import NEW, OLD, Versions
-from wire import Origin
+from tests.e2e.reference.json_test import documented, keys_in
+from tests.e2e.support.builds import glibc_needed_by
+from tests.e2e.support.random_tree import ACCESS_ACL, DEFAULT_ACL, acl
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.kit.harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd, free_port
+from tests.kit.hosts import MIB, wait_until
+from tests.kit.wire import Origin
 
 RSH = r"""#!/bin/sh
 home=$HOSTS/$1

@@ -2,16 +2,16 @@
 
 import json
 import os
-import pathlib
 import re
 import shutil
 import subprocess
 import unittest
 
-from command_help import command_help
-from harness import OK, EndToEnd
+from tests.e2e.support.command_help import command_help
+from tests.kit.checkout import ROOT
+from tests.kit.harness import OK, EndToEnd
 
-DEPLOY = pathlib.Path(__file__).resolve().parents[2] / "tools/deploy"
+DEPLOY = ROOT / "tools/deploy"
 
 
 def flags_of(command):

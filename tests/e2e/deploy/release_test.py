@@ -1,14 +1,14 @@
 """Versions on hosts: tools/deploy/release.sh as it is run there, and deploy.sh, whose ssh is a shell on this host."""
 
 import os
-import pathlib
 import shutil
 import subprocess
 import unittest
 
-from harness import BINARY, EXISTS, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, EXISTS, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process
 
-DEPLOY = pathlib.Path(__file__).resolve().parents[2] / "tools/deploy"
+DEPLOY = ROOT / "tools/deploy"
 
 
 class Releases(EndToEnd):

@@ -9,9 +9,9 @@ import signal
 import threading
 import time
 
-from agent_test import Agents
-from gossip_test import free_gossip_port
-from harness import CORRUPT, DEADLINE, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, flip_bytes, free_port
+from tests.e2e.agent.agent_test import Agents
+from tests.e2e.clusters.gossip_test import free_gossip_port
+from tests.kit.harness import CORRUPT, DEADLINE, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, flip_bytes, free_port
 
 
 class WebServer:

@@ -10,9 +10,9 @@ import threading
 import time
 import unittest
 
-from agent_test import Agents
-from harness import CORRUPT, DEADLINE, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from hosts import wait_until
+from tests.e2e.agent.agent_test import Agents
+from tests.kit.harness import CORRUPT, DEADLINE, OK, REFUSED, UNREACHABLE, USAGE, free_port
+from tests.kit.hosts import wait_until
 
 MIB = 1 << 20
 LARGE = 24 * MIB  # files from 16 MiB on are split

@@ -6,11 +6,11 @@ import stat
 import subprocess
 import unittest
 
-import released_test
-from archives import AGENT, STRANGER, USER, Archives, HostOf, needs_root
-from harness import OK
-from hosts import MIB, http_get, needs_fuse, wait_release, wait_until
-from random_tree import ACCESS_ACL, CAPABILITY, FILE, FOLDER, NET_RAW, Node, RandomTree, acl, snapshot, write_tree
+from tests.e2e.folders.archives import AGENT, STRANGER, USER, Archives, HostOf, needs_root
+from tests.e2e.support.random_tree import ACCESS_ACL, CAPABILITY, FILE, FOLDER, NET_RAW, Node, RandomTree, acl, snapshot, write_tree
+from tests.e2e.upgrade import released_test
+from tests.kit.harness import OK
+from tests.kit.hosts import MIB, http_get, needs_fuse, wait_release, wait_until
 
 SECRET = b"the private text"
 

@@ -5,8 +5,8 @@ import shutil
 import subprocess
 import unittest
 
-from hosts import Host, Hosts
-from random_tree import ACCESS_ACL, CAPABILITY, NET_RAW, acl, rsync_differences, snapshot
+from tests.e2e.support.random_tree import ACCESS_ACL, CAPABILITY, NET_RAW, acl, rsync_differences, snapshot
+from tests.kit.hosts import Host, Hosts
 
 # Arguments of subprocess.Popen. USER is in the agent's group, and STRANGER is not.
 AGENT = {"user": 65534, "group": 65534, "extra_groups": ()}

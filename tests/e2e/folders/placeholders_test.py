@@ -4,7 +4,7 @@ import shutil
 import subprocess
 import unittest
 
-from harness import OK, EndToEnd, Poll
+from tests.kit.harness import OK, EndToEnd, Poll
 
 PLACEHOLDER = ".fuse_hidden0000abcd00000001"
 

@@ -6,9 +6,9 @@ import shutil
 import subprocess
 import unittest
 
-from harness import BINARY, CORRUPT, FAILED, MALFORMED, OK, USAGE
-from hosts import Host, Hosts
-from released_test import OLD, Versions
+from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.kit.harness import BINARY, CORRUPT, FAILED, MALFORMED, OK, USAGE
+from tests.kit.hosts import Host, Hosts
 
 
 def listed(process):

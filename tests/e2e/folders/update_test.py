@@ -4,19 +4,14 @@ P2P_TREE_SEEDS=N tries N trees in each set-up instead of one.
 """
 
 import os
-import pathlib
 import stat
 import subprocess
-import sys
 import unittest
 
-from archives import USER, Archives, HostOf, needs_root
-from harness import BINARY
-from random_tree import HOLE, RandomTree, rsync_differences, snapshot, write_tree
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tools/lab/bench"))
-
-import update_kills  # noqa: E402
+from tests.e2e.folders.archives import USER, Archives, HostOf, needs_root
+from tests.e2e.support.random_tree import HOLE, RandomTree, rsync_differences, snapshot, write_tree
+from tests.kit.harness import BINARY
+from tools.lab.bench import update_kills
 
 SEEDS = int(os.environ.get("P2P_TREE_SEEDS", "1"))
 PAGE = os.sysconf("SC_PAGESIZE")

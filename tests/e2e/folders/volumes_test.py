@@ -1,13 +1,10 @@
 """Neither p2p nor its scripts delete or move a volume that is mounted inside a tree."""
 
-import pathlib
 import subprocess
-import sys
 import unittest
 
-from harness import BINARY, DEADLINE, EXISTS, OK, EndToEnd
-
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from tests.kit.checkout import ROOT, python_command
+from tests.kit.harness import BINARY, DEADLINE, EXISTS, OK, EndToEnd
 
 
 class Volumes(EndToEnd):
@@ -47,9 +44,8 @@ class Volumes(EndToEnd):
     def test_labs_leave_volumes(self):
         self.random_file("a lab/disk/file", 1)
         self.random_file("a/file", 1)
-        done = self.with_mount("volume", "a lab/disk", sys.executable, "-Bc",
-                               "import trees; trees.remove_tree('a'); trees.remove_tree('a lab')",
-                               env={"PYTHONPATH": str(ROOT / "tools/lab/cluster")})
+        program = "from tools.lab.cluster import trees; trees.remove_tree('a'); trees.remove_tree('a lab')"
+        done = self.with_mount("volume", "a lab/disk", *python_command("-c", program))
         self.assertIn("disk is a mount point", done.stderr)
         self.assertFalse((self.folder / "a").exists())
 

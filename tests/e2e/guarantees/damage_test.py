@@ -6,9 +6,9 @@ import os
 import shutil
 import signal
 
-from harness import DEADLINE, OK, UNREACHABLE, flip_bytes, free_port
-from hosts import CHUNK, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, wait_until
-from wire import Relay
+from tests.kit.harness import DEADLINE, OK, UNREACHABLE, flip_bytes, free_port
+from tests.kit.hosts import CHUNK, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, wait_until
+from tests.kit.wire import Relay
 
 MODEL = "/hf/team/model/resolve/main/data.bin"
 

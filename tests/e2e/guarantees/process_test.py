@@ -9,7 +9,7 @@ import subprocess
 import unittest
 import urllib.request
 
-from harness import BINARY, CORRUPT, DEADLINE, DISK_FULL, FAILED, LIMIT, MALFORMED, OK, USAGE, EndToEnd, free_port
+from tests.kit.harness import BINARY, CORRUPT, DEADLINE, DISK_FULL, FAILED, LIMIT, MALFORMED, OK, USAGE, EndToEnd, free_port
 
 MIB = 1024 * 1024
 # Has no account.

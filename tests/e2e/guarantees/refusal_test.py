@@ -8,8 +8,7 @@ import socket
 import subprocess
 import unittest
 
-from harness import (CORRUPT, DISK_FULL, EXISTS, INTERRUPTED, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, Proxy,
-                     port_of)
+from tests.kit.harness import DISK_FULL, EXISTS, INTERRUPTED, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, Proxy, port_of
 
 MIB = 1024 * 1024
 

@@ -9,8 +9,8 @@ import socket
 import subprocess
 import unittest
 
-from harness import DISK_FULL, EXISTS, OK, USAGE, flip_bytes
-from hosts import MIB, Host, Hosts, files_in, needs_fuse, wait_until
+from tests.kit.harness import DISK_FULL, EXISTS, OK, USAGE, flip_bytes
+from tests.kit.hosts import MIB, Host, Hosts, files_in, needs_fuse, wait_until
 
 
 class Cluster(Hosts):

@@ -9,8 +9,9 @@ import subprocess
 import tempfile
 import unittest
 
-from command_help import all_commands, command_help
-from harness import BINARY, DEADLINE, OK, EndToEnd, Process
+from tests.e2e.support.command_help import all_commands, command_help
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, DEADLINE, OK, EndToEnd, Process
 
 KEY = "q7Zk2LmX9vBn4RtY8wCe1HsJ6uDf3GaP0oNi5KxVbTQ"
 DASHED_KEY = "-Wd4_hR8yNc2Ep6-LzA1sVm9Xo3Jt7Bq5GkU0fYiCeM"
@@ -127,7 +128,7 @@ class Secrets(EndToEnd):
             self.assertIn(path, self.messages(["keys", "list", path]))
 
     def test_the_deploy_script_repeats_no_secret(self):
-        script = pathlib.Path(__file__).resolve().parents[2] / "tools/deploy/deploy.sh"
+        script = ROOT / "tools/deploy/deploy.sh"
         (self.folder / "hosts").write_text("host\n")
         for secret in SECRETS.values():
             done = subprocess.run([*self.enter, script, self.folder / "hosts", "install", "--key", secret], env=self.env,

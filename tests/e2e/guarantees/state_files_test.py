@@ -13,12 +13,13 @@ import signal
 import subprocess
 import unittest
 
-from harness import CORRUPT, FAILED, OK, REFUSED, UNREACHABLE, flip_bytes, free_port
-from hosts import CHUNK, MIB, files_in, samples, wait_release, wait_until
-from object_stores import Hub
-from released_test import free_gossip_port
-from retention_test import Fleet, findings
-from upstream import Upstream, request
+from tests.e2e.replicas.retention_test import Fleet, findings
+from tests.e2e.upgrade.released_test import free_gossip_port
+from tests.kit.checkout import ROOT
+from tests.kit.harness import CORRUPT, FAILED, OK, REFUSED, UNREACHABLE, flip_bytes, free_port
+from tests.kit.hosts import CHUNK, MIB, files_in, samples, wait_release, wait_until
+from tests.kit.object_stores import Hub
+from tests.kit.upstream import Upstream, request
 
 # An unreadable STATE file is reported and stays as it is. An unreadable DERIVED file is made again from the data.
 STATE, DERIVED = "state", "derived"
@@ -82,7 +83,7 @@ def obey_file_modes():
 
 class Table(unittest.TestCase):
     def test_it_has_every_row_of_the_manual(self):
-        page = (pathlib.Path(__file__).resolve().parents[2] / "docs/formats.md").read_text()
+        page = (ROOT / "docs/formats.md").read_text()
         rows = re.findall(r"^\| (.*?) \|", page.split("## On disk")[1].split("###")[0], re.M)[1:]
         known = (*(file.row for file in FILES), *OTHER_ROWS)
         self.assertEqual([row for row in rows if not row.startswith(known)], [])

@@ -4,9 +4,9 @@ import mmap
 import shutil
 import time
 
-from harness import CORRUPT, EXISTS, flip_bytes
-from hosts import CHUNK, MIB, Host, Hosts, wait_until
-from sync_test import OBJECT, PREFIX, Synced
+from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, Synced
+from tests.kit.harness import CORRUPT, EXISTS, flip_bytes
+from tests.kit.hosts import CHUNK, MIB, Host, Hosts, wait_until
 
 SETTLE_SECONDS = 2.1  # cached hashes are not used for a newer file
 

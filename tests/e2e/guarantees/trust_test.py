@@ -11,8 +11,8 @@ import re
 import socket
 import threading
 
-from harness import CORRUPT, DEADLINE, OK, REFUSED, free_port
-from hosts import Host, Hosts, http_get
+from tests.kit.harness import CORRUPT, DEADLINE, OK, REFUSED, free_port
+from tests.kit.hosts import Host, Hosts, http_get
 
 SIZE = 300_000
 LOGIN = {"Authorization": "Basic dXNlcjp3b3Jk"}  # user:word

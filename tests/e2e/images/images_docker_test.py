@@ -9,11 +9,11 @@ import signal
 import subprocess
 import unittest
 
-from harness import DEADLINE, Process
-from hosts import wait_until
-from images_setup_test import make_image
-from mirror_test import Scenario
-from upstream import MANIFEST
+from tests.e2e.images.images_setup_test import make_image
+from tests.e2e.images.mirror_test import Scenario
+from tests.kit.harness import DEADLINE, Process
+from tests.kit.hosts import wait_until
+from tests.kit.upstream import MANIFEST
 
 CLONE_NEWNS, CLONE_NEWNET = 0x00020000, 0x40000000
 SOCKET = "/run/docker.sock"

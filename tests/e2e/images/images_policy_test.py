@@ -3,8 +3,8 @@
 import shutil
 import unittest
 
-from harness import free_port
-from images_setup_test import NAME, Setup, needs
+from tests.e2e.images.images_setup_test import NAME, Setup, needs
+from tests.kit.harness import free_port
 
 MAIN = "etc/containers/registries.conf"
 OURS = "etc/containers/registries.conf.d/001-p2p.conf"

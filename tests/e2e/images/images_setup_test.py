@@ -18,7 +18,7 @@ import unittest
 import urllib.error
 import urllib.request
 
-from harness import OK, USAGE, EndToEnd, Process, free_port
+from tests.kit.harness import OK, USAGE, EndToEnd, Process, free_port
 
 NAME = "team/app"
 

@@ -8,13 +8,13 @@ import lzma
 import os
 import signal
 
-from harness import CORRUPT, INTERRUPTED, LIMIT, MALFORMED, REFUSED, USAGE, free_port
-from hosts import files_in, wait_until
-from released_test import OLD, Versions
-from replicas_images_test import Registry
-from replicas_test import Cluster
-from saved_images import Layout, config_of, digest, docker_files, layer, tar
-from upstream import request
+from tests.e2e.replicas.replicas_images_test import Registry
+from tests.e2e.replicas.replicas_test import Cluster
+from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.kit.harness import CORRUPT, INTERRUPTED, LIMIT, MALFORMED, REFUSED, USAGE, free_port
+from tests.kit.hosts import files_in, wait_until
+from tests.kit.saved_images import Layout, config_of, digest, docker_files, layer, tar
+from tests.kit.upstream import request
 
 APP = "p2p.invalid/app:1"
 

@@ -1,6 +1,6 @@
 """Measures the mirror's latency under faults, and its requests to a hub. It is no part of the suite, since it depends on an idle machine.
 
-    P2P_BINARY=build/release/bin/p2p python3 tests/e2e/mirror_figures.py
+    P2P_BINARY=build/release/bin/p2p python3 -m tests.e2e.images.mirror_figures
 
 A pull makes containerd's requests, and goes to the registry after each error. It prints the extra time of three pulls in a row.
 """
@@ -13,9 +13,9 @@ import time
 import unittest
 import urllib.parse
 
-from hosts import MIB
-from mirror_test import TOKEN, Scenario
-from upstream import request, sha256, snapshot
+from tests.e2e.images.mirror_test import TOKEN, Scenario
+from tests.kit.hosts import MIB
+from tests.kit.upstream import request, sha256, snapshot
 
 LAYERS = [2 * MIB] * 3
 

@@ -7,11 +7,11 @@ import os
 import threading
 import time
 
-from harness import DEADLINE, free_port
-from hosts import MIB, Host, Hosts, http_get, wait_until
-from object_stores import S3
-from upstream import REGISTRY, Upstream, request, sha256, snapshot
-from wire import Relay
+from tests.kit.harness import DEADLINE, free_port
+from tests.kit.hosts import MIB, Host, Hosts, http_get, wait_until
+from tests.kit.object_stores import S3
+from tests.kit.upstream import REGISTRY, Upstream, request, sha256, snapshot
+from tests.kit.wire import Relay
 
 TOKEN = {"Authorization": "Bearer hf_secret"}
 

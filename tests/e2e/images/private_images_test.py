@@ -7,12 +7,12 @@ import subprocess
 import threading
 import urllib.parse
 
-from harness import DEADLINE, USAGE, free_port, make_certificate
-from hosts import wait_until
-from images_setup_test import needs
-from mirror_test import Scenario
-from released_test import OLD, Versions, both_ways
-from upstream import MANIFEST, Upstream, request, sha256, snapshot
+from tests.e2e.images.images_setup_test import needs
+from tests.e2e.images.mirror_test import Scenario
+from tests.e2e.upgrade.released_test import OLD, Versions, both_ways
+from tests.kit.harness import DEADLINE, USAGE, free_port, make_certificate
+from tests.kit.hosts import wait_until
+from tests.kit.upstream import MANIFEST, Upstream, request, sha256, snapshot
 
 OPT_IN = ("--serve-private", "r.test")
 USER = "user:password"

@@ -6,9 +6,9 @@ import pty
 import subprocess
 import unittest
 
-from harness import BINARY, UNREACHABLE, USAGE
-from replicas_images_test import APP, INDEX, OWN, Images
-from upstream import sha256
+from tests.e2e.replicas.replicas_images_test import APP, INDEX, OWN, Images
+from tests.kit.harness import BINARY, UNREACHABLE, USAGE
+from tests.kit.upstream import sha256
 
 OTHER, BASE_BYTES = "r.test/other:v1", 200_000
 

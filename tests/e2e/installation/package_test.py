@@ -9,15 +9,15 @@ import tarfile
 import tempfile
 import unittest
 
-from builds import pack, run, unpack
-from command_help import command_help
-from harness import BINARY, EndToEnd
+from tests.e2e.support.builds import pack, run, unpack
+from tests.e2e.support.command_help import command_help
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, EndToEnd
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = os.environ.get("P2P_BUILD", str(ROOT / "build/release"))
 TOOLS = ("cpack", "dpkg-deb", "dpkg-shlibdeps", "gzip", "readelf")
 MISSING = [tool for tool in TOOLS if not shutil.which(tool)]
-DEPLOY = pathlib.Path(__file__).resolve().parents[2] / "tools/deploy"
+DEPLOY = ROOT / "tools/deploy"
 DEPLOYED = [*DEPLOY.glob("*.sh"), *(path for folder in ("ansible", "helm", "kubernetes") for path in (DEPLOY / folder).rglob("*")
                                     if not path.is_dir())]
 

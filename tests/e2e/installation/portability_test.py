@@ -6,10 +6,10 @@ import re
 import shutil
 import unittest
 
-from builds import OLD_GLIBC, OLD_LIBCURL, Builds, glibc_needed_by, run
-from cp_test import Copies
-from harness import BINARY, OK, UNREACHABLE, USAGE
-from object_stores import Mock
+from tests.e2e.cp.cp_test import Copies
+from tests.e2e.support.builds import OLD_GLIBC, OLD_LIBCURL, Builds, glibc_needed_by, run
+from tests.kit.harness import BINARY, OK, UNREACHABLE, USAGE
+from tests.kit.object_stores import Mock
 
 IS_NEWER_THAN_DEBIAN_12 = tuple(map(int, platform.libc_ver()[1].split("."))) > (2, 36)
 

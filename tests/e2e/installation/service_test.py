@@ -1,6 +1,5 @@
 """Daemons as services: what they tell systemd, the units, and the configuration that comes with them."""
 
-import pathlib
 import re
 import shutil
 import signal
@@ -8,10 +7,11 @@ import socket
 import subprocess
 import unittest
 
-from command_help import command_help
-from harness import BINARY, DEADLINE, OK, USAGE, EndToEnd, free_port
+from tests.e2e.support.command_help import command_help
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, DEADLINE, OK, USAGE, EndToEnd, free_port
 
-DEPLOY = pathlib.Path(__file__).resolve().parents[2] / "tools/deploy"
+DEPLOY = ROOT / "tools/deploy"
 SERVICES = ("agent", "tracker")
 # systemd's own sum of what a service could do to its host: 10 is all.
 MOST_EXPOSURE = 2.0

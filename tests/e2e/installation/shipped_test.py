@@ -10,9 +10,10 @@ import shutil
 import subprocess
 import unittest
 
-from builds import ROOT, Builds, glibc_needed_by, run, unpack
-import cp_test
-from harness import BINARY
+from tests.e2e.cp import cp_test
+from tests.e2e.support.builds import Builds, glibc_needed_by, run, unpack
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY
 
 PACKAGES = ROOT / "build/package"
 ARCH = os.environ.get("P2P_ARCH", "amd64")

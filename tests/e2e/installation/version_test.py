@@ -1,14 +1,13 @@
 """A package from a later commit sorts higher, however its source was obtained."""
 
 import os
-import pathlib
 import shutil
 import subprocess
 import unittest
 
-from harness import BINARY, EndToEnd
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, EndToEnd
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 NOW = 1_800_000_000
 
 

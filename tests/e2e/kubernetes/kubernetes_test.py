@@ -20,22 +20,22 @@ import unittest
 
 import yaml
 
-from command_help import all_commands, command_help
-from harness import BINARY, DEADLINE, FAILED, OK, REFUSED, EndToEnd, free_port, make_certificate
-from hosts import wait_until
-from http_test import get
-from mount_test import what_is_missing
-from wire import Origin, OriginHandler
+from tests.e2e.monitoring.http_test import get
+from tests.e2e.support.command_help import all_commands, command_help
+from tests.kit.checkout import ROOT
+from tests.kit.fuse import what_is_missing
+from tests.kit.harness import BINARY, DEADLINE, FAILED, OK, REFUSED, EndToEnd, free_port, make_certificate
+from tests.kit.hosts import wait_until
+from tests.kit.wire import Origin, OriginHandler
 
 try:
     import kubernetes.client
 except ImportError:
     kubernetes = None
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
 PATH = os.pathsep.join([os.environ["PATH"], str(ROOT / "build/helm/bin")])
-sys.path.append(str(ROOT / "tools/kubernetes"))
+sys.path.append(str(ROOT / "tools/kubernetes"))  # image.py is a standalone script, and imports oci from its own folder
 
 import image  # noqa: E402
 import oci  # noqa: E402

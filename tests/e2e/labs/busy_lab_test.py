@@ -6,19 +6,16 @@ import json
 import pathlib
 import shlex
 import subprocess
-import sys
 import tempfile
 import unittest
 
-from harness import BINARY, DEADLINE
+from tests.kit.checkout import ROOT, python_command
+from tests.kit.harness import BINARY, DEADLINE
+from tools.lab.bench import run as bench
+from tools.lab.cluster import busy_loads, comparison
+from tools.lab.cluster.network import SKIPPED
 
-TOOLS = pathlib.Path(__file__).resolve().parents[2] / "tools/lab"
-sys.path += [str(TOOLS / "cluster"), str(TOOLS / "bench")]
-
-import busy_loads  # noqa: E402
-import comparison  # noqa: E402
-import run as bench  # noqa: E402
-from network import SKIPPED  # noqa: E402
+TOOLS = ROOT / "tools/lab"
 
 
 class Figures(unittest.TestCase):
@@ -52,7 +49,7 @@ class Runs(unittest.TestCase):
         self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
 
     def lab(self, *arguments, binary=BINARY):
-        command = [sys.executable, TOOLS / "cluster/busy.py", *arguments, "--binary", binary, "--folder", self.folder, "--json",
+        command = [*python_command(TOOLS / "cluster/busy.py"), *arguments, "--binary", binary, "--folder", self.folder, "--json",
                    "--rounds=1", "--hosts=2", "--contents=2", "--mib=0.5"]
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.addCleanup(process.terminate)

@@ -5,19 +5,17 @@ import math
 import pathlib
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 import unittest
 
-from harness import BINARY, DEADLINE
+from tests.kit.checkout import ROOT, python_command
+from tests.kit.harness import BINARY, DEADLINE
+from tools.lab.cluster import scenario
 
-TOOL = pathlib.Path(__file__).resolve().parents[2] / "tools/lab/cluster/cluster.py"
+TOOL = ROOT / "tools/lab/cluster/cluster.py"
 SCENARIOS = TOOL.parents[1] / "scenarios"
 SKIPPED = 77
-sys.path.insert(0, str(TOOL.parent))
-
-import scenario  # noqa: E402
 
 SMALL = {"peers": 6, "size": "4MiB", "up": "50Mbit/s", "down": "50Mbit/s"}
 
@@ -110,7 +108,7 @@ class Lab(unittest.TestCase):
     def start(self, text):
         file = self.folder / "small.toml"
         file.write_text(text)
-        process = subprocess.Popen([sys.executable, TOOL, file, "--binary", BINARY, "--json", "--folder", self.folder],
+        process = subprocess.Popen([*python_command(TOOL), file, "--binary", BINARY, "--json", "--folder", self.folder],
                                    stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.addCleanup(process.kill)
         return process

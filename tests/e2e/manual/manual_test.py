@@ -5,9 +5,10 @@ import re
 import shutil
 import unittest
 
-from harness import FAILED, MALFORMED, UNREACHABLE
-from hosts import MIB, needs_fuse, wait_until
-from transcripts import BLOCK, PAGES, PROMPT, ROOT, Scenario, masked, scenario_of, steps_of
+from tests.e2e.support.transcripts import BLOCK, PAGES, PROMPT, Scenario, masked, scenario_of, steps_of
+from tests.kit.checkout import ROOT
+from tests.kit.harness import FAILED, MALFORMED, UNREACHABLE
+from tests.kit.hosts import MIB, needs_fuse, wait_until
 
 ROLLOUT_FAILED = 10
 CLUSTER = "--tracker tracker.example:7000 --cluster-key cluster.key"
@@ -15,8 +16,8 @@ CLUSTER = "--tracker tracker.example:7000 --cluster-key cluster.key"
 # The mocks listen on the loopback interface of a host, so they run there. Each prints its URL.
 MOCKS = """
 import pathlib, signal, sys
-from object_stores import S3, Hub, Storage
-from upstream import Upstream
+from tests.kit.object_stores import S3, Hub, Storage
+from tests.kit.upstream import Upstream
 files = {str(path.relative_to("/srv/origin")): path.read_bytes() for path in pathlib.Path("/srv/origin").rglob("*") if path.is_file()}
 bucket, registry = S3({"model/" + name: data for name, data in files.items()}), Upstream()
 bucket.is_public = True
@@ -86,7 +87,8 @@ class Examples(Scenario):
     def origins(self):
         """Serves a model from a bucket, a hub and a web server, and an image from a registry."""
         source = self.model(path="/srv/origin")
-        shutil.copytree(ROOT / "tests/e2e", self.path("here", "mocks"))  # the host's mounts may hide the checkout
+        shutil.copytree(ROOT / "tests/kit", self.path("here", "mocks/tests/kit"))  # the host's mounts may hide the checkout
+        self.path("here", "mocks/tests/__init__.py").touch()
         self.path("here", "mocks/main.py").write_text(MOCKS)
         bucket, hub, self.web, self.registry = self.daemon("here", "python3 mocks/main.py", "^http").split()
         self.env |= {"AWS_ENDPOINT_URL": bucket, "AWS_REGION": "eu-west-1", "AWS_EC2_METADATA_DISABLED": "true", "HF_ENDPOINT": hub}

@@ -3,11 +3,11 @@
 import os
 import unittest
 
-from harness import OK, flip_bytes, free_port
-from hosts import MIB, Host, http_get, wait_until
-from mirror_test import Scenario
-from retention_test import A_YEAR_AHEAD, FAKETIME
-from upstream import Upstream, request
+from tests.e2e.images.mirror_test import Scenario
+from tests.e2e.replicas.retention_test import A_YEAR_AHEAD, FAKETIME
+from tests.kit.harness import OK, flip_bytes, free_port
+from tests.kit.hosts import MIB, Host, http_get, wait_until
+from tests.kit.upstream import Upstream, request
 
 PROBLEMS = "p2p_agent_contents_with_problems"
 

@@ -3,8 +3,8 @@
 import shutil
 import signal
 
-from harness import free_port
-from hosts import Host, Hosts, http_get, needs_fuse, wait_release, wait_until
+from tests.kit.harness import free_port
+from tests.kit.hosts import Host, Hosts, http_get, needs_fuse, wait_release, wait_until
 
 
 def logged(process, text):

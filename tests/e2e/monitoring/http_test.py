@@ -11,8 +11,8 @@ import unittest
 import urllib.error
 import urllib.request
 
-from agent_test import Agents
-from harness import OK, USAGE, EndToEnd, free_port
+from tests.e2e.agent.agent_test import Agents
+from tests.kit.harness import OK, USAGE, EndToEnd, free_port
 
 
 def get(port, path, **headers):

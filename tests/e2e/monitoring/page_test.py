@@ -7,9 +7,9 @@ import signal
 import unittest
 import urllib.request
 
-import browser
-from harness import OK, EndToEnd, Proxy, free_port
-from replicas_images_test import Registry
+from tests.e2e.replicas.replicas_images_test import Registry
+from tests.e2e.support import browser
+from tests.kit.harness import OK, EndToEnd, Proxy, free_port
 
 # Where pictures of the page go, for a person to look at; none by default.
 SHOTS = os.environ.get("P2P_PAGE_SHOTS")
@@ -31,7 +31,6 @@ for (let i = 0; i < pixels.length; i += 4)
   painted += pixels[i] === full[0] && pixels[i + 1] === full[1] && pixels[i + 2] === full[2];
 return painted;
 """
-
 
 # A tracker of 5,000 swarms, and one of 1,000 peers of which 200 are shown.
 CROWD = """

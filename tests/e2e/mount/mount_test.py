@@ -1,21 +1,19 @@
 """p2p mount: a content as a folder, read by real programs."""
 
-import ctypes.util
-import functools
+import ctypes
 import mmap
 import os
 import random
-import shutil
 import signal
 import socket
 import sqlite3
 import subprocess
 import sys
-import tempfile
 import time
 import unittest
 
-from harness import DEADLINE, EXISTS, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
+from tests.kit.fuse import what_is_missing
+from tests.kit.harness import DEADLINE, EXISTS, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
 
 BLOCK = 4096
 CLONE_NEWNS = 0x00020000
@@ -25,23 +23,6 @@ def setUpModule():
     """Another test's new mount namespace would copy a mount, and so keep its process running after `umount`."""
     if ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0:
         subprocess.run(["mount", "--make-rprivate", "/"], check=True)
-
-
-@functools.cache
-def what_is_missing():
-    """Why this host cannot mount; None where it can."""
-    try:
-        ctypes.CDLL(ctypes.util.find_library("fuse3") or "libfuse3.so.3")
-        os.close(os.open("/dev/fuse", os.O_RDWR))
-    except OSError as why:
-        return f"this host cannot mount: {why}"
-    if os.geteuid() == 0:  # in some containers root may mount nothing
-        with tempfile.TemporaryDirectory() as folder:
-            if subprocess.run(["mount", "-t", "tmpfs", "none", folder], capture_output=True, check=False).returncode != 0:
-                return "nothing can be mounted here"
-            subprocess.run(["umount", folder], check=True)
-    missing = [tool for tool in ("fusermount3", "git") if not shutil.which(tool)]
-    return f"there is no {' and no '.join(missing)} here" if missing else None
 
 
 def read_some(path, offset=0):

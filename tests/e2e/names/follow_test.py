@@ -9,7 +9,7 @@ import socket
 import time
 import unittest
 
-from harness import DEADLINE, MALFORMED, OK, EndToEnd, free_port
+from tests.kit.harness import DEADLINE, MALFORMED, OK, EndToEnd, free_port
 
 SIZE = 2_000_000
 NO_AGENT = {"P2P_NO_AGENT": "true"}

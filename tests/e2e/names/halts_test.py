@@ -4,10 +4,10 @@ import json
 import signal
 import unittest
 
-from harness import LIMIT, OK, free_port
-from hosts import Host, http_get, wait_release, wait_until
-from orders_test import Fleet
-from rollout_test import FAILED, TIMED_OUT
+from tests.e2e.names.orders_test import Fleet
+from tests.e2e.names.rollout_test import FAILED, TIMED_OUT
+from tests.kit.harness import LIMIT, OK, free_port
+from tests.kit.hosts import Host, http_get, wait_release, wait_until
 
 
 class Checked(Fleet):

@@ -7,10 +7,10 @@ import time
 import unittest
 import urllib.request
 
-import browser
-from harness import DEADLINE, OK, EndToEnd, free_port
-from store_access_test import RIGHTS
-from store_test import SERVER, Redis
+from tests.e2e.clusters.store_access_test import RIGHTS
+from tests.e2e.clusters.store_test import SERVER, Redis
+from tests.e2e.support import browser
+from tests.kit.harness import DEADLINE, OK, EndToEnd, free_port
 
 
 class NamesElsewhere(EndToEnd):

@@ -7,7 +7,7 @@ import signal
 import time
 import unittest
 
-from harness import DEADLINE, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, free_port
+from tests.kit.harness import DEADLINE, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, free_port
 
 
 class Names(EndToEnd):

@@ -5,11 +5,11 @@ import shutil
 import signal
 import unittest
 
-import browser
-from harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from hosts import Host, http_get, wait_release, wait_until
-from released_test import OLD, Versions, both_ways, free_gossip_port
-from rollout_test import FAILED, TIMED_OUT, Rollouts
+from tests.e2e.names.rollout_test import FAILED, TIMED_OUT, Rollouts
+from tests.e2e.support import browser
+from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossip_port
+from tests.kit.harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
+from tests.kit.hosts import Host, http_get, wait_release, wait_until
 
 
 class Fleet(Rollouts):

@@ -6,9 +6,9 @@ import signal
 import subprocess
 import unittest
 
-from doctor_test import SLOW_DISK
-from harness import DISK_FULL, OK
-from hosts import Host, Hosts, wait_release, wait_until
+from tests.e2e.troubleshooting.doctor_test import SLOW_DISK
+from tests.kit.harness import DISK_FULL, OK
+from tests.kit.hosts import Host, Hosts, wait_release, wait_until
 
 FAILED, TIMED_OUT, SUPERSEDED = 10, 11, 12
 

@@ -16,10 +16,10 @@ import sys
 import time
 import unittest
 
-from cloud_store_test import Clouds
-from cloud_stores import Azure, Google
-from harness import CORRUPT, DEADLINE, REFUSED, USAGE, free_port
-from hosts import MIB
+from tests.e2e.object_stores.cloud_store_test import Clouds
+from tests.kit.cloud_stores import Azure, Google
+from tests.kit.harness import CORRUPT, DEADLINE, REFUSED, USAGE, free_port
+from tests.kit.hosts import MIB
 
 PYTHON = os.environ.get("P2P_CLOUD_PYTHON", sys.executable)
 CLONE_NEWNET = 0x40000000

@@ -6,13 +6,13 @@ import os
 import shutil
 import unittest
 
-from cloud_stores import Azure, Google
-from cp_test import RSH
-from harness import CORRUPT, OK, REFUSED, USAGE
-from hosts import MIB, needs_fuse, wait_until
-from object_store_test import ObjectStore
-from object_stores import S3
-from released_test import NEW, OLD, Versions
+from tests.e2e.cp.cp_test import RSH
+from tests.e2e.object_stores.object_store_test import ObjectStore
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.kit.cloud_stores import Azure, Google
+from tests.kit.harness import CORRUPT, OK, REFUSED, USAGE
+from tests.kit.hosts import MIB, needs_fuse, wait_until
+from tests.kit.object_stores import S3
 
 needs_openssl = unittest.skipUnless(shutil.which("openssl"), "there is no openssl here")
 

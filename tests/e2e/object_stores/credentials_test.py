@@ -4,12 +4,12 @@ import json
 import unittest
 from urllib.parse import parse_qsl
 
-from cloud_stores import Azure, Google
-from harness import OK, REFUSED, USAGE
-from hosts import MIB, needs_fuse, wait_until
-from object_store_test import ObjectStore
-from object_stores import S3, Mock
-from released_test import NEW, OLD, Versions
+from tests.e2e.object_stores.object_store_test import ObjectStore
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.kit.cloud_stores import Azure, Google
+from tests.kit.harness import OK, REFUSED, USAGE
+from tests.kit.hosts import MIB, needs_fuse, wait_until
+from tests.kit.object_stores import S3, Mock
 
 DATA = b"some bytes"
 

@@ -17,13 +17,13 @@ import threading
 import time
 import unittest
 
-from cloud_stores import UPLOAD_TIME, Azure, Google, base64_of, crc32c
-from harness import CORRUPT, DEADLINE, EXISTS, OK, REFUSED, USAGE
-from hosts import files_in, needs_fuse, wait_until
-from object_store_test import ObjectStore
-from object_stores import S3
-from released_test import NEW, OLD, Versions, for_each
-from retention_test import A_YEAR_AHEAD, FAKETIME
+from tests.e2e.object_stores.object_store_test import ObjectStore
+from tests.e2e.replicas.retention_test import A_YEAR_AHEAD, FAKETIME
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions, for_each
+from tests.kit.cloud_stores import UPLOAD_TIME, Azure, Google, base64_of, crc32c
+from tests.kit.harness import CORRUPT, DEADLINE, EXISTS, OK, REFUSED, USAGE
+from tests.kit.hosts import files_in, needs_fuse, wait_until
+from tests.kit.object_stores import S3
 
 SEEDS = int(os.environ.get("P2P_EVIDENCE_SEEDS", "6"))
 BYTES = 2000

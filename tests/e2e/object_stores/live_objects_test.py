@@ -12,11 +12,11 @@ import threading
 import time
 import unittest
 
-from harness import CORRUPT, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
-from hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
-from object_stores import Hub, etag_of
-from released_test import NEW, OLD, Versions, for_each
-from sync_test import OBJECT, PREFIX, PROBES, Synced
+from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES, Synced
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions, for_each
+from tests.kit.harness import CORRUPT, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
+from tests.kit.hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
+from tests.kit.object_stores import Hub, etag_of
 
 README = 1000
 MAX_LISTINGS = 5

@@ -4,11 +4,11 @@ import json
 import socket
 import unittest
 
-from cloud_store_test import Clouds
-from cloud_stores import Azure, Google
-from harness import OK, REFUSED, UNREACHABLE, USAGE, free_port
-from hosts import MIB, wait_until
-from object_stores import S3, Mock
+from tests.e2e.object_stores.cloud_store_test import Clouds
+from tests.kit.cloud_stores import Azure, Google
+from tests.kit.harness import OK, REFUSED, UNREACHABLE, USAGE, free_port
+from tests.kit.hosts import MIB, wait_until
+from tests.kit.object_stores import S3, Mock
 
 
 class AnyLogin:

@@ -7,10 +7,10 @@ import time
 import unittest
 import urllib.request
 
-from harness import REFUSED, free_port
-from hosts import MIB, http_get
-from object_store_test import ObjectStore
-from object_stores import S3, Hub, Mock, etag_of
+from tests.e2e.object_stores.object_store_test import ObjectStore
+from tests.kit.harness import REFUSED, free_port
+from tests.kit.hosts import MIB, http_get
+from tests.kit.object_stores import S3, Hub, Mock, etag_of
 
 
 def intercept(mock, handler):

@@ -11,11 +11,11 @@ import unittest
 import urllib.request
 import zlib
 
-from harness import CORRUPT, LIMIT, USAGE, flip_bytes, free_port
-from hosts import CHUNK, MIB, files_in, wait_until
-from object_store_test import ObjectStore
-from object_stores import S3, Hub
-from released_test import NEW, OLD, Versions
+from tests.e2e.object_stores.object_store_test import ObjectStore
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.kit.harness import CORRUPT, LIMIT, USAGE, flip_bytes, free_port
+from tests.kit.hosts import CHUNK, MIB, files_in, wait_until
+from tests.kit.object_stores import S3, Hub
 
 PREFIX = "s3://bucket/data/"
 OBJECT = 300_001

@@ -10,8 +10,8 @@ import subprocess
 import time
 import unittest
 
-from command_help import all_commands, command_help
-from harness import DEADLINE, OK, USAGE, EndToEnd
+from tests.e2e.support.command_help import all_commands, command_help
+from tests.kit.harness import DEADLINE, OK, USAGE, EndToEnd
 
 # What a shell runs in place of p2p: shows its arguments.
 SHOW = "p2p() { printf '<%s>' \"$@\"; echo .; }"

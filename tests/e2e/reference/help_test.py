@@ -9,8 +9,8 @@ import subprocess
 import termios
 import unittest
 
-from command_help import all_commands, command_help
-from harness import BINARY, EndToEnd
+from tests.e2e.support.command_help import all_commands, command_help
+from tests.kit.harness import BINARY, EndToEnd
 
 
 def split_examples(text):

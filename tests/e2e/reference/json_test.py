@@ -3,20 +3,19 @@
 import functools
 import json
 import os
-import pathlib
 import re
 import socket
 import subprocess
 import unittest
 
-from command_help import all_commands, command_help
-from harness import BINARY, CORRUPT, FAILED, OK, UNREACHABLE, USAGE, free_port
-from hosts import NO_FUSE, Host, Hosts, wait_until
-from mount_test import setUpModule  # noqa: F401 (unittest calls it)
-from replicas_images_test import APP, Registry
-from saved_images import docker_files, tar
+from tests.e2e.mount.mount_test import setUpModule  # noqa: F401 (unittest calls it)
+from tests.e2e.replicas.replicas_images_test import APP, Registry
+from tests.e2e.support.command_help import all_commands, command_help
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, CORRUPT, FAILED, OK, UNREACHABLE, USAGE, free_port
+from tests.kit.hosts import NO_FUSE, Host, Hosts, wait_until
+from tests.kit.saved_images import docker_files, tar
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 # `keys` only groups its subcommands.
 WITHOUT_JSON = {"agent", "completion", "keys"}
 # By cp_test.py and init_test.py, which have the hosts for them.

@@ -1,15 +1,15 @@
 """p2p man: each command has a page, complete and without a warning."""
 
-import pathlib
 import re
 import shutil
 import subprocess
 import unittest
 
-from command_help import all_commands, command_help
-from harness import OK, USAGE, EndToEnd
+from tests.e2e.support.command_help import all_commands, command_help
+from tests.kit.checkout import ROOT
+from tests.kit.harness import OK, USAGE, EndToEnd
 
-PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/troubleshooting.md"
+PAGE = ROOT / "docs/troubleshooting.md"
 
 
 class Man(EndToEnd):

@@ -11,10 +11,10 @@ import subprocess
 import time
 import unittest
 
-from address_test import can_make_hosts
-from builds import Builds
-from harness import BINARY, DEADLINE, EXISTS, OK, REFUSED, UNREACHABLE, USAGE
-from hosts import Host, needs_fuse, wait_release
+from tests.e2e.support.builds import Builds
+from tests.e2e.transfer.address_test import can_make_hosts
+from tests.kit.harness import BINARY, DEADLINE, EXISTS, OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.hosts import Host, needs_fuse, wait_release
 
 
 def warnings(process):

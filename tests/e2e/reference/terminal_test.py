@@ -11,7 +11,7 @@ import time
 import unicodedata
 import unittest
 
-from harness import BINARY, DEADLINE, OK, UNREACHABLE, EndToEnd
+from tests.kit.harness import BINARY, DEADLINE, OK, UNREACHABLE, EndToEnd
 
 CTRL_C = b"\x03"
 

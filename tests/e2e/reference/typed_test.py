@@ -6,7 +6,7 @@ import signal
 import subprocess
 import unittest
 
-from harness import BINARY, OK, USAGE, EndToEnd, free_port
+from tests.kit.harness import BINARY, OK, USAGE, EndToEnd, free_port
 
 
 class Typed(EndToEnd):

@@ -7,11 +7,11 @@ import signal
 import time
 import unittest
 
-from harness import CORRUPT, FAILED, INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from hosts import MIB, Host, files_in, http_get, wait_until
-from object_store_test import ObjectStore
-from object_stores import S3, Hub
-from released_test import OLD, Versions, both_ways, free_gossip_port
+from tests.e2e.object_stores.object_store_test import ObjectStore
+from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossip_port
+from tests.kit.harness import CORRUPT, FAILED, INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, free_port
+from tests.kit.hosts import MIB, Host, files_in, http_get, wait_until
+from tests.kit.object_stores import S3, Hub
 
 SHORT_GRACE = ("--replica-grace", "2s")
 

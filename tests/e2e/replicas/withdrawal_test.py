@@ -5,9 +5,9 @@ import os
 import signal
 import unittest
 
-from harness import INTERRUPTED, LIMIT, OK, REFUSED, USAGE
-from hosts import wait_release, wait_until
-from retention_test import Fleet
+from tests.e2e.replicas.retention_test import Fleet
+from tests.kit.harness import INTERRUPTED, LIMIT, OK, REFUSED, USAGE
+from tests.kit.hosts import wait_release, wait_until
 
 KB = 1000
 

@@ -10,7 +10,7 @@ import tempfile
 import time
 import urllib.request
 
-from harness import DEADLINE, free_port
+from tests.kit.harness import DEADLINE, free_port
 
 BROWSER = "chromium-headless-shell"  # starts with half the CPU time of the full browser
 FLAGS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",

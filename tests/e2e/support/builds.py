@@ -1,15 +1,14 @@
 """Makes and unpacks packages, and runs transfers between two builds of p2p."""
 
 import os
-import pathlib
 import re
 import shlex
 import subprocess
 
-from harness import OK, USAGE
-from hosts import Host, Hosts
+from tests.kit.checkout import ROOT
+from tests.kit.harness import OK, USAGE
+from tests.kit.hosts import Host, Hosts
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 # ./dev installs these.
 OLD_GLIBC = ROOT / f"build/glibc-2.28-{os.uname().machine}/{os.uname().machine}-conda-linux-gnu/sysroot/lib64"
 OLD_LIBCURL = ROOT / "build/libcurl-7.61/lib"

@@ -4,7 +4,7 @@ import dataclasses
 import re
 import subprocess
 
-from harness import BINARY
+from tests.kit.harness import BINARY
 
 
 @dataclasses.dataclass

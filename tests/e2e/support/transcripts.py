@@ -10,11 +10,11 @@ import signal
 import subprocess
 import time
 
-from cp_test import RSH
-from harness import BINARY, DEADLINE, OK, Poll
-from hosts import Hosts
+from tests.e2e.cp.cp_test import RSH
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, DEADLINE, OK, Poll
+from tests.kit.hosts import Hosts
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.M | re.S)
 PROMPT = re.compile(r"^([\w-]*)\$ +(.*)\n", re.M)

@@ -6,8 +6,8 @@ import shutil
 import subprocess
 import unittest
 
-from harness import BINARY, EndToEnd
-from transcripts import ROOT
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, EndToEnd
 
 # `beside NAME HERE THERE` makes a host on a cable of its own, with these addresses at its ends. $NAME runs a command there.
 CLUSTER = r"""

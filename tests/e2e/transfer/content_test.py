@@ -4,7 +4,7 @@ import os
 import time
 import unittest
 
-from harness import CORRUPT, OK, USAGE, EndToEnd
+from tests.kit.harness import CORRUPT, OK, USAGE, EndToEnd
 
 
 class Contents(EndToEnd):

@@ -3,7 +3,7 @@
 import itertools
 import typing
 
-from harness import MALFORMED, UNREACHABLE, USAGE
+from tests.kit.harness import MALFORMED, UNREACHABLE, USAGE
 
 SOURCES = ("link", "name", "url", "sha256", "listname", "listid")
 OUTPUTS = ("path", "stdout", "store", "detached", "mount", "http", "follow")

@@ -1,6 +1,6 @@
 """Every source with every output. Each cell of matrix_cells.py compares the result and counts the bytes on the wire.
 
-A test is named after its cell: python3 -m unittest matrix_test.py -k link_mount_agent_key
+A test is named after its cell: python3 -m unittest tests.e2e.transfer.matrix_test -k link_mount_agent_key
 """
 
 import itertools
@@ -11,11 +11,11 @@ import signal
 import time
 import unittest
 
-from harness import OK, UNREACHABLE, free_port
-from hosts import (CHUNK, COPIES_WITH_READERS, IN_FLIGHT, MIB, SAMPLE_STEP, Host, Hosts, digest, http_get, needs_fuse, samples, wait_mounted,
-                   wait_release, wait_until)
-from matrix_cells import TABLE
-from web_origin_test import LARGE, Origin
+from tests.e2e.downloads.web_origin_test import LARGE, Origin
+from tests.e2e.transfer.matrix_cells import TABLE
+from tests.kit.harness import OK, UNREACHABLE, free_port
+from tests.kit.hosts import (CHUNK, COPIES_WITH_READERS, IN_FLIGHT, MIB, SAMPLE_STEP, Host, Hosts, digest, http_get, needs_fuse, samples,
+                             wait_mounted, wait_release, wait_until)
 
 SIGNALS = {"term": signal.SIGTERM, "kill": signal.SIGKILL}
 SELECTED = {"": ("a.bin", "b.bin", "deep/c.bin"), "only": ("b.bin",), "except": ("a.bin", "deep/c.bin")}

@@ -3,7 +3,7 @@
 import subprocess
 import unittest
 
-from harness import DEADLINE, EXISTS, OK, USAGE, EndToEnd, Process
+from tests.kit.harness import DEADLINE, EXISTS, OK, USAGE, EndToEnd, Process
 
 
 class Output(EndToEnd):

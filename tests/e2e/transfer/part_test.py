@@ -3,7 +3,7 @@
 import json
 import unittest
 
-from harness import CORRUPT, EXISTS, OK, USAGE, EndToEnd
+from tests.kit.harness import CORRUPT, EXISTS, OK, USAGE, EndToEnd
 
 PARTS = ("--listen", "127.0.0.1:0")
 

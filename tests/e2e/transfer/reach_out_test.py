@@ -3,7 +3,7 @@
 import time
 import unittest
 
-from harness import OK, UNREACHABLE, EndToEnd, free_port
+from tests.kit.harness import OK, UNREACHABLE, EndToEnd, free_port
 
 MIB = 1024 * 1024
 

@@ -9,12 +9,12 @@ import time
 import unittest
 from unittest import mock
 
-from builds import Builds
-from cp_test import Copies
-from harness import BINARY, LIMIT, OK, UNREACHABLE
-from hosts import wait_until
-from released_test import OLD, Versions
-from sync_test import PREFIX, Synced
+from tests.e2e.cp.cp_test import Copies
+from tests.e2e.object_stores.sync_test import PREFIX, Synced
+from tests.e2e.support.builds import Builds
+from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.kit.harness import BINARY, LIMIT, OK, UNREACHABLE
+from tests.kit.hosts import wait_until
 
 SETTLE_SECONDS = 2.2  # p2p trusts no stamp of a younger file
 
@@ -66,7 +66,7 @@ class Connections(Synced):
             def __len__(self):
                 return 9 << 30
 
-        self.enterContext(mock.patch("object_stores.PAGE", 1000))
+        self.enterContext(mock.patch("tests.kit.object_stores.PAGE", 1000))
         self.s3.files.clear()
         for number in range(3000):
             self.put(f"{number:04}", b"x" * 1000)

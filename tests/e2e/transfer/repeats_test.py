@@ -5,8 +5,8 @@ import random
 import shutil
 import unittest
 
-from harness import OK, Proxy
-from hosts import Host, Hosts, needs_fuse, wait_until
+from tests.kit.harness import OK, Proxy
+from tests.kit.hosts import Host, Hosts, needs_fuse, wait_until
 
 MB = 1_000_000
 

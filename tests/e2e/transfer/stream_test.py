@@ -5,7 +5,7 @@ import subprocess
 import threading
 import unittest
 
-from harness import BINARY, DEADLINE, FAILED, INTERRUPTED, OK, USAGE, EndToEnd, Proxy
+from tests.kit.harness import BINARY, DEADLINE, FAILED, INTERRUPTED, OK, USAGE, EndToEnd, Proxy
 
 
 class Stream(EndToEnd):

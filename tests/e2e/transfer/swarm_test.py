@@ -5,7 +5,7 @@ import os
 import signal
 import unittest
 
-from harness import CORRUPT, EXISTS, OK, UNREACHABLE, EndToEnd, Proxy, flip_bytes, port_of
+from tests.kit.harness import CORRUPT, EXISTS, OK, UNREACHABLE, EndToEnd, Proxy, flip_bytes, port_of
 
 MIB = 1024 * 1024
 

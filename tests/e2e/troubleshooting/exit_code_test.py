@@ -6,7 +6,7 @@ import pathlib
 import socket
 import unittest
 
-from harness import (CORRUPT, EXISTS, FAILED, LIMIT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, free_port)
+from tests.kit.harness import CORRUPT, EXISTS, FAILED, LIMIT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, free_port
 
 LINKED = ("fetch", "inspect", "verify", "lookup", "members", "reachability")
 

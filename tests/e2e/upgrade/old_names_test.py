@@ -3,8 +3,8 @@
 import signal
 import unittest
 
-from command_help import all_commands, command_help
-from harness import OK, USAGE, EndToEnd
+from tests.e2e.support.command_help import all_commands, command_help
+from tests.kit.harness import OK, USAGE, EndToEnd
 
 RENAMED = {"--canary": "--first", "--bake-time": "--well-for", "--rollback": "--back", "--stall-timeout": "--patience", "--threads": "--lanes"}
 

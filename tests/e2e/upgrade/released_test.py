@@ -5,28 +5,23 @@ import functools
 import itertools
 import json
 import os
-import pathlib
 import re
 import shutil
 import signal
 import socket
 import subprocess
-import sys
 import tarfile
 import time
 import unittest
 
-from harness import BINARY, DEADLINE, MALFORMED, OK, REFUSED, USAGE, Poll, Proxy, free_port
-from hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, samples, wait_release, wait_until
-from object_stores import Hub
-from released_binaries import NoBinary, released_binary
-from store_test import Redis
-from upstream import Upstream, sha256
-
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/released"))
-
-import contents  # noqa: E402
+from tests.e2e.clusters.store_test import Redis
+from tests.kit.checkout import ROOT
+from tests.kit.harness import BINARY, DEADLINE, MALFORMED, OK, REFUSED, USAGE, Poll, Proxy, free_port
+from tests.kit.hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, samples, wait_release, wait_until
+from tests.kit.object_stores import Hub
+from tests.kit.released_binaries import NoBinary, released_binary
+from tests.kit.upstream import Upstream, sha256
+from tests.released import contents
 
 OLD, NEW = "released", "new"
 

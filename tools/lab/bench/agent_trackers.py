@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """An agent with many contents that is restarted several times in a row, and its tracker with the limits that it has by default:
 how long it takes until all contents are announced, how many connections the tracker turned away, and what the agent holds open.
 
@@ -13,15 +13,12 @@ import pathlib
 import re
 import signal
 import subprocess
-import sys
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
-import measure
-
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "cluster"))
-import network  # noqa: E402
+from tools.lab.bench import measure
+from tools.lab.cluster import network
 
 TRACKER_PORT = 7000
 HTTP = "127.0.0.1:7001"

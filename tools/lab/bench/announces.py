@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """How many announces a second a tracker answers, with 15,000 peers of one content, each asking for 50.
 
 p2p's tracker over persistent sealed connections, one for each peer, beside Debian's opentracker over UDP (BEP 15, nothing
@@ -16,7 +16,7 @@ import subprocess
 import sys
 import time
 
-import measure
+from tools.lab.bench import measure
 
 TRACKER_CORE, LOAD_CORE = "0", "1"
 OPENTRACKER = "/usr/bin/opentracker"

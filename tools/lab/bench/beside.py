@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Compares two p2p binaries on the workloads of pair, folder, small and mount. No other program is measured.
 
 Each binary fetches from a seeder of its own version. They alternate, and swap places every round.
@@ -13,9 +13,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterator
 
-import folder
-import measure
-import mount
+from tools.lab.bench import folder, measure, mount
 
 Figures = dict[str, float]  # seconds, by what was measured
 Trial = Callable[[], Figures]

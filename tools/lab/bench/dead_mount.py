@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """What an agent still does while the disk under one of its seeded paths does not answer, as a dead network mount: how long
 each takes while all disks are well, and while one hangs. Needs root and /dev/fuse; runs in a mount namespace of its own."""
 
@@ -12,8 +12,8 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-import measure
-import stuck_disk
+from tests.kit.checkout import python_command
+from tools.lab.bench import measure, stuck_disk
 
 MIB = 32  # of each content
 GIVEN_UP = 25.0  # seconds
@@ -103,7 +103,7 @@ def restart(agent: Agent) -> dict[str, float | None]:
 def sections(options: argparse.Namespace) -> Iterator[measure.Section]:
     if "P2P_OWN_MOUNTS" not in os.environ:  # once more, where nobody else meets the mount
         os.environ["P2P_OWN_MOUNTS"] = "1"
-        os.execvp("unshare", ["unshare", "--mount", sys.executable, *sys.argv])
+        os.execvp("unshare", ["unshare", "--mount", *python_command(*sys.argv)])
     with measure.scratch_folder() as folder:
         (folder / "disk").mkdir()
         (folder / "mount").mkdir()

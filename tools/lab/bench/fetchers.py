@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """What a seeder's work costs: its CPU for each GiB that it sends, to one fetcher and to four at once.
 
 Four fetch the same content at the same time and pass it on to each other, as they do in real life; so the seeder sends less
@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 
-import measure
+from tools.lab.bench import measure
 
 FETCHERS = 4
 GIB = 1 << 30

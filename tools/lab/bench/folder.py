@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """A folder of many small files, from a seeder that runs already into a new folder: `p2p fetch` beside a tar that nginx serves
 in the clear, made beforehand, fetched by curl into a file and then unpacked (the reference), or piped into tar.
 
@@ -9,7 +9,7 @@ third way syncs after tar as well.
 import os
 import subprocess
 
-import measure
+from tools.lab.bench import measure
 
 REFERENCE = "curl to a file, then tar"
 

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """How soon a file can be seeded: `p2p seed` until its link is out, beside Debian's b3sum on the same cores, in turn.
 
 The file is random, in tmpfs. Both have as many threads as they are given cores. Then the same seed again, with the hashes that
@@ -10,7 +10,7 @@ import statistics
 import subprocess
 import time
 
-import measure
+from tools.lab.bench import measure
 
 
 class Seed:

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Kills an agent by SIGKILL in the middle of copying out, pinning, seeding and removing, and looks whether it lost
 anything: what a command said with exit code 0 must hold after the restart, without hashing anything again, and a command
 that was cut off must do its work when it is typed again."""
@@ -13,7 +13,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-import measure
+from tools.lab.bench import measure
 
 CONTENTS = 6
 FILES = 60  # of a content

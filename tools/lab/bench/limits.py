@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """How exactly limits of bandwidth are kept: one process that is limited, one or four others at its other side that are not.
 
 What counts is what the limits count, every byte on the TCP connections: what the limited process wrote to (wchar of
@@ -16,7 +16,7 @@ import statistics
 import subprocess
 import time
 
-import measure
+from tools.lab.bench import measure
 
 # Bytes a second, and how many are at the other side after one alone: at the highest rates more would measure the machine.
 RATES = ((50_000, 4), (1_000_000, 4), (20_000_000, 4), (200_000_000, None))

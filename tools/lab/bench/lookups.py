@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """What the death of one tracker of three costs those who are announced there and look others up all the while.
 
 Three trackers and hundreds of peers of many contents (tools/lab/bench/lookup_load.cc: the real announce client and transport,
@@ -17,7 +17,7 @@ import subprocess
 import sys
 import time
 
-import measure
+from tools.lab.bench import measure
 
 FULL_WITHIN_S = 120  # or the run hangs
 

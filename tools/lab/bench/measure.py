@@ -17,8 +17,7 @@ import sys
 import tempfile
 import time
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
-from trees import remove_tree  # noqa: E402
+from tools.lab.cluster.trees import remove_tree
 
 TICKS = os.sysconf("SC_CLK_TCK")
 # Whoever is not root could not read what the processes have used otherwise.

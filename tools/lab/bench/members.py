@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """A hundred members of a cluster on loopback, all joining through one, beside serf: how long until each knows all, and what
 a member costs when nothing happens.
 
@@ -18,7 +18,7 @@ import sys
 import tempfile
 import time
 
-import measure
+from tools.lab.bench import measure
 
 AGREE_WITHIN_S = 120  # or the run hangs
 SETTLE_S = 12

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """The memory of a seeder and of the fetchers of a large content, who give to each other as well: the peak of what is resident,
 and what it is made of (anonymous, of files, shared).
 
@@ -11,7 +11,7 @@ import signal
 import subprocess
 import time
 
-import measure
+from tools.lab.bench import measure
 
 MIB = 1 << 20
 KINDS = ("RssAnon", "RssFile", "RssShmem")

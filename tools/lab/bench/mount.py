@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """How soon and how fast programs read a content that `p2p mount` shows (root, /dev/fuse).
 
 Two hosts with a shaped link between them: one seeds, the other mounts, each time with an empty cache. Reads are made by this
@@ -20,11 +20,9 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "cluster"))
-import measure  # noqa: E402
-import network  # noqa: E402
-import paths  # noqa: E402
-from scenario import Link  # noqa: E402
+from tools.lab.bench import measure, paths
+from tools.lab.cluster import network
+from tools.lab.cluster.scenario import Link
 
 GIGABIT, HUNDRED_MEGABIT = 1000, 100  # Mbit/s
 ROUND_TRIP_MS = 1
@@ -33,7 +31,6 @@ READS = 15  # of a block, in each mount
 RANDOM_READS = 20_000  # from the page cache
 DEBIAN_PYTHON = "/usr/bin/python3"
 DEADLINE_S = 120
-
 
 # Answers each number of four bytes with so many.
 BARE_SERVER = """

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """One pair of hosts' worth of work on this machine: a file of random bytes from one process to another over loopback,
 from page cache to tmpfs.
 
@@ -15,7 +15,7 @@ import subprocess
 import sys
 import threading
 
-import measure
+from tools.lab.bench import measure
 
 DEBIAN_PYTHON = "/usr/bin/python3"  # the one that Debian's libtorrent is for
 

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """One file from a far host to this one: over a path with delay and loss, beside curl and aria2 (root).
 
     paths.py [--binary build/release/bin/p2p] [--rounds N] [--path NAME]... [--only PART]...
@@ -24,9 +24,8 @@ import sys
 import time
 from collections.abc import Iterator
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "cluster"))
-import measure  # noqa: E402
-import network  # noqa: E402
+from tools.lab.bench import measure
+from tools.lab.cluster import network
 
 NEAR, FAR, WIRE = "near", "far", "wire"
 ADDRESSES = {NEAR: "10.78.0.1", FAR: "10.78.0.2"}

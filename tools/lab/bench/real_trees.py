@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Real folders, sparse images, updates and kills, each beside `rsync -aHSX` (root, /dev/fuse).
 
 Both programs fetch from a server that runs already: `p2p seed`, and an rsync daemon, which does not encrypt. They run in a network
@@ -20,13 +20,9 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-import measure
-import mount
-import update_kills
-from folder import make_tree
-
-import network  # measure has put tools/lab/cluster on the path
-import paths
+from tools.lab.bench import measure, mount, paths, update_kills
+from tools.lab.bench.folder import make_tree
+from tools.lab.cluster import network
 
 P2P, RSYNC = "p2p", "rsync"
 RSYNC_COMMAND = ("rsync", "-aHSX", "--numeric-ids")

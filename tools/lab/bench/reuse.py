@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """A new release where the last one lies: `p2p fetch --from` beside casync and zsync, on two successive releases of packages from
 Debian's archive: the Linux sources, as an archive (tar) and as a folder, and a program of compiled code, as a folder.
 
@@ -18,7 +18,8 @@ import subprocess
 import sys
 import tempfile
 
-import measure
+from tests.kit.checkout import python_command
+from tools.lab.bench import measure
 
 SOURCES = "linux-source-6.1"
 PROGRAM = "libreoffice-core"
@@ -181,7 +182,7 @@ def missing(options):
 
 def section(title, package, versions, old, new, folder, options):
     folder.mkdir()
-    command = ["unshare", "--net", sys.executable, os.path.abspath(__file__), "--binary", options.binary, "--rounds",
+    command = ["unshare", "--net", *python_command(os.path.abspath(__file__)), "--binary", options.binary, "--rounds",
                str(options.rounds), "--inside", "--old", old, "--new", new, "--folder", folder]
     runs = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout.splitlines()[-1])
 

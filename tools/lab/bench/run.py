@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Runs the benchmarks, all or those named, and prints their figures and targets.
 
     run.py [--rounds N] [--page] [NAME...]     a name is that of a file here; all of them by default
@@ -15,13 +15,14 @@ import platform
 import subprocess
 import sys
 
-import measure
+from tests.kit.checkout import ROOT
+from tools.lab.bench import measure
 
 # In the order of the page.
 BENCHMARKS = ("pair", "fetchers", "hashing", "folder", "small", "memory", "limits", "announces", "lookups", "members", "swarm_core", "reuse",
               "paths", "mount", "trees")
-MODULES = {"trees": "real_trees"}  # tools/lab/cluster has a trees.py
-PAGE = pathlib.Path(__file__).resolve().parents[3] / "docs" / "performance.md"
+MODULES = {"trees": "real_trees"}
+PAGE = ROOT / "docs" / "performance.md"
 
 
 def machine():
@@ -46,7 +47,7 @@ def commit():
 
 
 def run(name, rounds):
-    module = importlib.import_module(MODULES.get(name, name))
+    module = importlib.import_module("tools.lab.bench." + MODULES.get(name, name))
     parser = measure.arguments(name)
     getattr(module, "extend", lambda _: None)(parser)
     for section in module.sections(parser.parse_args(["--rounds", str(rounds)] if rounds else [])):
@@ -75,7 +76,7 @@ def main():
     parser.add_argument("--page", action="store_true", help="put the sections of those named into the page")
     parser.add_argument("--beside", metavar="BINARY", help="compare with this p2p instead of other programs")
     if any(argument.partition("=")[0] == "--beside" for argument in sys.argv):
-        beside = importlib.import_module("beside")
+        beside = importlib.import_module("tools.lab.bench.beside")
         return measure.main(beside.__doc__, beside.sections, beside.extend)
     options = parser.parse_args()
     revision = commit()

@@ -1,10 +1,10 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """What a fetch costs beside its bytes: a file of 1 KiB from a seeder on this host, from the start of the process to its exit.
 On tmpfs and on the disk, where the file is synced."""
 
 import statistics
 
-import measure
+from tools.lab.bench import measure
 
 
 class Fetch:

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """How many events a second the swarm core alone takes on one core, and what a pick of a chunk costs with few chunks and with
 many (tools/lab/bench/swarm_core.cc)."""
 
@@ -7,7 +7,7 @@ import os
 import statistics
 import subprocess
 
-import measure
+from tools.lab.bench import measure
 
 
 def sections(options):

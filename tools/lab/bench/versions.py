@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Two versions of p2p side by side, so that a change that makes it slower is seen: a large file, a folder of many small files and
 a file of 1 KiB, each fetched by either version from a seeder of its own, in turn.
 
@@ -10,8 +10,7 @@ import contextlib
 import pathlib
 from collections.abc import Iterator
 
-import folder as many_files
-import measure
+from tools.lab.bench import folder as many_files, measure
 
 
 class Fetch:

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Runs every lab but `guest`, `large` and `soak` at its smallest size, one after the other, and prints a table of the results.
 
 This shows that the labs and what they test still work; figures at these sizes mean little. Needs root.
@@ -12,9 +12,8 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True
-
-from network import SKIPPED  # noqa: E402
+from tests.kit.checkout import ROOT, python_command
+from tools.lab.cluster.network import SKIPPED
 
 HERE = pathlib.Path(__file__).resolve().parent
 TIMEOUT_S, CLEANUP_TIMEOUT_S = 900, 60
@@ -56,7 +55,7 @@ def run_lab(command: list[str]) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("labs", nargs="*", metavar="LAB", help=f"only these, of {', '.join(LABS)}")
-    parser.add_argument("--binary", type=pathlib.Path, default=HERE.parents[2] / "build/release/bin/p2p")
+    parser.add_argument("--binary", type=pathlib.Path, default=ROOT / "build/release/bin/p2p")
     parser.add_argument("--package", help="the Debian package for `deploy`; the one in build/deb by default")
     options = parser.parse_args()
     if unknown := set(options.labs) - set(LABS):
@@ -68,7 +67,7 @@ def main() -> int:
             arguments.append(f"--package={options.package}")
         print(f"== {name}: {script} {' '.join(arguments)}", flush=True)
         start = time.monotonic()
-        result = run_lab([sys.executable, "-B", str(HERE / script), *arguments, f"--binary={options.binary.resolve()}"])
+        result = run_lab(python_command(HERE / script, *arguments, f"--binary={options.binary.resolve()}"))
         results.add(result)
         rows.append(f"{name:10} {time.monotonic() - start:7.0f}  {result}")
     print("", "LAB        SECONDS  RESULT", *rows, sep="\n")

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Measures agents on a busy cluster: 8 hosts and a seeder at 50 Mbit/s, 64 MiB for each host, unless a row says otherwise.
 
   one               one content
@@ -27,17 +27,13 @@ import resource
 import sys
 from collections.abc import Callable
 
-sys.dont_write_bytecode = True
-
-import busy_http  # noqa: E402
-import busy_libtorrent  # noqa: E402
-import busy_workloads  # noqa: E402
-import network  # noqa: E402
-from busy_loads import ROWS, Load, load_of  # noqa: E402
-from busy_testbed import BusyTestbed  # noqa: E402
-from busy_workloads import Binaries  # noqa: E402
-from comparison import OTHER, THIS, Comparison, Figures, Trial  # noqa: E402
-from testbed import executable, positive, run_lab  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import busy_http, busy_libtorrent, busy_workloads, network
+from tools.lab.cluster.busy_loads import ROWS, Load, load_of
+from tools.lab.cluster.busy_testbed import BusyTestbed
+from tools.lab.cluster.busy_workloads import Binaries
+from tools.lab.cluster.comparison import OTHER, THIS, Comparison, Figures, Trial
+from tools.lab.cluster.testbed import executable, positive, run_lab
 
 COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "median_by_bound": "median/bound", "seeder_copies": "seeder",
            "received_copies": "received", "bytes_by_plain": "bytes/plain", "cpu_s_per_gib": "CPU s/GiB",
@@ -92,7 +88,7 @@ def run(loads: dict[str, Load], options: argparse.Namespace) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rows", nargs="*", metavar="ROW")
-    parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"))
+    parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
     parser.add_argument("--beside", type=executable, metavar="BINARY", help="another p2p to compare with")
     parser.add_argument("--mixed", action="store_true", help="also run half of the agents on each binary, with a seeder of either")
     parser.add_argument("--libtorrent", action="store_true", help="also run libtorrent, in rows that are plain fetches without NAT")

@@ -2,9 +2,9 @@
 
 import pathlib
 
-from busy_testbed import SEEDER, BusyTestbed, verify
-from comparison import Figures
-from testbed import Command
+from tools.lab.cluster.busy_testbed import SEEDER, BusyTestbed, verify
+from tools.lab.cluster.comparison import Figures
+from tools.lab.cluster.testbed import Command
 
 HTTP_PORT = 8000
 

@@ -6,14 +6,15 @@ import signal
 import subprocess
 import time
 
-from busy_loads import Load
-from busy_testbed import SEEDER, BusyTestbed, verify
-from comparison import Figures
-from network import CannotRun
-from testbed import Command
+from tests.kit.checkout import python_command
+from tools.lab.cluster.busy_loads import Load
+from tools.lab.cluster.busy_testbed import SEEDER, BusyTestbed, verify
+from tools.lab.cluster.comparison import Figures
+from tools.lab.cluster.network import CannotRun
+from tools.lab.cluster.testbed import Command
 
 PYTHON = "/usr/bin/python3"  # the interpreter that has Debian's modules
-PEER = (PYTHON, pathlib.Path(__file__).resolve().with_name("libtorrent_peer.py"))
+PEER = python_command(pathlib.Path(__file__).resolve().with_name("libtorrent_peer.py"), interpreter=PYTHON)
 
 
 def check_installed() -> None:

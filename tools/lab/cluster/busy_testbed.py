@@ -13,13 +13,13 @@ import string
 import time
 from collections.abc import Callable
 
-import network
-from busy_loads import Load
-from comparison import Figures
-from lab import cpu_times, write_random
-from nat_network import NatNetwork
-from scenario import Link, chunk_rule
-from testbed import Failed, Testbed
+from tools.lab.cluster import network
+from tools.lab.cluster.busy_loads import Load
+from tools.lab.cluster.comparison import Figures
+from tools.lab.cluster.lab import cpu_times, write_random
+from tools.lab.cluster.nat_network import NatNetwork
+from tools.lab.cluster.scenario import Link, chunk_rule
+from tools.lab.cluster.testbed import Failed, Testbed
 
 SEEDER, TRACKER = "seeder", "tracker"
 TRACKER_RATE = 10e9 / 8

@@ -8,11 +8,11 @@ import time
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from busy_testbed import SEEDER, TRACKER, BusyTestbed, verify
-from comparison import Figures
-from lab import TRACKER_PORT
-from testbed import Command, Failed
-from trees import mount_points
+from tools.lab.cluster.busy_testbed import SEEDER, TRACKER, BusyTestbed, verify
+from tools.lab.cluster.comparison import Figures
+from tools.lab.cluster.lab import TRACKER_PORT
+from tools.lab.cluster.testbed import Command, Failed
+from tools.lab.cluster.trees import mount_points
 
 # The hotfix starts when the links have had time for this share of a background content of so many times its size.
 BACKGROUND_HEAD_START, BACKGROUND_FACTOR = 0.225, 20

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Many hosts on this one machine, with the real p2p binary: how near does a swarm come to what its links allow?
 
     tools/lab/cluster/cluster.py tools/lab/scenarios/lab-40.toml [--binary build/release/bin/p2p] [--json] [--timeline] [--gossip]
@@ -53,14 +53,10 @@ import pathlib
 import signal
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
-sys.dont_write_bytecode = True
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import lab, network, scenario as scenarios
 
-import lab  # noqa: E402
-import network  # noqa: E402
-import scenario as scenarios  # noqa: E402
-
-DEFAULT_BINARY = pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"
+DEFAULT_BINARY = ROOT / "build/release/bin/p2p"
 
 
 def parse_arguments(arguments):

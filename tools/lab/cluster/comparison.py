@@ -6,7 +6,7 @@ import statistics
 import sys
 from collections.abc import Callable, Mapping, Sequence
 
-from lab import Failed
+from tools.lab.cluster.lab import Failed
 
 THIS, OTHER = "this", "other"
 NAME_WIDTH = 20

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """`p2p cp` to hosts with real sshd, beside parallel scp, parallel rsync and pdcp (root).
 
     cp.py [file | update] [--hosts 16] [--mib 256] [--mbit 100] [--rounds 3] [--only p2p]
@@ -19,10 +19,11 @@ import statistics
 import sys
 import time
 
-import network
-from scenario import Link
-from testbed import Command, Testbed, executable, positive, run_lab
-from lab import Failed
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.lab import Failed
+from tools.lab.cluster.scenario import Link
+from tools.lab.cluster.testbed import Command, Testbed, executable, positive, run_lab
 
 SOURCE = "source"
 MOST_BOUNDS, MOST_COPIES = 1.25, 1.3
@@ -140,7 +141,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("row", nargs="?", choices=("file", "update"), help="default: both")
     parser.add_argument("--files", type=positive(int), default=20_000)
-    parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"))
+    parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
     parser.add_argument("--hosts", type=positive(int), default=16)
     parser.add_argument("--mib", type=positive(float), default=256)
     parser.add_argument("--mbit", type=positive(float), default=100)

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Deployments as they are in earnest: 20 hosts with systemd and sshd, Ansible and ssh, a full disk, a power cut, Prometheus.
 
     tools/lab/cluster/deploy.py [--until STEP | --only STEP] [--hosts 20] [--package build/deb/p2p_*.deb] [--debian build/lab/debian]
@@ -46,16 +46,11 @@ import tempfile
 import time
 from collections.abc import Iterator
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
-sys.dont_write_bytecode = True
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import host, network, released_package
+from tools.lab.cluster.scenario import Link
+from tools.lab.cluster.trees import remove_tree
 
-import host  # noqa: E402
-import network  # noqa: E402
-import released_package  # noqa: E402
-from scenario import Link  # noqa: E402
-from trees import remove_tree  # noqa: E402
-
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 DEPLOY = ROOT / "tools/deploy"
 LOG = ROOT / "build/lab/deploy.log"  # of a run that failed
 REFUSED, DISK_FULL, ROLLOUT_FAILED = 5, 6, 10  # exit codes of p2p

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Data of real sizes on a real disk (root). Each time includes the hashing and a final sync.
 
   model      4 cold shards to one host, beside a local cp and rsync
@@ -20,14 +20,13 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 
-sys.dont_write_bytecode = True
-
-import network  # noqa: E402
-from comparison import Comparison, Figures  # noqa: E402
-from cp import SETTLE_SECONDS, SOURCE, start_sshd  # noqa: E402
-from scenario import Link  # noqa: E402
-from testbed import Command, Failed, Testbed, executable, positive, run_lab  # noqa: E402
-from trees import remove_tree  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.comparison import Comparison, Figures
+from tools.lab.cluster.cp import SETTLE_SECONDS, SOURCE, start_sshd
+from tools.lab.cluster.scenario import Link
+from tools.lab.cluster.testbed import Command, Failed, Testbed, executable, positive, run_lab
+from tools.lab.cluster.trees import remove_tree
 
 MIB = 1 << 20
 SHARDS, FILES_PER_FOLDER, FILE_BYTES = 4, 1000, 4096
@@ -238,7 +237,7 @@ def run_row(row: str, options: argparse.Namespace) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rows", nargs="*", metavar="ROW", help="all by default")
-    parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"))
+    parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
     parser.add_argument("--beside", type=executable, metavar="BINARY", help="another p2p to compare with")
     parser.add_argument("--only", action="append", choices=("local", "rsync", *P2P_WAYS), help="may be repeated")
     parser.add_argument("--mib", type=positive(float), default=8192, help="of the model; the neighbour has 1/4 of it, and the fleet 1/16")

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Measures one transfer between two hosts on a fast link.
 
   flows      the link limits each TCP connection, as clouds do; beside aria2 with eight connections, and libtorrent
@@ -22,16 +22,14 @@ import statistics
 import sys
 import time
 
-sys.dont_write_bytecode = True
-
-import busy_libtorrent  # noqa: E402
-import network  # noqa: E402
-from busy_http import serve_url  # noqa: E402
-from busy_loads import Load  # noqa: E402
-from busy_testbed import SEEDER, BusyTestbed, Failed, verify  # noqa: E402
-from busy_workloads import Agents, Binaries  # noqa: E402
-from comparison import Comparison, Figures, Trial  # noqa: E402
-from testbed import Command, executable, positive, run_lab, touch_free_memory  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import busy_libtorrent, network
+from tools.lab.cluster.busy_http import serve_url
+from tools.lab.cluster.busy_loads import Load
+from tools.lab.cluster.busy_testbed import SEEDER, BusyTestbed, Failed, verify
+from tools.lab.cluster.busy_workloads import Agents, Binaries
+from tools.lab.cluster.comparison import Comparison, Figures, Trial
+from tools.lab.cluster.testbed import Command, executable, positive, run_lab, touch_free_memory
 
 LINK_COLUMNS = {"last_s": "time, s", "by_bound": "time/bound", "connections": "connections"}
 COST_COLUMNS = {"s_per_gib": "s/GiB", "cpu_s_per_gib": "CPU s/GiB", "busiest": "busiest", "written": "written", "connections": "connections"}
@@ -143,7 +141,7 @@ def run(options: argparse.Namespace) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rows", nargs="*", metavar="ROW")
-    parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"))
+    parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
     parser.add_argument("--beside", type=executable, metavar="BINARY", help="another p2p to compare with")
     parser.add_argument("--rounds", type=positive(int), default=3, help="runs of each contender; the figures are medians (default: 3)")
     parser.add_argument("--mib", type=positive(float), help="default: 128 for flows and shared, else 1024")

@@ -12,10 +12,9 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
-
-import network  # noqa: E402
-from scenario import Link  # noqa: E402
+from tests.kit.checkout import python_command
+from tools.lab.cluster import network
+from tools.lab.cluster.scenario import Link
 
 TRACKER_PORT, SEED_PORT, STORE_PORT = 7000, 7100, 6379
 RATE = 100e6 / 8
@@ -99,8 +98,8 @@ class Fleet:
 
     def ask_store(self, *arguments: str | bytes) -> bytes:
         """The raw reply of the store that the tracker has, to one command."""
-        child = subprocess.run([sys.executable, __file__, *(word.hex() if isinstance(word, bytes) else word.encode().hex()
-                                                            for word in arguments)],
+        child = subprocess.run([*python_command(__file__), *(word.hex() if isinstance(word, bytes) else word.encode().hex()
+                                                             for word in arguments)],
                                check=True, capture_output=True, preexec_fn=network.within(self.network.namespace("tracker")))
         return child.stdout
 

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Hosts that follow a name, on this one machine: how soon are they at a new release, whatever happens to them?
 
     tools/lab/cluster/follow.py [--binary build/release/bin/p2p] [--hosts 20] [--kills 500] [--only release,steps]
@@ -31,14 +31,11 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
-sys.dont_write_bytecode = True
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.fleet import RATE, Fleet
+from tools.lab.cluster.trees import remove_tree
 
-import network  # noqa: E402
-from fleet import RATE, Fleet  # noqa: E402
-from trees import remove_tree  # noqa: E402
-
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 MIN_HOSTS = 4  # `clock` takes the third and the fourth
 QUERY_INTERVAL_S = 0.5
 VERSION_BYTES = 48 * 2**20

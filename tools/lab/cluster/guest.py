@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Boots Debian under qemu, installs the package, uses it as a new administrator would, and prints a table of the results.
 
 {steps}
@@ -18,14 +18,13 @@ import sys
 import time
 from collections.abc import Callable
 
-sys.dont_write_bytecode = True
-
-import network  # noqa: E402
-from guest_image import ROOT, USER, cached_image  # noqa: E402
-from guest_machine import OTHER, Machine  # noqa: E402
-from guest_steps import DEFAULT_STEPS, STEPS, Lab  # noqa: E402
-from scenario import Link  # noqa: E402
-from testbed import Failed, Testbed, run_lab  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.guest_image import USER, cached_image
+from tools.lab.cluster.guest_machine import OTHER, Machine
+from tools.lab.cluster.guest_steps import DEFAULT_STEPS, STEPS, Lab
+from tools.lab.cluster.scenario import Link
+from tools.lab.cluster.testbed import Failed, Testbed, run_lab
 
 IMAGES, LOGS = ROOT / "build/lab/guest", ROOT / "build/lab/guest-logs"
 PROGRAMS = ("dpkg-deb", "mkfs.ext4", "mmdebstrap", "qemu-img", "qemu-system-x86_64", "ssh")

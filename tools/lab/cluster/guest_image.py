@@ -7,10 +7,10 @@ import shutil
 import subprocess
 from typing import NamedTuple
 
-import network
-from trees import remove_tree
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.trees import remove_tree
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 SUITE = "bookworm"
 ADDRESS = f"{network.NETWORK_START}.1.1"
 USER = "alice"

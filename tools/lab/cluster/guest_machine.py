@@ -4,9 +4,9 @@ import pathlib
 import shlex
 import subprocess
 
-import network
-from guest_image import ADDRESS, USER, Image
-from testbed import Failed, Testbed
+from tools.lab.cluster import network
+from tools.lab.cluster.guest_image import ADDRESS, USER, Image
+from tools.lab.cluster.testbed import Failed, Testbed
 
 OTHER = "other"  # the lab's second host, a namespace of this machine
 MEMORY, DATA_DISK_SIZE = "2G", "200G"  # the disk is sparse

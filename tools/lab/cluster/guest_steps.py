@@ -13,10 +13,11 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-import network
-from guest_image import ADDRESS, ROOT, USER
-from guest_machine import OTHER, Machine
-from testbed import Command, Failed, Testbed
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.guest_image import ADDRESS, USER
+from tools.lab.cluster.guest_machine import OTHER, Machine
+from tools.lab.cluster.testbed import Command, Failed, Testbed
 
 MIB = 1 << 20
 NOBODY = 65534

@@ -9,8 +9,8 @@ import pathlib
 import subprocess
 import time
 
-import network
-from trees import remove_tree
+from tools.lab.cluster import network
+from tools.lab.cluster.trees import remove_tree
 
 SUITE = "bookworm"
 # What a host of a cluster has before anybody installs p2p there. python3-apt is Ansible's wish.

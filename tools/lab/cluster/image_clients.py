@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Real clients pull from real registries through an agent's mirror: what came, and by which way (root).
 
     image_clients.py [--binary build/release/bin/p2p]
@@ -26,11 +26,11 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 
-import containerd
-from images import digest
-from network import SKIPPED
-from token_server import TokenServer
-from trees import remove_tree
+from tools.lab.cluster import containerd
+from tools.lab.cluster.images import digest
+from tools.lab.cluster.network import SKIPPED
+from tools.lab.cluster.token_server import TokenServer
+from tools.lab.cluster.trees import remove_tree
 
 IMAGE, CREDENTIALS = "team/app", "user:secret"
 START_TIMEOUT_S, PULL_TIMEOUT_S = 30, 60

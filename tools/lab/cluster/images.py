@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Hosts that all pull one image from one registry at the same moment: straight, or through their p2p agents.
 
 Each host is a network namespace with a link of its own and a real containerd, and the registry is Debian's docker-registry.
@@ -36,13 +36,10 @@ import time
 import urllib.request
 from typing import Any
 
-import comparison
-import containerd
-import network
-import scenario
-from lab import cpu_times
-from testbed import START_TIMEOUT_S, Failed, Testbed, executable, positive, run_lab
-from trees import remove_tree
+from tools.lab.cluster import comparison, containerd, network, scenario
+from tools.lab.cluster.lab import cpu_times
+from tools.lab.cluster.testbed import START_TIMEOUT_S, Failed, Testbed, executable, positive, run_lab
+from tools.lab.cluster.trees import remove_tree
 
 TRACKER_PORT, AGENT_PORT, MIRROR_PORT, REGISTRY_PORT = 7000, 7947, 7949, 5000
 IMAGE, TAG = "team/app", "v1"

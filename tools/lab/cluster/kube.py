@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Installs the Helm chart on a real Kubernetes cluster of two nodes, in namespaces of this machine, and prints a table of the results.
 
 {steps}
@@ -16,12 +16,11 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True
-
-from kube_cluster import PROGRAMS, Cluster  # noqa: E402
-from kube_control import search_path  # noqa: E402
-from kube_steps import IMAGE, ROOT, STEPS, Lab  # noqa: E402
-from testbed import Failed, executable, run_lab  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster.kube_cluster import PROGRAMS, Cluster
+from tools.lab.cluster.kube_control import search_path
+from tools.lab.cluster.kube_steps import IMAGE, STEPS, Lab
+from tools.lab.cluster.testbed import Failed, executable, run_lab
 
 LOGS = ROOT / "build/lab/kubernetes-logs"
 DOOR = ROOT / "build/lab/on"

@@ -11,10 +11,9 @@ import shlex
 import signal
 import time
 
-import host
-import network
-from kube_control import CONTROL, ControlPlane
-from testbed import STOP_SIGNALS, Command
+from tools.lab.cluster import host, network
+from tools.lab.cluster.kube_control import CONTROL, ControlPlane
+from tools.lab.cluster.testbed import STOP_SIGNALS, Command
 
 HERE = pathlib.Path(__file__).resolve().parent
 NODES, REGISTRIES = ("n1", "n2"), ("registry", "private")

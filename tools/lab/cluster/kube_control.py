@@ -9,11 +9,11 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-import network
-from scenario import Link
-from testbed import Command, Failed, Testbed
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.scenario import Link
+from tools.lab.cluster.testbed import Command, Failed, Testbed
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 CHART = "tools/deploy/helm/p2p"
 CONTROL = "control"
 LINK_RATE = 1e9 / 8

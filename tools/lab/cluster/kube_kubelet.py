@@ -18,9 +18,9 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-import network
-from kube_control import CONTROL, ControlPlane
-from testbed import Failed
+from tools.lab.cluster import network
+from tools.lab.cluster.kube_control import CONTROL, ControlPlane
+from tools.lab.cluster.testbed import Failed
 
 Json = Any
 PROBE_INTERVAL_S = 2.0  # a probe also runs when the pod has written to an emptyDir

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Changes a Kubernetes cluster at random, and checks the chart's rule after each step.
 
 The rule: the cluster returns to what the values say, or a pod turns unready and an event says why. An upgrade succeeds, or changes nothing.
@@ -22,13 +22,12 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-sys.dont_write_bytecode = True
-
-import network  # noqa: E402
-from kube_control import CHART, CONTROL, ROOT, ControlPlane, extract_chart, search_path  # noqa: E402
-from kube_kubelet import Api, Json, Kubelet, path_of  # noqa: E402
-from kube_rule import DEDICATED, LEAVING_TAINTS, STARTUP_TAINT, ZONE, Files, Rule, is_deleted, read_files, taints_of  # noqa: E402
-from testbed import Command, Failed, executable, run_lab  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.kube_control import CHART, CONTROL, ControlPlane, extract_chart, search_path
+from tools.lab.cluster.kube_kubelet import Api, Json, Kubelet, path_of
+from tools.lab.cluster.kube_rule import DEDICATED, LEAVING_TAINTS, STARTUP_TAINT, ZONE, Files, Rule, is_deleted, read_files, taints_of
+from tools.lab.cluster.testbed import Command, Failed, executable, run_lab
 
 NODES, NAMESPACES, MODELS = ("n1", "n2", "n3"), ("default", "red", "blue"), ("llama", "bert")
 SETTLE_S = 90

@@ -6,7 +6,7 @@ import socket
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kube_kubelet import Json, Kubelet, Pod, first_child
+from tools.lab.cluster.kube_kubelet import Json, Kubelet, Pod, first_child
 
 STARTUP_TAINT = "p2p.example/starting"
 DEDICATED = {"key": "dedicated", "effect": "NoExecute"}

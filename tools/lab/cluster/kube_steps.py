@@ -8,18 +8,14 @@ import lzma
 import os
 import pathlib
 import subprocess
-import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from kube_cluster import LOGIN, NODES, Cluster
-from kube_control import CONTROL, LINK_RATE, TIMEOUT_S, extract_chart
-from testbed import Command, Failed
-
-ROOT = pathlib.Path(__file__).resolve().parents[3]
-sys.path.append(str(ROOT / "tools/kubernetes"))
-
-from oci import Image, Layer, digest, tar_of  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.kubernetes.oci import Image, Layer, digest, tar_of
+from tools.lab.cluster.kube_cluster import LOGIN, NODES, Cluster
+from tools.lab.cluster.kube_control import CONTROL, LINK_RATE, TIMEOUT_S, extract_chart
+from tools.lab.cluster.testbed import Command, Failed
 
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
 IMAGE = "registry.example/p2p:0.6.0"

@@ -15,9 +15,9 @@ import subprocess
 import tempfile
 import time
 
-import network
-from scenario import percentile
-from trees import remove_tree
+from tools.lab.cluster import network
+from tools.lab.cluster.scenario import percentile
+from tools.lab.cluster.trees import remove_tree
 
 TRACKER_PORT = 7000
 SEED_PORT = 7001

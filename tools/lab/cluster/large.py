@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Runs agents at their limits, and prints what that costs.
 
   contents   one agent seeds 20,000 small contents, and another fetches them all, lists them and restarts
@@ -19,14 +19,13 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-sys.dont_write_bytecode = True
-
-from busy_http import serve_url  # noqa: E402
-from busy_loads import Load  # noqa: E402
-from busy_testbed import SEEDER, TRACKER, BusyTestbed, Failed, verify  # noqa: E402
-from busy_workloads import TRACKER_PORT, Agents, Binaries  # noqa: E402
-from fast import FETCHER  # noqa: E402
-from testbed import executable, positive, run_lab  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster.busy_http import serve_url
+from tools.lab.cluster.busy_loads import Load
+from tools.lab.cluster.busy_testbed import SEEDER, TRACKER, BusyTestbed, Failed, verify
+from tools.lab.cluster.busy_workloads import TRACKER_PORT, Agents, Binaries
+from tools.lab.cluster.fast import FETCHER
+from tools.lab.cluster.testbed import executable, positive, run_lab
 
 MIB, GIB = 2**20, 2**30
 
@@ -136,7 +135,7 @@ def run(options: argparse.Namespace) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rows", nargs="*", metavar="ROW")
-    parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"))
+    parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
     parser.add_argument("--contents", type=positive(int), default=20_000)
     parser.add_argument("--agents", type=positive(int), default=300)
     parser.add_argument("--gib", type=positive(int), default=200, help="of the sparse file")

@@ -12,9 +12,7 @@ import time
 
 import libtorrent
 
-sys.dont_write_bytecode = True
-
-from scenario import chunk_rule  # noqa: E402
+from tools.lab.cluster.scenario import chunk_rule
 
 PORT = 6881
 SETTINGS = {

@@ -3,8 +3,8 @@
 import shutil
 from collections.abc import Mapping, Sequence
 
-import network
-from scenario import Link
+from tools.lab.cluster import network
+from tools.lab.cluster.scenario import Link
 
 LAN_START = "192.168.1"  # the same in every site
 FIREWALL = """

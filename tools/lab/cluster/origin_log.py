@@ -5,8 +5,8 @@ import os
 import shutil
 from typing import NamedTuple
 
-import network
-from s3_testbed import BUCKET, MINIO_PORT, SERVER, S3Testbed
+from tools.lab.cluster import network
+from tools.lab.cluster.s3_testbed import BUCKET, MINIO_PORT, SERVER, S3Testbed
 
 # "no ranges" states an ETag and ignores Range. "s3" passes its requests on to MinIO.
 PORTS = {"nginx": 8080, "no ranges": 8081, "s3": 8082}

@@ -5,9 +5,9 @@ import os
 import pathlib
 import subprocess
 
-from network import CannotRun
+from tests.kit.checkout import ROOT
+from tools.lab.cluster.network import CannotRun
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 # By commit, oldest first.
 VERSIONS = {"1cb07e5": "0.1.0", "95243c0": "0.1.0", "724bd89": "0.2.0", "6581126": "0.3.0", "e5ca2ea": "0.4.0", "2c84110": "0.5.0"}
 # The released binary replaces the placeholder before cpack runs.

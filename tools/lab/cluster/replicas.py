@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Replicas on agents in three zones, with a cluster key. A machine without an agent seeds with --copies, and exits.
 
   all            `seed --copies all`, beside the bandwidth bound
@@ -30,15 +30,14 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-sys.dont_write_bytecode = True
+from tests.kit.checkout import ROOT
+from tools.lab.cluster import network
+from tools.lab.cluster.lab import TRACKER_PORT, write_random
+from tools.lab.cluster.scenario import Link
+from tools.lab.cluster.testbed import Command, Failed, Testbed, executable, positive, run_lab
+from tools.lab.cluster.trees import remove_tree
 
-import network  # noqa: E402
-from lab import TRACKER_PORT, write_random  # noqa: E402
-from scenario import Link  # noqa: E402
-from testbed import Command, Failed, Testbed, executable, positive, run_lab  # noqa: E402
-from trees import remove_tree  # noqa: E402
-
-BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
+BUILD = ROOT / "build"
 TRACKER, CI, USER = "tracker", "ci", "user"
 GOSSIP_PORT, ZONES, COPIES = 7946, 3, 3
 # A repair may take this much longer than the grace time and the transfer.

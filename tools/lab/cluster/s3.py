@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Measures `p2p fetch s3://` ("this") beside s5cmd with its defaults ("other"), against a MinIO server, which checks signatures.
 CPU time is that of the clients and their agents.
 
@@ -26,14 +26,13 @@ import os
 import pathlib
 import sys
 
-sys.dont_write_bytecode = True
+from tests.kit.checkout import ROOT
+from tools.lab.cluster.comparison import OTHER, THIS, Comparison, Figures, Trial
+from tools.lab.cluster.lab import TRACKER_PORT
+from tools.lab.cluster.s3_testbed import BUCKET, TRACKER, Load, S3Testbed, find_tools
+from tools.lab.cluster.testbed import Command, executable, positive, run_lab
 
-from comparison import OTHER, THIS, Comparison, Figures, Trial  # noqa: E402
-from lab import TRACKER_PORT  # noqa: E402
-from s3_testbed import BUCKET, TRACKER, Load, S3Testbed, find_tools  # noqa: E402
-from testbed import Command, executable, positive, run_lab  # noqa: E402
-
-BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
+BUILD = ROOT / "build"
 UNLIMITED = {"one": Load(objects=1, mib=1024), "shards": Load(objects=16, mib=1024), "many": Load(objects=4000, mib=250)}
 
 

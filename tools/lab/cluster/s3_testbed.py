@@ -13,12 +13,12 @@ import sys
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 
-import network
-from comparison import Figures
-from lab import cpu_times, write_random
-from scenario import Link
-from testbed import Command, Failed, Testbed, touch_free_memory
-from trees import remove_tree
+from tools.lab.cluster import network
+from tools.lab.cluster.comparison import Figures
+from tools.lab.cluster.lab import cpu_times, write_random
+from tools.lab.cluster.scenario import Link
+from tools.lab.cluster.testbed import Command, Failed, Testbed, touch_free_memory
+from tools.lab.cluster.trees import remove_tree
 
 SERVER, TRACKER = "server", "tracker"
 MINIO_PORT, RELAY_PORT = 9000, 9100

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Runs six agents through rounds of fetches, updates, publishes, repairs and evictions, and checks that their resources level off.
 
 Prints the largest figures among the agents, the followers and the tracker once a minute. A figure grows if its median in the last quarter
@@ -18,13 +18,12 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-sys.dont_write_bytecode = True
-
-from busy_loads import Load  # noqa: E402
-from busy_testbed import SEEDER, TRACKER, BusyTestbed, Failed, verify  # noqa: E402
-from busy_workloads import Agents, Binaries, Content  # noqa: E402
-from large import call  # noqa: E402
-from testbed import executable, positive, run_lab  # noqa: E402
+from tests.kit.checkout import ROOT
+from tools.lab.cluster.busy_loads import Load
+from tools.lab.cluster.busy_testbed import SEEDER, TRACKER, BusyTestbed, Failed, verify
+from tools.lab.cluster.busy_workloads import Agents, Binaries, Content
+from tools.lab.cluster.large import call
+from tools.lab.cluster.testbed import executable, positive, run_lab
 
 FILES, FILE_BYTES = 8, 128 << 10
 KEPT_SEEDS = 20
@@ -131,7 +130,7 @@ def run(options: argparse.Namespace) -> int:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"))
+    parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
     parser.add_argument("--minutes", type=positive(int), default=120)
     parser.add_argument("--withdrawals", type=int, default=10_000, help="made before the run (default: their limit, %(default)s)")
     parser.add_argument("--pause", type=positive(float), default=1, help="seconds between rounds (default: %(default)s)")

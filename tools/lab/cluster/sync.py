@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Measures what the second version costs: `p2p fetch --update --delete` beside `s5cmd sync --delete`, against a MinIO server.
 
   agents     3 hosts with agents, 20 objects of 2 MiB
@@ -27,17 +27,14 @@ import sys
 import time
 from collections.abc import Callable
 
-sys.dont_write_bytecode = True
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[3] / "tests/e2e"))
-
-import network  # noqa: E402
-from object_stores import Hub  # noqa: E402
-from origin_log import PORTS  # noqa: E402
-from s3 import BUILD, start_agents  # noqa: E402
-from s3_testbed import BUCKET, MIB, SERVER, TIMEOUT_S, Load, S3Testbed, find_tools, read_tree  # noqa: E402
-from sync_histories import compare_histories  # noqa: E402
-from sync_origin import ORDERS, measure_again, measure_log, measure_readme, measure_urls  # noqa: E402
-from testbed import Command, Failed, executable, positive, run_lab  # noqa: E402
+from tests.kit.object_stores import Hub
+from tools.lab.cluster import network
+from tools.lab.cluster.origin_log import PORTS
+from tools.lab.cluster.s3 import BUILD, start_agents
+from tools.lab.cluster.s3_testbed import BUCKET, MIB, SERVER, TIMEOUT_S, Load, S3Testbed, find_tools, read_tree
+from tools.lab.cluster.sync_histories import compare_histories
+from tools.lab.cluster.sync_origin import ORDERS, measure_again, measure_log, measure_readme, measure_urls
+from tools.lab.cluster.testbed import Command, Failed, executable, positive, run_lab
 
 NIGHTS, IDLE_S = 30, 3
 ROWS = {"agents": Load(20, 40, hosts=3, uses_agents=True), "alone": Load(20, 40), "many": Load(100_000, 100_000 / 1024),

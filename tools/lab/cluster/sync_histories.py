@@ -10,11 +10,11 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 
-import network
-from s3 import start_agents
-from s3_testbed import BUCKET, MIB, SERVER, TIMEOUT_S, S3Testbed, Tree, read_tree
-from testbed import Command, Failed
-from trees import remove_tree
+from tools.lab.cluster import network
+from tools.lab.cluster.s3 import start_agents
+from tools.lab.cluster.s3_testbed import BUCKET, MIB, SERVER, TIMEOUT_S, S3Testbed, Tree, read_tree
+from tools.lab.cluster.testbed import Command, Failed
+from tools.lab.cluster.trees import remove_tree
 
 NAMES = ("a", "b.bin", "c d+%41", "sub/a", "sub/deep/grüße", "sub.txt", "z/last")
 SIZES = (0, 1, 1000, 1000, 65_536, 70_000, 70_000, 300_000)

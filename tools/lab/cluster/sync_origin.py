@@ -8,11 +8,11 @@ import threading
 import time
 import urllib.parse
 
-from origin_log import PORTS, OriginLog, Traffic
-from s3 import start_agents
-from s3_testbed import BUCKET, SERVER, TIMEOUT_S, S3Testbed, read_tree
-from testbed import Command, Failed
-from trees import remove_tree
+from tools.lab.cluster.origin_log import PORTS, OriginLog, Traffic
+from tools.lab.cluster.s3 import start_agents
+from tools.lab.cluster.s3_testbed import BUCKET, SERVER, TIMEOUT_S, S3Testbed, read_tree
+from tools.lab.cluster.testbed import Command, Failed
+from tools.lab.cluster.trees import remove_tree
 
 PREFIX = f"s3://{BUCKET}/data/"
 # Whether the hosts start together, and how many URLs each fetches at once.

@@ -18,9 +18,9 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Self
 
-import network
-from lab import Failed
-from trees import mount_points, remove_tree
+from tools.lab.cluster import network
+from tools.lab.cluster.lab import Failed
+from tools.lab.cluster.trees import mount_points, remove_tree
 
 START_TIMEOUT_S = 30
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
