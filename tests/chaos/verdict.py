@@ -1,7 +1,8 @@
 """The ways in which a step can end other than by passing."""
 
 import os
-import time
+
+from tests.kit import waiting
 
 BYTES = "guarantee 1 (right bytes)"
 DESTROYS = "guarantee 2 (destroys nothing)"
@@ -42,11 +43,4 @@ def check(condition, kind, rule, detail=""):
 
 
 def eventually(condition, seconds=DEADLINE):
-    """Polls until `condition` is true. Returns its last value; the last call starts after the deadline."""
-    deadline, pause = time.monotonic() + seconds, 0.01
-    while True:
-        late = time.monotonic() > deadline
-        if (value := condition()) or late:
-            return value
-        time.sleep(pause)
-        pause = min(pause * 1.5, 1)
+    return waiting.eventually(condition, seconds, pause=0.01, longest_pause=1)

@@ -7,7 +7,7 @@ from tests.chaos.host import HOSTS, Host
 from tests.chaos.model import Model
 from tests.chaos.origin import Origin
 from tests.chaos.processes import Daemon, Processes
-from tests.kit.harness import free_port
+from tests.kit.ports import free_port
 
 OWNERS = ("t1", "t2")  # trackers, or members without contents
 SMALL_STORE = "1200KiB"  # holds any one content, but not all

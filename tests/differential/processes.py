@@ -1,12 +1,13 @@
 """Runs commands with a deadline, and describes what they gave."""
 
-import contextlib
 import dataclasses
 import hashlib
 import os
-import socket
 import subprocess
 import time
+
+from tests.kit.ports import is_listening
+from tests.kit.waiting import eventually
 
 DEADLINE = float(os.environ.get("P2P_DEADLINE", "90"))  # a command that takes longer hangs
 
@@ -45,9 +46,6 @@ def run(command, result, env, stdin=b""):
 
 
 def wait_for_port(port, process):
-    deadline = time.monotonic() + DEADLINE
-    while process.poll() is None and time.monotonic() < deadline:
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)):
-            return
-        time.sleep(0.02)
-    raise RuntimeError(f"{process.args} does not listen on port {port}")
+    is_settled = eventually(lambda: process.poll() is not None or is_listening(port), DEADLINE)
+    if not is_settled or process.returncode is not None:
+        raise RuntimeError(f"{process.args} does not listen on port {port}")

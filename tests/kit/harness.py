@@ -16,31 +16,13 @@ import time
 import unittest
 
 from tests.kit.checkout import ROOT
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 
-BINARY = os.environ.get("P2P_BINARY",
-                        str(ROOT / "build/release/bin/p2p"))
-# Nothing here takes longer than seconds; a run that hits this hangs.
-DEADLINE = float(os.environ.get("P2P_DEADLINE", "60"))
+BINARY = os.environ.get("P2P_BINARY", str(ROOT / "build/release/bin/p2p"))
 
 OK, FAILED, USAGE, MALFORMED, UNREACHABLE, REFUSED, DISK_FULL, EXISTS, CORRUPT, LIMIT = range(10)
 INTERRUPTED = 130
-
-
-class Poll:
-    """Paces a loop that waits for a condition. A costly condition, such as one that starts p2p, is checked less often as the wait goes on."""
-
-    SHORTEST, LONGEST = 0.02, 0.5
-
-    def __init__(self):
-        self._started = self._resumed = time.monotonic()
-
-    def pause(self):
-        """Returns False once DEADLINE has passed."""
-        now = time.monotonic()
-        waited, cost = now - self._started, now - self._resumed
-        time.sleep(max(self.SHORTEST, min(waited / 5, 20 * cost, self.LONGEST)))
-        self._resumed = time.monotonic()
-        return waited <= DEADLINE
 
 
 class Process:
@@ -160,21 +142,6 @@ def memory_folder():
         if space.f_bavail * space.f_frsize > 1 << 30 and os.access("/dev/shm", os.W_OK):
             return "/dev/shm"
     return None
-
-
-def free_port():
-    """A port below the ephemeral range that is unused, and that no other running test was given."""
-    while True:
-        port = random.randrange(15_000, 32_000)
-        claim = socket.socket(socket.AF_UNIX)
-        try:
-            claim.bind(f"\0p2p-test-port-{port}")
-            socket.create_server(("127.0.0.1", port)).close()
-        except OSError:
-            claim.close()
-            continue
-        claim.detach()  # open until this process ends
-        return port
 
 
 def make_certificate(certificate, key, name="IP:127.0.0.1"):

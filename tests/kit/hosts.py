@@ -13,7 +13,9 @@ import tempfile
 import unittest
 
 from tests.kit.fuse import what_is_missing
-from tests.kit.harness import BINARY, DEADLINE, OK, EndToEnd, Poll, free_port
+from tests.kit.harness import BINARY, OK, EndToEnd
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 from tests.kit.wire import Origin, Relay
 
 MIB = 1024 * 1024
@@ -26,18 +28,6 @@ SAMPLE_STEP, SAMPLE_BYTES = 16384, 16
 
 NO_FUSE = what_is_missing()
 needs_fuse = unittest.skipIf(NO_FUSE, NO_FUSE)
-
-
-def wait_until(condition, what, *processes):
-    """Returns the first true value of `condition`. Fails early if one of the processes has failed."""
-    poll = Poll()
-    while not (value := condition()):
-        for process in processes:
-            if process.process.poll():
-                raise AssertionError(f"exit code {process.wait()} while waiting until {what}: {process.error_text()}")
-        if not poll.pause():
-            raise AssertionError(f"timed out waiting until {what}")
-    return value
 
 
 def http_get(address, path, headers=None):

@@ -13,7 +13,7 @@ import time
 from urllib.parse import parse_qsl, quote, quote_plus, unquote
 from xml.sax.saxutils import escape
 
-from tests.kit.harness import DEADLINE
+from tests.kit.waiting import DEADLINE
 
 PAGE = 3  # entries in a page of a listing
 BLOCK = 16384

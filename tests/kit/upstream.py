@@ -12,7 +12,7 @@ import ssl
 import threading
 import urllib.parse
 
-from tests.kit.harness import DEADLINE
+from tests.kit.waiting import DEADLINE
 
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 REGISTRY = {"Docker-Distribution-Api-Version": "registry/2.0"}

@@ -17,10 +17,12 @@ HERE = pathlib.Path(__file__).resolve().parent
 os.environ["P2P_BINARY"] = str(pathlib.Path(sys.argv[1]).resolve())
 
 from tests.e2e.images.private_images_test import LOGIN, OPT_IN, demand_login, saved_names  # noqa: E402
-from tests.kit.harness import BINARY, CORRUPT, flip_bytes, free_port  # noqa: E402
-from tests.kit.hosts import Host, Hosts, files_in, http_get, wait_release, wait_until  # noqa: E402
+from tests.kit.harness import BINARY, CORRUPT, flip_bytes  # noqa: E402
+from tests.kit.hosts import Host, Hosts, files_in, http_get, wait_release  # noqa: E402
 from tests.kit.object_stores import Hub  # noqa: E402
+from tests.kit.ports import free_port  # noqa: E402
 from tests.kit.upstream import Upstream, request, sha256  # noqa: E402
+from tests.kit.waiting import wait_until  # noqa: E402
 from tests.kit.wire import Relay  # noqa: E402
 from tests.released import contents  # noqa: E402
 

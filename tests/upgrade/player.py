@@ -15,10 +15,10 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 import zlib
 
-from tests.kit.harness import DEADLINE, UNREACHABLE, Process
+from tests.kit.harness import UNREACHABLE, Process
+from tests.kit.waiting import DEADLINE, eventually
 from tests.upgrade import sources
 from tests.upgrade.clouds import Clouds
 from tests.upgrade.edits import Edits
@@ -55,11 +55,8 @@ class Stuck(Exception):
 
 
 def wait_for(condition, what):
-    deadline, pause = time.monotonic() + DEADLINE, 0.002
-    while not (value := condition()):
-        if time.monotonic() > deadline:
-            raise Stuck(f"timed out waiting until {what}")
-        time.sleep(pause := min(2 * pause, 0.5))
+    if not (value := eventually(condition, DEADLINE, pause=0.002, longest_pause=0.5)):
+        raise Stuck(f"timed out waiting until {what}")
     return value
 
 

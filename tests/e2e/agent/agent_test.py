@@ -12,8 +12,8 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-from tests.kit.harness import DEADLINE, EXISTS, INTERRUPTED, LIMIT, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process, Proxy, flip_bytes
-from tests.kit.hosts import wait_until
+from tests.kit.harness import EXISTS, INTERRUPTED, LIMIT, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process, Proxy, flip_bytes
+from tests.kit.waiting import DEADLINE, wait_until
 
 
 class Agents(EndToEnd):

@@ -11,9 +11,11 @@ import subprocess
 import time
 import unittest
 
-from tests.kit.harness import BINARY, CORRUPT, DEADLINE, LIMIT, OK, UNREACHABLE, USAGE, flip_bytes, free_port
+from tests.kit.harness import BINARY, CORRUPT, LIMIT, OK, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import (COPIES_WITH_READERS, IN_FLIGHT, MIB, NO_FUSE, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted,
-                             wait_release, wait_until)
+                             wait_release)
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, wait_until
 
 NOBODY = 65534
 

@@ -5,7 +5,8 @@ import pathlib
 import unittest
 
 from tests.kit.harness import BINARY
-from tests.kit.hosts import MIB, Host, Hosts, http_get, needs_fuse, wait_release, wait_until
+from tests.kit.hosts import MIB, Host, Hosts, http_get, needs_fuse, wait_release
+from tests.kit.waiting import wait_until
 
 LOOP_WATCH = pathlib.Path(os.environ.get("P2P_BUILD", pathlib.Path(BINARY).parents[1]), "tests/e2e/libloop_watch.so")
 

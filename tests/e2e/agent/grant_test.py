@@ -8,8 +8,10 @@ import socket
 import unittest
 
 from tests.e2e.upgrade.released_test import free_gossip_port
-from tests.kit.harness import CORRUPT, DEADLINE, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, Proxy, flip_bytes, free_port
-from tests.kit.hosts import MIB, Host, Hosts, files_in, http_get, needs_fuse, wait_until
+from tests.kit.harness import CORRUPT, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, Proxy, flip_bytes
+from tests.kit.hosts import MIB, Host, Hosts, files_in, http_get, needs_fuse
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, wait_until
 
 
 class Grants(Hosts):

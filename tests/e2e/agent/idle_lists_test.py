@@ -8,7 +8,8 @@ from tests.e2e.agent.own_target_test import LINK, URL, Sources
 from tests.e2e.object_stores.live_objects_test import cases
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES, stored_bytes
 from tests.kit.harness import flip_bytes
-from tests.kit.hosts import CHUNK, http_get, needs_fuse, wait_until
+from tests.kit.hosts import CHUNK, http_get, needs_fuse
+from tests.kit.waiting import wait_until
 
 SMALL_FILES = 150  # above kMinUnloadedEntries
 OVERHEAD = 160 * SMALL_FILES

@@ -8,8 +8,10 @@ import shutil
 import signal
 import unittest
 
-from tests.kit.harness import CORRUPT, OK, USAGE, flip_bytes, free_port
-from tests.kit.hosts import MIB, Host, Hosts, files_in, wait_until
+from tests.kit.harness import CORRUPT, OK, USAGE, flip_bytes
+from tests.kit.hosts import MIB, Host, Hosts, files_in
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 NOBODY = 65534
 

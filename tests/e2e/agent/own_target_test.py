@@ -16,7 +16,8 @@ from tests.e2e.object_stores.live_objects_test import Live, cases
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, stored_bytes
 from tests.e2e.support.builds import Builds
 from tests.kit.harness import BINARY, EXISTS, LIMIT, OK
-from tests.kit.hosts import CHUNK, MIB, files_in, samples, wait_until
+from tests.kit.hosts import CHUNK, MIB, files_in, samples
+from tests.kit.waiting import wait_until
 
 URL, LINK = "prefix", "link"
 NONE = ("--copy", "none")

@@ -8,8 +8,10 @@ from tests.e2e.agent.own_target_test import LINK, URL, Sources
 from tests.e2e.object_stores.live_objects_test import cases
 from tests.e2e.object_stores.sync_test import OBJECT, stored_bytes
 from tests.e2e.upgrade.released_test import OLD, Versions
-from tests.kit.harness import DISK_FULL, LIMIT, OK, free_port
-from tests.kit.hosts import IN_FLIGHT, MIB, SAMPLE_STEP, http_get, needs_fuse, samples, wait_release, wait_until
+from tests.kit.harness import DISK_FULL, LIMIT, OK
+from tests.kit.hosts import IN_FLIGHT, MIB, SAMPLE_STEP, http_get, needs_fuse, samples, wait_release
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 DISK, MAX_SIZE = "disk", "max_size"
 NOTICE = "goes only to the target"

@@ -8,7 +8,8 @@ import unittest
 from tests.e2e.object_stores.live_objects_test import cases
 from tests.e2e.support.builds import Builds
 from tests.kit.harness import BINARY, LIMIT
-from tests.kit.hosts import CHUNK, Host, Hosts, wait_until
+from tests.kit.hosts import CHUNK, Host, Hosts
+from tests.kit.waiting import wait_until
 
 NOBODY = 65534
 DENIED, MISSING, OTHER = "denied", "missing", "other"

@@ -4,8 +4,10 @@ import hashlib
 import unittest
 
 from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
-from tests.kit.harness import OK, REFUSED, USAGE, free_port
-from tests.kit.hosts import MIB, Host, wait_release, wait_until
+from tests.kit.harness import OK, REFUSED, USAGE
+from tests.kit.hosts import MIB, Host, wait_release
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 # A rotation from key a to key b. Each letter is a line of the key file.
 STAGES = ("a", "ab", "ba", "b")

@@ -7,7 +7,8 @@ import socket
 import time
 import unittest
 
-from tests.kit.harness import DEADLINE, FAILED, OK, UNREACHABLE, USAGE, EndToEnd, Proxy
+from tests.kit.harness import FAILED, OK, UNREACHABLE, USAGE, EndToEnd, Proxy
+from tests.kit.waiting import DEADLINE
 
 MIB = 1024 * 1024
 

@@ -12,8 +12,10 @@ import unittest
 
 from tests.e2e.reference.json_test import documented
 from tests.e2e.upgrade.released_test import OLD, Versions
-from tests.kit.harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from tests.kit.hosts import MIB, Host, Hosts, wait_until
+from tests.kit.harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.hosts import MIB, Host, Hosts
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 
 @unittest.skipIf(os.geteuid() == 0 and os.path.exists("/run/systemd/system"), "would set up this machine's services")

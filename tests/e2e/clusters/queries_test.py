@@ -8,8 +8,9 @@ import signal
 import socket
 import unittest
 
-from tests.kit.harness import DEADLINE, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, port_of
-from tests.kit.hosts import Host, Hosts, wait_until
+from tests.kit.harness import FAILED, MALFORMED, OK, UNREACHABLE, USAGE, port_of
+from tests.kit.hosts import Host, Hosts
+from tests.kit.waiting import DEADLINE, wait_until
 
 MAX_QUERIES = 8
 MAX_QUERY_ADDRESSES = 128

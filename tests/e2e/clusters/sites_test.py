@@ -8,7 +8,8 @@ import unittest
 
 from tests.e2e.clusters.store_test import SERVER
 from tests.kit.harness import BINARY, OK
-from tests.kit.hosts import MIB, Hosts, wait_until
+from tests.kit.hosts import MIB, Hosts
+from tests.kit.waiting import wait_until
 
 PUBLIC = "198.51.100.1"
 SIZE = 4 * MIB

@@ -3,7 +3,8 @@
 import unittest
 
 from tests.e2e.clusters.store_test import Redis
-from tests.kit.harness import EndToEnd, free_port
+from tests.kit.harness import EndToEnd
+from tests.kit.ports import free_port
 
 # What a user of the server needs; docs/clusters.md has the same.
 RIGHTS = "~p2p:* &p2p:* +ping +select +time +hset +hdel +hscan +pexpire +publish +subscribe +unsubscribe"

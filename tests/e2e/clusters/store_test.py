@@ -10,7 +10,9 @@ import socket
 import threading
 import time
 
-from tests.kit.harness import DEADLINE, USAGE, EndToEnd, Process, Proxy, free_port
+from tests.kit.harness import USAGE, EndToEnd, Process, Proxy
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 
 # Debian's redis-tools has the server under this name; it is what it is called as.
 SERVER = shutil.which("redis-server") or "/usr/bin/redis-check-rdb"

@@ -4,7 +4,8 @@ import shutil
 import signal
 import unittest
 
-from tests.kit.harness import OK, UNREACHABLE, USAGE, EndToEnd, free_port
+from tests.kit.harness import OK, UNREACHABLE, USAGE, EndToEnd
+from tests.kit.ports import free_port
 
 MIB = 1024 * 1024
 

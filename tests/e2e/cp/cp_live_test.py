@@ -9,7 +9,8 @@ import time
 
 from tests.e2e.cp.cp_test import Copies
 from tests.kit.harness import CORRUPT, EXISTS, OK
-from tests.kit.hosts import MIB, files_in, wait_until
+from tests.kit.hosts import MIB, files_in
+from tests.kit.waiting import wait_until
 
 
 @contextlib.contextmanager

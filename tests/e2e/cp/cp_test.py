@@ -16,8 +16,10 @@ from tests.e2e.reference.json_test import documented, keys_in
 from tests.e2e.support.builds import glibc_needed_by
 from tests.e2e.support.random_tree import ACCESS_ACL, DEFAULT_ACL, acl
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions
-from tests.kit.harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd, free_port
-from tests.kit.hosts import MIB, wait_until
+from tests.kit.harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
+from tests.kit.hosts import MIB
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 from tests.kit.wire import Origin
 
 RSH = r"""#!/bin/sh

@@ -11,7 +11,9 @@ import time
 
 from tests.e2e.agent.agent_test import Agents
 from tests.e2e.clusters.gossip_test import free_gossip_port
-from tests.kit.harness import CORRUPT, DEADLINE, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, flip_bytes, free_port
+from tests.kit.harness import CORRUPT, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, flip_bytes
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, eventually
 
 
 class WebServer:
@@ -155,10 +157,8 @@ class UrlTest(EndToEnd):
         return fetched.error_text()
 
     def wait_for_partial(self, size):
-        data, deadline = self.folder / ".copy.p2p-partial/data", time.monotonic() + DEADLINE
-        while not data.exists() or data.stat().st_size < size:
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.01)
+        data = self.folder / ".copy.p2p-partial/data"
+        self.assertTrue(eventually(lambda: data.exists() and data.stat().st_size >= size, DEADLINE, pause=0.01))
 
     def assert_completes(self, server, *arguments):
         fetched = self.fetch_url(server.url, "-o", "copy", *arguments)

@@ -11,8 +11,9 @@ import time
 import unittest
 
 from tests.e2e.agent.agent_test import Agents
-from tests.kit.harness import CORRUPT, DEADLINE, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from tests.kit.hosts import wait_until
+from tests.kit.harness import CORRUPT, OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, wait_until
 
 MIB = 1 << 20
 LARGE = 24 * MIB  # files from 16 MiB on are split

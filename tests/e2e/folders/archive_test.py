@@ -10,7 +10,8 @@ from tests.e2e.folders.archives import AGENT, STRANGER, USER, Archives, HostOf, 
 from tests.e2e.support.random_tree import ACCESS_ACL, CAPABILITY, FILE, FOLDER, NET_RAW, Node, RandomTree, acl, snapshot, write_tree
 from tests.e2e.upgrade import released_test
 from tests.kit.harness import OK
-from tests.kit.hosts import MIB, http_get, needs_fuse, wait_release, wait_until
+from tests.kit.hosts import MIB, http_get, needs_fuse, wait_release
+from tests.kit.waiting import wait_until
 
 SECRET = b"the private text"
 

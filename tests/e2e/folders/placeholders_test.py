@@ -4,7 +4,8 @@ import shutil
 import subprocess
 import unittest
 
-from tests.kit.harness import OK, EndToEnd, Poll
+from tests.kit.harness import OK, EndToEnd
+from tests.kit.waiting import Poll
 
 PLACEHOLDER = ".fuse_hidden0000abcd00000001"
 

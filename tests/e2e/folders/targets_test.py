@@ -9,8 +9,9 @@ import sys
 import unittest
 
 from tests.e2e.support.builds import Builds
-from tests.kit.harness import BINARY, DEADLINE, EXISTS, FAILED, LIMIT, OK, USAGE
-from tests.kit.hosts import CHUNK, MIB, Host, wait_until
+from tests.kit.harness import BINARY, EXISTS, FAILED, LIMIT, OK, USAGE
+from tests.kit.hosts import CHUNK, MIB, Host
+from tests.kit.waiting import DEADLINE, wait_until
 
 SYSTEM_CALLS = {"flock": 73, "fsync": 74, "fchmod": 91, "fchown": 93, "fsetxattr": 190, "flistxattr": 196, "fremovexattr": 199, "linkat": 265,
                 "symlinkat": 266, "utimensat": 280, "fallocate": 285, "renameat2": 316, "statfs": 137, "fstatfs": 138}

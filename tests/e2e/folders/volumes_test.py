@@ -4,7 +4,8 @@ import subprocess
 import unittest
 
 from tests.kit.checkout import ROOT, python_command
-from tests.kit.harness import BINARY, DEADLINE, EXISTS, OK, EndToEnd
+from tests.kit.harness import BINARY, EXISTS, OK, EndToEnd
+from tests.kit.waiting import DEADLINE
 
 
 class Volumes(EndToEnd):

@@ -6,8 +6,10 @@ import os
 import shutil
 import signal
 
-from tests.kit.harness import DEADLINE, OK, UNREACHABLE, flip_bytes, free_port
-from tests.kit.hosts import CHUNK, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, wait_until
+from tests.kit.harness import OK, UNREACHABLE, flip_bytes
+from tests.kit.hosts import CHUNK, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, wait_until
 from tests.kit.wire import Relay
 
 MODEL = "/hf/team/model/resolve/main/data.bin"

@@ -4,8 +4,8 @@ import contextlib
 import json
 import socket
 
-from tests.kit.harness import DEADLINE
 from tests.kit.hosts import MIB, Host, Hosts, http_get
+from tests.kit.waiting import DEADLINE
 
 # More than the kernel's socket buffers hold.
 FLOOD_BYTES = 48 * MIB

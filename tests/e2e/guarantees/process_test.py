@@ -9,7 +9,9 @@ import subprocess
 import unittest
 import urllib.request
 
-from tests.kit.harness import BINARY, CORRUPT, DEADLINE, DISK_FULL, FAILED, LIMIT, MALFORMED, OK, USAGE, EndToEnd, free_port
+from tests.kit.harness import BINARY, CORRUPT, DISK_FULL, FAILED, LIMIT, MALFORMED, OK, USAGE, EndToEnd
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 
 MIB = 1024 * 1024
 # Has no account.

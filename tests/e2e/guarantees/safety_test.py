@@ -10,7 +10,8 @@ import subprocess
 import unittest
 
 from tests.kit.harness import DISK_FULL, EXISTS, OK, USAGE, flip_bytes
-from tests.kit.hosts import MIB, Host, Hosts, files_in, needs_fuse, wait_until
+from tests.kit.hosts import MIB, Host, Hosts, files_in, needs_fuse
+from tests.kit.waiting import wait_until
 
 
 class Cluster(Hosts):

@@ -11,7 +11,8 @@ import unittest
 
 from tests.e2e.support.command_help import all_commands, command_help
 from tests.kit.checkout import ROOT
-from tests.kit.harness import BINARY, DEADLINE, OK, EndToEnd, Process
+from tests.kit.harness import BINARY, OK, EndToEnd, Process
+from tests.kit.waiting import DEADLINE
 
 KEY = "q7Zk2LmX9vBn4RtY8wCe1HsJ6uDf3GaP0oNi5KxVbTQ"
 DASHED_KEY = "-Wd4_hR8yNc2Ep6-LzA1sVm9Xo3Jt7Bq5GkU0fYiCeM"

@@ -16,10 +16,12 @@ import unittest
 from tests.e2e.replicas.retention_test import Fleet, findings
 from tests.e2e.upgrade.released_test import free_gossip_port
 from tests.kit.checkout import ROOT
-from tests.kit.harness import CORRUPT, FAILED, OK, REFUSED, UNREACHABLE, flip_bytes, free_port
-from tests.kit.hosts import CHUNK, MIB, files_in, samples, wait_release, wait_until
+from tests.kit.harness import CORRUPT, FAILED, OK, REFUSED, UNREACHABLE, flip_bytes
+from tests.kit.hosts import CHUNK, MIB, files_in, samples, wait_release
 from tests.kit.object_stores import Hub
+from tests.kit.ports import free_port
 from tests.kit.upstream import Upstream, request
+from tests.kit.waiting import wait_until
 
 # An unreadable STATE file is reported and stays as it is. An unreadable DERIVED file is made again from the data.
 STATE, DERIVED = "state", "derived"

@@ -6,7 +6,8 @@ import time
 
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, Synced
 from tests.kit.harness import CORRUPT, EXISTS, flip_bytes
-from tests.kit.hosts import CHUNK, MIB, Host, Hosts, wait_until
+from tests.kit.hosts import CHUNK, MIB, Host, Hosts
+from tests.kit.waiting import wait_until
 
 SETTLE_SECONDS = 2.1  # cached hashes are not used for a newer file
 

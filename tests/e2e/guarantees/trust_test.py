@@ -11,8 +11,10 @@ import re
 import socket
 import threading
 
-from tests.kit.harness import CORRUPT, DEADLINE, OK, REFUSED, free_port
+from tests.kit.harness import CORRUPT, OK, REFUSED
 from tests.kit.hosts import Host, Hosts, http_get
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 
 SIZE = 300_000
 LOGIN = {"Authorization": "Basic dXNlcjp3b3Jk"}  # user:word

@@ -11,9 +11,9 @@ import unittest
 
 from tests.e2e.images.images_setup_test import make_image
 from tests.e2e.images.mirror_test import Scenario
-from tests.kit.harness import DEADLINE, Process
-from tests.kit.hosts import wait_until
+from tests.kit.harness import Process
 from tests.kit.upstream import MANIFEST
+from tests.kit.waiting import DEADLINE, wait_until
 
 CLONE_NEWNS, CLONE_NEWNET = 0x00020000, 0x40000000
 SOCKET = "/run/docker.sock"

@@ -4,7 +4,7 @@ import shutil
 import unittest
 
 from tests.e2e.images.images_setup_test import NAME, Setup, needs
-from tests.kit.harness import free_port
+from tests.kit.ports import free_port
 
 MAIN = "etc/containers/registries.conf"
 OURS = "etc/containers/registries.conf.d/001-p2p.conf"

@@ -18,7 +18,8 @@ import unittest
 import urllib.error
 import urllib.request
 
-from tests.kit.harness import OK, USAGE, EndToEnd, Process, free_port
+from tests.kit.harness import OK, USAGE, EndToEnd, Process
+from tests.kit.ports import free_port
 
 NAME = "team/app"
 

@@ -8,10 +8,10 @@ import subprocess
 from tests.e2e.images import images_docker_test
 from tests.e2e.images.images_setup_test import needs
 from tests.e2e.images.import_test import Imports
-from tests.kit.harness import BINARY, DEADLINE, USAGE, make_certificate
-from tests.kit.hosts import wait_until
+from tests.kit.harness import BINARY, USAGE, make_certificate
 from tests.kit.saved_images import config_of, digest, docker_files, layer, tar
 from tests.kit.upstream import Upstream, request
+from tests.kit.waiting import DEADLINE, wait_until
 
 
 def setUpModule():

@@ -11,10 +11,12 @@ import signal
 from tests.e2e.replicas.replicas_images_test import Registry
 from tests.e2e.replicas.replicas_test import Cluster
 from tests.e2e.upgrade.released_test import OLD, Versions
-from tests.kit.harness import CORRUPT, INTERRUPTED, LIMIT, MALFORMED, REFUSED, USAGE, free_port
-from tests.kit.hosts import files_in, wait_until
+from tests.kit.harness import CORRUPT, INTERRUPTED, LIMIT, MALFORMED, REFUSED, USAGE
+from tests.kit.hosts import files_in
+from tests.kit.ports import free_port
 from tests.kit.saved_images import Layout, config_of, digest, docker_files, layer, tar
 from tests.kit.upstream import request
+from tests.kit.waiting import wait_until
 
 APP = "p2p.invalid/app:1"
 

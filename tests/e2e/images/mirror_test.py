@@ -7,10 +7,11 @@ import os
 import threading
 import time
 
-from tests.kit.harness import DEADLINE, free_port
-from tests.kit.hosts import MIB, Host, Hosts, http_get, wait_until
+from tests.kit.hosts import MIB, Host, Hosts, http_get
 from tests.kit.object_stores import S3
+from tests.kit.ports import free_port
 from tests.kit.upstream import REGISTRY, Upstream, request, sha256, snapshot
+from tests.kit.waiting import DEADLINE, wait_until
 from tests.kit.wire import Relay
 
 TOKEN = {"Authorization": "Bearer hf_secret"}

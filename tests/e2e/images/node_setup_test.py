@@ -9,8 +9,9 @@ import tomllib
 import unittest
 
 from tests.e2e.images.images_setup_test import NAME, Setup, needs
-from tests.kit.harness import BINARY, OK, Process, free_port, make_certificate
-from tests.kit.hosts import wait_until
+from tests.kit.harness import BINARY, OK, Process, make_certificate
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 OLD, NEW = 'plugins."io.containerd.grpc.v1.cri"', 'plugins."io.containerd.cri.v1.images"'
 CONFIG, CERTS, DOCKER_CERTS = "etc/containerd/config.toml", "etc/containerd/certs.d", "etc/docker/certs.d"

@@ -10,9 +10,10 @@ import urllib.parse
 from tests.e2e.images.images_setup_test import needs
 from tests.e2e.images.mirror_test import Scenario
 from tests.e2e.upgrade.released_test import OLD, Versions, both_ways
-from tests.kit.harness import DEADLINE, USAGE, free_port, make_certificate
-from tests.kit.hosts import wait_until
+from tests.kit.harness import USAGE, make_certificate
+from tests.kit.ports import free_port
 from tests.kit.upstream import MANIFEST, Upstream, request, sha256, snapshot
+from tests.kit.waiting import DEADLINE, wait_until
 
 OPT_IN = ("--serve-private", "r.test")
 USER = "user:password"

@@ -9,7 +9,9 @@ import unittest
 
 from tests.e2e.support.command_help import command_help
 from tests.kit.checkout import ROOT
-from tests.kit.harness import BINARY, DEADLINE, OK, USAGE, EndToEnd, free_port
+from tests.kit.harness import BINARY, OK, USAGE, EndToEnd
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 
 DEPLOY = ROOT / "tools/deploy"
 SERVICES = ("agent", "tracker")

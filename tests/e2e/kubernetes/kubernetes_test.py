@@ -24,8 +24,9 @@ from tests.e2e.monitoring.http_test import get
 from tests.e2e.support.command_help import all_commands, command_help
 from tests.kit.checkout import ROOT
 from tests.kit.fuse import what_is_missing
-from tests.kit.harness import BINARY, DEADLINE, FAILED, OK, REFUSED, EndToEnd, free_port, make_certificate
-from tests.kit.hosts import wait_until
+from tests.kit.harness import BINARY, FAILED, OK, REFUSED, EndToEnd, make_certificate
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, wait_until
 from tests.kit.wire import Origin, OriginHandler
 
 try:

@@ -10,7 +10,8 @@ import tempfile
 import unittest
 
 from tests.kit.checkout import ROOT, python_command
-from tests.kit.harness import BINARY, DEADLINE
+from tests.kit.harness import BINARY
+from tests.kit.waiting import DEADLINE
 from tools.lab.bench import run as bench
 from tools.lab.cluster import busy_loads, comparison
 from tools.lab.cluster.network import SKIPPED

@@ -10,7 +10,8 @@ import time
 import unittest
 
 from tests.kit.checkout import ROOT, python_command
-from tests.kit.harness import BINARY, DEADLINE
+from tests.kit.harness import BINARY
+from tests.kit.waiting import DEADLINE
 from tools.lab.cluster import scenario
 
 TOOL = ROOT / "tools/lab/cluster/cluster.py"

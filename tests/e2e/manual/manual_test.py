@@ -8,7 +8,8 @@ import unittest
 from tests.e2e.support.transcripts import BLOCK, PAGES, PROMPT, Scenario, masked, scenario_of, steps_of
 from tests.kit.checkout import ROOT
 from tests.kit.harness import FAILED, MALFORMED, UNREACHABLE
-from tests.kit.hosts import MIB, needs_fuse, wait_until
+from tests.kit.hosts import MIB, needs_fuse
+from tests.kit.waiting import wait_until
 
 ROLLOUT_FAILED = 10
 CLUSTER = "--tracker tracker.example:7000 --cluster-key cluster.key"

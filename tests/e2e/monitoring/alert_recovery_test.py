@@ -5,9 +5,11 @@ import unittest
 
 from tests.e2e.images.mirror_test import Scenario
 from tests.e2e.replicas.retention_test import A_YEAR_AHEAD, FAKETIME
-from tests.kit.harness import OK, flip_bytes, free_port
-from tests.kit.hosts import MIB, Host, http_get, wait_until
+from tests.kit.harness import OK, flip_bytes
+from tests.kit.hosts import MIB, Host, http_get
+from tests.kit.ports import free_port
 from tests.kit.upstream import Upstream, request
+from tests.kit.waiting import wait_until
 
 PROBLEMS = "p2p_agent_contents_with_problems"
 

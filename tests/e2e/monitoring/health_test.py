@@ -3,8 +3,9 @@
 import shutil
 import signal
 
-from tests.kit.harness import free_port
-from tests.kit.hosts import Host, Hosts, http_get, needs_fuse, wait_release, wait_until
+from tests.kit.hosts import Host, Hosts, http_get, needs_fuse, wait_release
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 
 def logged(process, text):

@@ -12,7 +12,8 @@ import urllib.error
 import urllib.request
 
 from tests.e2e.agent.agent_test import Agents
-from tests.kit.harness import OK, USAGE, EndToEnd, free_port
+from tests.kit.harness import OK, USAGE, EndToEnd
+from tests.kit.ports import free_port
 
 
 def get(port, path, **headers):

@@ -9,7 +9,8 @@ import urllib.request
 
 from tests.e2e.replicas.replicas_images_test import Registry
 from tests.e2e.support import browser
-from tests.kit.harness import OK, EndToEnd, Proxy, free_port
+from tests.kit.harness import OK, EndToEnd, Proxy
+from tests.kit.ports import free_port
 
 # Where pictures of the page go, for a person to look at; none by default.
 SHOTS = os.environ.get("P2P_PAGE_SHOTS")

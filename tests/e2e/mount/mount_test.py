@@ -13,7 +13,8 @@ import time
 import unittest
 
 from tests.kit.fuse import what_is_missing
-from tests.kit.harness import DEADLINE, EXISTS, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
+from tests.kit.harness import EXISTS, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
+from tests.kit.waiting import DEADLINE
 
 BLOCK = 4096
 CLONE_NEWNS = 0x00020000

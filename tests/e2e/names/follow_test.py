@@ -6,10 +6,11 @@ import os
 import shutil
 import signal
 import socket
-import time
 import unittest
 
-from tests.kit.harness import DEADLINE, MALFORMED, OK, EndToEnd, free_port
+from tests.kit.harness import MALFORMED, OK, EndToEnd
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, wait_until
 
 SIZE = 2_000_000
 NO_AGENT = {"P2P_NO_AGENT": "true"}
@@ -32,12 +33,6 @@ class Fleet(EndToEnd):
 
     def logged(self, process, text):
         return process.wait_line(process.err, lambda line: text in line)
-
-    def until(self, condition):
-        deadline = time.monotonic() + DEADLINE
-        while not condition():
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.05)
 
     def build(self, number):
         """Builds share most of their bytes, but not their name."""
@@ -105,7 +100,7 @@ class WithAgents(Fleet):
         self.agent("web")
         self.assert_served(link, first, *self.key)
         self.agent("ci")
-        self.until(lambda: self.states(link) == ["current"])
+        wait_until(lambda: self.states(link) == ["current"], "the follower is current")
         self.publish(self.build(2))
         self.logged(follower, "release 2 of app is current")
         self.assertEqual(follower.stop(), OK)
@@ -140,7 +135,7 @@ class WithAgents(Fleet):
         self.finish("seed", build, env=self.on("ci"))
         self.logged(self.start("follow", link, "--into", "srv", env=self.on("ci")), "serving release 1")
         moved = build.rename(self.folder / "moved")
-        self.until(lambda: "srv" in self.finish("list", "--json", env=self.on("ci")).json_lines()[0]["source"])
+        wait_until(lambda: "srv" in self.finish("list", "--json", env=self.on("ci")).json_lines()[0]["source"], "the source is in srv")
         self.assert_served(link, moved, *self.key)
 
     def test_agents_keep_a_name_by_gossip(self):
@@ -152,7 +147,7 @@ class WithAgents(Fleet):
         self.assertIn(f"/j={first}", link)
         follower = self.follow(link)
         self.logged(follower, "release 1 of app is current")
-        self.until(lambda: self.states(link) == ["current"])
+        wait_until(lambda: self.states(link) == ["current"], "the follower is current")
         self.assertEqual(self.publish(self.build(2)), link)
         self.logged(follower, "release 2 of app is current")
         publisher.stop()  # the only member that the link names

@@ -6,8 +6,10 @@ import unittest
 
 from tests.e2e.names.orders_test import Fleet
 from tests.e2e.names.rollout_test import FAILED, TIMED_OUT
-from tests.kit.harness import LIMIT, OK, free_port
-from tests.kit.hosts import Host, http_get, wait_release, wait_until
+from tests.kit.harness import LIMIT, OK
+from tests.kit.hosts import Host, http_get, wait_release
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 
 class Checked(Fleet):

@@ -3,14 +3,15 @@
 import json
 import os
 import signal
-import time
 import unittest
 import urllib.request
 
 from tests.e2e.clusters.store_access_test import RIGHTS
 from tests.e2e.clusters.store_test import SERVER, Redis
 from tests.e2e.support import browser
-from tests.kit.harness import DEADLINE, OK, EndToEnd, free_port
+from tests.kit.harness import OK, EndToEnd
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 
 class NamesElsewhere(EndToEnd):
@@ -34,15 +35,9 @@ class NamesElsewhere(EndToEnd):
     def follow(self, link, *arguments):
         return self.start("follow", link, "--into", self.into, *arguments, env={"P2P_NO_AGENT": "true"})
 
-    def wait_for(self, is_so, what):
-        deadline = time.monotonic() + DEADLINE
-        while not is_so():
-            self.assertLess(time.monotonic(), deadline, what)
-            time.sleep(0.05)
-
     def wait_current(self, text):
         current = self.into / "current/text"
-        self.wait_for(lambda: current.exists() and current.read_text() == text, f"current never was '{text}'")
+        wait_until(lambda: current.exists() and current.read_text() == text, f"current is '{text}'")
 
     def test_members_of_a_cluster_keep_a_name_without_a_tracker(self):
         ports = [free_port() for _ in range(4)]
@@ -117,7 +112,7 @@ class NamesElsewhere(EndToEnd):
     def test_the_page_of_a_tracker_with_the_clusters_key_shows_the_fleet(self):
         self.finish("keygen", "-o", "cluster.key")
         port, names = self.names_at_tracker("--cluster-key", "cluster.key")
-        self.wait_for(lambda: names() and names()[0]["releases"][0].get("current") == 1, "no host is shown")
+        wait_until(lambda: names() and names()[0]["releases"][0].get("current") == 1, "a host is shown")
         self.assertEqual(names()[0]["name"], "app")
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/api/swarms") as answer:
             self.assertNotIn(names()[0]["id"], [swarm["id"] for swarm in json.load(answer)["swarms"]])

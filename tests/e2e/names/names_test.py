@@ -7,7 +7,9 @@ import signal
 import time
 import unittest
 
-from tests.kit.harness import DEADLINE, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, free_port
+from tests.kit.harness import OK, REFUSED, UNREACHABLE, USAGE, EndToEnd
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, wait_until
 
 
 class Names(EndToEnd):
@@ -46,12 +48,7 @@ class Names(EndToEnd):
 
     def wait_current(self, text, into=None):
         current = (into or self.into) / "current/text"
-        deadline = time.monotonic() + DEADLINE
-        while time.monotonic() < deadline:
-            if current.exists() and current.read_text() == text:
-                return
-            time.sleep(0.02)
-        self.fail(f"current never was '{text}'")
+        wait_until(lambda: current.exists() and current.read_text() == text, f"current is '{text}'")
 
     def fleet(self, link, *arguments):
         """Two hosts of the zone `canary` and three others, with their folders."""

@@ -8,8 +8,10 @@ import unittest
 from tests.e2e.names.rollout_test import FAILED, TIMED_OUT, Rollouts
 from tests.e2e.support import browser
 from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossip_port
-from tests.kit.harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from tests.kit.hosts import Host, http_get, wait_release, wait_until
+from tests.kit.harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.hosts import Host, http_get, wait_release
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 
 class Fleet(Rollouts):

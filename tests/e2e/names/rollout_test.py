@@ -8,7 +8,8 @@ import unittest
 
 from tests.e2e.troubleshooting.doctor_test import SLOW_DISK
 from tests.kit.harness import DISK_FULL, OK
-from tests.kit.hosts import Host, Hosts, wait_release, wait_until
+from tests.kit.hosts import Host, Hosts, wait_release
+from tests.kit.waiting import wait_until
 
 FAILED, TIMED_OUT, SUPERSEDED = 10, 11, 12
 

@@ -18,8 +18,10 @@ import unittest
 
 from tests.e2e.object_stores.cloud_store_test import Clouds
 from tests.kit.cloud_stores import Azure, Google
-from tests.kit.harness import CORRUPT, DEADLINE, REFUSED, USAGE, free_port
+from tests.kit.harness import CORRUPT, REFUSED, USAGE
 from tests.kit.hosts import MIB
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 
 PYTHON = os.environ.get("P2P_CLOUD_PYTHON", sys.executable)
 CLONE_NEWNET = 0x40000000

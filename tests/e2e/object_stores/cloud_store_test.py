@@ -11,8 +11,9 @@ from tests.e2e.object_stores.object_store_test import ObjectStore
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions
 from tests.kit.cloud_stores import Azure, Google
 from tests.kit.harness import CORRUPT, OK, REFUSED, USAGE
-from tests.kit.hosts import MIB, needs_fuse, wait_until
+from tests.kit.hosts import MIB, needs_fuse
 from tests.kit.object_stores import S3
+from tests.kit.waiting import wait_until
 
 needs_openssl = unittest.skipUnless(shutil.which("openssl"), "there is no openssl here")
 

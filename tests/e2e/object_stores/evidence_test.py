@@ -21,9 +21,10 @@ from tests.e2e.object_stores.object_store_test import ObjectStore
 from tests.e2e.replicas.retention_test import A_YEAR_AHEAD, FAKETIME
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions, for_each
 from tests.kit.cloud_stores import UPLOAD_TIME, Azure, Google, base64_of, crc32c
-from tests.kit.harness import CORRUPT, DEADLINE, EXISTS, OK, REFUSED, USAGE
-from tests.kit.hosts import files_in, needs_fuse, wait_until
+from tests.kit.harness import CORRUPT, EXISTS, OK, REFUSED, USAGE
+from tests.kit.hosts import files_in, needs_fuse
 from tests.kit.object_stores import S3
+from tests.kit.waiting import DEADLINE, wait_until
 
 SEEDS = int(os.environ.get("P2P_EVIDENCE_SEEDS", "6"))
 BYTES = 2000

@@ -15,8 +15,9 @@ import unittest
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES, Synced
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions, for_each
 from tests.kit.harness import CORRUPT, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
-from tests.kit.hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
+from tests.kit.hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples
 from tests.kit.object_stores import Hub, etag_of
+from tests.kit.waiting import wait_until
 
 README = 1000
 MAX_LISTINGS = 5

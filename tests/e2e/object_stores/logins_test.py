@@ -6,9 +6,11 @@ import unittest
 
 from tests.e2e.object_stores.cloud_store_test import Clouds
 from tests.kit.cloud_stores import Azure, Google
-from tests.kit.harness import OK, REFUSED, UNREACHABLE, USAGE, free_port
-from tests.kit.hosts import MIB, wait_until
+from tests.kit.harness import OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.hosts import MIB
 from tests.kit.object_stores import S3, Mock
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 
 class AnyLogin:

@@ -8,8 +8,9 @@ import sys
 import unittest
 
 from tests.kit.harness import CORRUPT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
-from tests.kit.hosts import MIB, Host, Hosts, digest, files_in, needs_fuse, samples, wait_until
+from tests.kit.hosts import MIB, Host, Hosts, digest, files_in, needs_fuse, samples
 from tests.kit.object_stores import S3, Hub
+from tests.kit.waiting import wait_until
 
 ODD_NAMES = ("a b.txt", "a+b.txt", "100%41.txt", "what?#&=.txt", "deep/er/grüße.txt")
 HUB_TOKEN = "hf_tokenofann"

@@ -12,9 +12,10 @@ import zlib
 from tests.e2e.object_stores.live_objects_test import AGENT, ALONE, ONLY_COPY, Live, cases
 from tests.e2e.object_stores.object_store_test import HUB_TOKEN
 from tests.e2e.object_stores.sync_test import PREFIX
-from tests.kit.harness import CORRUPT, DEADLINE, LIMIT, OK, REFUSED, USAGE
-from tests.kit.hosts import MIB, http_get, needs_fuse, samples, wait_until
+from tests.kit.harness import CORRUPT, LIMIT, OK, REFUSED, USAGE
+from tests.kit.hosts import MIB, http_get, needs_fuse, samples
 from tests.kit.object_stores import Hub
+from tests.kit.waiting import DEADLINE, wait_until
 
 UNIFORM = ("--uniform-access", PREFIX)
 

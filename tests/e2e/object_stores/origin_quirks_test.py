@@ -8,9 +8,10 @@ import unittest
 import urllib.request
 
 from tests.e2e.object_stores.object_store_test import ObjectStore
-from tests.kit.harness import REFUSED, free_port
+from tests.kit.harness import REFUSED
 from tests.kit.hosts import MIB, http_get
 from tests.kit.object_stores import S3, Hub, Mock, etag_of
+from tests.kit.ports import free_port
 
 
 def intercept(mock, handler):

@@ -13,9 +13,11 @@ import zlib
 
 from tests.e2e.object_stores.object_store_test import ObjectStore
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions
-from tests.kit.harness import CORRUPT, LIMIT, USAGE, flip_bytes, free_port
-from tests.kit.hosts import CHUNK, MIB, files_in, wait_until
+from tests.kit.harness import CORRUPT, LIMIT, USAGE, flip_bytes
+from tests.kit.hosts import CHUNK, MIB, files_in
 from tests.kit.object_stores import S3, Hub
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 PREFIX = "s3://bucket/data/"
 OBJECT = 300_001

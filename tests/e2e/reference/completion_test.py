@@ -11,7 +11,8 @@ import time
 import unittest
 
 from tests.e2e.support.command_help import all_commands, command_help
-from tests.kit.harness import DEADLINE, OK, USAGE, EndToEnd
+from tests.kit.harness import OK, USAGE, EndToEnd
+from tests.kit.waiting import DEADLINE
 
 # What a shell runs in place of p2p: shows its arguments.
 SHOW = "p2p() { printf '<%s>' \"$@\"; echo .; }"

@@ -12,9 +12,11 @@ from tests.e2e.mount.mount_test import setUpModule  # noqa: F401 (unittest calls
 from tests.e2e.replicas.replicas_images_test import APP, Registry
 from tests.e2e.support.command_help import all_commands, command_help
 from tests.kit.checkout import ROOT
-from tests.kit.harness import BINARY, CORRUPT, FAILED, OK, UNREACHABLE, USAGE, free_port
-from tests.kit.hosts import NO_FUSE, Host, Hosts, wait_until
+from tests.kit.harness import BINARY, CORRUPT, FAILED, OK, UNREACHABLE, USAGE
+from tests.kit.hosts import NO_FUSE, Host, Hosts
+from tests.kit.ports import free_port
 from tests.kit.saved_images import docker_files, tar
+from tests.kit.waiting import wait_until
 
 # `keys` only groups its subcommands.
 WITHOUT_JSON = {"agent", "completion", "keys"}

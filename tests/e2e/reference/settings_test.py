@@ -13,8 +13,9 @@ import unittest
 
 from tests.e2e.support.builds import Builds
 from tests.e2e.transfer.address_test import can_make_hosts
-from tests.kit.harness import BINARY, DEADLINE, EXISTS, OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.harness import BINARY, EXISTS, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import Host, needs_fuse, wait_release
+from tests.kit.waiting import DEADLINE
 
 
 def warnings(process):

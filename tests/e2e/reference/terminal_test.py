@@ -11,7 +11,8 @@ import time
 import unicodedata
 import unittest
 
-from tests.kit.harness import BINARY, DEADLINE, OK, UNREACHABLE, EndToEnd
+from tests.kit.harness import BINARY, OK, UNREACHABLE, EndToEnd
+from tests.kit.waiting import DEADLINE
 
 CTRL_C = b"\x03"
 

@@ -6,7 +6,8 @@ import signal
 import subprocess
 import unittest
 
-from tests.kit.harness import BINARY, OK, USAGE, EndToEnd, free_port
+from tests.kit.harness import BINARY, OK, USAGE, EndToEnd
+from tests.kit.ports import free_port
 
 
 class Typed(EndToEnd):

@@ -14,10 +14,12 @@ import urllib.parse
 from tests.e2e.images.images_setup_test import needs
 from tests.e2e.replicas.replicas_test import Cluster
 from tests.e2e.replicas.retention_test import A_YEAR_AHEAD, FAKETIME
-from tests.kit.harness import DEADLINE, REFUSED, UNREACHABLE, USAGE, free_port, make_certificate
-from tests.kit.hosts import files_in, http_get, wait_until
+from tests.kit.harness import REFUSED, UNREACHABLE, USAGE, make_certificate
+from tests.kit.hosts import files_in, http_get
+from tests.kit.ports import free_port
 from tests.kit.saved_images import INDEX, OWN
 from tests.kit.upstream import MANIFEST, Upstream, request, sha256
+from tests.kit.waiting import DEADLINE, wait_until
 
 PASSWORD, REFRESH_TOKEN = "correct-horse-battery", "refresh+token/1"
 AUTH = base64.b64encode(f"ann:{PASSWORD}".encode()).decode()

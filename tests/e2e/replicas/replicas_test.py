@@ -9,9 +9,11 @@ import unittest
 
 from tests.e2e.object_stores.object_store_test import ObjectStore
 from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossip_port
-from tests.kit.harness import CORRUPT, FAILED, INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from tests.kit.hosts import MIB, Host, files_in, http_get, wait_until
+from tests.kit.harness import CORRUPT, FAILED, INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.hosts import MIB, Host, files_in, http_get
 from tests.kit.object_stores import S3, Hub
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 SHORT_GRACE = ("--replica-grace", "2s")
 

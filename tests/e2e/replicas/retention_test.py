@@ -10,8 +10,10 @@ import unittest
 
 from tests.e2e.replicas.replicas_test import SHORT_GRACE, Cluster
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions, both_ways, free_gossip_port
-from tests.kit.harness import CORRUPT, DISK_FULL, OK, REFUSED, UNREACHABLE, USAGE, free_port
-from tests.kit.hosts import MIB, files_in, http_get, wait_release, wait_until
+from tests.kit.harness import CORRUPT, DISK_FULL, OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.hosts import MIB, files_in, http_get, wait_release
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
 A_YEAR_AHEAD = {"LD_PRELOAD": "".join(FAKETIME[:1]), "FAKETIME": "+365d", "FAKETIME_DONT_FAKE_MONOTONIC": "1",

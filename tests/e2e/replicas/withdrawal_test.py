@@ -7,7 +7,8 @@ import unittest
 
 from tests.e2e.replicas.retention_test import Fleet
 from tests.kit.harness import INTERRUPTED, LIMIT, OK, REFUSED, USAGE
-from tests.kit.hosts import wait_release, wait_until
+from tests.kit.hosts import wait_release
+from tests.kit.waiting import wait_until
 
 KB = 1000
 

@@ -10,7 +10,8 @@ import tempfile
 import time
 import urllib.request
 
-from tests.kit.harness import DEADLINE, free_port
+from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 
 BROWSER = "chromium-headless-shell"  # starts with half the CPU time of the full browser
 FLAGS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",

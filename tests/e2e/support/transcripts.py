@@ -12,8 +12,9 @@ import time
 
 from tests.e2e.cp.cp_test import RSH
 from tests.kit.checkout import ROOT
-from tests.kit.harness import BINARY, DEADLINE, OK, Poll
+from tests.kit.harness import BINARY, OK
 from tests.kit.hosts import Hosts
+from tests.kit.waiting import DEADLINE, Poll
 
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.M | re.S)

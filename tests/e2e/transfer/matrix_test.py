@@ -13,9 +13,11 @@ import unittest
 
 from tests.e2e.downloads.web_origin_test import LARGE, Origin
 from tests.e2e.transfer.matrix_cells import TABLE
-from tests.kit.harness import OK, UNREACHABLE, free_port
+from tests.kit.harness import OK, UNREACHABLE
 from tests.kit.hosts import (CHUNK, COPIES_WITH_READERS, IN_FLIGHT, MIB, SAMPLE_STEP, Host, Hosts, digest, http_get, needs_fuse, samples,
-                             wait_mounted, wait_release, wait_until)
+                             wait_mounted, wait_release)
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 SIGNALS = {"term": signal.SIGTERM, "kill": signal.SIGKILL}
 SELECTED = {"": ("a.bin", "b.bin", "deep/c.bin"), "only": ("b.bin",), "except": ("a.bin", "deep/c.bin")}

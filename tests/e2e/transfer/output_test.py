@@ -3,7 +3,8 @@
 import subprocess
 import unittest
 
-from tests.kit.harness import DEADLINE, EXISTS, OK, USAGE, EndToEnd, Process
+from tests.kit.harness import EXISTS, OK, USAGE, EndToEnd, Process
+from tests.kit.waiting import DEADLINE
 
 
 class Output(EndToEnd):

@@ -3,7 +3,8 @@
 import time
 import unittest
 
-from tests.kit.harness import OK, UNREACHABLE, EndToEnd, free_port
+from tests.kit.harness import OK, UNREACHABLE, EndToEnd
+from tests.kit.ports import free_port
 
 MIB = 1024 * 1024
 

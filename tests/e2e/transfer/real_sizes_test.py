@@ -14,7 +14,7 @@ from tests.e2e.object_stores.sync_test import PREFIX, Synced
 from tests.e2e.support.builds import Builds
 from tests.e2e.upgrade.released_test import OLD, Versions
 from tests.kit.harness import BINARY, LIMIT, OK, UNREACHABLE
-from tests.kit.hosts import wait_until
+from tests.kit.waiting import wait_until
 
 SETTLE_SECONDS = 2.2  # p2p trusts no stamp of a younger file
 

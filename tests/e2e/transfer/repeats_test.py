@@ -6,7 +6,8 @@ import shutil
 import unittest
 
 from tests.kit.harness import OK, Proxy
-from tests.kit.hosts import Host, Hosts, needs_fuse, wait_until
+from tests.kit.hosts import Host, Hosts, needs_fuse
+from tests.kit.waiting import wait_until
 
 MB = 1_000_000
 

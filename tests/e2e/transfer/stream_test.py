@@ -5,7 +5,8 @@ import subprocess
 import threading
 import unittest
 
-from tests.kit.harness import BINARY, DEADLINE, FAILED, INTERRUPTED, OK, USAGE, EndToEnd, Proxy
+from tests.kit.harness import BINARY, FAILED, INTERRUPTED, OK, USAGE, EndToEnd, Proxy
+from tests.kit.waiting import DEADLINE
 
 
 class Stream(EndToEnd):

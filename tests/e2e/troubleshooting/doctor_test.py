@@ -11,8 +11,10 @@ import unittest
 
 from tests.e2e.clusters import sites_test
 from tests.e2e.upgrade import released_test
-from tests.kit.harness import BINARY, FAILED, OK, USAGE, Proxy, flip_bytes, free_port
-from tests.kit.hosts import CHUNK, MIB, Host, Hosts, wait_until
+from tests.kit.harness import BINARY, FAILED, OK, USAGE, Proxy, flip_bytes
+from tests.kit.hosts import CHUNK, MIB, Host, Hosts
+from tests.kit.ports import free_port
+from tests.kit.waiting import wait_until
 
 SLOW_DISK = pathlib.Path(os.environ.get("P2P_BUILD", pathlib.Path(BINARY).parents[1]), "tests/e2e/libslow_disk.so")
 

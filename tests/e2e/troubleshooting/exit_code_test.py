@@ -6,7 +6,8 @@ import pathlib
 import socket
 import unittest
 
-from tests.kit.harness import CORRUPT, EXISTS, FAILED, LIMIT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, free_port
+from tests.kit.harness import CORRUPT, EXISTS, FAILED, LIMIT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd
+from tests.kit.ports import free_port
 
 LINKED = ("fetch", "inspect", "verify", "lookup", "members", "reachability")
 

@@ -16,11 +16,13 @@ import unittest
 
 from tests.e2e.clusters.store_test import Redis
 from tests.kit.checkout import ROOT
-from tests.kit.harness import BINARY, DEADLINE, MALFORMED, OK, REFUSED, USAGE, Poll, Proxy, free_port
-from tests.kit.hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, samples, wait_release, wait_until
+from tests.kit.harness import BINARY, MALFORMED, OK, REFUSED, USAGE, Proxy
+from tests.kit.hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, samples, wait_release
 from tests.kit.object_stores import Hub
+from tests.kit.ports import free_port
 from tests.kit.released_binaries import NoBinary, released_binary
 from tests.kit.upstream import Upstream, sha256
+from tests.kit.waiting import DEADLINE, Poll, wait_until
 from tests.released import contents
 
 OLD, NEW = "released", "new"

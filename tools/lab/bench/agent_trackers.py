@@ -17,6 +17,7 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
+from tests.kit.waiting import eventually
 from tools.lab.bench import measure
 from tools.lab.cluster import network
 
@@ -78,7 +79,7 @@ class Lab:
     def start_tracker(self) -> None:
         self.tracker = self.start("tracker", self.tracker_binary, "-q", "tracker", "--listen", f"0.0.0.0:{TRACKER_PORT}",
                                   "--http", HTTP)
-        self.wait(lambda: self.metrics(), 10)
+        eventually(lambda: self.metrics(), 10)
 
     def start_agent(self, *arguments: str, limit: int | None = None) -> None:
         self.agent = self.start("agent", self.binary, "-q", "agent", "--store", self.folder / "store", "--socket",
@@ -87,14 +88,6 @@ class Lab:
     def stop_agent(self) -> None:
         self.agent.send_signal(signal.SIGTERM)
         self.agent.wait()
-
-    def wait(self, done: Callable[[], object], seconds: float) -> bool:
-        deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline:
-            if done():
-                return True
-            time.sleep(0.02)
-        return False
 
     def metrics(self) -> dict[str, float]:
         """{name with its labels: value} of the tracker; nothing while it does not answer."""
@@ -111,7 +104,7 @@ class Lab:
     def fill(self, contents: int) -> None:
         """Seeds so many small files."""
         self.start_agent()
-        self.wait(self.socket.exists, 10)
+        eventually(self.socket.exists, 10)
         files = self.folder / "files"
         files.mkdir()
         for number in range(contents):
@@ -126,7 +119,7 @@ class Lab:
         began = time.monotonic()
         address = f"{self.cable.address('tracker')}:{TRACKER_PORT}"
         self.start_agent("--tracker", address, limit=self.descriptors)
-        whole = self.wait(lambda: self.sum("p2p_tracker_peers") >= contents, patience)
+        whole = eventually(lambda: self.sum("p2p_tracker_peers") >= contents, patience)
         took = time.monotonic() - began
         announced, connections = self.sum("p2p_tracker_peers"), self.sum("p2p_connections_open")
         descriptors = len(os.listdir(f"/proc/{self.agent.pid}/fd"))

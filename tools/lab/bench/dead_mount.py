@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from tests.kit.checkout import python_command
+from tests.kit.waiting import eventually
 from tools.lab.bench import measure, stuck_disk
 
 MIB = 32  # of each content
@@ -32,11 +33,7 @@ class Agent:
         self.process = subprocess.Popen([self.binary, "-q", "agent", "--store", self.folder / "store", "--socket",
                                          self.folder / "agent.sock", "--listen", f"127.0.0.1:{self.port}"],
                                         env=self.env, stderr=subprocess.DEVNULL)
-        deadline = time.monotonic() + GIVEN_UP
-        while self.run("list") is None:
-            if time.monotonic() > deadline:
-                return
-            time.sleep(0.02)
+        eventually(lambda: self.run("list") is not None, GIVEN_UP)
 
     def stop(self) -> None:
         assert self.process

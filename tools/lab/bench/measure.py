@@ -17,6 +17,8 @@ import sys
 import tempfile
 import time
 
+from tests.kit.ports import is_listening
+from tests.kit.waiting import eventually
 from tools.lab.cluster.trees import remove_tree
 
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -124,13 +126,8 @@ def free_port():
 
 
 def wait_for_port(port):
-    deadline = time.monotonic() + 10
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError):
-            socket.create_connection(("127.0.0.1", port)).close()
-            return
-        time.sleep(0.02)
-    sys.exit(f"nothing came up on port {port}")
+    if not eventually(lambda: is_listening(port), 10):
+        sys.exit(f"nothing came up on port {port}")
 
 
 @contextlib.contextmanager

@@ -15,12 +15,14 @@ import hashlib
 import http.client
 import os
 import pathlib
-import socket
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
+
+from tests.kit.ports import free_port, is_listening
+from tests.kit.waiting import eventually
 
 SMALL, SMALL_BYTES = 100, 10 * 1024
 LARGE, LARGE_BYTES = 20, 32 << 20
@@ -33,20 +35,9 @@ log: {{accesslog: {{disabled: true}}, level: error}}
 """
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
 def wait_for(port: int) -> None:
-    deadline = time.monotonic() + START_TIMEOUT_S
-    while time.monotonic() < deadline:
-        try:
-            socket.create_connection(("127.0.0.1", port), 1).close()
-            return
-        except OSError:
-            time.sleep(0.05)
-    sys.exit(f"nothing listens at port {port}")
+    if not eventually(lambda: is_listening(port), START_TIMEOUT_S, pause=0.05):
+        sys.exit(f"nothing listens at port {port}")
 
 
 def push(connection: http.client.HTTPConnection, data: bytes) -> str:

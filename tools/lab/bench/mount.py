@@ -20,6 +20,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
+from tests.kit.waiting import eventually
 from tools.lab.bench import measure, paths
 from tools.lab.cluster import network
 from tools.lab.cluster.scenario import Link
@@ -104,11 +105,8 @@ class Bench:
 
     def wait_until_whole(self) -> None:
         """Until the data has left the partial folder of the cache."""
-        deadline = time.monotonic() + DEADLINE_S
-        while not any(self.cache.glob("*/contents/*/data")):
-            if time.monotonic() > deadline:
-                sys.exit("it is not fetched in time")
-            time.sleep(0.005)
+        if not eventually(lambda: any(self.cache.glob("*/contents/*/data")), DEADLINE_S, pause=0.005):
+            sys.exit("it is not fetched in time")
 
     def bare_seconds(self, size: int, times: int) -> list[float]:
         """What a program takes that asks another for so many bytes, over a connection that is open."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pathlib
-import time
+
+from tests.kit.waiting import eventually
 
 CONFIG = """version = 2
 root = "{folder}/root"
@@ -23,9 +24,4 @@ def command(folder: pathlib.Path) -> list[str]:
 
 def starts(folder: pathlib.Path, seconds: float) -> bool:
     """Waits until it can be asked; False where it cannot in this time."""
-    deadline = time.monotonic() + seconds
-    while not (folder / "containerd.sock").exists():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.05)
-    return True
+    return eventually((folder / "containerd.sock").exists, seconds, pause=0.05)

@@ -47,6 +47,7 @@ import time
 from collections.abc import Iterator
 
 from tests.kit.checkout import ROOT
+from tests.kit.waiting import eventually
 from tools.lab.cluster import host, network, released_package
 from tools.lab.cluster.scenario import Link
 from tools.lab.cluster.trees import remove_tree
@@ -840,10 +841,7 @@ STEPS = (install, first, again, absent, rollback, full, killed, metrics, ssh, pi
 
 
 def wait_for(holds, seconds, complaint):
-    deadline = time.monotonic() + seconds
-    while not holds():
-        check(time.monotonic() < deadline, complaint)
-        time.sleep(0.1)
+    check(eventually(holds, seconds, pause=0.1), complaint)
 
 
 def parse_arguments(arguments):

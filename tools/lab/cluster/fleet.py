@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 
 from tests.kit.checkout import python_command
+from tests.kit.waiting import eventually
 from tools.lab.cluster import network
 from tools.lab.cluster.scenario import Link
 
@@ -117,10 +118,8 @@ class Fleet:
 
     def wait(self, is_there: Callable[[], bool], poll_s: float = 0.02) -> float:
         began = time.monotonic()
-        while not is_there():
-            if time.monotonic() - began > DEADLINE_S:
-                raise SystemExit(f"not there in {DEADLINE_S} s; the logs are in {self.folder}")
-            time.sleep(poll_s)
+        if not eventually(is_there, DEADLINE_S, poll_s):
+            raise SystemExit(f"not there in {DEADLINE_S} s; the logs are in {self.folder}")
         return time.monotonic() - began
 
     def all_name(self, version: int) -> bool:

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from tests.kit.checkout import ROOT
+from tests.kit.waiting import eventually
 from tools.lab.cluster import network
 from tools.lab.cluster.guest_image import ADDRESS, USER
 from tools.lab.cluster.guest_machine import OTHER, Machine
@@ -97,10 +98,7 @@ class Lab:
         return [json.loads(line) for line in self.guest.run(f"p2p {command} --json").splitlines()]
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + TIMEOUT_S
-        while not condition():
-            check(time.monotonic() < deadline, f"timed out after {TIMEOUT_S} s waiting for {what}")
-            time.sleep(1)
+        check(eventually(condition, TIMEOUT_S, pause=1), f"timed out after {TIMEOUT_S} s waiting for {what}")
 
     def wait_for_both_hosts(self) -> None:
         """A host whose identity has changed would be listed twice."""

@@ -26,6 +26,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 
+from tests.kit.ports import free_port
 from tools.lab.cluster import containerd
 from tools.lab.cluster.images import digest
 from tools.lab.cluster.network import SKIPPED
@@ -52,11 +53,6 @@ class Registry:
     @property
     def url(self) -> str:
         return f"{'https' if self.tls else 'http'}://{self.name}"
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def described(kind: str, data: bytes, **more: object) -> dict[str, object]:

@@ -36,6 +36,7 @@ import time
 import urllib.request
 from typing import Any
 
+from tests.kit.waiting import eventually
 from tools.lab.cluster import comparison, containerd, network, scenario
 from tools.lab.cluster.lab import cpu_times
 from tools.lab.cluster.testbed import START_TIMEOUT_S, Failed, Testbed, executable, positive, run_lab
@@ -75,13 +76,9 @@ class Lab(Testbed):
 
     def wait_for(self, host: str, url: str) -> None:
         """Until it answers, whatever that is."""
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while time.monotonic() < deadline:
-            asked = self.run_on(host, "curl", "-s", "-o", "/dev/null", "--max-time", "2", url)
-            if asked.returncode == 0:
-                return
-            time.sleep(0.1)
-        raise Failed(f"{url} on {host} does not answer")
+        probe = ("curl", "-s", "-o", "/dev/null", "--max-time", "2", url)
+        if not eventually(lambda: self.run_on(host, *probe).returncode == 0, START_TIMEOUT_S, pause=0.1):
+            raise Failed(f"{url} on {host} does not answer")
 
     # ---- the registry and its image
 

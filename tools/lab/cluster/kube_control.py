@@ -5,11 +5,11 @@ import os
 import pathlib
 import shutil
 import sys
-import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from tests.kit.checkout import ROOT
+from tests.kit.waiting import eventually
 from tools.lab.cluster import network
 from tools.lab.cluster.scenario import Link
 from tools.lab.cluster.testbed import Command, Failed, Testbed
@@ -61,15 +61,18 @@ class ControlPlane(Testbed):
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
         """A command that fails counts as "not yet"."""
-        deadline, last = time.monotonic() + TIMEOUT_S, ""
-        while time.monotonic() < deadline:
+        last = ""
+
+        def holds() -> object:
+            nonlocal last
             try:
-                if condition():
-                    return
+                return condition()
             except Failed as problem:
                 last = f": {problem}"
-            time.sleep(1)
-        raise Failed(f"timed out after {TIMEOUT_S} s waiting for {what}{last}")
+                return False
+
+        if not eventually(holds, TIMEOUT_S, pause=1):
+            raise Failed(f"timed out after {TIMEOUT_S} s waiting for {what}{last}")
 
     def start_control_plane(self, server_flags: Sequence[str] = (), manager_flags: Sequence[str] = ()) -> None:
         address = self.address(CONTROL)

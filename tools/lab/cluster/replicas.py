@@ -31,6 +31,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from tests.kit.checkout import ROOT
+from tests.kit.waiting import eventually
 from tools.lab.cluster import network
 from tools.lab.cluster.lab import TRACKER_PORT, write_random
 from tools.lab.cluster.scenario import Link
@@ -49,12 +50,7 @@ SETTLE_S = 90
 
 
 def settles(condition: Callable[[], object]) -> bool:
-    deadline = time.monotonic() + SETTLE_S
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.5)
-    return True
+    return bool(eventually(condition, SETTLE_S, pause=0.5))
 
 
 class Cluster(Testbed):

@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Self
 
+from tests.kit.waiting import eventually
 from tools.lab.cluster import network
 from tools.lab.cluster.lab import Failed
 from tools.lab.cluster.trees import mount_points, remove_tree
@@ -89,13 +90,15 @@ class Testbed:
 
     def wait_until(self, name: str, condition: Callable[[], object], timeout_s: float = START_TIMEOUT_S, pause_s: float = 0.02) -> None:
         """Fails early if the process `name` exits."""
-        deadline = time.monotonic() + timeout_s
-        while not condition():
+        def holds() -> bool:
+            if condition():
+                return True
             if (code := self.processes[name].poll()) is not None:
                 raise Failed(f"{name} exited with code {code}: {self.log_of(name)[-800:]}")
-            if time.monotonic() > deadline:
-                raise Failed(f"timed out after {timeout_s:.0f} s waiting for {name}: {self.log_of(name)[-800:]}")
-            time.sleep(pause_s)
+            return False
+
+        if not eventually(holds, timeout_s, pause_s):
+            raise Failed(f"timed out after {timeout_s:.0f} s waiting for {name}: {self.log_of(name)[-800:]}")
 
     def run_on(self, host: str, *words: object, variables: Mapping[str, str] = {}) -> subprocess.CompletedProcess[bytes]:
         with network.inside(self.network.namespace(host)):
