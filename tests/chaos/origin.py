@@ -3,15 +3,13 @@
 import base64
 import collections
 import email.utils
-import http.server
 import json
-import re
-import threading
 import time
 import urllib.parse
 
 from tests.chaos.data import CHUNK, noise, program, sha256
 from tests.kit import object_stores
+from tests.kit.http_mock import MockHandler, MockServer
 
 URLS = ("etag", "dated", "bare", "head-zero", "private-file")  # named after how the server treats them
 IMAGES = ("image", "private-image")
@@ -56,15 +54,13 @@ class Origin:
         self.versions = collections.defaultdict(list)  # item -> its bytes or its tree, oldest first
         self.manifests = collections.defaultdict(dict)  # image -> manifest -> layer
         self.corrupted = set()  # bodies that have been sent with a wrong byte
-        options = {"handler": type("OwnMockHandler", (MockHandler,), {"origin": self}), "poll": 60}
+        options = {"handler": type("OwnStoreHandler", (StoreHandler,), {"origin": self}), "poll": 60}
         self.s3 = object_stores.S3({}, **options)
         self.s3.is_public, self.s3.denied = True, {"eve": {"data/main.bin"}}
         self.hubs = {item: object_stores.Hub({}, HUB_TOKEN if is_private(item) else None, **options) for item in REPOSITORIES}
         for item in BLOBS + TREES:
             self.replace(item)
-        server = Server(("127.0.0.1", 0), type("OwnHandler", (Handler,), {"origin": self}))
-        self.url = f"http://127.0.0.1:{server.server_port}"
-        threading.Thread(target=server.serve_forever, args=(60,), daemon=True).start()
+        self.url = MockServer(type("OwnHandler", (Handler,), {"origin": self}), poll=60).url
 
     @property
     def healthy(self):
@@ -111,21 +107,8 @@ class Origin:
             self.resources[f"/org/{model}/resolve/{revision}/weights"] = Resource(data, headers)
 
 
-class Server(http.server.ThreadingHTTPServer):
-    request_queue_size = 128
-
-
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(MockHandler):
     origin: Origin
-
-    def log_message(self, *_):
-        pass
-
-    def handle(self):
-        try:
-            super().handle()
-        except ConnectionError:
-            pass  # clients get killed
 
     def do_GET(self):
         fault = self.origin.fault
@@ -153,19 +136,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if fault == "wrong" and len(body) > CHUNK:
             self.origin.corrupted.add(body)
             body = corrupt(body)
-        wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
-        if not wanted or not has_ranges or self.headers["If-Range"] not in (None, *headers.values()):
+        if not has_ranges or self.headers["If-Range"] not in (None, *headers.values()):
             return self.respond(200, headers, body, fault)
-        first, last = int(wanted[1]), min(int(wanted[2] or len(body)), len(body) - 1)
-        if first > last:
-            return self.respond(416, {"Content-Range": f"bytes */{len(body)}"})
-        self.respond(206, {**headers, "Content-Range": f"bytes {first}-{last}/{len(body)}"}, body[first:last + 1], fault)
+        self.respond(*self.range_response(headers, body), fault)
 
-    def respond(self, status, headers=None, body=b"", fault=None):
-        self.send_response(status)
-        for name, value in {"Content-Length": len(body), **(headers or {})}.items():
-            self.send_header(name, value)
-        self.end_headers()
+    def respond(self, status, headers=(), body=b"", fault=None):
+        self.send_head(status, headers, len(body))
         for offset in range(0, len(body) if self.command == "GET" else 0, CHUNK):
             if offset and fault == "cut":
                 self.close_connection = True
@@ -177,8 +153,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.wfile.write(body[offset:offset + CHUNK])
 
 
-class MockHandler(Handler, object_stores.Handler):
-    """Adds the origin's faults to a mock of the end-to-end tests."""
+class StoreHandler(Handler, object_stores.Handler):
+    """Adds the origin's faults to a mock of an object store."""
 
     do_POST = Handler.do_GET
     serve = object_stores.Handler.do_GET

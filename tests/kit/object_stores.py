@@ -1,10 +1,8 @@
 """Mocks of S3, which checks signatures, and of a model hub."""
 
-import contextlib
 import email.utils
 import hashlib
 import hmac
-import http.server
 import json
 import re
 import sys
@@ -13,26 +11,23 @@ import time
 from urllib.parse import parse_qsl, quote, quote_plus, unquote
 from xml.sax.saxutils import escape
 
+from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.waiting import DEADLINE
 
 PAGE = 3  # entries in a page of a listing
 BLOCK = 16384
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(MockHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
     stated = {}  # further headers of a file
 
-    def handle(self):
-        with contextlib.suppress(OSError):
-            super().handle()
-
     def do_GET(self):
         path, _, query = self.path.partition("?")
         self.decoded, self.query = unquote(path), dict(parse_qsl(query, keep_blank_values=True))
-        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.body = self.read_body()
         self.server.respond(self)
 
     do_HEAD = do_POST = do_PUT = do_DELETE = do_GET
@@ -52,9 +47,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         headers = {"ETag": etag_of(data), "Accept-Ranges": "bytes", **self.stated}
         if self.headers.get("If-Match", headers["ETag"]) != headers["ETag"]:
             return self.reply(412)
-        first, end, wanted = 0, len(data), re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+        first, end, wanted = 0, len(data), self.requested_range(len(data))
         if wanted:  # S3 ignores If-Range
-            first, end = int(wanted[1]), min(end, int(wanted[2] or end) + 1)
+            first, end = wanted[0], min(end, wanted[1])
             if first >= end:
                 return self.reply(416)
             headers["Content-Range"] = f"bytes {first}-{end - 1}/{len(data)}"
@@ -69,28 +64,23 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 return
             self.wfile.write(block)
 
-    def log_message(self, *_):
-        pass
-
 
 def etag_of(data):
     return f'"{hashlib.md5(data).hexdigest()}"'
 
 
-class Mock(http.server.ThreadingHTTPServer):
+class Mock(MockServer):
     request_queue_size = 128
 
     def __init__(self, files, handler=Handler, poll=0.02):
-        """close() takes up to `poll` seconds."""
-        super().__init__(("127.0.0.1", 0), handler)
-        self.files, self.url = files, f"http://127.0.0.1:{self.server_port}"
+        super().__init__(handler, poll=poll)
+        self.files = files
         self.sent = 0  # bytes of files
         self.ranges = []  # the path and first byte of each GET of a file, but for probes
         self.starts = {}  # those first bytes, by the caller's S3 token
         self.holding = threading.Event()
         self._error = None
         self._limit, self._lock, self._released = None, threading.Lock(), threading.Event()
-        threading.Thread(target=self.serve_forever, args=(poll,), daemon=True).start()
 
     def hold_at(self, count):
         """Responses stall once `count` bytes have been sent. release() cuts those, and serves new ones."""
@@ -115,8 +105,7 @@ class Mock(http.server.ThreadingHTTPServer):
     def close(self):
         """Raises a handler's exception. To p2p it was a dropped connection, which a retry hides."""
         self.release()
-        self.shutdown()
-        self.server_close()
+        super().close()
         if self._error:
             raise self._error
 

@@ -4,14 +4,11 @@ import collections
 import contextlib
 import hashlib
 import http.client
-import http.server
 import json
 import os
-import re
-import ssl
-import threading
 import urllib.parse
 
+from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.waiting import DEADLINE
 
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
@@ -31,19 +28,12 @@ def request(address, path, method="GET", body=None, **headers):
         return Response(response.status, response.headers, response.read())
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(MockHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
-    def handle(self):
-        with contextlib.suppress(ConnectionError, ssl.SSLError):
-            super().handle()
-
-    def log_message(self, *_):
-        pass
-
     def do_GET(self):
-        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.body = self.read_body()
         self.server.requests.append((self.command, self.path, self.headers["Authorization"]))
         if self.server.quirk(self):
             return
@@ -53,50 +43,22 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.respond(404, {"X-Error-Code": "EntryNotFound", "X-Repo-Commit": commit} if commit else REGISTRY)
             return
         headers, data = self.server.resources[path]
-        wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
         if "Location" in headers:
             self.respond(302, headers)
-        elif not wanted:
-            self.respond(200, headers, data)
-        elif int(wanted[1]) >= len(data):
-            self.respond(416)
         else:
-            first, last = int(wanted[1]), min(int(wanted[2] or len(data)), len(data) - 1)
-            self.respond(206, {**headers, "Content-Range": f"bytes {first}-{last}/{len(data)}"}, data[first:last + 1])
+            self.respond(*self.range_response(headers, data))
 
     do_CONNECT = do_HEAD = do_POST = do_GET
 
-    def respond(self, status, headers=(), body=b""):
-        self.send_response(status)
-        for name, value in {"Content-Length": len(body), **dict(headers)}.items():
-            self.send_header(name, value)
-        self.end_headers()
-        if self.command != "HEAD":
-            self.wfile.write(body)
-        return True
 
-
-class Upstream(http.server.ThreadingHTTPServer):
+class Upstream(MockServer):
     """`quirk` sees each request first, and returns true if it has responded. The CDN is the same server by the name localhost."""
 
-    request_queue_size = 1024
-
     def __init__(self, tls=None):
-        """`tls`: the files of a certificate and its key."""
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.address = f"127.0.0.1:{self.server_port}"
-        self.url, self.cdn = f"http://{self.address}", f"http://localhost:{self.server_port}"
-        if tls:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(*tls)
-            self.socket, self.url = context.wrap_socket(self.socket, server_side=True), f"https://{self.address}"
+        super().__init__(Handler, tls=tls)
+        self.cdn = f"http://localhost:{self.server_port}"
         self.resources, self.requests, self.commit = {"/v2/": ({}, b"{}")}, [], None
         self.quirk = lambda _: False
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
-
-    def close(self):
-        self.shutdown()
-        self.server_close()
 
     def push(self, sizes=(300_000,), repository="app"):
         """Moves the tag v1 to a new image. Returns its manifest, and its config and layers."""

@@ -2,12 +2,12 @@
 
 import contextlib
 import hashlib
-import http.server
 import math
-import re
 import socket
 import threading
 import time
+
+from tests.kit.http_mock import MockHandler, MockServer
 
 BLOCK = 16384
 
@@ -94,44 +94,28 @@ class Relay:
             return True
 
 
-class OriginHandler(http.server.BaseHTTPRequestHandler):
+class OriginHandler(MockHandler):
     protocol_version = "HTTP/1.1"
 
-    def handle(self):
-        with contextlib.suppress(ConnectionError):  # tests kill clients
-            super().handle()
-
     def do_GET(self):
-        data, headers = self.server.data, self.server.headers
-        first, end = 0, len(data)
-        wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
-        if wanted and self.headers.get("If-Range") in (None, headers.get("ETag")):
-            first, end = min(int(wanted[1]), end), min(int(wanted[2] or end) + 1, end)
-            self.send_response(206 if first < end else 416)
-            self.send_header("Content-Range", f"bytes {first}-{end - 1}/{len(data)}" if first < end else f"bytes */{len(data)}")
+        data, headers = memoryview(self.server.data), {"Accept-Ranges": "bytes", **self.server.headers}
+        if self.headers.get("If-Range") in (None, headers.get("ETag")):
+            status, range_headers, body = self.range_response({}, data)
+            self.respond(status, headers | range_headers, body)
         else:
-            self.send_response(200)
-        for name, value in {"Content-Length": end - first, "Accept-Ranges": "bytes", **headers}.items():
-            self.send_header(name, value)
-        self.end_headers()
-        if self.command == "GET":
-            self.wfile.write(memoryview(data)[first:end])
+            self.respond(200, headers, data)
 
     do_HEAD = do_GET
-
-    def log_message(self, *_):
-        pass
 
 
 class Origin(Relay):
     """A web server behind a relay. It serves one file at every path, with the headers of a registry and of a model hub."""
 
     def __init__(self, path, etag=True):
-        self._server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), OriginHandler)
+        self._server = MockServer(OriginHandler)
         super().__init__(self._server.server_port)
         self.url = f"http://{self.address}/files/{path.name}"
         self.replace(path, etag)
-        threading.Thread(target=self._server.serve_forever, args=(0.02,), daemon=True).start()
 
     def replace(self, path, etag=True):
         data = path.read_bytes()
@@ -143,5 +127,4 @@ class Origin(Relay):
 
     def close(self):
         super().close()
-        self._server.shutdown()
-        self._server.server_close()
+        self._server.close()

@@ -2,8 +2,8 @@
 
 import base64
 import hashlib
-import http.server
-import threading
+
+from tests.kit.http_mock import MockHandler, MockServer
 
 # Large enough that the few pages of an entry's metadata, which differ by version, decide no eviction.
 BYTES = 256 * 1024
@@ -44,7 +44,7 @@ def time_at(step):
     return 1_600_000_000 + 60 * step
 
 
-class Web(http.server.BaseHTTPRequestHandler):
+class Web(MockHandler):
     """Serves /public/NAME, and /private/NAME after a login."""
 
     def do_GET(self):
@@ -55,21 +55,8 @@ class Web(http.server.BaseHTTPRequestHandler):
         else:
             self.respond(401, {"WWW-Authenticate": 'Basic realm="files"'}, b"")
 
-    def respond(self, status, headers, body):
-        self.send_response(status)
-        for name, value in (headers | {"Content-Length": str(len(body))}).items():
-            self.send_header(name, value)
-        self.end_headers()
-        if self.command == "GET":
-            self.wfile.write(body)
-
     do_HEAD = do_GET
-
-    def log_message(self, *_):
-        pass
 
 
 def serve():
-    server = http.server.ThreadingHTTPServer(WEB, Web)
-    server.handle_error = lambda *_: None  # a client that wants only the headers hangs up
-    threading.Thread(target=server.serve_forever, args=(None,), daemon=True).start()
+    MockServer(Web, port=WEB[1], poll=None)

@@ -1,17 +1,15 @@
 """Files that lie on a web server: one host reads them there, the others get them from each other."""
 
-import contextlib
 import hashlib
-import http.server
 import itertools
 import shutil
 import signal
-import threading
 import time
 
 from tests.e2e.agent.agent_test import Agents
 from tests.e2e.clusters.gossip_test import free_gossip_port
 from tests.kit.harness import CORRUPT, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, flip_bytes
+from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.ports import free_port
 from tests.kit.waiting import DEADLINE, eventually
 
@@ -26,35 +24,22 @@ class WebServer:
         self.error_status = None
         outer = self
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(MockHandler):
             protocol_version = "HTTP/1.1"
 
-            def do_HEAD(self):
-                self.answer(with_body=False)
-
             def do_GET(self):
-                with contextlib.suppress(ConnectionError):
-                    self.answer(with_body=True)
-
-            def answer(self, with_body):
                 if outer.error_status:
                     self.send_error(outer.error_status)
                     return
                 data, first, end = outer.data, 0, len(outer.data)
                 tag = f'"{hashlib.sha256(data).hexdigest()[:16]}"'
-                wanted = self.headers.get("Range")
+                status, headers = 200, {"ETag": tag} if with_tags else {}
+                wanted = self.requested_range(len(data))
                 if with_ranges and wanted and self.headers.get("If-Range", tag) == tag:
-                    first, last = (int(each or end - 1) for each in wanted.removeprefix("bytes=").split("-"))
-                    end = last + 1
-                    self.send_response(206)
-                    self.send_header("Content-Range", f"bytes {first}-{last}/{len(data)}")
-                else:
-                    self.send_response(200)
-                self.send_header("Content-Length", str(end - first))
-                if with_tags:
-                    self.send_header("ETag", tag)
-                self.end_headers()
-                for at in range(first, end if with_body else first, 65536):
+                    first, end = wanted
+                    status, headers["Content-Range"] = 206, f"bytes {first}-{end - 1}/{len(data)}"
+                self.send_head(status, headers, end - first)
+                for at in range(first, end if self.command == "GET" else first, 65536):
                     if outer.stalls_at is not None and at >= outer.stalls_at:
                         self.rfile.read()
                         return
@@ -68,16 +53,13 @@ class WebServer:
                     if bytes_per_second:
                         time.sleep(len(block) / bytes_per_second)  # the rate of the server, not a wait for anything
 
-            def log_message(self, *_):
-                pass
+            do_HEAD = do_GET
 
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server.server_port}/files/big.bin"
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        self.server = MockServer(Handler)
+        self.url = f"{self.server.url}/files/big.bin"
 
     def close(self):
-        self.server.shutdown()
-        self.server.server_close()
+        self.server.close()
 
 
 class UrlTest(EndToEnd):

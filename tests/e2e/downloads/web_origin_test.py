@@ -1,10 +1,7 @@
 """How `fetch` reads a web server: parallel ranges, busy servers, credentials, and responses without a length."""
 
-import contextlib
 import hashlib
-import http.server
 import os
-import re
 import subprocess
 import threading
 import time
@@ -12,6 +9,7 @@ import unittest
 
 from tests.e2e.agent.agent_test import Agents
 from tests.kit.harness import CORRUPT, OK, REFUSED, UNREACHABLE, USAGE
+from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.ports import free_port
 from tests.kit.waiting import DEADLINE, wait_until
 
@@ -19,7 +17,7 @@ MIB = 1 << 20
 LARGE = 24 * MIB  # files from 16 MiB on are split
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(MockHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
@@ -29,9 +27,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             origin.paths.append(self.path)
             origin.active += 1
         try:
-            with contextlib.suppress(ConnectionError):
-                if not origin.quirk(self):
-                    self.send_file(origin.data)
+            if not origin.quirk(self):
+                self.send_file(origin.data)
         finally:
             with origin.lock:
                 origin.active -= 1
@@ -39,27 +36,20 @@ class Handler(http.server.BaseHTTPRequestHandler):
     do_HEAD = do_GET
 
     def span(self):
-        found = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
-        return found and (int(found[1]), int(found[2] or len(self.server.data) - 1) + 1)
+        return self.requested_range(len(self.server.data))
 
     def is_later_range(self):
         return bool(self.span()) and self.span()[0] > 0
 
-    def respond(self, status, headers=(), body=b""):
-        self.send_response(status)
-        for name, value in {"Content-Length": len(body), **dict(headers)}.items():
-            if value is not None:
-                self.send_header(name, str(value))
-        self.end_headers()
+    def send_body(self, body):
         origin = self.server
-        for at in range(0, 0 if self.command == "HEAD" else len(body), 65536):
+        for at in range(0, len(body), 65536):
             block = body[at:at + 65536]
             self.wfile.write(block)
             with origin.lock:
                 origin.sent += len(block)
                 origin.peak = max(origin.peak, origin.active)
             time.sleep(len(block) / origin.rate)  # the cap of each connection
-        return True
 
     def send_file(self, data, etag='"one"', ranges=True):
         headers = {"ETag": etag, "Accept-Ranges": "bytes"}
@@ -72,22 +62,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.close_connection = True
         return self.respond(200, {"Content-Length": None}, data)
 
-    def log_message(self, *_):
-        pass
 
-
-class Origin(http.server.ThreadingHTTPServer):
+class Origin(MockServer):
     """`quirk` gets each request's handler, and returns true if it has responded."""
 
-    request_queue_size = 128
-
     def __init__(self, size, quirk, rate, port):
-        super().__init__(("127.0.0.1", port), Handler)
         self.data, self.quirk, self.rate = os.urandom(size), quirk, rate
         self.lock, self.requests, self.paths = threading.Lock(), [], []
         self.sent = self.active = self.peak = 0
-        self.url = f"http://127.0.0.1:{self.server_port}/file"
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+        super().__init__(Handler, port)  # last, since a client may already be retrying this port
+        self.url += "/file"
 
     def sha256(self):
         return hashlib.sha256(self.data).hexdigest()
@@ -96,8 +80,7 @@ class Origin(http.server.ThreadingHTTPServer):
 class WebOrigin(Agents):
     def origin(self, size, quirk=lambda request: False, rate=1e9, port=0):
         origin = Origin(size, quirk, rate, port)
-        self.addCleanup(origin.server_close)
-        self.addCleanup(origin.shutdown)
+        self.addCleanup(origin.close)
         return origin
 
     def fetched(self, url, *arguments, code=OK, env=None):

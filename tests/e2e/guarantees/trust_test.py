@@ -3,16 +3,14 @@
 import contextlib
 import hashlib
 import http.client
-import http.server
 import json
 import os
 import random
-import re
 import socket
-import threading
 
 from tests.kit.harness import CORRUPT, OK, REFUSED
 from tests.kit.hosts import Host, Hosts, http_get
+from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.ports import free_port
 from tests.kit.waiting import DEADLINE
 
@@ -24,7 +22,7 @@ def sha256(data):
     return "sha256:" + hashlib.sha256(data).hexdigest()
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(MockHandler):
     """Paths with "private" need a login or a signature."""
 
     def do_GET(self):
@@ -38,12 +36,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         headers = {"Accept-Ranges": "bytes", "Docker-Content-Digest": sha256(data), **server.headers}
         if self.command == "HEAD":
             return self.respond(200, {"Content-Length": len(data), **headers, **server.head_headers})
-        wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+        wanted = self.requested_range(len(data))
         if wanted and not data:
             return self.respond(416)
         if wanted:
-            first, last = int(wanted[1]), int(wanted[2] or len(data) - 1)
-            return self.respond(206, {"Content-Range": f"bytes {first}-{last}/{len(data)}", **headers}, data[first:last + 1])
+            first, end = wanted
+            return self.respond(206, {"Content-Range": f"bytes {first}-{end - 1}/{len(data)}", **headers}, data[first:end])
         server.downloads += 1
         if server.after_cut:
             server.files[path], server.after_cut = server.after_cut, None
@@ -52,29 +50,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     do_HEAD = do_GET
 
-    def respond(self, status, headers=(), body=b""):
-        with contextlib.suppress(ConnectionError):
-            self.send_response(status)
-            for name, value in {"Content-Length": len(body), **dict(headers)}.items():
-                self.send_header(name, value)
-            self.end_headers()
-            self.wfile.write(body)
 
-    def log_message(self, *_):
-        pass
-
-
-class Server(http.server.ThreadingHTTPServer):
+class Server(MockServer):
     """A web server, registry and hub. Its ETag is constant, so a host that read an earlier file acts as a lying peer."""
 
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+        super().__init__(Handler)
         self.files, self.headers, self.head_headers = {}, {"ETag": '"one"'}, {}
         self.requests, self.downloads = [], 0
         self.status = None  # of all responses
         self.after_cut = None  # the next download breaks half-way, and the file becomes this
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def put(self, path="/f"):
         self.files[path] = os.urandom(SIZE)
@@ -96,8 +81,7 @@ class Scenario(Hosts):
     def setUp(self):
         super().setUp()
         self.server = Server()
-        self.addCleanup(self.server.server_close)
-        self.addCleanup(self.server.shutdown)
+        self.addCleanup(self.server.close)
         self.url = self.server.url + "/f"
 
     def agent(self, name, *flags):

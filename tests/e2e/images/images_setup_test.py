@@ -4,7 +4,6 @@ All of them run in folders of the test's own, and pull from a registry on loopba
 
 import gzip
 import hashlib
-import http.server
 import io
 import json
 import os
@@ -13,12 +12,12 @@ import socket
 import struct
 import subprocess
 import tarfile
-import threading
 import unittest
 import urllib.error
 import urllib.request
 
 from tests.kit.harness import OK, USAGE, EndToEnd, Process
+from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.ports import free_port
 
 NAME = "team/app"
@@ -29,17 +28,15 @@ def needs(*programs):
     return unittest.skipIf(missing, f"not installed: {', '.join(missing)}")
 
 
-class Mirror(http.server.ThreadingHTTPServer):
+class Mirror(MockServer):
     """Answers with what the registry has, or with 404; and remembers what it was asked for."""
 
     def __init__(self, registry):
-        super().__init__(("127.0.0.1", 0), Asked)
+        super().__init__(Asked)
         self.registry, self.has_images, self.asked = registry, True, []
-        self.address = f"127.0.0.1:{self.server_address[1]}"
-        threading.Thread(target=self.serve_forever, daemon=True).start()
 
 
-class Asked(http.server.BaseHTTPRequestHandler):
+class Asked(MockHandler):
     def do_GET(self):
         self.server.asked.append((self.command, self.path))
         path = self.path.partition("?")[0].replace(f"/v2/{self.server.registry}/", "/v2/")  # as Podman has it
@@ -54,19 +51,10 @@ class Asked(http.server.BaseHTTPRequestHandler):
         except urllib.error.HTTPError as error:
             answer = error
         with answer:
-            body = answer.read()
-            self.send_response(answer.status)
-            for name in ("Content-Type", "Docker-Content-Digest", "Content-Range"):
-                if answer.headers.get(name):
-                    self.send_header(name, answer.headers[name])
-            self.send_header("Content-Length", answer.headers.get("Content-Length") or str(len(body)))
-            self.end_headers()
-            self.wfile.write(body)
+            names = ("Content-Type", "Docker-Content-Digest", "Content-Range", "Content-Length")
+            self.respond(answer.status, {name: answer.headers[name] for name in names if answer.headers.get(name)}, answer.read())
 
     do_HEAD = do_GET
-
-    def log_message(self, *_):
-        pass
 
 
 def make_image(folder):
@@ -149,8 +137,7 @@ class Setup(EndToEnd):
                                   f"oci:{self.folder / 'image'}:v1", f"docker://{registry}/{NAME}:v1")
         self.assertEqual(pushed.returncode, 0, pushed.stderr)
         mirror = Mirror(registry)
-        self.addCleanup(mirror.server_close)
-        self.addCleanup(mirror.shutdown)
+        self.addCleanup(mirror.close)
         return mirror
 
 

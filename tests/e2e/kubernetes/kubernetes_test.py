@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import http.server
 import json
 import os
 import pathlib
@@ -10,7 +9,6 @@ import re
 import shutil
 import signal
 import socket
-import ssl
 import stat
 import subprocess
 import sys
@@ -25,6 +23,7 @@ from tests.e2e.support.command_help import all_commands, command_help
 from tests.kit.checkout import ROOT
 from tests.kit.fuse import what_is_missing
 from tests.kit.harness import BINARY, FAILED, OK, REFUSED, EndToEnd, make_certificate
+from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.ports import free_port
 from tests.kit.waiting import DEADLINE, wait_until
 from tests.kit.wire import Origin, OriginHandler
@@ -87,14 +86,9 @@ def value_of(flag, pod):
 
 
 def serve(test, handler, tls=None):
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
+    server = MockServer(handler, tls=tls)
     server.test = test
-    server.socket.listen(64)
-    if tls:
-        server.socket = tls.wrap_socket(server.socket, server_side=True)
-    threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-    test.addCleanup(server.server_close)
-    test.addCleanup(server.shutdown)
+    test.addCleanup(server.close)
     return server
 
 
@@ -360,10 +354,10 @@ class Setup(Kubernetes):
         self.assertEqual(((self.folder / "restarts").read_text(), self.config.read_text()), ("restart\n" * 2, self.CONFIG))
 
 
-class MockApi(http.server.ThreadingHTTPServer):
+class MockApi(MockServer):
     """Has the node n1, for a get, a list and a watch. `node` is its object, None if it was deleted, or the status of a failure."""
 
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(MockHandler):
         def do_GET(self):
             server = self.server
             if "watch=true" in self.path:
@@ -378,22 +372,12 @@ class MockApi(http.server.ThreadingHTTPServer):
                 body = {"type": "MODIFIED", "object": items[0]} if items else {"type": "ERROR", "object": {"code": 410}}
             else:
                 body = {"metadata": version, "items": items}
-            with contextlib.suppress(OSError):
-                self.send_response(status)
-                self.send_header("Content-Length", str(len(json.dumps(body)) + 1))
-                self.end_headers()
-                self.wfile.write(json.dumps(body).encode() + b"\n")
-
-        def log_message(self, *_):
-            pass
+            self.respond(status, body=json.dumps(body).encode() + b"\n")
 
     def __init__(self, test, tls):
-        super().__init__(("127.0.0.1", 0), self.Handler)
+        super().__init__(self.Handler, tls=tls)
         self.node, self.version, self.changed = {}, 1, threading.Condition()
-        self.socket = tls.wrap_socket(self.socket, server_side=True)
-        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
-        test.addCleanup(self.server_close)
-        test.addCleanup(self.shutdown)
+        test.addCleanup(self.close)
         test.addCleanup(self.set_node, 503)
 
     def set_node(self, node):
@@ -412,8 +396,7 @@ class Drain(Kubernetes):
         super().setUp()
         certificate = self.write("pod/credentials/token", "token").with_name("ca.crt")
         make_certificate(certificate, self.folder / "api.key")
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(certificate, self.folder / "api.key")
+        tls = (certificate, self.folder / "api.key")
         self.api = MockApi(self, tls)
         self.env.update(KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=str(self.api.server_port))
         self.pod = pod_named(manifest("agent.yaml"), "p2p-agent")
@@ -692,7 +675,7 @@ class Chart(Rendering):
                 self.assertIn(expected, done.stderr)
 
 
-class MockCluster(http.server.BaseHTTPRequestHandler):
+class MockCluster(MockHandler):
     """Has the `objects` of its test, by the end of their paths, and Nodes that never change. The name of a Node says what a patch does."""
 
     def do_GET(self):
@@ -700,29 +683,20 @@ class MockCluster(http.server.BaseHTTPRequestHandler):
         if "watch=true" in self.path:
             test.ended.wait()
         elif "?" in self.path:
-            self.respond(200, {"metadata": {"resourceVersion": "1"}, "items": test.nodes if "/nodes?" in self.path else []})
+            self.respond_json(200, {"metadata": {"resourceVersion": "1"}, "items": test.nodes if "/nodes?" in self.path else []})
         else:
-            self.respond(200, test.objects.get(tuple(self.path.split("/")[-2:]), {}))
+            self.respond_json(200, test.objects.get(tuple(self.path.split("/")[-2:]), {}))
 
     def do_PATCH(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
+        self.read_body()
         name = self.path.split("/")[-1]
         self.server.test.patches.append(name)
         if name == "hanging":
             self.server.test.ended.wait()
-        self.respond({"failing": 500, "busy": 429}.get(name, 200), {})
+        self.respond_json({"failing": 500, "busy": 429}.get(name, 200), {})
 
-    def respond(self, status, body):
-        with contextlib.suppress(OSError):
-            self.send_response(status)
-            self.send_header("Content-Length", str(len(json.dumps(body))))
-            if status == 429:
-                self.send_header("Retry-After", "3600")
-            self.end_headers()
-            self.wfile.write(json.dumps(body).encode())
-
-    def log_message(self, *_):
-        pass
+    def respond_json(self, status, body):
+        self.respond(status, {"Retry-After": "3600"} if status == 429 else {}, json.dumps(body).encode())
 
 
 @needs("helm", "openssl")
@@ -732,8 +706,7 @@ class Controller(Rendering):
         self.nodes, self.patches, self.ended = [], [], threading.Event()
         self.trusted = self.write("pod/credentials/token", "token").with_name("ca.crt")
         make_certificate(self.trusted, self.folder / "api.key")
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(self.trusted, self.folder / "api.key")
+        tls = (self.trusted, self.folder / "api.key")
         server = serve(self, MockCluster, tls)
         self.addCleanup(self.ended.set)
         self.env.update(KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=str(server.server_port))

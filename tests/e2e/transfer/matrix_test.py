@@ -369,8 +369,7 @@ class Options(Hosts):
     def effect_origin_connections(self):
         if self.is_url:
             origin = Origin(LARGE, lambda request: False, 6e6, 0)
-            self.addCleanup(origin.server_close)
-            self.addCleanup(origin.shutdown)
+            self.addCleanup(origin.close)
             self.content.write_bytes(origin.data)
             self.source = (origin.url,)
         command = self.fetch("-o", self.got, "--origin-connections", 2)

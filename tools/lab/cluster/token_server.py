@@ -6,13 +6,13 @@ The format is that of the registry's own documentation: a JSON Web Token by RS25
 from __future__ import annotations
 
 import base64
-import http.server
 import json
 import pathlib
 import subprocess
-import threading
 import time
 import urllib.parse
+
+from tests.kit.http_mock import MockHandler, MockServer
 
 LIFE_S = 300
 
@@ -31,28 +31,19 @@ class TokenServer:
         self.authorization = "Basic " + base64.b64encode(credentials.encode()).decode()
         server = self
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(MockHandler):
             def do_GET(self) -> None:  # noqa: N802 - the library's name
                 allowed = self.headers.get("Authorization") == server.authorization
                 query = urllib.parse.parse_qs(urllib.parse.urlsplit(self.path).query)
                 body = json.dumps({"token": server.token(query)} if allowed else {"errors": [{"code": "UNAUTHORIZED"}]}).encode()
-                self.send_response(200 if allowed else 401)
-                self.send_header("Content-Type", "application/json")
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
+                self.respond(200 if allowed else 401, {"Content-Type": "application/json"}, body)
 
             def do_POST(self) -> None:  # noqa: N802
                 """containerd tries this newer way first, and takes a 404 for an older server."""
-                self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                self.send_response(404)
-                self.send_header("Content-Length", "0")
-                self.end_headers()
+                self.read_body()
+                self.respond(404)
 
-            def log_message(self, *_: object) -> None:
-                pass
-
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.server = MockServer(Handler)
         self.port = self.server.server_address[1]
 
     def token(self, query: dict[str, list[str]]) -> str:
@@ -69,9 +60,7 @@ class TokenServer:
         return f"{signed}.{encoded(signature)}"
 
     def __enter__(self) -> TokenServer:
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.server.shutdown()
-        self.server.server_close()
+        self.server.close()
