@@ -56,7 +56,7 @@ class Cable:
             network.remove(self.namespace(host))
 
 
-class Lab:
+class TrackerLab:
     """A tracker, and an agent that can be restarted."""
 
     def __init__(self, binary: str, tracker_binary: str, folder: pathlib.Path, cable: "Cable",
@@ -146,7 +146,7 @@ def sections(options: argparse.Namespace) -> Iterator[measure.Section]:
     for binary in options.binaries or [options.binary]:
         with measure.scratch_folder() as folder, Cable() as cable:
             binary = os.path.abspath(binary)
-            lab = Lab(binary, options.tracker_binary or binary, folder, cable, options.descriptors)
+            lab = TrackerLab(binary, options.tracker_binary or binary, folder, cable, options.descriptors)
             try:
                 lab.start_tracker()
                 lab.fill(options.contents)

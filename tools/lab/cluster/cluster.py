@@ -119,7 +119,7 @@ def main(arguments):
     try:
         network.check_possible()
         network.remove_dead_labs()
-        with lab.Lab(scenario, options.binary, options.congestion, options.timeline, options.folder,
+        with lab.SwarmLab(scenario, options.binary, options.congestion, options.timeline, options.folder,
                      options.gossip) as run:
             figures = run.run()
     except network.CannotRun as error:

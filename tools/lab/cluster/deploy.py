@@ -75,7 +75,7 @@ def check(holds, complaint):
         raise Failed(complaint)
 
 
-class Lab:
+class DeployLab:
     """The hosts, and what the steps do with them. Made by `with`; gone afterwards, however it ends."""
 
     def __init__(self, options, folder):
@@ -452,7 +452,7 @@ def ssh(lab):
             "without a change; 3 versions are kept")
 
 
-def run_job(lab: Lab, name: str, program: str, *flags: str) -> tuple[int, list[dict]]:
+def run_job(lab: DeployLab, name: str, program: str, *flags: str) -> tuple[int, list[dict]]:
     """Publishes a program from a machine that has no agent, no files but the build, and the keys in variables."""
     home = lab.folder / f"job-{name}"
     (home / "build").mkdir(parents=True)
@@ -472,7 +472,7 @@ def run_job(lab: Lab, name: str, program: str, *flags: str) -> tuple[int, list[d
     return job.returncode, [json.loads(line) for line in job.stdout.splitlines()]
 
 
-def pipeline(lab: Lab) -> str:
+def pipeline(lab: DeployLab) -> str:
     works, crashes = "exec sleep infinity", "sleep 1; exit 1"
     staged = ("--first", "20%", "--well-for", "10", "--wait")
 
@@ -518,7 +518,7 @@ class Upgrade:
     # The hook of each name's canary release. The bad one fails only after the upgrade.
     HOOKS = {"good": "true", "bad": "until [ -e /srv/upgraded ]; do sleep 1; done; false"}
 
-    def __init__(self, lab: Lab, commit: str) -> None:
+    def __init__(self, lab: DeployLab, commit: str) -> None:
         self.lab, self.folder = lab, lab.folder / commit
         self.package = released_package.make(commit, self.folder)
         self.old, self.old_deploy = self.folder / "p2p", self.folder / "tools/deploy/deploy.sh"
@@ -669,7 +669,7 @@ class Upgrade:
                 check(one.path(f"/etc/p2p/{file}").read_text() == (self.folder / file).read_text(), f"{one.name}: the upgrade changed {file}")
 
 
-def upgrade(lab: Lab) -> str:
+def upgrade(lab: DeployLab) -> str:
     (lab.folder / "trackers").write_text("tracker\n")
     version = lab.make_version(6)
     kept = []
@@ -690,7 +690,7 @@ class Login:
 
     TIMEOUT_S = 90
 
-    def __init__(self, lab: Lab, name: str) -> None:
+    def __init__(self, lab: DeployLab, name: str) -> None:
         self.lab, self.name, self.host = lab, name, lab.hosts[name]
         socket = pathlib.Path(tempfile.mkdtemp(dir=lab.folder)) / "ssh"
         self.ssh = ("ssh", "-F", lab.folder / "ssh_config", "-S", socket)
@@ -716,7 +716,7 @@ class Login:
 class InitAndJoin:
     """The first host has the binary in PATH. The second has it in the user's home, and adds a tracker. The third has the package."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: DeployLab) -> None:
         self.lab = lab
         self.names = lab.names[:3]
         self.units = dict(zip(self.names, (["p2p-agent", "p2p-tracker"], ["p2p-agent", "p2p-tracker"], ["p2p-agent"])))
@@ -832,7 +832,7 @@ class InitAndJoin:
         wait_for(lambda: not self.holders(name), 60, "the operator's purge leaves replicas")
 
 
-def init(lab: Lab) -> str:
+def init(lab: DeployLab) -> str:
     InitAndJoin(lab).run()
     return "three hosts need no flag, also after a restart and a power cut; a repeat changes nothing; only the operator purges"
 
@@ -887,7 +887,7 @@ def main(arguments):
         network.remove_dead_labs()
         host.remove_dead_cgroups()
         start = time.monotonic()
-        with Lab(options, folder) as lab:
+        with DeployLab(options, folder) as lab:
             print(f"  {'boot':9} {time.monotonic() - start:5.0f} s  {len(lab.hosts)} hosts", flush=True)
             for step in (step for step in STEPS if options.only in (None, step.__name__) or (step is install and options.only != "init")):
                 start = time.monotonic()

@@ -22,7 +22,7 @@ from tests.kit.checkout import ROOT
 from tools.lab.cluster import network
 from tools.lab.cluster.guest_image import USER, cached_image
 from tools.lab.cluster.guest_machine import OTHER, Machine
-from tools.lab.cluster.guest_steps import DEFAULT_STEPS, STEPS, Lab
+from tools.lab.cluster.guest_steps import DEFAULT_STEPS, STEPS, GuestLab
 from tools.lab.cluster.scenario import Link
 from tools.lab.cluster.testbed import Failed, Testbed, run_lab
 
@@ -38,7 +38,7 @@ def check_possible() -> None:
         raise network.CannotRun(f"these programs are missing: {', '.join(missing)}")
 
 
-def run_step(lab: Lab, step: Callable[[Lab], str]) -> bool:
+def run_step(lab: GuestLab, step: Callable[[GuestLab], str]) -> bool:
     start = time.monotonic()
     try:
         result, passed = f"passed: {step(lab)}", True
@@ -48,7 +48,7 @@ def run_step(lab: Lab, step: Callable[[Lab], str]) -> bool:
     return passed
 
 
-def hold(lab: Lab) -> None:
+def hold(lab: GuestLab) -> None:
     print(f"""
 The guest runs until process {os.getpid()} gets Ctrl-C or SIGTERM. As root:
 
@@ -71,10 +71,10 @@ def run(options: argparse.Namespace) -> int:
     steps = [STEPS[name] for name in options.steps or ([] if options.hold else DEFAULT_STEPS)]
 
     with Testbed(network.Network({OTHER: Link(GIGABIT, GIGABIT)}), None, LOGS) as bed:
-        lab = Lab(bed, Machine(bed, image), options.package)
+        lab = GuestLab(bed, Machine(bed, image), options.package)
         try:
             print("STEP    SECONDS  RESULT", flush=True)
-            if not run_step(lab, Lab.boot):
+            if not run_step(lab, GuestLab.boot):
                 return 1
             results = [run_step(lab, step) for step in steps]
 

@@ -57,7 +57,7 @@ def recipe(page: str, heading: str) -> str:
     return "\n".join(commands)
 
 
-class Lab:
+class GuestLab:
     def __init__(self, bed: Testbed, guest: Machine, package: pathlib.Path) -> None:
         self.bed, self.guest, self.package = bed, guest, package
         self.other_home, self.other_door = bed.folder / "home", bed.folder / OTHER
@@ -421,6 +421,6 @@ class Lab:
         return f"{10 * CHART_MEMORY // MIB} MiB arrived in {time.monotonic() - began:.0f} s; the peak without page cache was {peak_kib >> 10} MiB"
 
 
-STEPS = {step.__name__: step for step in (Lab.init, Lab.group, Lab.seed, Lab.publish, Lab.large, Lab.unmount, Lab.nfs, Lab.job,
-                                          Lab.sandbox, Lab.move, Lab.reboot, Lab.power, Lab.store, Lab.memory)}
+STEPS = {step.__name__: step for step in (GuestLab.init, GuestLab.group, GuestLab.seed, GuestLab.publish, GuestLab.large, GuestLab.unmount, GuestLab.nfs, GuestLab.job,
+                                          GuestLab.sandbox, GuestLab.move, GuestLab.reboot, GuestLab.power, GuestLab.store, GuestLab.memory)}
 DEFAULT_STEPS = [name for name in STEPS if name != "memory"]

@@ -69,7 +69,7 @@ def layer(text: str) -> tuple[bytes, str]:
     return gzip.compress(plain.getvalue(), mtime=0), digest(plain.getvalue())
 
 
-class Lab:
+class ClientsLab:
     def __init__(self, folder: pathlib.Path, binary: str, stack: contextlib.ExitStack) -> None:
         self.folder, self.binary, self.stack = folder, binary, stack
         self.certificate, self.key = folder / "certificate.pem", folder / "key.pem"
@@ -218,7 +218,7 @@ def text_of(blobs: Iterator[bytes]) -> str:
 
 
 def check(binary: str, folder: pathlib.Path, stack: contextlib.ExitStack) -> bool:
-    lab = Lab(folder, binary, stack)
+    lab = ClientsLab(folder, binary, stack)
     registries = [Registry(kind, free_port(), kind in ("password", "token"), kind == "TLS") for kind in ("open", "TLS", "password", "token")]
     for registry in registries:
         lab.start_registry(registry)

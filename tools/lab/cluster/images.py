@@ -62,7 +62,7 @@ log: {{accesslog: {{disabled: false}}, level: error}}
 """
 
 
-class Lab(Testbed):
+class ImagesLab(Testbed):
     """A registry, a tracker and hosts with containerd."""
 
     def __init__(self, options: argparse.Namespace, binary: str, logs: pathlib.Path | None) -> None:
@@ -281,7 +281,7 @@ class Figures(dict[str, dict[str, Any]]):
 
 
 def run(options: argparse.Namespace, binary: str, logs: pathlib.Path | None, figures: dict[str, dict[str, Any]]) -> None:
-    with Lab(options, binary, logs) as lab:
+    with ImagesLab(options, binary, logs) as lab:
         lab.run_on("tracker", lab.binary, "keygen", "-o", lab.key).check_returncode()
         lab.start_registry()
         image_bytes = lab.make_image()

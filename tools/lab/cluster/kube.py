@@ -19,7 +19,7 @@ import time
 from tests.kit.checkout import ROOT
 from tools.lab.cluster.kube_cluster import PROGRAMS, Cluster
 from tools.lab.cluster.kube_control import search_path
-from tools.lab.cluster.kube_steps import IMAGE, STEPS, Lab
+from tools.lab.cluster.kube_steps import IMAGE, STEPS, KubernetesLab
 from tools.lab.cluster.testbed import Failed, executable, run_lab
 
 LOGS = ROOT / "build/lab/kubernetes-logs"
@@ -34,7 +34,7 @@ def build_image(options: argparse.Namespace) -> pathlib.Path:
     return pathlib.Path(built.stdout.strip())
 
 
-def hold(lab: Lab) -> None:
+def hold(lab: KubernetesLab) -> None:
     DOOR.unlink(missing_ok=True)
     DOOR.symlink_to(lab.cluster.door)
     print(f"""
@@ -59,8 +59,8 @@ def run(options: argparse.Namespace) -> int:
     failed = False
     with Cluster(path, options.ipv6, LOGS) as cluster:
         print("STEP      SECONDS  RESULT", flush=True)
-        lab = Lab(cluster, image)
-        for step in [Lab.boot, *(STEPS[name] for name in options.steps or ([] if options.hold else STEPS))]:
+        lab = KubernetesLab(cluster, image)
+        for step in [KubernetesLab.boot, *(STEPS[name] for name in options.steps or ([] if options.hold else STEPS))]:
             start = time.monotonic()
             try:
                 result = f"passed: {step(lab)}"

@@ -33,7 +33,7 @@ def check(holds: object, complaint: str) -> None:
         raise Failed(complaint)
 
 
-class Lab:
+class KubernetesLab:
     def __init__(self, cluster: Cluster, archive: pathlib.Path) -> None:
         self.cluster = cluster
         self.image = Image.read(archive)
@@ -179,7 +179,7 @@ class Lab:
         check(found.startswith(checksum), f"{pod} has other weights than were seeded")
 
 
-def install(lab: Lab) -> str:
+def install(lab: KubernetesLab) -> str:
     """helm install with only the image; the zone comes from the node's label, and containerd restarts only where it must"""
     cluster = lab.cluster
     before = [cluster.restarts(node) for node in NODES]
@@ -191,13 +191,13 @@ def install(lab: Lab) -> str:
     return "n1: zone-a, one restart of containerd; n2 (tainted): no zone, no restart"
 
 
-def public(lab: Lab) -> str:
+def public(lab: KubernetesLab) -> str:
     """both nodes pull an image, and the registry sends it once"""
     lab.need_chart()
     return lab.pull_shared()
 
 
-def private(lab: Lab) -> str:
+def private(lab: KubernetesLab) -> str:
     """the same with a pull secret, `registries` and `caCertificates`; a pod without the secret is refused"""
     lab.need_chart()
     lab.upgrade("registries={registry.example,private.example}", "trustNodeCertificates=false",
@@ -214,7 +214,7 @@ def private(lab: Lab) -> str:
     return f"{shared}; refused without the secret"
 
 
-def warm(lab: Lab) -> str:
+def warm(lab: KubernetesLab) -> str:
     """after `p2p replicate`, pulls read no layer from the registry"""
     lab.need_chart()
     image = lab.new_image()
@@ -227,7 +227,7 @@ def warm(lab: Lab) -> str:
     return f"warming both nodes read {warmed:.2f} copies, and their pulls none"
 
 
-def model(lab: Lab) -> str:
+def model(lab: KubernetesLab) -> str:
     """example.yaml at Pod Security `restricted` gets its model, and no other"""
     lab.need_chart()
     (grant, checksum), (other, _) = lab.new_model(), lab.new_model()
@@ -240,7 +240,7 @@ def model(lab: Lab) -> str:
     return "the weights are right; the same token is refused for another model"
 
 
-def mount(lab: Lab) -> str:
+def mount(lab: KubernetesLab) -> str:
     """two pods of mounted.yaml run on one node, and can be deleted"""
     lab.need_chart()
     grant, checksum = lab.new_model()
@@ -252,7 +252,7 @@ def mount(lab: Lab) -> str:
     return "both read the right weights, and left no mount"
 
 
-def claims(lab: Lab) -> str:
+def claims(lab: KubernetesLab) -> str:
     """three `restricted` pods share one copy of an entry of `models`; it is repaired, and neither an update nor a new volume disturbs them"""
     cluster, namespace = lab.cluster, "--namespace=serving"
     lab.need_chart()
@@ -318,7 +318,7 @@ def claims(lab: Lab) -> str:
             "and a restart; unused versions were deleted")
 
 
-def taint(lab: Lab) -> str:
+def taint(lab: KubernetesLab) -> str:
     """the start-up taint is removed, also if it comes back, and no other"""
     cluster = lab.cluster
     lab.need_chart()
@@ -330,7 +330,7 @@ def taint(lab: Lab) -> str:
     return "n2 kept only its own taint"
 
 
-def drain(lab: Lab) -> str:
+def drain(lab: KubernetesLab) -> str:
     """a cordoned node hands over its only replica while its agent still runs"""
     cluster = lab.cluster
     lab.need_chart()
@@ -352,7 +352,7 @@ def drain(lab: Lab) -> str:
     return f"the other node had the right bytes after the cordon of {before[0]}"
 
 
-def upgrade(lab: Lab) -> str:
+def upgrade(lab: KubernetesLab) -> str:
     """helm upgrade to a new image, during a pull"""
     cluster = lab.cluster
 
@@ -380,7 +380,7 @@ def upgrade(lab: Lab) -> str:
     return f"all agents were replaced during the pull, which finished; the key and containerd are unchanged; then {lab.pull_shared()}"
 
 
-def reboot(lab: Lab) -> str:
+def reboot(lab: KubernetesLab) -> str:
     """a power cut of a node with a model pod"""
     cluster = lab.cluster
     lab.need_chart()
@@ -403,7 +403,7 @@ def reboot(lab: Lab) -> str:
     return f"the pod is back with the right weights; then {lab.pull_shared()}"
 
 
-def outage(lab: Lab) -> str:
+def outage(lab: KubernetesLab) -> str:
     """with the registry down, a node pulls by its tag an image that the other has"""
     lab.need_chart()
     image = lab.new_image()
@@ -414,7 +414,7 @@ def outage(lab: Lab) -> str:
     return "n2 ran the image"
 
 
-def rotation(lab: Lab) -> str:
+def rotation(lab: KubernetesLab) -> str:
     """the key is rotated without a restart; helm upgrade and rollback keep the new one"""
     cluster = lab.cluster
     lab.need_chart()
@@ -437,7 +437,7 @@ def rotation(lab: Lab) -> str:
     return f"no agent restarted; then {lab.pull_shared()}"
 
 
-def broken(lab: Lab) -> str:
+def broken(lab: KubernetesLab) -> str:
     """a config.toml that cannot be extended is reported, and the agent still starts"""
     cluster = lab.cluster
     lab.need_chart()
@@ -452,7 +452,7 @@ def broken(lab: Lab) -> str:
     return "the agent was Ready; the setup pod named the file, and was not Ready until its repair"
 
 
-def uninstall(lab: Lab) -> str:
+def uninstall(lab: KubernetesLab) -> str:
     """helm uninstall restores containerd's files and, with store.keepOnUninstall=false, deletes the stores"""
     lab.need_chart()
     lab.uninstall()
@@ -462,7 +462,7 @@ def uninstall(lab: Lab) -> str:
     return "/etc/containerd is as before, byte for byte; the stores are gone; pulls go to the registry"
 
 
-def unreachable(lab: Lab) -> str:
+def unreachable(lab: KubernetesLab) -> str:
     """helm uninstall ends although a node is down, and names it"""
     cluster = lab.cluster
     lab.need_chart()
@@ -479,7 +479,7 @@ def unreachable(lab: Lab) -> str:
     return "n1 was restored and n2 named; n2 still pulled when it was back, and cleanup.yaml restored it"
 
 
-def interrupted(lab: Lab) -> str:
+def interrupted(lab: KubernetesLab) -> str:
     """an installation removes the cleanup that an interrupted uninstall has left"""
     if lab.installed:
         lab.uninstall()
@@ -490,14 +490,14 @@ def interrupted(lab: Lab) -> str:
     return "the cleanup is gone, and the agents are Ready"
 
 
-def clean_up(lab: Lab) -> None:
+def clean_up(lab: KubernetesLab) -> None:
     lab.cluster.kubectl("apply", "--filename", MANIFESTS / "uninstall/cleanup.yaml")
     lab.await_rollout()
     lab.cluster.kubectl("delete", "--cascade=foreground", "--filename", MANIFESTS / "uninstall/cleanup.yaml")
     lab.check_restored()
 
 
-def template(lab: Lab) -> str:
+def template(lab: KubernetesLab) -> str:
     """helm template | kubectl apply, and an upgrade beside the cleanup that version 0.2 emitted"""
     cluster = lab.cluster
     if lab.installed:
@@ -523,7 +523,7 @@ def template(lab: Lab) -> str:
     return f"the store outlived the upgrade and the deletion; {shared}"
 
 
-def released(lab: Lab) -> str:
+def released(lab: KubernetesLab) -> str:
     """an upgrade from the chart and the image of the last release, its rollback, and an uninstall, under a pod with a model"""
     cluster, namespace = lab.cluster, "--namespace=default"
     archive = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release")) / f"p2p-{LAST_RELEASE}.xz"
@@ -562,7 +562,7 @@ def released(lab: Lab) -> str:
     return f"the claim and the pods of {LAST_RELEASE} outlived an upgrade, a rollback and a new volume; the uninstall left no claim or label"
 
 
-def plain(lab: Lab) -> str:
+def plain(lab: KubernetesLab) -> str:
     """kubectl apply of the plain manifests, over the released ones"""
     cluster = lab.cluster
     if lab.installed:
@@ -585,6 +585,6 @@ def plain(lab: Lab) -> str:
     return f"applied {over}; {shared}; cleanup.yaml restored the nodes"
 
 
-STEPS: dict[str, Callable[[Lab], str]] = {step.__name__: step for step in (
+STEPS: dict[str, Callable[[KubernetesLab], str]] = {step.__name__: step for step in (
     install, public, private, warm, model, mount, claims, taint, drain, upgrade, reboot, outage, rotation, broken, uninstall, unreachable,
     interrupted, template, released, plain)}

@@ -159,8 +159,8 @@ class Fetcher(Process):
             self.lab.on_lost(self, f"exit code {status}: {self.error or self.tail_of_log()}")
 
 
-class Lab:
-    """`with Lab(...) as lab: lab.run()`. Leaves nothing: no process, no namespace, no file."""
+class SwarmLab:
+    """`with SwarmLab(...) as lab: lab.run()`. Leaves nothing: no process, no namespace, no file."""
 
     def __init__(self, scenario, binary, congestion=network.CONGESTION, timeline=False, folder=None, gossip=False):
         self.scenario, self.binary, self.timeline = scenario, str(pathlib.Path(binary).resolve()), timeline
