@@ -70,8 +70,6 @@ def etag_of(data):
 
 
 class Mock(MockServer):
-    request_queue_size = 128
-
     def __init__(self, files, handler=Handler, poll=0.02):
         super().__init__(handler, poll=poll)
         self.files = files

@@ -120,7 +120,7 @@ def main(arguments):
         network.check_possible()
         network.remove_dead_labs()
         with lab.SwarmLab(scenario, options.binary, options.congestion, options.timeline, options.folder,
-                     options.gossip) as run:
+                          options.gossip) as run:
             figures = run.run()
     except network.CannotRun as error:
         print(f"cluster: skipped: {error}", file=sys.stderr)

@@ -421,6 +421,7 @@ class GuestLab:
         return f"{10 * CHART_MEMORY // MIB} MiB arrived in {time.monotonic() - began:.0f} s; the peak without page cache was {peak_kib >> 10} MiB"
 
 
-STEPS = {step.__name__: step for step in (GuestLab.init, GuestLab.group, GuestLab.seed, GuestLab.publish, GuestLab.large, GuestLab.unmount, GuestLab.nfs, GuestLab.job,
-                                          GuestLab.sandbox, GuestLab.move, GuestLab.reboot, GuestLab.power, GuestLab.store, GuestLab.memory)}
+STEPS = {step.__name__: step for step in (GuestLab.init, GuestLab.group, GuestLab.seed, GuestLab.publish, GuestLab.large, GuestLab.unmount,
+                                          GuestLab.nfs, GuestLab.job, GuestLab.sandbox, GuestLab.move, GuestLab.reboot, GuestLab.power,
+                                          GuestLab.store, GuestLab.memory)}
 DEFAULT_STEPS = [name for name in STEPS if name != "memory"]
