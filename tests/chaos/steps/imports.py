@@ -25,7 +25,7 @@ def check_pull(host, reference, layers):
     host.retry(attempt, True, "an imported image cannot be pulled")
 
 
-@step(0.3, second=("moves", "moves", "by a worker", "truncated", "too many copies"), event=("none", "restart", "amnesia", "holder lost"),
+@step(0.3, second=("moves", "moves", "by-worker", "truncated", "too-many-copies"), event=("none", "restart", "amnesia", "holder-lost"),
       pulled=YES_NO)
 def import_image(world, second, event, pulled):
     first, holder, worker = hosts = [world.new_host() for _ in range(3)]
@@ -51,11 +51,11 @@ def import_image(world, second, event, pulled):
         if pulled == "yes":
             check_pull(worker, "1", old)
 
-        later = run_import(worker if second == "by a worker" else first, new, 2 + (second == "too many copies"),
+        later = run_import(worker if second == "by-worker" else first, new, 2 + (second == "too-many-copies"),
                            1000 if second == "truncated" else None)
         check((later.code == OK) == (second == "moves"), KEPT, f"exit code {later.code} for a second import: {second}", later)
 
-        if event == "holder lost":
+        if event == "holder-lost":
             agents[0].stop(signal.SIGKILL)
         elif event != "none":
             for daemon in (tracker, *agents):
