@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """What an agent's registry mirror costs a host that is alone: the time of small layers, and the agent's memory.
 
     mirror.py [--binary build/release/bin/p2p]
