@@ -31,7 +31,7 @@ checkout=$PWD
 cd "$root"
 pivot_root . mnt
 hash -r
-export PATH=/usr/sbin:/usr/bin
+export PATH=/usr/sbin:/usr/bin:/sbin:/bin
 umount --lazy /mnt
 cd "$checkout"
 exec env -i PATH="$PATH" HOME=/root LANG=C.UTF-8 TERM="${TERM:-dumb}" P2P_RELEASED="$released" "$@"
