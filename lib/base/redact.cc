@@ -49,15 +49,21 @@ bool precedes_public_id(Text before) {
   return before.ends_with("p2p://");
 }
 
+bool is_secret_word(Text before, Text word) {
+  const bool follows_hash =
+      before.ends_with('#') || (before.ends_with('%') && word.starts_with("23"));
+  if (follows_hash && word.size() >= kSecretFragmentLength) return true;
+  if (!looks_like_key(word)) return false;
+
+  const bool is_public_id = word.size() <= kKeyLength && precedes_public_id(before);
+  return !is_public_id;
+}
+
 void find_keys(Text text, Spans& found) {
   for (std::size_t at = text.find_first_of(kBase64); at != Text::npos;) {
     const std::size_t end = text.find_first_not_of(kBase64, at);
     const Text before = text.substr(0, at), word = text.substr(at, end - at);
-    const bool follows_hash =
-        before.ends_with('#') || (before.ends_with('%') && word.starts_with("23"));
-    if ((follows_hash && word.size() >= kSecretFragmentLength) ||
-        (looks_like_key(word) && !(word.size() <= kKeyLength && precedes_public_id(before))))
-      found.push_back(word);
+    if (is_secret_word(before, word)) found.push_back(word);
     at = text.find_first_of(kBase64, end);
   }
 }

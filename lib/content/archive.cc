@@ -41,6 +41,17 @@ Status check_metadata(const Metadata& metadata, std::string_view path, std::size
   return xattrs > kMaxXattrs ? too_many("extended attributes", kMaxXattrs) : Status();
 }
 
+bool is_valid_hard_link(const Manifest& manifest, std::size_t index, std::size_t first) {
+  const Archive& archive = *manifest.archive;
+  if (first >= index || archive.first_names[first] != first) return false;
+
+  const Entry& entry = manifest.entries[index];
+  const Entry& original = manifest.entries[first];
+  if (!entry.is_file() || !original.is_file()) return false;
+  return original.size_bytes == entry.size_bytes &&
+         archive.entries[first] == archive.entries[index];
+}
+
 Status check_archived_entry(const Manifest& manifest, std::size_t index) {
   const Archive& archive = *manifest.archive;
   const Entry& entry = manifest.entries[index];
@@ -50,12 +61,8 @@ Status check_archived_entry(const Manifest& manifest, std::size_t index) {
   if (entry.is_file() && (entry.kind == Entry::Kind::kExecutable) != ((metadata.mode & 0100) != 0))
     return bad_metadata(entry.path, "disagrees with its entry on whether it is executable");
   const std::size_t first = archive.first_names[index];
-  if (first == index) return {};
-  const bool is_valid = first < index && archive.first_names[first] == first && entry.is_file() &&
-                        manifest.entries[first].is_file() &&
-                        manifest.entries[first].size_bytes == entry.size_bytes &&
-                        archive.entries[first] == metadata;
-  return is_valid ? Status() : bad_metadata(entry.path, "has an invalid hard link");
+  if (first == index || is_valid_hard_link(manifest, index, first)) return {};
+  return bad_metadata(entry.path, "has an invalid hard link");
 }
 
 // With an ACL, the group bits of a mode are its mask (acl(5)). Returns the bits that give nobody

@@ -98,12 +98,13 @@ void Coordinator::on_timeout(Time now) {
     const auto give_up = [&](const char* what, Duration time) {
       on_closed(number, {ErrorCode::kUnreachable, what + format_duration(time), Cause::kTimeout});
     };
+    const bool is_receiving =
+        source_ && number > 0 && member.state == State::kReady && !member.is_done;
     if (now - member.heard > timeout)
       give_up(member.state == State::kStarting ? "its shell did not start p2p, and was silent for "
                                                : "no response for ",
               timeout);
-    else if (source_ && number > 0 && member.state == State::kReady && !member.is_done &&
-             now - progressed_ > kStuckTimeouts * timeout)
+    else if (is_receiving && now - progressed_ > kStuckTimeouts * timeout)
       give_up(
           "its disk or network may hang, or another process is writing the target: no progress "
           "for ",

@@ -25,12 +25,15 @@ constexpr std::size_t kSampledPaths = 64;
 // Updates and scans skip such a name.
 std::string marker_name(std::uint64_t id) { return PartialFolder::name_for(absl::StrCat(id)); }
 
+bool may_be_on_disk(const fs::path& path, const std::string& disk) {
+  return disk.empty() || disk == kSharedDisk || disk_id(path) == kSharedDisk ||
+         disk_id(path) == disk;
+}
+
 // Certain only if both are on local disks.
 bool may_be(const fs::path& path, std::uint64_t inode, const std::string& disk = "") {
   struct stat status {};
-  return stat(path.c_str(), &status) == 0 && status.st_ino == inode &&
-         (disk.empty() || disk == kSharedDisk || disk_id(path) == kSharedDisk ||
-          disk_id(path) == disk);
+  return stat(path.c_str(), &status) == 0 && status.st_ino == inode && may_be_on_disk(path, disk);
 }
 
 // A folder may be mounted at several paths. Equal paths count even if they cannot be examined.
@@ -55,9 +58,11 @@ fs::path find_backing(std::string backing, const fs::path& outer, const auto& is
 // Without inode numbers, a folder with the same path and files must count as `inner`.
 bool is_backed_by(const Seeding& inner, const fs::path& outer) {
   const auto is_it = [&](const fs::path& path) {
-    return may_be(path, inner.inode, inner.disk) ||
-           ((inner.hides_inode || is_on_unknown_file_system(path)) &&
-            count_in(path, inner.sample) == inner.sample.size() && !inner.sample.empty());
+    if (may_be(path, inner.inode, inner.disk)) return true;
+
+    const bool lacks_inodes = inner.hides_inode || is_on_unknown_file_system(path);
+    return lacks_inodes && count_in(path, inner.sample) == inner.sample.size() &&
+           !inner.sample.empty();
   };
   return !find_backing(inner.backing, outer, is_it).empty();
 }
@@ -153,8 +158,12 @@ Status check_overlap(const FetchJob& job, const fs::path& place, const Seeding& 
       (is_beside &&
        (is_within(target.path, source.path) || is_backed_by(locate(existing), source.path))))
     return refuse(" is inside the source; name another path");
-  if (deletes && (!seen_in.empty() || is_backed_by(source, target.path) ||
-                  (is_beside && is_within(source.path, target.path))))
+
+  const auto contains_source = [&] {
+    return !seen_in.empty() || is_backed_by(source, target.path) ||
+           (is_beside && is_within(source.path, target.path));
+  };
+  if (deletes && contains_source())
     return refuse(" contains the source, which this would delete; name another path");
   return {};
 }

@@ -30,6 +30,13 @@ Error not_for_ssh(const char* flag, const char* what) {
                      flag);
 }
 
+bool is_jump_host(const std::string& text) {
+  std::error_code ignored;
+  const bool is_path = std::filesystem::exists(text, ignored) ||
+                       (absl::StrContains(text, '/') && !text.starts_with("ssh://"));
+  return !is_path && ssh_accepts("-J", text);
+}
+
 }  // namespace
 
 Status SshCommand::check(const std::vector<std::string>& typed) const {
@@ -41,8 +48,10 @@ Status SshCommand::check(const std::vector<std::string>& typed) const {
                          " is for ssh, and takes a value as in scp; write it as a word of "
                          "its own, or omit rsync's flag");
   }
-  if (!rsh.empty() &&
-      !(identities.empty() && options.empty() && port.empty() && jump.empty() && config.empty()))
+
+  const bool has_ssh_flags =
+      !identities.empty() || !options.empty() || !port.empty() || !jump.empty() || !config.empty();
+  if (!rsh.empty() && has_ssh_flags)
     return usage_error("-i, -P, -o, -J and -F are for ssh; with --rsh, put them into its command");
   if (!std::ranges::all_of(identities, is_key_file))
     return not_for_ssh("-i", "the file of an ssh key");
@@ -51,10 +60,7 @@ Status SshCommand::check(const std::vector<std::string>& typed) const {
     return not_for_ssh("-P", "ssh's port");
   for (const std::string& option : options)
     if (!ssh_accepts("-o", option)) return not_for_ssh("-o", "an option of ssh, like User=root,");
-  if (std::error_code ignored;
-      !jump.empty() &&
-      (std::filesystem::exists(jump, ignored) ||
-       (absl::StrContains(jump, '/') && !jump.starts_with("ssh://")) || !ssh_accepts("-J", jump)))
+  if (!jump.empty() && !is_jump_host(jump))
     return not_for_ssh("-J", "a jump host (ssh://HOST if a file has its name)");
   if (std::error_code ignored; !config.empty() && (std::filesystem::is_directory(config, ignored) ||
                                                    !ssh_accepts("-F", config)))

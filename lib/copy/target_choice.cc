@@ -263,6 +263,15 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
   return choice;
 }
 
+// A swap would replace the folder's mode, and cannot move a read-only folder.
+bool must_keep_top_folder(const std::filesystem::path& folder, const Manifest& manifest) {
+  if (!manifest.archive || manifest.root != Manifest::Root::kFolder) return false;
+
+  struct stat top = {};
+  if (lstat(folder.c_str(), &top) != 0 || !S_ISDIR(top.st_mode)) return false;
+  return (top.st_mode & 07777) != manifest.archive->folders[0].mode || (top.st_mode & S_IWUSR) == 0;
+}
+
 }  // namespace
 
 Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
@@ -307,17 +316,13 @@ Status prepare_round(const FetchJob& job, const fs::path& place) {
 
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
   engine::Target target = choice.target;
-  struct stat parent = {}, top = {};
+  struct stat parent = {};
   const bool changes_group = stat((target.output->parent_path() / ".").c_str(), &parent) == 0 &&
                              (parent.st_mode & S_ISGID) != 0 && parent.st_gid != getegid();
   if (plan != nullptr && !choice.replaces_link && (changes_group || plan->has_own_permissions()))
     return target;
-  if (plan != nullptr && plan->manifest().archive &&
-      plan->manifest().root == Manifest::Root::kFolder &&
-      lstat(target.output->c_str(), &top) == 0 && S_ISDIR(top.st_mode) &&
-      ((top.st_mode & 07777) != plan->manifest().archive->folders[0].mode ||
-       (top.st_mode & S_IWUSR) == 0))
-    return target;
+  if (plan != nullptr && must_keep_top_folder(*target.output, plan->manifest())) return target;
+
   target.placement = {target.placement.restore, target.placement.allocates};
   target.placement.is_exact = target.overwrite = true;
   const bool is_new_copy = plan == nullptr || choice.replaces_link;
@@ -330,11 +335,13 @@ bool has_wrong_modes(const UpdatePlan& plan) {
   if (!archive) return false;
   const auto is_wrong = [&](const struct stat& found, const Metadata& wanted) {
     if (found.st_mode == 0) return false;  // it is missing
-    return (wanted.mode & ~found.st_mode & S_IXUSR) != 0 ||
-           (plan.placement().restore == Restore::kAll &&
-            (found.st_uid != wanted.uid || found.st_gid != wanted.gid)) ||
-           ((wanted.mode & S_IROTH) == 0 &&
-            (found.st_mode & ~wanted.mode & (S_IRGRP | S_IROTH)) != 0);
+
+    const bool lacks_execute_bit = (wanted.mode & ~found.st_mode & S_IXUSR) != 0;
+    const bool has_wrong_owner = plan.placement().restore == Restore::kAll &&
+                                 (found.st_uid != wanted.uid || found.st_gid != wanted.gid);
+    const bool exposes_private_data =
+        (wanted.mode & S_IROTH) == 0 && (found.st_mode & ~wanted.mode & (S_IRGRP | S_IROTH)) != 0;
+    return lacks_execute_bit || has_wrong_owner || exposes_private_data;
   };
   for (std::size_t i = 0; i < archive->entries.size(); ++i)
     if (plan.part().chosen[i] && plan.manifest().entries[i].kind != Entry::Kind::kEmptyFolder &&

@@ -72,10 +72,12 @@ Status make_folder(const std::filesystem::path& path, mode_t mode) {
 
 int try_lock(const Fd& file, Fd& stand_in) {
   if (flock(file.get(), LOCK_EX | LOCK_NB) == 0) return 0;
+
+  const bool is_unsupported =
+      errno == ENOLCK || errno == EINVAL || errno == ENOSYS || errno == EOPNOTSUPP;
   struct stat status {};
-  if ((errno != ENOLCK && errno != EINVAL && errno != ENOSYS && errno != EOPNOTSUPP) ||
-      fstat(file.get(), &status) != 0)
-    return errno;
+  if (!is_unsupported || fstat(file.get(), &status) != 0) return errno;
+
   // The name of an abstract socket is released when its process dies (unix(7)).
   sockaddr_un address{AF_UNIX, {}};
   const std::string name =

@@ -186,11 +186,14 @@ Status restore_symlink_metadata(int folder, const std::string& name, const Metad
   return {};
 }
 
+bool is_tolerable_mode(mode_t found, mode_t wanted) { return ((found ^ wanted) & 0557) == 0; }
+
 Status unless_foreign(Status restored, const struct stat& found, mode_t mode, RestoreJob& job) {
-  if (restored || restored.error().cause != Cause::kPermissionDenied ||
-      !job.policy.is_best_effort || found.st_uid == geteuid() ||
-      ((found.st_mode ^ mode) & 0557) != 0)
-    return restored;
+  if (restored || restored.error().cause != Cause::kPermissionDenied) return restored;
+  const bool may_leave_to_owner = job.policy.is_best_effort && found.st_uid != geteuid() &&
+                                  is_tolerable_mode(found.st_mode, mode);
+  if (!may_leave_to_owner) return restored;
+
   job.lacks_ownership = true;
   return {};
 }

@@ -65,9 +65,9 @@ fs::path intended_place(const std::optional<fs::path>& output, const Manifest& m
   if (!output || output->empty()) return manifest.name;
   std::error_code failure;
   const fs::path last = output->filename();
-  const bool goes_inside =
-      last.empty() || last == "." || last == ".." ||
-      (manifest.root == Manifest::Root::kFile && fs::is_directory(*output, failure));
+  const bool is_spelled_as_folder = last.empty() || last == "." || last == "..";
+  const bool goes_inside = is_spelled_as_folder || (manifest.root == Manifest::Root::kFile &&
+                                                    fs::is_directory(*output, failure));
   return goes_inside ? *output / manifest.name : *output;
 }
 

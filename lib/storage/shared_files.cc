@@ -311,11 +311,12 @@ class FileSharer {
     if (present.fd) unlinkat(place, made, 0);
     const bool is_linked = has_stored_mode(entry, file) &&
                            linkat(AT_FDCWD, match.from.path().c_str(), place, made, 0) == 0;
+    const bool is_made = is_linked || (job_.ids && try_copy_file(file, place, made, 0444) == 0);
     struct stat status {};
-    if ((is_linked || (job_.ids && try_copy_file(file, place, made, 0444) == 0)) &&
-        fstatat(place, made, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
-        (!is_linked || stamp_of(status) == match.stamp) &&
-        (!present.fd || renameat(place, made, folder, name.c_str()) == 0))
+    const bool is_expected_file = is_made &&
+                                  fstatat(place, made, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
+                                  (!is_linked || stamp_of(status) == match.stamp);
+    if (is_expected_file && (!present.fd || renameat(place, made, folder, name.c_str()) == 0))
       return stamp_of(status);
     unlinkat(place, made, 0);
     return {};
@@ -380,12 +381,14 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   };
   std::vector<Digest>& hashes = manifest->chunk_hashes = std::vector<Digest>(layout.chunk_count());
   auto files = FileSet::open(manifest, target, FileSet::Mode::kRead);
+  if (!files) return nullptr;
+
   // The smallest file tells whether the ETags are hashes at all.
   const auto smallest = std::ranges::min_element(entries, {}, &Entry::size_bytes) - entries.begin();
-  if (!files ||
-      (!(are_certain && checksums[smallest].parts == 0) &&
-       !matches(**files, static_cast<std::size_t>(smallest))) ||
-      !hash_readable_chunks(layout, **files, Bitfield(layout.chunk_count(), true), {.stop = stop},
+  const bool is_known_hash = are_certain && checksums[smallest].parts == 0;
+  if (!is_known_hash && !matches(**files, static_cast<std::size_t>(smallest))) return nullptr;
+
+  if (!hash_readable_chunks(layout, **files, Bitfield(layout.chunk_count(), true), {.stop = stop},
                             [&](ChunkIndex i, const Digest& hash) { hashes[i] = hash; }))
     return nullptr;
   // The checksums must be those of the very bytes that were hashed.

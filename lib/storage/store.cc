@@ -86,10 +86,12 @@ void rename_staged(const Manifest& manifest, const Manifest& staged, const Fd& d
 // Since the plan was made. The update would then change a backup, or open the folder again.
 bool is_moved_or_closed(const UpdatePlan& plan) {
   struct stat named = {}, opened = {};
+  const bool is_in_place = stat(plan.target().c_str(), &named) == 0 &&
+                           fstat(plan.root().get(), &opened) == 0 && named.st_ino == opened.st_ino;
+  if (!is_in_place) return true;
+
   const Metadata* const top = plan.folders().front().metadata;
-  return stat(plan.target().c_str(), &named) != 0 || fstat(plan.root().get(), &opened) != 0 ||
-         named.st_ino != opened.st_ino ||
-         (top != nullptr && (top->mode & ~opened.st_mode & (S_IRWXG | S_IRWXO)) != 0);
+  return top != nullptr && (top->mode & ~opened.st_mode & (S_IRWXG | S_IRWXO)) != 0;
 }
 
 // Of a target to which nothing is added.
@@ -105,6 +107,13 @@ Status check_new_place(const fs::path& target, Manifest::Root root, bool overwri
   // What a crash left half filled is looked at once it is taken back.
   const bool is_begun = faccessat(volume.get(), partial.c_str(), F_OK, 0) == 0;
   return is_begun ? Status() : check_empty(volume, partial, target);
+}
+
+bool is_finished_file(const struct stat& status, const Entry& entry, const Placement& placement) {
+  if (!S_ISREG(status.st_mode) || status.st_nlink != 1) return false;
+  if (static_cast<std::uint64_t>(status.st_size) != entry.size_bytes) return false;
+  if ((status.st_mode & 07777) != finished_mode(entry, status.st_mode)) return false;
+  return !placement.allocates || !has_holes(status);
 }
 
 }  // namespace
@@ -398,11 +407,8 @@ Status Store::Impl::try_sync_data(const Bitfield* chunks) const {
 // Most files have been made by their writes as they are to be, and need not be opened again.
 Status Store::Impl::finish_file(int root, Looker& looker, const Entry& entry) {
   P2P_ASSIGN(const FileStatus status, looker.look(entry.path));
-  const bool finished = status && S_ISREG(status->st_mode) && status->st_nlink == 1 &&
-                        static_cast<std::uint64_t>(status->st_size) == entry.size_bytes &&
-                        (status->st_mode & 07777) == finished_mode(entry, status->st_mode) &&
-                        !(options.placement.allocates && has_holes(*status));
-  return finished ? Status() : repair_file(root, entry);
+  if (status && is_finished_file(*status, entry, options.placement)) return {};
+  return repair_file(root, entry);
 }
 
 Status Store::Impl::repair_file(int root, const Entry& entry) {
@@ -782,7 +788,8 @@ Status Store::Impl::place() {
   const Placement& how = options.placement;
   const bool needs_record = how.updates || how.url_copy || how.kept_at_source;
   // The rename of a folder changes no file in it.
-  if (needs_record && is_folder() && !is_volume && !adds && !how.url_copy)
+  const bool is_renamed_folder = is_folder() && !is_volume && !adds;
+  if (needs_record && is_renamed_folder && !how.url_copy)
     P2P_TRY(record_placed(stamps, stamps));
   else if (needs_record)
     if (auto now = at_target->take_stamps(part ? &part->chosen : nullptr))

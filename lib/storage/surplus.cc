@@ -225,6 +225,15 @@ class SurplusSearch {
     return entry != nullptr && is_below(entry->path, path);
   }
 
+  // Whether `name` leads to the directory entry of `child`. A hard link is another entry.
+  static bool is_alias_of(const Fd& folder, const Child& child, const std::string& name) {
+    struct stat own = {}, other = {};
+    if (fstatat(folder.get(), child.name.c_str(), &own, AT_SYMLINK_NOFOLLOW) != 0 ||
+        fstatat(folder.get(), name.c_str(), &other, AT_SYMLINK_NOFOLLOW) != 0)
+      return false;
+    return own.st_ino == other.st_ino && (child.is_folder || own.st_nlink == 1);
+  }
+
   // On a file system that ignores case, "Readme" in the target is the content's "README".
   bool is_other_spelling(const Fd& folder, const Child& child, const std::string& path) {
     if (!check_path(path)) return false;
@@ -239,12 +248,7 @@ class SurplusSearch {
     const auto twin = std::ranges::lower_bound(spellings_, key, {}, &Spelling::first);
     if (twin == spellings_.end() || twin->first != key) return false;
     const std::string name = name_part(twin->second);
-    struct stat own {
-    }, other{};
-    return name != child.name &&
-           fstatat(folder.get(), child.name.c_str(), &own, AT_SYMLINK_NOFOLLOW) == 0 &&
-           fstatat(folder.get(), name.c_str(), &other, AT_SYMLINK_NOFOLLOW) == 0 &&
-           own.st_ino == other.st_ino && (child.is_folder || own.st_nlink == 1);
+    return name != child.name && is_alias_of(folder, child, name);
   }
 
   using Spelling = std::pair<std::string, std::string_view>;  // the collision key of a path

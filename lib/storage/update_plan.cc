@@ -16,6 +16,7 @@
 #include "os/mounts.h"
 #include "os/on_threads.h"
 #include "storage/file_system_trust.h"
+#include "storage/metadata.h"
 #include "storage/place.h"
 #include "storage/placeholders.h"
 #include "storage/scan.h"
@@ -70,6 +71,15 @@ void leave_out(const EntryRanges& ranges, const Manifest& manifest, Part& part) 
 
 std::pair<dev_t, ino_t> inode_of(const struct stat& status) {
   return {status.st_dev, status.st_ino};
+}
+
+// Whether the archive's mode lets all users enter a subfolder that they could not enter before.
+bool opens_subfolder(const std::filesystem::path& target, const ContentFolder& folder) {
+  if (folder.metadata == nullptr || folder.path.empty()) return false;
+
+  struct stat status {};
+  if (lstat((target / folder.path).c_str(), &status) != 0 || !S_ISDIR(status.st_mode)) return false;
+  return (folder.metadata->mode & ~status.st_mode & S_IXOTH) != 0;
 }
 
 }  // namespace
@@ -147,19 +157,23 @@ Permissions UpdatePlan::permissions_of(std::size_t entry) const {
 Metadata UpdatePlan::metadata_of(std::size_t entry) const { return permissions_of(entry).metadata; }
 
 bool UpdatePlan::has_own_permissions() const {
-  for (std::size_t i = 0; i < entries_.size(); ++i)
-    if (S_ISREG(found(i).st_mode) &&
-        (found(i).st_gid != getegid() || entries_[i].has_acl || opens(i) ||
-         (!restores_ && (found(i).st_mode & (S_IROTH | S_IXUSR)) != S_IROTH)))
-      return true;
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    if (!S_ISREG(found(i).st_mode)) continue;
+    if (found(i).st_gid != getegid() || entries_[i].has_acl) return true;
+
+    const bool has_own_mode =
+        restores_ ? opens(i) : (found(i).st_mode & (S_IROTH | S_IXUSR)) != S_IROTH;
+    if (has_own_mode) return true;
+  }
   return has_own_folder_;
 }
 
 // Whether the archive's mode lets all users read a file that they could not read before.
 bool UpdatePlan::opens(std::size_t entry) const {
-  return restores_ && !placement_.only_adds && part_.chosen[entry] &&
-         S_ISREG(found(entry).st_mode) && manifest_->entries[entry].is_file() &&
-         (manifest_->archive->entries[entry].mode & ~found(entry).st_mode & S_IROTH) != 0;
+  const bool restores_mode = restores_ && !placement_.only_adds && part_.chosen[entry];
+  if (!restores_mode) return false;
+  if (!S_ISREG(found(entry).st_mode) || !manifest_->entries[entry].is_file()) return false;
+  return (manifest_->archive->entries[entry].mode & ~found(entry).st_mode & S_IROTH) != 0;
 }
 
 std::vector<std::string> UpdatePlan::notes() const {
@@ -174,12 +188,9 @@ std::vector<std::string> UpdatePlan::notes() const {
       disabled.push_back(shown_root_ / path_of(i));
   }
   // A folder's mode also protects the files that only the target has.
+  const bool restores_folders = placement_.restore != Restore::kNothing && !placement_.only_adds;
   for (const ContentFolder& folder : folders_)
-    if (struct stat status{}; folder.metadata != nullptr && !folder.path.empty() &&
-                              placement_.restore != Restore::kNothing && !placement_.only_adds &&
-                              lstat((target_ / folder.path).c_str(), &status) == 0 &&
-                              S_ISDIR(status.st_mode) &&
-                              (folder.metadata->mode & ~status.st_mode & S_IXOTH) != 0)
+    if (restores_folders && opens_subfolder(target_, folder))
       opened.push_back(shown_root_ / folder.path);
   const auto note = [&](const std::vector<std::string>& paths, const char* text) {
     const std::string more =
@@ -543,9 +554,9 @@ void UpdatePlan::settle_links() {
     const auto inode = shared.find(inode_of(found.status));
     const nlink_t names = inode == shared.end() ? 1 : inode->second.names;
     // Only its owner can change a file's mode, but a colleague may replace the file.
-    const bool replaces = is_best_effort && !is_unknown && placement_.deletes &&
-                          is_left_to_its_owner("", found.status) &&
-                          ((found.status.st_mode ^ metadata_of(i).mode) & 0557) != 0;
+    const bool may_replace = is_best_effort && !is_unknown && placement_.deletes;
+    const bool replaces = may_replace && is_left_to_its_owner("", found.status) &&
+                          !is_tolerable_mode(found.status.st_mode, metadata_of(i).mode);
     found.change = found.status.st_nlink > names || replaces ? Change::kReplace : Change::kMetadata;
   }
 }
