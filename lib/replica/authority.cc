@@ -45,19 +45,25 @@ void sign_retire_order(Query& query, const Signer& signer, std::int64_t unix_tim
   query.seal = {unix_time, signer.id(), signer.sign(signed_digest(query, unix_time).view())};
 }
 
+bool expires_earlier(const Request& next, const Request& before) {
+  return next.expires != 0 && (before.expires == 0 || next.expires < before.expires);
+}
+
 bool weakens(const Request& next, const Request& before) {
-  return !before.is_withdrawn() &&
-         (next.copies < before.copies || next.zone != before.zone || next.items != before.items ||
-          (next.expires != 0 && (before.expires == 0 || next.expires < before.expires)));
+  if (before.is_withdrawn()) return false;
+  return next.copies < before.copies || next.zone != before.zone || next.items != before.items ||
+         expires_earlier(next, before);
 }
 
 bool Authority::is_authorized(const Request& request) const {
   if (operators_.empty()) return true;
   const auto& seal = request.seal;
+  if (!seal) return false;
+
   // A purge evicts everybody's copies.
-  return seal &&
-         (is_operator(seal->signer) ||
-          (!request.purges && request.id == request_id(seal->base, seal->signer))) &&
+  const bool may_sign = is_operator(seal->signer) ||
+                        (!request.purges && request.id == request_id(seal->base, seal->signer));
+  return may_sign &&
          is_signed_by(seal->signer, signed_digest(request, seal->base).view(), seal->signature);
 }
 
@@ -90,12 +96,13 @@ bool Authority::completes(const Request& next, const Request& known) const {
 }
 
 bool Authority::may_retire(const Query& query, std::int64_t unix_time) const {
+  if (operators_.empty()) return true;
   const auto& seal = query.seal;
-  return operators_.empty() ||
-         (seal && is_operator(seal->signer) &&
-          std::abs(seal->unix_time - unix_time) <= kRetireOrderSeconds &&
-          is_signed_by(seal->signer, signed_digest(query, seal->unix_time).view(),
-                       seal->signature));
+  if (!seal || !is_operator(seal->signer)) return false;
+
+  const bool is_fresh = std::abs(seal->unix_time - unix_time) <= kRetireOrderSeconds;
+  return is_fresh &&
+         is_signed_by(seal->signer, signed_digest(query, seal->unix_time).view(), seal->signature);
 }
 
 std::string Authority::signer_text(const Request& request) const {

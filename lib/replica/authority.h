@@ -22,6 +22,8 @@ RequestId request_id(const RequestId& base, const SignerId& maker);
 Request sign_request(Request request, const RequestId& base, const Signer& signer);
 void sign_retire_order(Query& query, const Signer& signer, std::int64_t unix_time);
 
+// An expiry of 0 means never.
+bool expires_earlier(const Request& next, const Request& before);
 // Fewer copies, an earlier expiry, another zone or other data.
 bool weakens(const Request& next, const Request& before);
 

@@ -86,6 +86,14 @@ bool is_about(std::uint64_t bytes, std::uint64_t other) {
   return std::max(bytes, other) - std::min(bytes, other) <= std::min(bytes, other) / kPrecision;
 }
 
+bool is_worth_reporting(const Health& health, const Health& reported) {
+  if (health.problem != reported.problem || health.pinned_bytes != reported.pinned_bytes)
+    return true;
+  return !is_about(health.free_bytes, reported.free_bytes) ||
+         !is_about(health.capacity, reported.capacity) ||
+         !is_about(health.roomy_capacity, reported.roomy_capacity);
+}
+
 std::string first_path_of(const std::filesystem::path& store) {
   const std::filesystem::path file = store / kFirstPathName;
   const auto saved = read_replaceable_file(file, PATH_MAX);
@@ -349,11 +357,7 @@ void HolderService::report_health() {
     problems.push_back("it cannot store " + counted(failed, "replica"));
   const Health health{space.free_bytes, space.capacity, space.roomy_capacity,
                       absl::StrJoin(problems, "; "), space.pinned_replica_bytes};
-  if (health.problem != reported_.problem || !is_about(health.free_bytes, reported_.free_bytes) ||
-      health.pinned_bytes != reported_.pinned_bytes ||
-      !is_about(health.capacity, reported_.capacity) ||
-      !is_about(health.roomy_capacity, reported_.roomy_capacity))
-    holder_.set_health(reported_ = health);
+  if (is_worth_reporting(health, reported_)) holder_.set_health(reported_ = health);
 }
 
 void HolderService::release_unknown(Time now) {

@@ -82,8 +82,7 @@ std::string unmoved_copies(const Ledger& ledger, const Entry& entry) {
   HostNotes retiring;
   for (const auto& [number, copy] : entry.copies) {
     const Host& host = ledger.hosts.at(number);
-    if (host.is_up && copy.state == CopyState::kComplete && copy.verdict != Verdict::kRelease &&
-        host.excess.contains(entry.request->id))
+    if (host.is_up && copy.is_kept() && host.excess.contains(entry.request->id))
       retiring.add(host, " has no replica space for its copy");
   }
   std::vector<std::string> reasons;
@@ -105,14 +104,19 @@ std::string hosts_with_purged_data(const Ledger& ledger, const Entry& entry) {
   return absl::StrJoin(reasons, "; ");
 }
 
+// `request` must be signed.
+bool rejects_signer(const Host& host, const Request& request) {
+  const Operators& operators = host.hello.operators;
+  return !operators.empty() && std::ranges::count(operators, request.seal->signer) == 0 &&
+         !Authority(operators).is_authorized(request);
+}
+
 // A command would otherwise wait for these hosts for ever.
 void note_refusing_hosts(const Ledger& ledger, const Entry& entry, Tally& tally) {
   HostNotes refusing;
   for (const auto& [number, copy] : entry.copies)
     if (const Host& host = ledger.hosts.at(number);
-        host.is_up && !copy.has_version && !host.hello.operators.empty() &&
-        std::ranges::count(host.hello.operators, entry.request->seal->signer) == 0 &&
-        !Authority(host.hello.operators).is_authorized(*entry.request))
+        host.is_up && !copy.has_version && rejects_signer(host, *entry.request))
       refusing.add(host, " has another list of operators, and keeps it");
   std::vector<std::string> reasons;
   refusing.append_to(reasons);
@@ -134,7 +138,7 @@ std::string waiting_for_reports(Duration left) {
 
 Survivors::Survivors(const Ledger& ledger, const Entry& entry) {
   for (const auto& [number, copy] : entry.copies) {
-    if (copy.state != CopyState::kComplete || copy.verdict == Verdict::kRelease) continue;
+    if (!copy.is_kept()) continue;
     const Host& host = ledger.hosts.at(number);
     ++(host.stays() || host.has_left ? staying : host.is_up ? stopping : down);
   }

@@ -55,6 +55,9 @@ struct Copy {
   bool takes_space() const {
     return state == CopyState::kFetching || state == CopyState::kComplete;
   }
+  // A complete copy is either kept or released; any other copy is neither.
+  bool is_kept() const { return state == CopyState::kComplete && verdict != Verdict::kRelease; }
+  bool is_released() const { return state == CopyState::kComplete && verdict == Verdict::kRelease; }
 };
 
 struct Entry {

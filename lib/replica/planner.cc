@@ -136,14 +136,17 @@ Pong Planner::pong_for(HostNumber number) {
     return ledger_.hosts.at(each.first).stays() &&
            (each.second.state == CopyState::kFetching || is_checked(each) || is_probed(each));
   };
+  const auto are_survivors_in_doubt = [&](const Entry& entry) {
+    const std::uint32_t staying = Survivors(ledger_, entry).staying;
+    if (staying == 1 && std::ranges::any_of(entry.copies, is_checked)) return true;
+    return staying > 0 && std::ranges::count_if(entry.copies, is_probed) >= staying;
+  };
+
   for (const RequestId& id : std::set(host.requests)) {
     Entry& entry = ledger_.entries.at(id);
     if (entry.copies.at(number).state != CopyState::kComplete) continue;
     plan_if_outdated(entry);
-    const std::uint32_t staying = Survivors(ledger_, entry).staying;
-    const bool may_be_last =
-        entry.is_rescued || (staying == 1 && std::ranges::any_of(entry.copies, is_checked)) ||
-        (staying > 0 && std::ranges::count_if(entry.copies, is_probed) >= staying);
+    const bool may_be_last = entry.is_rescued || are_survivors_in_doubt(entry);
     if (entry.request->is_withdrawn() ||
         (pong.role == Role::kStopping ? !may_be_last
                                       : entry.copies.at(number).verdict == Verdict::kRelease))
@@ -214,13 +217,15 @@ void Planner::check_last_copies(HostNumber stopping) {
   for (const RequestId& id : ledger_.hosts.at(stopping).requests) {
     Entry& entry = ledger_.entries.at(id);
     const Survivors survivors(ledger_, entry);
-    for (const auto& [number, copy] : entry.copies)
-      if (Host& other = ledger_.hosts.at(number);
-          survivors.stopping > 0 && survivors.staying <= kMaxProbedHolders &&
-          copy.state == CopyState::kComplete && other.stays() && other.probed == kNever) {
+    const bool needs_probes = survivors.stopping > 0 && survivors.staying <= kMaxProbedHolders;
+    for (const auto& [number, copy] : entry.copies) {
+      Host& other = ledger_.hosts.at(number);
+      if (needs_probes && copy.state == CopyState::kComplete && other.stays() &&
+          other.probed == kNever) {
         other.probed = clock_.now;
         order(entry, number);
       }
+    }
     if (survivors.staying != 1 || survivors.stopping == 0 || entry.request->bytes() > budget)
       continue;
     budget -= entry.request->bytes();
@@ -430,14 +435,15 @@ Entry& Planner::merge(const RequestPtr& request, const std::string& by) {
     return entry;
   }
   const std::uint32_t before = is_added ? 0 : entry.request->copies;
-  if (log_ && !by.empty() && (request->copies < before || request->purges))
+  const bool logs_change = log_ && !by.empty();
+  if (logs_change && (request->copies < before || request->purges))
     log_(false, absl::StrCat(
                     "the replicas of ", request->title(), " for ", request->owner_text(), " were ",
                     request->purges           ? "purged"
                     : request->is_withdrawn() ? "withdrawn"
                                               : absl::StrCat("lowered to ", request->copies),
                     " ", by, authority_.signer_text(*request)));
-  else if (log_ && !by.empty() && !is_added && !authority_.operators().empty() &&
+  else if (logs_change && !is_added && !authority_.operators().empty() &&
            weakens(*request, *entry.request))
     log_(false, absl::StrCat("the zone, expiry or data of ", request->title(), " was changed ", by,
                              authority_.signer_text(*request)));
@@ -491,10 +497,10 @@ void Planner::log_refusal(const Request& request, const std::string& by) const {
 
 // Does nothing unless the host had a complete copy that was still needed.
 void Planner::log_loss(const Entry& entry, HostNumber number, const std::string& why) const {
+  if (!log_ || entry.request->is_withdrawn()) return;
   const auto copy = entry.copies.find(number);
-  if (!log_ || entry.request->is_withdrawn() || copy == entry.copies.end() ||
-      copy->second.state != CopyState::kComplete || copy->second.verdict == Verdict::kRelease)
-    return;
+  if (copy == entry.copies.end() || !copy->second.is_kept()) return;
+
   log_(true, absl::StrCat("lost the copy of ", entry.request->title(), " on ",
                           ledger_.hosts.at(number).hello.label.text(), ": ", why));
 }
@@ -687,8 +693,8 @@ void Planner::release_surplus(Entry& entry, const std::vector<Candidate>& target
   }
   for (const auto& [number, copy] : entry.copies) {
     const Host& host = ledger_.hosts.at(number);
-    if (host.is_up && host.hello.role == Role::kDraining && copy.state == CopyState::kComplete &&
-        copy.verdict == Verdict::kRelease && keepers.size() < needed)
+    const bool is_draining = host.is_up && host.hello.role == Role::kDraining;
+    if (is_draining && copy.is_released() && keepers.size() < needed)
       order(entry, number, Verdict::kKeep);
     if (!copy.takes_space() || copy.verdict == Verdict::kRelease || chosen.contains(number) ||
         !host.is_up)

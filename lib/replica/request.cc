@@ -89,9 +89,10 @@ std::string Request::owner_text() const {
 }
 
 bool Request::matches(const std::string& text) const {
-  return name == text || (text.size() >= kMinIdDigits &&
-                          (id.hex().starts_with(text) || base().hex().starts_with(text) ||
-                           (content() && content()->hex().starts_with(text))));
+  if (name == text) return true;
+  if (text.size() < kMinIdDigits) return false;
+  return id.hex().starts_with(text) || base().hex().starts_with(text) ||
+         (content() && content()->hex().starts_with(text));
 }
 
 bool Request::operator==(const Request& other) const {

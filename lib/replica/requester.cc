@@ -62,6 +62,11 @@ bool includes(const Request& newer, const Request& own, std::uint32_t copies) {
   return newer.items == own.items && newer.zone == own.zone && newer.copies >= copies;
 }
 
+bool has_non_operator_id(const Request& request) {
+  const auto content = request.content();
+  return content && request.id != request_id(*content);
+}
+
 }  // namespace
 
 Requester::Requester(Change change, Time now)
@@ -98,10 +103,9 @@ void Requester::on_message(SessionId id, const Message& message, Time now) {
   session.is_queried = false;
   if (std::exchange(session.is_outdated, false)) return;
   // An unknown id of another owner does not tell the planner the content, but the operator's does.
-  const auto content = change_.request.content();
-  session.asks_for_operator = !session.asks_for_operator && !submitted_ && answer.tallies.empty() &&
-                              change_.text.empty() && content &&
-                              change_.request.id != request_id(*content);
+  const bool is_unknown_id = !submitted_ && answer.tallies.empty() && change_.text.empty();
+  session.asks_for_operator =
+      !session.asks_for_operator && is_unknown_id && has_non_operator_id(change_.request);
   session.owes_query |= session.asks_for_operator;
   if (session.asks_for_operator) return;
   session.answer = std::move(answer);
@@ -131,10 +135,12 @@ void Requester::on_timeout(Time now) {
 void Requester::give_up(Error why, Time now) {
   if (outcome_ || failure_) return;
   if (!submitted_ || submitted_->is_withdrawn()) return finish(std::move(why));
-  if (change_.is_only_source && !sessions_.empty() &&
-      (!progress_ || progress_->complete + progress_->down == 0 ||
-       (change_.needs_all && leased_at_)))
+
+  const bool has_no_copy = !progress_ || progress_->complete + progress_->down == 0;
+  const bool lacks_copies = has_no_copy || (change_.needs_all && leased_at_);
+  if (change_.is_only_source && !sessions_.empty() && lacks_copies)
     return take_back(std::move(why), now);
+
   why.message += ". The request remains active; `p2p replicas` shows its state";
   finish(std::move(why));
 }
@@ -146,9 +152,9 @@ const Requester::Answer* Requester::best_answer(Time now) const {
   const Answer* best = nullptr;
   for (const auto& [id, session] : sessions_) {
     const auto& answer = session.answer;
-    if (answer && answer->overview.is_settled && now - answer->received <= kAnswerTime &&
-        (best == nullptr || rank(*answer) > rank(*best)))
-      best = &*answer;
+    const bool is_usable =
+        answer && answer->overview.is_settled && now - answer->received <= kAnswerTime;
+    if (is_usable && (best == nullptr || rank(*answer) > rank(*best))) best = &*answer;
   }
   return best;
 }
@@ -180,8 +186,7 @@ Status Requester::submit_first(const Overview& overview, Time now) {
   }
   P2P_TRY(check_rights(next));
   // A concurrent command may restore this request after it has failed.
-  if (is_active && !next.is_withdrawn() && next.expires != 0 &&
-      (previous_->expires == 0 || previous_->expires > next.expires))
+  if (is_active && !next.is_withdrawn() && expires_earlier(next, *previous_))
     earlier_expiry_ = std::exchange(next.expires, previous_->expires);
   if (next.is_withdrawn()) override_others(replaced_);
   if (change_.request.purges) override_others(others_);
@@ -238,10 +243,15 @@ Result<Request> Requester::next_version(const Overview& overview) {
   if (change_.is_by_operator && request.content() && request.id == request_id(*request.content()))
     request.owner = "operator";
   if (has_own_id && change_.is_by_operator) request.owner = "a user on " + change_.sender;
-  for (const auto& [id, other] : found)
-    if (id != request.id && !other->is_withdrawn() && std::ranges::count(replaced_, other) == 0 &&
-        (other->base() == base_ || (other->content() && other->content() == request.content())))
+
+  const auto is_for_same_data = [&](const Request& other) {
+    return other.base() == base_ || (other.content() && other.content() == request.content());
+  };
+  for (const auto& [id, other] : found) {
+    if (id == request.id || other->is_withdrawn()) continue;
+    if (std::ranges::count(replaced_, other) == 0 && is_for_same_data(*other))
       others_.push_back(other);
+  }
   if (request.name.empty() && !others_.empty()) request.name = others_.front()->name;
   // A withdrawal must not cancel a purge for the hosts that have yet to hear of it.
   if (previous_ && previous_->purges && request.is_withdrawn() && !request.purges)
@@ -266,9 +276,8 @@ Status Requester::check_rights(const Request& request) const {
   std::vector<RequestPtr> weakened;
   if (!is_own && previous_) weakened = {previous_};
   // Without a request of its own, the command means the one that is there, unless it brings data.
-  if (is_own && !change_.is_only_source &&
-      (!previous_ || (previous_->is_withdrawn() && !request.is_withdrawn())))
-    weakened = others_;
+  const bool is_new_request = !previous_ || (previous_->is_withdrawn() && !request.is_withdrawn());
+  if (is_own && !change_.is_only_source && is_new_request) weakened = others_;
   for (const RequestPtr& other : weakened) {
     Request wanted = request;
     if (is_own) wanted.items = other->items;
