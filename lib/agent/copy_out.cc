@@ -139,8 +139,11 @@ bool complete_hashes(CopyOut& job) {
 // Clears `data` if this user cannot read and verify the files there.
 CopyOut with_usable_files(CopyOut job) {
   if (access(job.data.c_str(), R_OK) == 0 && complete_hashes(job)) return job;
-  if (!job.store && !(job.target.placement.updates && job.data.empty()) &&
-      (job.target.copy == CopyMode::kLink || job.target.copy == CopyMode::kClone))
+
+  const bool wants_shared_files =
+      job.target.copy == CopyMode::kLink || job.target.copy == CopyMode::kClone;
+  const bool is_partial_update = job.target.placement.updates && job.data.empty();
+  if (wants_shared_files && !job.store && !is_partial_update)
     net::log_warn("--copy: the files cannot be ", verb_of(job.target.copy), ", since ",
                   job.data.empty() ? "the agent has only a part of the content"
                                    : "this user cannot open the agent's store");

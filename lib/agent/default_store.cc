@@ -30,9 +30,11 @@ Result<std::filesystem::path> claim_default_store(Fd& claim) {
   const bool is_taken = !lock && lock.error().cause == Cause::kInUse;
   if (is_taken) std::this_thread::sleep_for(kClaimTime);
   P2P_ASSIGN(const auto user, read_state_file(folder / "host", HOST_NAME_MAX));
+
   // Another name alone is no evidence of another host: laptops and containers change theirs.
-  if (user && user != host_name() &&
-      (is_taken || (joined_user_folder() && is_on_network(folder)))) {
+  const bool has_other_name = user && user != host_name();
+  const auto may_be_shared = [&] { return joined_user_folder() && is_on_network(folder); };
+  if (has_other_name && (is_taken || may_be_shared())) {
     P2P_TRY(make_folder(own, 0700));
     net::log_warn("the host " + *user + " has the default store, so this one now uses " +
                   own.string() + "; if they are the same host, remove that folder");

@@ -24,6 +24,10 @@ std::string advice_on_proxy(const std::optional<Client>& agent, const Error& fai
   return difference.empty() ? "" : difference + ". If the server needs one, " + kAgentProxyAdvice;
 }
 
+bool looks_like_grant(const Link& link) {
+  return link.secret && link.seeders.empty() && link.trackers.empty() && link.members.empty();
+}
+
 }  // namespace
 
 bool takes_limits(const Client& client) { return client.knows("fetch", "limits"); }
@@ -51,9 +55,9 @@ bool Job::retry_without_agent(const Error& failure) {
   const auto* const link = std::get_if<Link>(&request.source);
   const auto* const url = std::get_if<engine::UrlSource>(&request.source);
   const bool is_url = url != nullptr;
-  if (!agent || !may_bypass_agent ||
-      !(is_url || (link != nullptr && (link->secret || has_cluster_key))))
-    return false;
+  const bool can_fetch_alone = is_url || (link != nullptr && (link->secret || has_cluster_key));
+  if (!agent || !may_bypass_agent || !can_fetch_alone) return false;
+
   const bool has_no_space = failure.code == ErrorCode::kLimit ||
                             (failure.code == ErrorCode::kDiskFull &&
                              !(request.target && request.target->copy == CopyMode::kNone));
@@ -84,9 +88,9 @@ bool Job::retry_without_agent(const Error& failure) {
 Status Job::retry(const Error& failure) {
   const auto* const url = std::get_if<engine::UrlSource>(&request.source);
   // An engine in this process has already waited for an object store.
-  const bool waits = url != nullptr &&
-                     (agent || origin::scheme_of(url->url) == origin::Scheme::kWeb) &&
-                     origin::is_connection_failure(failure) && waits_for_origin;
+  const bool may_wait =
+      url != nullptr && (agent || origin::scheme_of(url->url) == origin::Scheme::kWeb);
+  const bool waits = may_wait && origin::is_connection_failure(failure) && waits_for_origin;
   if (waits && !first_attempt) first_attempt = std::make_shared<const Job>(*this);
   if (retry_without_agent(failure)) return {};
   if (!waits) return explain(failure);
@@ -123,9 +127,9 @@ Error Job::explain(Error failure) const {
       failure.message += ". To wait for the server, pass --stall-timeout, like 5m";
   }
   const auto* const link = std::get_if<Link>(&request.source);
-  if (link != nullptr && !agent && link->secret && link->seeders.empty() &&
-      link->trackers.empty() && link->members.empty() &&
-      (failure.code == ErrorCode::kUnreachable || failure.code == ErrorCode::kUsage)) {
+  const bool found_no_source =
+      failure.code == ErrorCode::kUnreachable || failure.code == ErrorCode::kUsage;
+  if (found_no_source && !agent && link != nullptr && looks_like_grant(*link)) {
     failure.message =
         absl::StrCat(absl::StripSuffix(failure.message, "."),
                      ". If the link is from `p2p grant`, pass --agent tcp://HOST:PORT");

@@ -106,8 +106,11 @@ void Revocations::follow(const Secret& key, unsigned number) {
 // This agent is a member, and has never had reason to expect another.
 bool Revocations::is_only_owner() const {
   const engine::NetworkConfig& config = engine_.network().config();
-  return file_ && config.gossip && config.trackers.empty() && config.gossip->join.empty() &&
-         config.gossip->known.empty() && engine_.network().node().gossip()->is_alone();
+  if (!file_ || !config.gossip) return false;
+
+  const bool expects_others =
+      !config.trackers.empty() || !config.gossip->join.empty() || !config.gossip->known.empty();
+  return !expects_others && engine_.network().node().gossip()->is_alone();
 }
 
 // An empty record says that the owner has none that is newer than the announced one.
@@ -230,9 +233,9 @@ bool Revocations::advance_refresh(const Pending& pending) {
 // Returns whether it has ended. An id does not tell its key, so it goes into the list of each.
 bool Revocations::advance_revocation(Pending& pending) {
   // A command gets no second chance to merge the list of a slower owner.
-  if (!pending.is_added && net::Loop::now() < pending.deadline &&
-      (!is_current() || (!file_ && !have_all_responded())))
-    return false;
+  const auto awaits_lists = [this] { return !is_current() || (!file_ && !have_all_responded()); };
+  if (!pending.is_added && net::Loop::now() < pending.deadline && awaits_lists()) return false;
+
   const bool is_new = !std::exchange(pending.is_added, true);
   if (is_new) pending.deadline = net::Loop::now() + kRevocationTimeout;
   bool is_shared = true;

@@ -96,6 +96,12 @@ std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& 
   }
 }
 
+// Hosts compare times, so a new time counts too: it may be the only sign of a rollback.
+bool has_changed(const NameRecord& old, const NameRecord& record) {
+  return old.digest != record.digest || old.fields != record.fields ||
+         (!record.is_fixed && old.told != record.told);
+}
+
 }  // namespace
 
 StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent,
@@ -242,9 +248,8 @@ bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
   known.line = encode_name_record(name, record);
   if (old.is_withdrawal() != record.is_withdrawal())
     agent_.notes().withdraw(note_id(name, old.is_withdrawal()));
-  // Hosts compare times, so the latest one matters: it may be all that tells of a rollback.
-  const bool is_news = is_new || old.digest != record.digest || old.fields != record.fields ||
-                       (!record.is_fixed && old.told != record.told);
+
+  const bool is_news = is_new || has_changed(old, record);
   if (is_news) offer(name, known);
   return is_news;
 }
@@ -315,8 +320,10 @@ void StoreBlobs::end_questions() {
     const bool is_late = question.until <= net::Loop::now();
     const bool must_wait = question.awaits_withdrawal && name.starts_with(kPrivateNamePrefix);
     if (is_late && must_wait) offer_again(name);
-    if ((!question.awaits_record && !question.awaits_withdrawal) ||
-        (is_late && !must_wait && (question.newest || newest_of(name))))
+
+    const bool has_all_responses = !question.awaits_record && !question.awaits_withdrawal;
+    const bool may_end_early = is_late && !must_wait;
+    if (has_all_responses || (may_end_early && (question.newest || newest_of(name))))
       ended.push_back(name);
     else if (!is_late)
       next = std::min(next, question.until);

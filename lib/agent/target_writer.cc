@@ -25,9 +25,11 @@ bool fits_only_once(const CopySource& source, const std::filesystem::path& targe
                     std::uint64_t bytes, const std::stop_token& stop) {
   constexpr std::uint64_t kRecordBytes = kMiB;
   const auto disk = disk_space_at(target), store = disk_space_at(source.folder);
-  return bytes > 0 && disk && (!store || store->device == disk->device) &&
-         2 * bytes + kRecordBytes > disk->free_bytes &&
-         !wait_for_space(source.request_space, target, 2 * bytes + kRecordBytes, stop);
+  const bool may_share_disk = disk && (!store || store->device == disk->device);
+  if (bytes == 0 || !may_share_disk) return false;
+
+  const std::uint64_t needed = 2 * bytes + kRecordBytes;
+  return needed > disk->free_bytes && !wait_for_space(source.request_space, target, needed, stop);
 }
 
 // After the comparison with the URL's objects. Blocks.
@@ -146,8 +148,9 @@ class TargetWriter final : public engine::ProxyHandle {
   // contents before that is known.
   bool may_be_taken() const {
     const engine::Target& target = *request_.target;
-    return !target.overwrite && target.output && target.output->has_filename() &&
-           target.output->filename() != "." && may_exist(*target.output);
+    const bool has_own_name =
+        target.output && target.output->has_filename() && target.output->filename() != ".";
+    return !target.overwrite && has_own_name && may_exist(*target.output);
   }
 
   Status request_manifest() {
@@ -327,6 +330,11 @@ class TargetWriter final : public engine::ProxyHandle {
     return disk && store && disk->device == store->device;
   }
 
+  // Whether the failure may come from damage to the only copy, which the agent has served.
+  bool suggests_damaged_copy(const Error& why) const {
+    return why.code != ErrorCode::kDiskFull && why.code != ErrorCode::kExists && is_only_copy();
+  }
+
   Status on_copied(Result<engine::FetchProgress> done) {
     is_copying_ = false;
     has_failed_at_target_ = !done && done.error().code == ErrorCode::kDiskFull;
@@ -334,12 +342,10 @@ class TargetWriter final : public engine::ProxyHandle {
       done->elapsed = net::Loop::now() - began_;
       emit(events_.on_complete, *done);
     }
-    // The copy that the agent served has turned out to be damaged.
-    if (!done && done.error().code != ErrorCode::kDiskFull &&
-        done.error().code != ErrorCode::kExists && is_only_copy() && !stop_.stop_requested() &&
-        !std::exchange(has_retried_, true)) {
-      return fetch_again();
-    }
+
+    const bool may_retry = !done && suggests_damaged_copy(done.error()) && !stop_.stop_requested();
+    if (may_retry && !std::exchange(has_retried_, true)) return fetch_again();
+
     if (lost_) return *lost_;
     if (done) return {};
     if (has_failed_at_target_ && may_skip_store() && shares_disk_with_store())

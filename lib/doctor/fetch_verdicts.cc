@@ -79,8 +79,9 @@ std::string names_of_peers(const engine::FetchSample& sample) {
 
 bool is_starved(const FetchFacts& facts) {
   const auto waits = [](const engine::FetchSample& sample) {
-    return sample.has_source && !sample.is_local_work && !sample.is_queued &&
-           !sample.awaits_reads && (sample.reads_origin || !sample.peers.empty());
+    const bool expects_data = !sample.is_local_work && !sample.is_queued && !sample.awaits_reads;
+    const bool is_connected = sample.reads_origin || !sample.peers.empty();
+    return sample.has_source && expects_data && is_connected;
   };
   return waits(facts.first) && waits(facts.last) &&
          facts.first.peer_bytes == facts.last.peer_bytes &&

@@ -42,6 +42,19 @@ void drop_excess(std::vector<Left>& all) {
   }
 }
 
+bool is_unfinished_download(const CacheEntry& entry) {
+  return entry.record.is_blob() && !entry.is_complete() && !entry.is_repairing &&
+         entry.record.in_store();
+}
+
+// Whether `request` may take the files of `earlier`, whose entry is then removed.
+bool may_take_over(const Transfer& earlier, const Request& request) {
+  if (!is_unfinished_download(earlier.entry()) || earlier.is_replica()) return false;
+
+  const bool would_lose_pin = !request.pin && earlier.entry().record.is_pinned();
+  return !would_lose_pin && !earlier.consumers().any(&Consumer::wants_files);
+}
+
 // The data of an unfinished download that the other does not take over is lost, so it must be
 // mostly the same. After a restart, only its URL and patterns tell.
 bool is_earlier_listing(const CacheEntry& earlier, const BlobSource& blob) {
@@ -217,15 +230,12 @@ bool Contents::take_over_files(EntryEditor& edit, const Request& request) {
   const BlobSource& blob = std::get<BlobSource>(request.source);
   if (blob.selection == 0 || request.demand != Demand::kNow) return false;
   const CacheEntry* largest = nullptr;
-  for (const auto& [id, transfer] : transfers_)
-    if (const CacheEntry& other = transfer->entry();
-        other.record.is_blob() && !other.is_complete() && !other.is_repairing &&
-        other.record.in_store() && !transfer->is_replica() &&
-        (request.pin || !other.record.is_pinned()) &&
-        !transfer->consumers().any(&Consumer::wants_files) &&
-        other.partial_bytes > (largest != nullptr ? largest->partial_bytes : 0) &&
-        is_earlier_listing(other, blob))
-      largest = &other;
+  for (const auto& [id, transfer] : transfers_) {
+    if (!may_take_over(*transfer, request)) continue;
+    const CacheEntry& other = transfer->entry();
+    const bool is_largest = other.partial_bytes > (largest != nullptr ? largest->partial_bytes : 0);
+    if (is_largest && is_earlier_listing(other, blob)) largest = &other;
+  }
   if (largest == nullptr) return false;
   const ContentId earlier = largest->record.content, heir = edit.entry().record.content;
   edit.take_over(*largest);
@@ -330,21 +340,24 @@ std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const
 
 std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool with_targets) const {
   std::vector<const CacheEntry*> served;
-  for (const auto& [id, transfer] : transfers_)
-    if (context_.cache && id != record.content && is_served(*transfer) &&
-        (transfer->entry().record.in_store() ||
-         (with_targets && transfer->entry().record.target() != nullptr)))
-      served.push_back(&transfer->entry());
+  for (const auto& [id, transfer] : transfers_) {
+    if (!context_.cache || id == record.content || !is_served(*transfer)) continue;
+    const CacheEntry& entry = transfer->entry();
+    if (entry.record.in_store() || (with_targets && entry.record.target() != nullptr))
+      served.push_back(&entry);
+  }
+
   // Spares each single file a look at all the others.
   const Transfer* const own = get(record.content);
   if (const auto wanted = own != nullptr ? own->entry().manifest : nullptr;
       wanted && wanted->entries.size() == 1)
     std::erase_if(served, [&](const CacheEntry* each) {
       const Manifest& other = *each->manifest_or_sample();
-      return each->listed_entries() == 1 &&
-             (each->record.bytes != record.bytes ||
-              (!record.is_blob() && other.chunk_bytes == wanted->chunk_bytes &&
-               other.chunk_hashes != wanted->chunk_hashes));
+      if (each->listed_entries() != 1) return false;
+      if (each->record.bytes != record.bytes) return true;
+
+      const bool can_compare_hashes = !record.is_blob() && other.chunk_bytes == wanted->chunk_bytes;
+      return can_compare_hashes && other.chunk_hashes != wanted->chunk_hashes;
     });
   // Only an entry that was repaired has an intact copy of a corrupt file that several share.
   const bool is_repair = own != nullptr && own->entry().is_repairing;

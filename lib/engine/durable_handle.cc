@@ -154,16 +154,22 @@ class DurableHandle final : public ProxyHandle {
     if (request_.reads) reads_->set_source(inner_->bytes());
   }
 
+  bool must_give_up(const Error& why) const {
+    if (request_.demand != Demand::kNow || is_complete_) return false;
+
+    // Bytes read from an unfinished blob must be checked by the download that delivered them.
+    if (reads_->was_used()) return true;
+    if (is_connected_ && why.code == ErrorCode::kUnreachable) return true;
+    return request_.timeout > Duration::zero() && net::Loop::now() - lost_at_ >= request_.timeout;
+  }
+
   void on_failed(const Error& why) {
     const bool is_lost = why.code == ErrorCode::kInterrupted || why.code == ErrorCode::kUnreachable;
     const bool is_exhausted = request_.reads && why.cause == Cause::kOutOfResources;
     if (!lost_) lost_at_ = net::Loop::now();
-    // Bytes read from an unfinished blob must be checked by the download that delivered them.
-    const bool gives_up =
-        request_.demand == Demand::kNow && !is_complete_ &&
-        (reads_->was_used() || (is_connected_ && why.code == ErrorCode::kUnreachable) ||
-         (request_.timeout > Duration::zero() && net::Loop::now() - lost_at_ >= request_.timeout));
-    if (!manifest_ || !(is_lost || is_exhausted) || gives_up) return check(why);
+    const bool can_reconnect = manifest_ && (is_lost || is_exhausted);
+    if (must_give_up(why) || !can_reconnect) return check(why);
+
     if (!std::exchange(lost_, why))
       net::log_warn(is_lost
                         ? "lost the connection to the process that serves the content; reconnecting"

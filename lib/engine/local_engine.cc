@@ -43,17 +43,20 @@ constexpr Duration kDiskJobsTimeout = std::chrono::seconds(5);
 // of its own: the second half of its digest is random.
 constexpr std::size_t kUrlBytesOfDigest = Sha256::kSize / 2;
 
+bool is_other_version(const EntryRecord& record, const Sha256& digest) {
+  return record.is_blob() && record.blob()->digest != digest &&
+         std::ranges::equal(record.blob()->digest.view().first(kUrlBytesOfDigest),
+                            digest.view().first(kUrlBytesOfDigest));
+}
+
 // Removes the URL's other unused downloads. Returns whether one of them is, or was, pinned.
 bool remove_other_versions(Contents& contents, const Sha256& digest, bool also_pinned) {
   std::vector<ContentId> others;
   bool has_pinned = false;
   for (const auto& [id, transfer] : contents.all()) {
     const EntryRecord& record = transfer->entry().record;
-    if (!record.is_blob() || record.blob()->digest == digest || transfer->consumers().any() ||
-        transfer->is_replica() ||
-        !std::ranges::equal(record.blob()->digest.view().first(kUrlBytesOfDigest),
-                            digest.view().first(kUrlBytesOfDigest)))
-      continue;
+    if (!is_other_version(record, digest)) continue;
+    if (transfer->consumers().any() || transfer->is_replica()) continue;
     if (also_pinned || !record.is_pinned()) others.push_back(id);
     has_pinned |= record.is_pinned();
   }
@@ -114,6 +117,24 @@ ListedContent listed(const ContentReport& report, Access access) {
           .in_use = report.in_use,
           .replica = report.is_replica,
           .pins = record.pins};
+}
+
+// The lost manifest of a seeded path can be made again from the path.
+bool needs_rescan(const CacheEntry& entry) {
+  return entry.record.is_seeded() && !entry.is_unknown && entry.manifest_or_sample() == nullptr &&
+         entry.record.parts().empty();
+}
+
+bool has_usable_copy(const Transfer& transfer, const Link& link, bool is_daemon) {
+  const CacheEntry& entry = transfer.entry();
+  const bool can_serve_link = is_daemon || link.secret || !entry.record.has_link_secret;
+  return entry.is_complete() && can_serve_link && transfer.step() != Step::kIdle &&
+         entry.problem.kind == Problem::Kind::kNone;
+}
+
+// Other hosts that use a link without a secret cannot fetch a copy that is served under one.
+bool needs_access_change(const CacheEntry& entry, const Link& link, const Network& network) {
+  return !link.secret && entry.is_complete() && access_of(entry.record, network) == Access::kLink;
 }
 
 }  // namespace
@@ -233,18 +254,14 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   if (link == nullptr) return attach(consumer);
   Transfer* const known = contents_->get(link->content);
   if (known != nullptr && !request.local_copy) known->paths().return_to_path();
-  // The lost manifest of a seeded path can be made again from the path.
-  if (known != nullptr && known->entry().record.is_seeded() && !known->entry().is_unknown &&
-      known->entry().manifest_or_sample() == nullptr && known->entry().record.parts().empty()) {
+  if (known != nullptr && needs_rescan(known->entry())) {
     const EntryRecord& record = known->entry().record;
     return seeder_->seed(
         {{record.source()}, *link, record.trackers, std::nullopt, record.name, record.tree()},
         [this, consumer](const Result<Link>&) { attach(consumer); });
   }
   if (!request.local_copy || !content_of(request)) return attach(consumer);
-  if (known != nullptr && known->entry().is_complete() &&
-      (config_.is_daemon || link->secret || !known->entry().record.has_link_secret) &&
-      known->step() != Step::kIdle && known->entry().problem.kind == Problem::Kind::kNone)
+  if (known != nullptr && has_usable_copy(*known, *link, config_.is_daemon))
     return attach(consumer);
   SeedRequest copy{
       {request.local_copy->path}, *link, request.trackers, std::nullopt, request.local_copy->name};
@@ -317,16 +334,18 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     if (blob != nullptr && context_->cache && !consumer->wants_only_copy())
       is_added = !contents_->take_over_files(transfer->edit(), request);
   }
-  // Otherwise the other hosts that use this link could not fetch from here.
-  if (const auto* const link = std::get_if<Link>(&request.source);
-      link != nullptr && !link->secret && config_.is_daemon &&
-      request.demand != Demand::kManifest && transfer->entry().is_complete() &&
-      access_of(transfer->entry().record, *network_) == Access::kLink)
+
+  const auto* const link = std::get_if<Link>(&request.source);
+  const bool will_serve = config_.is_daemon && request.demand != Demand::kManifest;
+  if (link != nullptr && will_serve && needs_access_change(transfer->entry(), *link, *network_))
     contents_->change_access(*transfer, *link);
   if (request.detach) return detach(*transfer, consumer);
-  transfer->attach(consumer,
-                   is_added && (!context_->cache || (blob != nullptr && config_.is_daemon &&
-                                                     !context_->cache->is_removing(id))));
+
+  const auto may_have_old_data = [&] {
+    if (!context_->cache) return false;
+    return blob == nullptr || !config_.is_daemon || context_->cache->is_removing(id);
+  };
+  transfer->attach(consumer, is_added && !may_have_old_data());
   return {};
 }
 

@@ -14,6 +14,11 @@ bool needs_download(const Consumer& consumer) {
   return consumer.is_waiting() || !target || !target->is_only_copy();
 }
 
+bool awaits_data_of_link(const Consumer& consumer) {
+  return consumer.is_waiting() && std::holds_alternative<Link>(consumer.request.source) &&
+         consumer.request.demand != Demand::kManifest;
+}
+
 }  // namespace
 
 bool SeededPaths::use_spare_path(bool keeps_path) {
@@ -45,8 +50,7 @@ bool SeededPaths::leave(const Error& why) {
   if (fail_over(why)) return true;
   // A replica of a running `seed --copies` must let that command report the change.
   const auto fetches = transfer.consumers().all([&](const Consumer& each) {
-    return each.is_waiting() && std::holds_alternative<Link>(each.request.source) &&
-           each.request.demand != Demand::kManifest &&
+    return awaits_data_of_link(each) &&
            !(each.request.is_replica && transfer.entry().record.is_transient);
   });
   if (!context.is_daemon || fetches.empty()) return false;

@@ -35,15 +35,19 @@ Recovery after_check(const Situation& now) {
                                                                                  : kSetAside;
 }
 
+bool may_repair_in_store(const Situation& now) {
+  return now.has_cache && now.place == Place::kStore && now.may_repair;
+}
+
 Recovery after_download(const Situation& now) {
   // A new blob finds data in its place if a backup was restored into the running store.
   const bool is_store_fault = now.is_readable ? now.is_suspect || now.code == ErrorCode::kCorrupt ||
                                                     now.code == ErrorCode::kIo
                                               : now.is_blob && now.code == ErrorCode::kExists;
-  const bool retries = is_store_fault && now.cause != Cause::kSourceChanged && now.has_cache &&
-                       now.place == Place::kStore && !now.was_cancelled && now.has_consumers &&
-                       now.may_repair;
-  return retries ? kLook : kFail;
+  if (!is_store_fault || now.cause == Cause::kSourceChanged) return kFail;
+
+  const bool is_still_wanted = !now.was_cancelled && now.has_consumers;
+  return is_still_wanted && may_repair_in_store(now) ? kLook : kFail;
 }
 
 Recovery after_download_end(const Situation& now) {
@@ -57,8 +61,7 @@ Recovery after_seal(const Situation& now) {
   if (now.place == Place::kTarget) return kLeaveTarget;
   if (now.is_stopping) return kFail;
   // A file of the store may have been deleted since its last chunk was written.
-  if (now.code == ErrorCode::kCorrupt ||
-      (now.code == ErrorCode::kIo && now.has_cache && now.place == Place::kStore && now.may_repair))
+  if (now.code == ErrorCode::kCorrupt || (now.code == ErrorCode::kIo && may_repair_in_store(now)))
     return kCheck;
   // A failed write of the file stamps is no reason to stop serving data that has passed its check.
   if (!now.has_cache || !now.is_complete) return kFail;

@@ -68,6 +68,12 @@ EntryRecord record_for(const SeedRequest& request, const Manifest& manifest,
   return record;
 }
 
+bool would_displace_entry(const SeedFacts& facts) {
+  if (facts.known == nullptr) return false;
+  const EntryRecord& before = facts.known->record;
+  return before.source() != facts.path.path || before.parts() != facts.path.parts;
+}
+
 }  // namespace
 
 Result<SeedPlan> plan_seed(const SeedFacts& facts, const Network& network) {
@@ -77,11 +83,10 @@ Result<SeedPlan> plan_seed(const SeedFacts& facts, const Network& network) {
   const CacheEntry& entry = facts.known != nullptr ? *facts.known : fresh;
   const EntryRecord& before = entry.record;
   // The paths of a foreground command may be gone when it ends, so they displace no other entry.
-  if (facts.known != nullptr && request.is_transient && !facts.path.parts.empty() &&
-      (before.source() != facts.path.path || before.parts() != facts.path.parts)) {
-    if (facts.is_served && entry.problem.kind == Problem::Kind::kNone && !before.is_transient &&
-        (before.is_seeded() || facts.is_cached))
-      return SeedPlan{kNothing};
+  if (request.is_transient && !facts.path.parts.empty() && would_displace_entry(facts)) {
+    const bool is_healthy = facts.is_served && entry.problem.kind == Problem::Kind::kNone;
+    const bool outlasts_command = !before.is_transient && (before.is_seeded() || facts.is_cached);
+    if (is_healthy && outlasts_command) return SeedPlan{kNothing};
     return exists_error(Cause::kInUse, "the agent has " + entry.title() +
                                            " already, as a part or from other paths");
   }

@@ -231,9 +231,11 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
   for (auto next = contents_.all().begin(); next != contents_.all().end();) {
     const auto& [other, stale] = *next++;
     const CacheEntry& entry = stale->entry();
-    if (entry.record.source() != path || entry.record.parts() != scan.parts || other == id ||
-        scanned.coexisting.contains(other) || stale->paths().use_spare_path())
-      continue;
+    const bool has_same_paths = entry.record.source() == path && entry.record.parts() == scan.parts;
+    const bool is_superseded = has_same_paths && other != id && !scanned.coexisting.contains(other);
+    if (!is_superseded) continue;
+    if (stale->paths().use_spare_path()) continue;
+
     const std::string ended =
         absl::StrCat(path, " has changed: content ", other.short_hex(), " is no longer served");
     net::log_info(ended);

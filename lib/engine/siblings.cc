@@ -24,8 +24,9 @@ ContentId note_id_of(const std::string& topic) {
 bool is_offered_folder(const Transfer& transfer, const Network& network) {
   const CacheEntry& entry = transfer.entry();
   const Manifest* const manifest = entry.manifest_or_sample();
-  return entry.record.is_blob() && transfer.swarm() != nullptr && manifest != nullptr &&
-         manifest->root == Manifest::Root::kFolder && entry.record.psk == network.public_psk();
+  const bool is_folder = manifest != nullptr && manifest->root == Manifest::Root::kFolder;
+  if (!entry.record.is_blob() || !is_folder) return false;
+  return transfer.swarm() != nullptr && entry.record.psk == network.public_psk();
 }
 
 // Empty if no table has an object.
@@ -172,10 +173,13 @@ std::shared_ptr<SwarmTap> Siblings::tap(ObjectTable table, const std::string& to
   if (auto tap = context_.taps[id].lock(); tap && tap->is_open())
     return tap->table().edition == table.edition && tap->table().bytes == table.bytes ? tap
                                                                                       : nullptr;
-  if (contents_.get(id) != nullptr || notes_.is_asking(id) || table.bytes == 0 ||
-      table.bytes > kMaxBlobBytes || context_.taps.size() > kMaxTaps ||
-      contents_.all().size() + kMaxTaps > kMaxContents + kMaxBlobs)
-    return nullptr;
+  if (contents_.get(id) != nullptr || notes_.is_asking(id)) return nullptr;
+
+  const bool has_valid_size = table.bytes != 0 && table.bytes <= kMaxBlobBytes;
+  const bool has_too_many_swarms = context_.taps.size() > kMaxTaps ||
+                                   contents_.all().size() + kMaxTaps > kMaxContents + kMaxBlobs;
+  if (!has_valid_size || has_too_many_swarms) return nullptr;
+
   auto tap = std::make_shared<SwarmTap>(context_, std::move(table), topic, limits);
   context_.taps[id] = tap;
   return tap;

@@ -12,6 +12,13 @@ bool lacks_keys(const std::shared_ptr<const FileIndex>& index) {
          std::ranges::all_of(*index, [](const IndexedFile& each) { return each.key == Digest(); });
 }
 
+// Whether no consumer depends on the transfer's present swarm.
+bool is_swarm_unused(Step step, const Consumers& consumers) {
+  if (step == Step::kServingPart) return !consumers.any();
+  if (step == Step::kLooking) return !consumers.any(&Consumer::is_open);
+  return step == Step::kIdle;
+}
+
 }  // namespace
 
 bool SwarmChoice::adopt(const Request& request) {
@@ -23,18 +30,16 @@ bool SwarmChoice::adopt(const Request& request) {
     if (transfer_.swarm() == nullptr) set_access(record, *blob, context_.network);
     transfer_.edit().set_access(record);
     // The files of a replica, and those that version 0.2 has stored, have no keys yet.
-    if (blob->ids && step == Step::kServing && context_.cache && blob->folder &&
-        lacks_keys(context_.cache->files().index_of(record.content)))
+    const bool can_index = blob->ids && step == Step::kServing && context_.cache && blob->folder;
+    if (can_index && lacks_keys(context_.cache->files().index_of(record.content)))
       context_.cache->index(entry, blob->ids);
     transfer_.edit().describe(*blob, transfer_.swarm() != nullptr);
   }
   if (entry.is_complete() && step != Step::kIdle) return false;
 
   if (const auto* const link = std::get_if<Link>(&request.source)) {
-    const bool is_unused = step == Step::kServingPart && !consumers.any();
-    if (step == Step::kIdle || is_unused ||
-        (!is_same_swarm(record, *link, context_.network) && may_change_swarm()) ||
-        (step == Step::kLooking && !consumers.any(&Consumer::is_open))) {
+    if (is_swarm_unused(step, consumers) ||
+        (!is_same_swarm(record, *link, context_.network) && may_change_swarm())) {
       set_access(record, *link, context_.network);
       record.trackers = record.seeders = record.members = {};
     }

@@ -568,8 +568,9 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   const BlobFetch* const blob = download_->blob();
   const auto recovery = [&](Situation::Event event) {
     Situation now = situation(event, why);
-    now.has_data = (entry_.partial_bytes > 0 && (!now.is_readable || outcome.keeps_data)) ||
-                   (now.is_kept && entry_.is_repairing);
+    const bool keeps_partial_data =
+        entry_.partial_bytes > 0 && (!now.is_readable || outcome.keeps_data);
+    now.has_data = keeps_partial_data || (now.is_kept && entry_.is_repairing);
     now.was_cancelled = outcome.kind != Ending::kFailed;
     now.lacks_chunks = !now.is_readable || !consumers_.have().all();
     return recovery_for(now);
@@ -580,10 +581,12 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     if (!blob->awaits_check())
       consumers_.fail(
           why, [](const Consumer& each) { return each.reader() && each.reader()->was_read(); });
+
+    const bool is_still_wanted = !context_.is_stopping() && consumers_.any(awaits_result);
     // Resumed chunks may be the cause, and the wrong ones are discarded by now.
-    if (!context_.is_stopping() && consumers_.any(awaits_result) &&
-        ((outcome.has_resumed && !outcome.keeps_data) ||
-         blob_attempts_.may_retry(*blob, entry_.record.name, why)))
+    const bool suspects_resumed_data = outcome.has_resumed && !outcome.keeps_data;
+    if (is_still_wanted &&
+        (suspects_resumed_data || blob_attempts_.may_retry(*blob, entry_.record.name, why)))
       return download(false);
   } else if (recovery(After::kDownloadFailed) == Recovery::kLook) {
     ++repairs_;

@@ -13,10 +13,11 @@ bool is_needed_by_peers(const Transfer& transfer) {
 
 // Looking does not count: at the start all entries do that, and a new fetch may need their space.
 bool is_in_use(const Transfer& transfer) {
+  if (transfer.consumers().any() || transfer.is_replica()) return true;
+
   const Step step = transfer.step();
-  return transfer.consumers().any() || transfer.is_replica() || step == Step::kChecking ||
-         step == Step::kFetching || step == Step::kSealing ||
-         (step == Step::kServing && is_needed_by_peers(transfer));
+  if (step == Step::kServing) return is_needed_by_peers(transfer);
+  return step == Step::kChecking || step == Step::kFetching || step == Step::kSealing;
 }
 
 std::optional<FetchSample> sample_of(const Transfer& transfer) {

@@ -42,13 +42,17 @@ void Scrubber::tick(std::int64_t interval_seconds) {
   const std::int64_t clock = *context_.store_time();
   // A time ahead of the clock, which loses its last minutes in a crash, has an unknown age.
   const auto is_due = [&](std::int64_t at) { return at <= clock - interval_seconds || at > clock; };
+  const auto needs_scrub = [&](const Transfer& transfer) {
+    const EntryRecord& record = transfer.entry().record;
+    return is_due(record.verified_at) && !record.is_seeded() && context_.is_kept(record) &&
+           transfer.step() == Step::kServing;
+  };
+
   const CacheEntry* oldest = nullptr;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
-    if (is_due(entry.record.verified_at) && !entry.record.is_seeded() &&
-        context_.is_kept(entry.record) && transfer->step() == Step::kServing &&
-        (oldest == nullptr || entry.record.verified_at < oldest->record.verified_at))
-      oldest = &entry;
+    if (!needs_scrub(*transfer)) continue;
+    if (oldest == nullptr || entry.record.verified_at < oldest->record.verified_at) oldest = &entry;
   }
   if (oldest == nullptr) return;
   next_ = kNever;

@@ -37,6 +37,11 @@ ObjectPlaces places_at_target(const std::shared_ptr<const Manifest>& manifest,
   return places;
 }
 
+// The checksum of a single file is mostly one that the user has typed.
+bool has_checksums_from_origin(const origin::Listing& listing) {
+  return listing.is_folder || (listing.bucket && !listing.objects.front().sha256);
+}
+
 }  // namespace
 
 Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const CacheEntry& entry,
@@ -101,13 +106,13 @@ bool BlobAttempts::may_retry(const BlobFetch& failed, const std::string& name, c
         wrong.chunks.test(i) && proven && !proven->is_own)
       ++signers[proven->proof.signer];
   if (signers.empty() || refused_.size() + 1 >= kMaxBlobAttempts) {
-    // The checksum of a single file is mostly one that the user has typed.
     const origin::Listing& listing = failed.listing();
     const std::size_t before = reread_.size();
     reread_.insert(wrong.paths.begin(), wrong.paths.end());
-    if (!signers.empty() || wrong.paths.empty() || reread_.size() < before + wrong.paths.size() ||
-        !(listing.is_folder || (listing.bucket && !listing.objects.front().sha256)))
-      return false;
+    const bool is_first_mismatch =
+        !wrong.paths.empty() && reread_.size() >= before + wrong.paths.size();
+    if (!signers.empty() || !is_first_mismatch || !has_checksums_from_origin(listing)) return false;
+
     const std::string which = listing.is_folder ? *wrong.paths.begin() : "the file";
     net::log_warn(name, ": ", which, " has a checksum mismatch; reading it again");
     return true;

@@ -544,11 +544,13 @@ void Download::apply_timeout(Consumer& consumer) {
       if (why || (timeout > Duration::zero() && net::Loop::now() - consumer.since >= timeout))
         return give_up(consumer, *refusal);
     // The rejection of another request's link says nothing about this one.
-    const auto* const link = std::get_if<Link>(&consumer.request.source);
-    if (why &&
-        (why->code != ErrorCode::kRefused || link == nullptr || !entry_.record.has_link_secret ||
-         is_same_swarm(entry_.record, *link, context_.network)))
-      return give_up(consumer, *why);
+    const auto rejects_other_link = [&](const Error& error) {
+      const auto* const link = std::get_if<Link>(&consumer.request.source);
+      if (error.code != ErrorCode::kRefused || link == nullptr) return false;
+      return entry_.record.has_link_secret &&
+             !is_same_swarm(entry_.record, *link, context_.network);
+    };
+    if (why && !rejects_other_link(*why)) return give_up(consumer, *why);
   } else if (consumer.reader() && consumers_.is_readable()) {
     consumer.reader()->review([&](ChunkIndex chunk, Time& since) {
       const bool is_offered = blob_ || swarm_->session().swarm().next_nowhere(chunk) != chunk;

@@ -564,9 +564,10 @@ void OriginReader::tick(Time now) {
     const peer::OriginWindow& window = job_->window;
     const bool can_split =
         job_->has_ranges && (window.size() > 1 || job_->ranges.unleased_bytes() >= kMinSplitBytes);
-    const bool can_grow = job_->connections >= window.size() && job_->ranges.has_work() &&
-                          (can_split || job_->config.listing->is_folder) &&
-                          (rate_limit == 0 || window.rate() < kLimitedShare * rate_limit);
+    const bool could_use_more = job_->connections >= window.size() && job_->ranges.has_work() &&
+                                (can_split || job_->config.listing->is_folder);
+    const bool can_grow =
+        could_use_more && (rate_limit == 0 || window.rate() < kLimitedShare * rate_limit);
     job_->window.update({limit(), can_grow}, now);
   }
   open_connections();

@@ -28,9 +28,11 @@ void StallDetector::observe(Observation seen, Time now) {
   const bool starts_transfer = seen_.phase < Phase::kTransfer && seen.phase >= Phase::kTransfer;
   if (starts_transfer) transfer_started_ = last_hopeful_ = now;
   if (seen.verified_chunks > seen_.verified_chunks) last_data_ = now;
-  if (!needs_source || starts_transfer || seen.awaits_quota ||
-      (seen.origin_failure && !seen_.origin_failure) ||
-      seen.received_bytes - bytes_at_progress_ >= kMinProgressBytes) {
+
+  const bool expects_data = needs_source && !seen.awaits_quota;
+  const bool starts_new_wait = starts_transfer || (seen.origin_failure && !seen_.origin_failure);
+  const bool has_progressed = seen.received_bytes - bytes_at_progress_ >= kMinProgressBytes;
+  if (!expects_data || starts_new_wait || has_progressed) {
     last_progress_ = now;
     bytes_at_progress_ = seen.received_bytes;
   } else if (seen.is_queued) {
