@@ -22,6 +22,12 @@ constexpr int kMaxWaitFactor = 4;
 constexpr double kMaxQueueSeconds = 3600;
 constexpr double kMaxChunkSeconds = 86400;
 
+bool came_late_but_fast(const Ask& ask, Time now) {
+  const Duration took = now - ask.asked_at;
+  return ask.first_byte_at != kNever && took > kLongWait &&
+         to_seconds(took) > kMaxWaitFactor * ask.queue * to_seconds(now - ask.first_byte_at);
+}
+
 }  // namespace
 
 // Averages times, not speeds: one lucky response must not outweigh many slow ones.
@@ -30,9 +36,7 @@ void NeighbourSpeeds::learn(Neighbour& neighbour, const Ask& ask, Time now, bool
   Duration took = now - ask.asked_at;
   // A chunk that came late but fast has waited for other contents, which says nothing of the next.
   const bool is_busy_source = neighbour.is_source() && neighbour.load > 0;
-  if (is_busy_source && !is_unfinished && ask.first_byte_at != kNever && took > kLongWait &&
-      to_seconds(took) > kMaxWaitFactor * ask.queue * to_seconds(now - ask.first_byte_at))
-    return forget(neighbour);
+  if (is_busy_source && !is_unfinished && came_late_but_fast(ask, now)) return forget(neighbour);
   const double sample = std::max(to_seconds(took), 1e-6) / ask.queue;
   double seconds = sample;
   if (speed > 0) {

@@ -125,8 +125,9 @@ bool Requester::has_extra_space() const {
 }
 
 Hunger Requester::hunger() const {
-  if (state_.completed || state_.is_done() || (only_reading_ && reading_.empty()) || pauses_search_)
-    return Hunger::kFed;
+  const bool needs_nothing =
+      state_.completed || state_.is_done() || (only_reading_ && reading_.empty());
+  if (needs_nothing || pauses_search_) return Hunger::kFed;
   if (ledger_.holds_any() && open_count() == 0 && ledger_.overdue() == 0 &&
       !state_.neighbours.all().empty())
     return Hunger::kFed;
@@ -286,8 +287,10 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
   if (open_count() <= ledger_.anys() || ledger_.partial().awaits_pause(neighbour))
     return std::nullopt;
   const Neighbourhood& neighbours = state_.neighbours;
-  if (state_.config.prefers_order && state_.layout.total_bytes >= kMinOrderedBytes &&
-      neighbours.fetchers() == 0 && ledger_.anys() == 0 && neighbour.unanswered_anys == 0)
+  const bool wants_order =
+      state_.config.prefers_order && state_.layout.total_bytes >= kMinOrderedBytes;
+  if (wants_order && neighbours.fetchers() == 0 && ledger_.anys() == 0 &&
+      neighbour.unanswered_anys == 0)
     return ledger_.taken().next_clear(0);
   // Many seeders would choose what another sends already, and there is no rare chunk to spread.
   const bool has_many_seeders =
@@ -303,11 +306,13 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
   const bool is_nearly_done =
       !has_local_ && open_count() - ledger_.anys() <= kFewWindows * window();
   const bool prefers_names = has_many_seeders || is_nearly_done;
-  const bool can_choose =
-      !neighbour.any_refused &&
+
+  const bool has_needed_abilities =
       (!ledger_.holds_any() || neighbour.abilities.has(Ability::kRepeats)) &&
       (state_.left_out.size() == 0 || neighbour.abilities.has(Ability::kHeedsWanted));
-  if (can_choose && !is_spread && !are_in_step && (!prefers_names || neighbour.unanswered_anys > 0))
+  const bool can_choose = !neighbour.any_refused && has_needed_abilities;
+  const bool would_duplicate = is_spread || are_in_step;
+  if (can_choose && !would_duplicate && (!prefers_names || neighbour.unanswered_anys > 0))
     return kAnyChunk;
   if (neighbour.unanswered_anys > 0) return std::nullopt;
   return picker_.pick(neighbours.availability());

@@ -26,8 +26,9 @@ void keep_most_used_releases(NameView& view) {
 }
 
 bool has_moved(const ShownFollower& from, const ShownFollower& to) {
-  return from.release != to.release || from.runs != to.runs ||
-         (from.rollout && to.rollout && from.rollout->stage != to.rollout->stage);
+  const bool has_changed_stage =
+      from.rollout && to.rollout && from.rollout->stage != to.rollout->stage;
+  return from.release != to.release || from.runs != to.runs || has_changed_stage;
 }
 
 bool is_forked(const ShownFollower& host) { return host.rollout && host.rollout->is_forked; }
@@ -58,8 +59,8 @@ void describe_rollout(NameView& view, const std::vector<const ShownFollower*>& h
         state == FollowerState::kFailed || (host->rollout && !host->rollout->why.empty());
     if (has_problem) add_problem(view, *host, host->rollout ? host->rollout->why : "failed");
     const bool is_due = rollout.stage == 0 && !rollout.has_failed;
-    if (is_forked(*host) || host->release != view.newest ||
-        (!has_problem && is_due && state == FollowerState::kFetching))
+    const bool is_catching_up = !has_problem && is_due && state == FollowerState::kFetching;
+    if (is_forked(*host) || host->release != view.newest || is_catching_up)
       ++view.behind;
     else if (has_problem)
       ++view.failed;

@@ -90,9 +90,10 @@ void Connection::on_held_back() {
 }
 
 void Connection::begin_fragments() {
-  if (closed_ || sends_fragments_ || writing_ || !parallel_count_.any() ||
-      parallel_->open() < kMinParallel)
-    return;
+  if (closed_ || sends_fragments_ || writing_) return;
+  const bool has_enough_connections = parallel_count_.any() && parallel_->open() >= kMinParallel;
+  if (!has_enough_connections) return;
+
   outbox_.push_message(ParallelMessage(InFragments{}));
   write_next(0);
   sends_fragments_ = true;

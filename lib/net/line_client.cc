@@ -39,9 +39,13 @@ bool send_all(const Fd& socket, std::string_view bytes) {
 }
 
 bool receive_all(const Fd& socket, MutableBytes out, const std::function<bool()>& may_wait) {
+  const auto may_retry = [&](int error) {
+    return error == EINTR || (error == EAGAIN && may_wait && may_wait());
+  };
+
   while (!out.empty()) {
     const ssize_t count = recv(socket.get(), out.data(), out.size(), MSG_WAITALL);
-    if (count < 0 && (errno == EINTR || (errno == EAGAIN && may_wait && may_wait()))) continue;
+    if (count < 0 && may_retry(errno)) continue;
     if (count <= 0) return false;
     out = out.subspan(static_cast<std::size_t>(count));
   }

@@ -180,8 +180,10 @@ void ParallelConnections::finish() {
 }
 
 void ParallelConnections::start_reading(ParallelConnection& parallel) {
-  if (parallel.reading || parallel.ended || (paused_ && parallel.used) || !has_space(parallel))
-    return;
+  if (parallel.reading || parallel.ended) return;
+  const bool must_wait = (paused_ && parallel.used) || !has_space(parallel);
+  if (must_wait) return;
+
   parallel.reading = true;
   uv_read_start(
       stream(parallel.socket),

@@ -144,10 +144,11 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   if (announce && !owner.abilities.has(Ability::kSkipsUnknown))
     announce->word.reset(), announce->report.reset();
   const bool is_answered = announce && announce->event != tracker::Event::kStopped;
-  if (is_answered && announce->port != 0 && !announce->word && owner.abilities.has(Ability::kSites))
+  const bool announces_listener = is_answered && announce->port != 0;
+  if (announces_listener && !announce->word && owner.abilities.has(Ability::kSites))
     announce->local = owner.local;
   // The owner would list the source address of this connection, where nothing listens.
-  if (is_answered && announce->port != 0 && announce->advertised.empty() && !owner.local &&
+  if (announces_listener && announce->advertised.empty() && !owner.local &&
       is_on_one_network(transport_.local()))
     announce->advertised = {transport_.local()};
   if (is_answered && place.answered && !place.accepted) {
@@ -378,10 +379,11 @@ void OwnerConnections::on_opened(net::ConnectionId id, const net::Opened& opened
   owner.at = opened.remote.address;
   owner.abilities = opened.abilities;
   owner.local = listener_towards(opened.remote, transport_.local());
-  if (const Endpoint& listener = transport_.local();
-      is_on_one_network(listener) && owner.address.is_tracker &&
-      transport_.cluster_keys().current().empty() && !opened.remote.address.is_loopback() &&
-      !owner.local)
+
+  const Endpoint& listener = transport_.local();
+  const bool sees_other_address =
+      is_on_one_network(listener) && !opened.remote.address.is_loopback() && !owner.local;
+  if (sees_other_address && owner.address.is_tracker && transport_.cluster_keys().current().empty())
     net::log_warn("tracker ", owner.address.where.to_string(),
                   " sees this host at another address than that of --listen, so peers "
                   "may not reach it; listen on :",

@@ -67,13 +67,15 @@ class AzureContainer : public Bucket {
     const bool has_token = !credentials.session_token.empty();
     // Further lines have the request's id and time.
     Refusal refusal{code, text.substr(0, text.find('\n')), "", has_token && answer.status == 401};
+    // ResourceNotFound hides a private container.
+    const bool is_access_denied = answer.status == 401 || answer.status == 403 ||
+                                  answer.status == 409 || code == "InvalidAuthenticationInfo" ||
+                                  code == "ResourceNotFound";
     if (code == "BlobArchived" || code == "BlobBeingRehydrated")
       refusal.advice = "rehydrate the blob from the archive tier first";
     else if (code == "ContainerNotFound")
       refusal.advice = "check the account's and the container's name";
-    else if (answer.status != 401 && answer.status != 403 && answer.status != 409 &&
-             code != "InvalidAuthenticationInfo" &&
-             code != "ResourceNotFound")  // which hides a private container
+    else if (!is_access_denied)
       return refusal;
     else if (has_token)
       refusal.advice =

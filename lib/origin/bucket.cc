@@ -245,11 +245,13 @@ Error Bucket::error_for(const Request& request, const Answer& answer, std::strin
   if (answer.status == 404 && refusal.advice.empty() && absl::StrContains(request.key, '*'))
     refusal.advice = "for a wildcard, fetch the prefix with --only PATTERN";
   if (!refusal.advice.empty()) absl::StrAppend(&message, "; ", refusal.advice);
+
+  const bool is_object_of_prefix = !request.is_listing && request.key != url_.key;
   // These say nothing about one object of a prefix. Google states no error code.
   const bool is_page = refusal.code.empty() && !request.head;
-  if (cause_of_status(answer.status) == Cause::kNotFound && !request.is_listing &&
-      request.key != url_.key && url_.store != Store::kGoogle &&
-      (is_page || refusal.code == "NoSuchBucket"))
+  const bool is_about_bucket =
+      url_.store != Store::kGoogle && (is_page || refusal.code == "NoSuchBucket");
+  if (cause_of_status(answer.status) == Cause::kNotFound && is_object_of_prefix && is_about_bucket)
     return malformed_error(Cause::kNotFound, message);
   // S3 refuses a token with status 400, and Azure an anonymous or archived read with 409.
   const bool is_refused =

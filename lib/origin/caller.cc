@@ -188,15 +188,18 @@ std::string renewed_hub_token(const std::string& old) {
   return token.empty() ? old : token;
 }
 
+bool is_implicit_token_disabled() {
+  const std::string value =
+      absl::AsciiStrToLower(first_variable({"HF_HUB_DISABLE_IMPLICIT_TOKEN"}));
+  return value == "1" || value == "on" || value == "yes" || value == "true";
+}
+
 Status add_hub_settings(bool is_anonymous, Caller& caller) {
   if (const std::string url = first_variable({"HF_ENDPOINT"}); !url.empty())
     P2P_SET(caller.endpoint, normalize_endpoint(url, "HF_ENDPOINT"));
   P2P_TRY(load_default_certificates(caller.endpoint, caller));
-  const std::string disabled =
-      absl::AsciiStrToLower(first_variable({"HF_HUB_DISABLE_IMPLICIT_TOKEN"}));
-  if (is_anonymous || disabled == "1" || disabled == "on" || disabled == "yes" ||
-      disabled == "true")
-    return {};
+  if (is_implicit_token_disabled() || is_anonymous) return {};
+
   std::string token = first_variable({"HF_TOKEN", "HUGGING_FACE_HUB_TOKEN"}), place = "HF_TOKEN";
   if (trim_spaces(token).empty()) {
     const std::string home = first_variable(
@@ -246,8 +249,8 @@ std::optional<NetrcLogin> find_netrc_login(std::string_view text, const std::str
   NetrcLogin entry;
   bool is_for_host = false;
   const auto matches = [&] {
-    return is_for_host && entry != NetrcLogin{} &&
-           (user.empty() || entry.user.empty() || entry.user == user);
+    const bool is_for_user = user.empty() || entry.user.empty() || entry.user == user;
+    return is_for_host && is_for_user && entry != NetrcLogin{};
   };
   while (const auto keyword = words.keyword()) {
     if (keyword == "machine" || keyword == "default") {

@@ -162,9 +162,9 @@ bool is_challenge_of_other_registry(const Answer& answer) {
 
 // Google Cloud Storage says so. Other stores weaken the ETag.
 bool may_be_decompressed(const Answer& answer) {
-  return is_file(answer) && answer.header("content-encoding").empty() &&
-         (answer.header("x-goog-stored-content-encoding") == "gzip" ||
-          (!answer.file_bytes && answer.header("etag").starts_with("W/")));
+  if (!is_file(answer) || !answer.header("content-encoding").empty()) return false;
+  if (answer.header("x-goog-stored-content-encoding") == "gzip") return true;
+  return !answer.file_bytes && answer.header("etag").starts_with("W/");
 }
 
 Status check_headers(const Headers& headers) {

@@ -169,9 +169,9 @@ Status HeaderReader::finish() {
   if (answer_.status == 206 && answer_.header("content-range") == "bytes 0--1/0")
     answer_.status = 416;
   const auto range = parse_content_range(answer_.header("content-range"));
-  if (expects_part_ && answer_.status == 200 && range && range->first && range->end &&
-      (!body || *body == *range->end - *range->first))
-    answer_.status = 206;
+  const bool has_bounds = range && range->first && range->end;
+  const bool is_body_the_range = has_bounds && (!body || *body == *range->end - *range->first);
+  if (expects_part_ && answer_.status == 200 && is_body_the_range) answer_.status = 206;
   if (answer_.status == 206) {
     if (!range || !range->first)
       return malformed_error("the partial response has no valid Content-Range");

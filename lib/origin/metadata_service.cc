@@ -30,8 +30,8 @@ bool is_late(const MetadataService& service, const Result<Document>& response) {
 // Another cloud's service may be at the same address. Google's echoes its header.
 bool proves_service(const Result<Document>& response, const std::string& header) {
   const int status = response ? response->answer.status : 0;
-  return status == 429 || status == 410 || status == 500 || status == 503 ||
-         (status == 403 && response->answer.header("metadata-flavor") == header);
+  if (status == 403) return response->answer.header("metadata-flavor") == header;
+  return status == 429 || status == 410 || status == 500 || status == 503;
 }
 
 // Returns the last response.

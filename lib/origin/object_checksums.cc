@@ -127,17 +127,21 @@ Expected expected_by(const Answer& answer, Checksum stated) {
   return expected;
 }
 
+bool is_plausible_md5(std::string_view digits) {
+  constexpr std::string_view kMd5OfNoBytes = "d41d8cd98f00b204e9800998ecf8427e";
+  if (digits.size() != 32 || digits.find_first_not_of("0123456789abcdefABCDEF") != digits.npos)
+    return false;
+  return std::set(digits.begin(), digits.end()).size() >= kMinDistinctDigits &&
+         digits != kMd5OfNoBytes;
+}
+
 }  // namespace
 
 Checksum md5_of_etag(std::string_view etag) {
   if (etag.size() < 2) return {};
   std::string digits(etag.substr(1, etag.size() - 2));
   std::uint32_t parts = 0;
-  if (!take_part_count(digits, parts) || digits.size() != 32 ||
-      digits.find_first_not_of("0123456789abcdefABCDEF") != digits.npos ||
-      std::set(digits.begin(), digits.end()).size() < kMinDistinctDigits ||
-      digits == "d41d8cd98f00b204e9800998ecf8427e")  // of no bytes
-    return {};
+  if (!take_part_count(digits, parts) || !is_plausible_md5(digits)) return {};
   return {Checksum::Kind::kMd5, absl::HexStringToBytes(digits), parts};
 }
 

@@ -267,8 +267,8 @@ Status Reading::check(const Answer& answer) {
       state_.lacks_digest && (answer.status != kPart || !answer.header("etag").empty());
   if ((needs_etag || !etag.empty()) && !state_.etag.empty() && etag != state_.etag)
     return changed("its ETag changed");
-  if (state_.etag.empty() && (has_strong_date_ || !time.empty()) && !state_.last_modified.empty() &&
-      time != state_.last_modified)
+  const bool validates_by_date = state_.etag.empty() && !state_.last_modified.empty();
+  if (validates_by_date && (has_strong_date_ || !time.empty()) && time != state_.last_modified)
     return changed("its Last-Modified time changed");
   // A validator that first appears now says nothing about the bytes read earlier.
   if (state_.lacks_digest && position_ > 0) return {};

@@ -16,8 +16,8 @@ namespace p2p::origin {
 bool is_transient(int status) {
   constexpr int kTimeout = 408, kTooEarly = 425, kTooMany = 429;
   constexpr int kNotImplemented = 501, kHttpVersion = 505;
-  return status == kTimeout || status == kTooEarly || status == kTooMany ||
-         (status >= 500 && status != kNotImplemented && status != kHttpVersion);
+  if (status >= 500) return status != kNotImplemented && status != kHttpVersion;
+  return status == kTimeout || status == kTooEarly || status == kTooMany;
 }
 
 std::optional<Duration> retry_after(const Answer& answer) {

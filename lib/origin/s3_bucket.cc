@@ -108,10 +108,11 @@ class S3Bucket : public Bucket {
     absl::Time ours, theirs;
     if (!absl::ParseTime("%E4Y%m%dT%H%M%SZ", sent_header(sent, "x-amz-date"), &ours, nullptr) ||
         !absl::ParseTime("%a, %d %b %E4Y %H:%M:%S GMT", std::string(answer.header("date")), &theirs,
-                         nullptr) ||
-        theirs == absl::InfiniteFuture() || theirs == absl::InfinitePast() ||
-        absl::AbsDuration(theirs - ours) <= absl::Seconds(kMaxClockSkewSeconds))
+                         nullptr))
       return false;
+    if (theirs == absl::InfiniteFuture() || theirs == absl::InfinitePast()) return false;
+    if (absl::AbsDuration(theirs - ours) <= absl::Seconds(kMaxClockSkewSeconds)) return false;
+
     const std::lock_guard lock(mutex_);
     clock_offset_ = absl::ToUnixSeconds(theirs) - std::time(nullptr);
     return true;

@@ -18,11 +18,13 @@ namespace {
 
 // A name with a dot does not match the wildcard in the server's certificate.
 bool can_be_subdomain(const std::string& bucket, bool allows_dots) {
-  return bucket.size() >= 3 && bucket.size() <= 63 && bucket.front() != '-' &&
-         bucket.back() != '-' && std::ranges::all_of(bucket, [&](unsigned char each) {
-           return absl::ascii_islower(each) || absl::ascii_isdigit(each) || each == '-' ||
-                  (allows_dots && each == '.');
-         });
+  if (bucket.size() < 3 || bucket.size() > 63) return false;
+  if (bucket.front() == '-' || bucket.back() == '-') return false;
+
+  return std::ranges::all_of(bucket, [&](unsigned char each) {
+    if (each == '.') return allows_dots;
+    return absl::ascii_islower(each) || absl::ascii_isdigit(each) || each == '-';
+  });
 }
 
 }  // namespace

@@ -114,6 +114,15 @@ std::optional<Store> store_of(std::string_view text) {
   return parse_azure_folder(text) ? std::optional(Store::kAzure) : std::nullopt;
 }
 
+bool is_valid_bucket_name(std::string_view name, bool is_azure) {
+  if (name.empty() || name.size() > kMaxBucketBytes || name.front() == '.') return false;
+
+  return std::ranges::all_of(name, [&](unsigned char each) {
+    return absl::ascii_isalnum(each) || each == '-' ||
+           (is_azure ? each == '$' : each == '.' || each == '_');
+  });
+}
+
 }  // namespace
 
 std::optional<Scheme> scheme_of(std::string_view text) {
@@ -150,16 +159,12 @@ Result<BucketUrl> parse_bucket_url(std::string_view url) {
           at == url.npos ? std::string(take_until(url, '/')) : parsed.bucket.substr(0, at);
     parsed.key = url;
   }
-  const auto is_allowed = [&](unsigned char each) {
-    return absl::ascii_isalnum(each) || each == '-' ||
-           (is_azure ? each == '$' : each == '.' || each == '_');
-  };
+
   // A key that ends like a SAS would be taken for one when text() is parsed.
   const std::string tail = parsed.key.substr(std::min(parsed.key.rfind('?'), parsed.key.size()));
-  if (!parsed.bucket.empty() && parsed.bucket.size() <= kMaxBucketBytes &&
-      parsed.bucket.front() != '.' && std::ranges::all_of(parsed.bucket, is_allowed) &&
-      !(is_azure && is_presigned(tail)))
+  if (is_valid_bucket_name(parsed.bucket, is_azure) && !(is_azure && is_presigned(tail)))
     return parsed;
+
   const char* const scheme = store == Store::kGoogle ? "gs" : "s3";
   return usage_error(
       is_azure ? "invalid Azure URL; write az://CONTAINER/PATH or "

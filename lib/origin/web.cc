@@ -51,9 +51,10 @@ Result<Probe> probe_by_range(Client& client, const Request& request, const ListO
   Request first_byte = request;
   first_byte.end_byte = 1;
   P2P_ASSIGN(Probe probe, probe_by_get(client, first_byte, options));
-  if (probe.whole || (probe.has_ranges() && probe.answer.file_bytes) ||
-      probe.answer.status == 304 || is_transient(probe.answer.status))
+  const bool describes_file = probe.whole || (probe.has_ranges() && probe.answer.file_bytes);
+  if (describes_file || probe.answer.status == 304 || is_transient(probe.answer.status))
     return probe;
+
   // An empty file has no such range, and some servers reject all ranges.
   return probe_by_get(client, request, options);
 }
@@ -218,10 +219,13 @@ Result<Listing> list_web(Client& client, const std::string& url, const Caller& c
                     std::string(answer.header("last-modified")), true};
   listing.location = without_credentials(url) + selecting_headers(listing.request.headers, answer);
   listing.has_ranges = probe.has_ranges();
+
+  const bool may_be_authenticated = listing.request.uses_netrc || may_have_credentials(url, caller);
   // A file without a version is never shared, so nothing depends on the answer.
-  listing.needs_credentials = (listing.request.uses_netrc || may_have_credentials(url, caller)) &&
-                              ((!sha256 && object.state.etag.empty()) ||
-                               needs_credentials(client, listing.request, answer, options.stop));
+  const bool lacks_version = !sha256 && object.state.etag.empty();
+  listing.needs_credentials =
+      may_be_authenticated &&
+      (lacks_version || needs_credentials(client, listing.request, answer, options.stop));
   if (probe.whole) listing.started = std::make_shared<StartedRead>(std::move(probe.whole));
   listing.objects.push_back(std::move(object));
   return listing;

@@ -535,10 +535,12 @@ void SwarmSession::on_early(net::ConnectionId id, Neighbour& neighbour,
 void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const peer::Join& join) {
   if (neighbour.joined) return say_bye(id, {peer::ByeReason::kViolation, "duplicate Join message"});
   if (join.version != peer::kProtocolVersion) return say_bye(id, other_version_bye());
+
   // Chunks that are passed on get no check against the ETags, which an undated peer would need.
-  if (join.swarm != id_under(neighbour.opened.psk) ||
-      ((join.edition != 0 || !config_.keeps_chunks) && config_.edition != 0 &&
-       join.edition != config_.edition))
+  const bool may_omit_edition = join.edition == 0 && config_.keeps_chunks;
+  const bool accepts_edition =
+      config_.edition == 0 || join.edition == config_.edition || may_omit_edition;
+  if (join.swarm != id_under(neighbour.opened.psk) || !accepts_edition)
     return say_bye(id, {peer::ByeReason::kNotServed, ""});
   if (refuse_if_too_old(id, neighbour)) return;
   if (extras_.contains(id) || (join.extra && !neighbour.dialled))
