@@ -90,8 +90,9 @@ void check_agent(Job& job, AgentUse use) {
       !agent::AgentEngine::supports(*job.agent, job.request))
     return job.bypass_agent("it is too old for this request");
   const auto* const link = std::get_if<Link>(&job.request.source);
-  if (job.may_bypass_agent && link != nullptr && link->secret && link->trackers.empty() &&
-      !link->members.empty() && !job.agent->status().has_setting("gossip"))
+  const bool needs_gossip =
+      link != nullptr && link->secret && link->trackers.empty() && !link->members.empty();
+  if (job.may_bypass_agent && needs_gossip && !job.agent->status().has_setting("gossip"))
     job.bypass_agent("it is not a member of the link's gossip cluster");
 }
 

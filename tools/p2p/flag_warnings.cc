@@ -22,6 +22,12 @@ std::string no_effect_text(const std::string& flag, const std::string& reason) {
   return absl::StrCat(flag, " has no effect ", reason);
 }
 
+bool is_seeding_flag(const std::string& flag) {
+  return flag.ends_with("-limit") ||
+         is_one_of(flag, {"--chunk-size", "--rehash", "--listen", "--advertise", "--gossip",
+                          "--zone", "--threads"});
+}
+
 // Why the flag has no effect; empty if it has one.
 std::string why_ineffective(const std::string& command, const std::string& flag,
                             const GivenFlags& given) {
@@ -35,11 +41,8 @@ std::string why_ineffective(const std::string& command, const std::string& flag,
       return "with --confirm, which adds no release";
     if (flag == "--bake-time" && !has("--canary"))
       return "without --canary: all hosts get the release at once";
-    if ((!has("PATH") || has("--rollback") || has("--promote")) &&
-        (flag.ends_with("-limit") ||
-         is_one_of(flag, {"--chunk-size", "--rehash", "--listen", "--advertise", "--gossip",
-                          "--zone", "--threads"})))
-      return "without a PATH to seed";
+    const bool seeds = has("PATH") && !has("--rollback") && !has("--promote");
+    if (!seeds && is_seeding_flag(flag)) return "without a PATH to seed";
   } else if (command == "fetch") {
     if (flag == "--linger" && has("--detach")) return "with --detach";
     if (is_one_of(flag, {"--overwrite", "--copy"}) &&

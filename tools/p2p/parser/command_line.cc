@@ -84,6 +84,11 @@ void warn_of_empty_switch(const std::string& name) {
   last_read.warnings.push_back(name + " has an empty value and is ignored; write true or false");
 }
 
+// Whether the next word is the value of a flag at the end of `words`.
+bool expects_value(const CommandSpec& app, const Words& words) {
+  return !words.empty() && words.back().starts_with("--") && has_flag(app, words.back(), true);
+}
+
 // "--zone=" has an empty value; the parser would take the next word for it. It would also take
 // "--overwrite=" for true.
 Words with_empty_values(const CommandSpec& app, const Words& words) {
@@ -93,8 +98,8 @@ Words with_empty_values(const CommandSpec& app, const Words& words) {
     const bool lacks_value =
         absl::StartsWith(word, "--") && word.back() == '=' && std::ranges::count(all, "--") == 0;
     const bool empty = lacks_value && has_flag(app, flag, true);
-    if (lacks_value && !empty && has_flag(app, flag, false) &&
-        (all.empty() || !all.back().starts_with("--") || !has_flag(app, all.back(), true))) {
+    const bool is_empty_switch = lacks_value && !empty && has_flag(app, flag, false);
+    if (is_empty_switch && !expects_value(app, all)) {
       warn_of_empty_switch(flag);
       continue;
     }

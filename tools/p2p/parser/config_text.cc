@@ -100,6 +100,10 @@ std::size_t end_of_value(std::string_view text, std::size_t at) {
   return text.npos;
 }
 
+bool may_span_lines(std::string_view value) {
+  return value.starts_with('[') || value.starts_with("\"\"\"") || value.starts_with("'''");
+}
+
 // Takes the next statement off the text.
 Statement next_statement(std::string_view& text, std::size_t& line) {
   std::size_t end = std::min(text.find('\n'), text.size());
@@ -110,9 +114,7 @@ Statement next_statement(std::string_view& text, std::size_t& line) {
   const bool comment = !trimmed(first).empty() &&
                        std::string_view("#;[").find(trimmed(first)[0]) != std::string_view::npos;
   bool is_open = false;
-  if (value != first.npos && !comment &&
-      (first[value] == '[' || first.substr(value, 3) == "\"\"\"" ||
-       first.substr(value, 3) == "'''")) {
+  if (value != first.npos && !comment && may_span_lines(first.substr(value))) {
     const std::size_t last = end_of_value(text, value);
     is_open = last == text.npos;
     if (!is_open) end = std::min(text.find('\n', last), text.size());

@@ -29,8 +29,9 @@ bool is_for_agent(const std::string& flag) {
 
 bool needs_agent(const GivenFlags& given) {
   const auto is_given = [&](const char* flag) { return !given(flag).empty(); };
-  return !is_given("--no-agent") && (is_given("--agent") || is_given("--store-only") ||
-                                     is_given("--detach") || is_given("--pin"));
+  if (is_given("--no-agent")) return false;
+  return is_given("--agent") || is_given("--store-only") || is_given("--detach") ||
+         is_given("--pin");
 }
 
 // Does the variable that all commands share mean this command?

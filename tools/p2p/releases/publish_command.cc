@@ -73,11 +73,11 @@ Status check(const PublishOptions& options) {
 
 // The number after --rollback or --promote arrives in the place of PATH. 0: there is none.
 std::uint64_t take_release_number(PublishOptions& options) {
+  if (!options.rollback && !options.promote) return 0;
+
   std::uint64_t number = 0;
   std::vector<std::string>& paths = options.seed.paths;
-  if (!(options.rollback || options.promote) || paths.empty() ||
-      !absl::SimpleAtoi(paths.front(), &number) || number == 0)
-    return 0;
+  if (paths.empty() || !absl::SimpleAtoi(paths.front(), &number) || number == 0) return 0;
   paths.clear();
   return number;
 }
@@ -223,8 +223,10 @@ Result<int> seed_and_publish(const PublishOptions& options,
   std::optional<Link> listed_link;
   seeding.on_link = [&](const Link& content) -> Status {
     const Release* const listed = publisher.releases().find_content(content.content);
-    if (listed != nullptr && listed->secret && content.secret && listed->secret != content.secret &&
-        !listed_link && !is_piped &&
+    const bool has_other_secret =
+        listed != nullptr && listed->secret && content.secret && listed->secret != content.secret;
+    const bool can_seed_again = !listed_link && !is_piped;
+    if (has_other_secret && can_seed_again &&
         std::ranges::count(held, content.content.hex(), &engine::ListedContent::id) == 0) {
       listed_link = listed->link(publisher.link());
       return Error{};

@@ -156,8 +156,9 @@ bool NameReferences::request_again(const OwnRequest& request) const {
                                 .owner_key = copies_.owner_key};
   auto done = run_order(order, options_, agent_);
   // One copy keeps the release, if something else has taken the space of the others.
-  if (!done && done.error().code == ErrorCode::kLimit &&
-      (!replaced_ || replaced_->content != request.content) && std::exchange(order.copies, 1) > 1) {
+  const bool lacks_space = !done && done.error().code == ErrorCode::kLimit;
+  const bool is_replaced = replaced_ && replaced_->content == request.content;
+  if (lacks_space && !is_replaced && std::exchange(order.copies, 1) > 1) {
     done = run_order(order, options_, agent_);
     if (done) net::log_warn("release ", request.release, " has space for only one replica");
   }

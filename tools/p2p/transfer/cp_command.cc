@@ -238,6 +238,10 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
   return {};
 }
 
+bool has_one_remote_source(const CopyOptions& options) {
+  return options.sources.size() == 1 && access(options.source.text.c_str(), F_OK) != 0;
+}
+
 // Sets all but the path of a source that must be staged.
 Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_staged) {
   WriteOptions checked = options;
@@ -263,9 +267,8 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
           : std::max(from_seconds(options.timeout_seconds), 3 * copy::kPingInterval)};
   auto destination = copy::split_remote_path(options.destination);
   // With a local source, a forgotten colon must not make a local copy.
-  const bool is_download = !destination && !is_staged && options.hosts_file.empty() &&
-                           options.sources.size() == 1 &&
-                           access(options.source.text.c_str(), F_OK) != 0;
+  const bool names_hosts = destination || !options.hosts_file.empty();
+  const bool is_download = !names_hosts && !is_staged && has_one_remote_source(options);
   if (is_download) destination = {"", options.destination};
   if (!destination)
     return usage_error(

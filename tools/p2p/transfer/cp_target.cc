@@ -217,9 +217,10 @@ void CopyTarget::on_failed(const Error& why) {
   if (is_complete_) return;
   // Another host that shares the target over NFS may be writing it, or have just finished.
   // After another host's turn, the mount may at first show the old attributes.
+  const bool suggests_other_writer =
+      why.code == ErrorCode::kExists || (why.code == ErrorCode::kCorrupt && !turn_.empty());
   const bool may_be_shared =
-      (why.code == ErrorCode::kExists || (why.code == ErrorCode::kCorrupt && !turn_.empty())) &&
-      (why.cause == Cause::kInUse || !std::exchange(has_retried_, true));
+      suggests_other_writer && (why.cause == Cause::kInUse || !std::exchange(has_retried_, true));
   const Result<HostPort> tunnel =
       why.code == ErrorCode::kUnreachable ? handlers_.find_tunnel() : why;
   if (is_interrupted_ || (!may_be_shared && !tunnel)) return end(why);

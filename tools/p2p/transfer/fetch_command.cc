@@ -177,9 +177,9 @@ class FetchRun {
         keep_manifest(*handle_);
     }
     if (!job_.request.reads) {
-      if (options_.placement.updates || part == nullptr || part->entries == 0 || part->all() ||
-          !is_verbose())
-        return;
+      if (options_.placement.updates) return;
+      const bool is_partial = part != nullptr && part->entries != 0 && !part->all();
+      if (!is_partial || !is_verbose()) return;
       line_.wipe();
       return tell_part(*handle_->manifest(), *part);
     }
@@ -235,8 +235,9 @@ class FetchRun {
     } else if (is_verbose()) {
       if (!job_.request.target)
         done.path = done.name + (options_.store_only ? " into the agent's store" : "");
-      if (job_.agent && job_.is_blob && !options_.source.sha256.empty() && done.bytes_total > 0 &&
-          done.bytes_fetched + done.bytes_origin == 0)
+      const bool was_cached =
+          job_.agent && done.bytes_total > 0 && done.bytes_fetched + done.bytes_origin == 0;
+      if (was_cached && job_.is_blob && !options_.source.sha256.empty())
         tell("found the file in the agent's store by its checksum; the URL was not downloaded");
       tell(job_.agent && job_.agent->is_remote() ? granted_text(done)
                                                  : done_text(done, missing.empty()));
@@ -399,8 +400,9 @@ Status check_write_options(const WriteOptions& options, bool has_target) {
 
 Result<int> fetch(const FetchOptions& options) {
   P2P_ASSIGN(const engine::Request request, fetch_request(options));
-  const bool is_plain = !request.reads && !request.older && request.part.empty() &&
-                        (options.limits.given_flags().empty() || demands_agent(options.agent));
+  const bool is_whole_download = !request.reads && !request.older && request.part.empty();
+  const bool is_plain =
+      is_whole_download && (options.limits.given_flags().empty() || demands_agent(options.agent));
   AgentUse use = is_plain ? AgentUse::kIfRunning : AgentUse::kIfCompatible;
   if (options.store_only || options.detach || options.pin) use = AgentUse::kRequired;
   P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));

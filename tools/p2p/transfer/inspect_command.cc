@@ -235,11 +235,14 @@ Result<int> inspect_link(const InspectOptions& options) {
 
 Result<int> inspect(const InspectOptions& options) {
   const std::string& text = options.subject;
-  std::error_code ignored;
   const bool is_link =
-      is_meant_as_link(text) || text == "-" || names_link_file(text) || origin::is_url(text) ||
-      (!std::filesystem::exists(text, ignored) && link_or_content(text, options.agent));
+      is_meant_as_link(text) || text == "-" || names_link_file(text) || origin::is_url(text);
   if (is_link) return inspect_link(options);
+
+  std::error_code ignored;
+  const bool is_stored_content =
+      !std::filesystem::exists(text, ignored) && link_or_content(text, options.agent);
+  if (is_stored_content) return inspect_link(options);
 
   auto code = inspect_path(options);
   if (code || !looks_like_id(text) || std::filesystem::exists(text, ignored)) return code;

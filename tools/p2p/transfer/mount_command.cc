@@ -133,6 +133,10 @@ class MountRun {
   Status outcome_;
 };
 
+bool needs_key_of_agent(const Link& link, const MountCommandOptions& options) {
+  return !link.secret && options.cluster_key.empty();
+}
+
 // A cache that is named, or that has the content already, is used in place of the agent's store.
 Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
   if (!options.cache.empty()) {
@@ -142,7 +146,7 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
     if (std::holds_alternative<engine::StoredSource>(job.request.source))
       P2P_SET(job.request.source, link_or_content(options.source.text, options.agent));
     const auto* const link = std::get_if<Link>(&job.request.source);
-    if (link != nullptr && !link->secret && options.cluster_key.empty())
+    if (link != nullptr && needs_key_of_agent(*link, options))
       net::log_warn(
           "--cache is ignored: only the agent has the cluster key, so the data goes to its store");
     else
@@ -151,8 +155,7 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
   }
   const auto* const link = std::get_if<Link>(&job.request.source);
   const auto folder = cache_folder("");
-  if (!job.may_bypass_agent || !folder || link == nullptr ||
-      (!link->secret && options.cluster_key.empty()))
+  if (!job.may_bypass_agent || !folder || link == nullptr || needs_key_of_agent(*link, options))
     return {};
   std::error_code ignored;
   if (const auto kept = *folder / link->content.hex();

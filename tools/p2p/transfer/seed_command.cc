@@ -257,10 +257,10 @@ class SeedRun {
   Status hand_over(const Link& link) {
     Status taken = options_.on_link(link);
     if (!handle_) return taken;
-    if (taken || taken.error().code != ErrorCode::kUsage ||
-        taken.error().cause != Cause::kNotFound || !options_.is_pinned_by_caller ||
-        wants_copies(options_))
-      return taken;
+
+    const bool is_dropped = !taken && taken.error().code == ErrorCode::kUsage &&
+                            taken.error().cause == Cause::kNotFound;
+    if (!is_dropped || !options_.is_pinned_by_caller || wants_copies(options_)) return taken;
     loop_.run();
     return seeded_ ? taken : seeded_.error();
   }
@@ -390,14 +390,20 @@ bool take_cluster_of(const agent::Client& agent, SeedOptions& options) {
   return true;
 }
 
+// Whether a seed in this process lacks the key of the host's cluster only because no agent runs.
+bool misses_cluster_key(const SeedOptions& options) {
+  if (!options.cluster_key.empty() || !options.link.empty()) return false;
+  if (!joined_folder() || wants_copies(options)) return false;
+  return !options.agent.never && !agent_listens(options.agent);
+}
+
 Result<int> seed_what_is_there(const SeedOptions& given) {
   SeedOptions options = given;
   if (options.link.empty()) options.link = link_of_environment(options);
   const bool stays =
       options.paths.size() > 1 && !demands_agent(options.agent) && !wants_copies(options);
   P2P_ASSIGN(const auto agent, agent_for_seed(options, stays));
-  if (!agent && options.cluster_key.empty() && options.link.empty() && joined_folder() &&
-      !wants_copies(options) && !options.agent.never && !agent_listens(options.agent))
+  if (!agent && misses_cluster_key(options))
     net::log_warn("this host is in a cluster, but the link will work without the cluster key: " +
                   agent::no_agent_error().message);
   if (wants_copies(options))
@@ -445,8 +451,9 @@ Result<int> run_seed(const SeedOptions& given) {
 
 Status prepare_seed(SeedOptions& options) {
   const TreeFlags& flags = options.tree_flags;
-  if (options.paths == std::vector<std::string>{"-"} &&
-      (!flags.exclude.empty() || !flags.exclude_from.empty() || flags.dereference || flags.archive))
+  const bool needs_path =
+      !flags.exclude.empty() || !flags.exclude_from.empty() || flags.dereference || flags.archive;
+  if (needs_path && options.paths == std::vector<std::string>{"-"})
     return usage_error(
         "--exclude, --exclude-from, --dereference and --archive need a path: stdin has no "
         "file names or metadata");
