@@ -198,6 +198,7 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
   return Offer{std::move(scan), std::move(round)};
 }
 
+// A host that was done before a file vanished keeps that file.
 void warn_of_vanished(const std::string& paths) {
   net::log_warn(
       "leaving out ", paths,

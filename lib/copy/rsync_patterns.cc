@@ -94,6 +94,7 @@ std::vector<DoubtfulExclude> rsync_includes(const std::vector<std::string>& patt
   return doubts;
 }
 
+// The user may have meant either syntax, so cp deletes nothing that either reading protects.
 Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& patterns,
                                                 const std::string& name) {
   std::vector<std::string> all;

@@ -68,6 +68,7 @@ Status SshCommand::check(const std::vector<std::string>& typed) const {
   return {};
 }
 
+// Paths, links and secrets travel on stdin, so no remote shell parses them.
 std::vector<std::string> SshCommand::shell_on(const std::string& host) const {
   if (!rsh.empty()) return {"sh", "-c", rsh + R"( "$@")", "sh", host, "sh"};
   // Many hosts cannot share the terminal for prompts. The other options are those of scp: settings

@@ -18,6 +18,8 @@ void Notes::withdraw(const ContentId& id) {
   if (const auto note = notes_.extract(id)) context_.network.node().drop(note.mapped().swarm->id());
 }
 
+// Under --serve-private, each manifest, layer and deletion takes one note, and a tag or a replica's
+// small blob takes two.
 bool Notes::free_space() {
   if (notes_.size() + questions_.size() < kMaxNotes + reserved_) return true;
   if (notes_.empty()) return false;

@@ -80,6 +80,8 @@ bool SwarmChoice::may_change_swarm() const {
   });
 }
 
+// Requests may bring different links of one content, as after `p2p rm` and a new seed. A download
+// that finds no peer tries the link of the latest request.
 bool SwarmChoice::follow_requests() {
   if (transfer_.step() == Step::kFetching && needs_other_addresses()) return true;
   if (!may_change_swarm()) return false;

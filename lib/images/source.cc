@@ -82,6 +82,7 @@ constexpr Duration kPrivateSearchTime = 2 * kQueuedSearchTime;
 constexpr Duration kRecordInterval = std::chrono::minutes(10);
 
 // Keeps the records of --serve-private in line with the registry's response.
+// A record, like a deletion, spreads only while an agent that made it is reachable.
 void record_private(Waiting& records, const Item& item, const Caller& caller,
                     const std::variant<Described, UpstreamReply>& told) {
   const std::int64_t now = engine::wall_clock_seconds();
@@ -434,6 +435,8 @@ Waiting::Copies Source::find(const std::vector<Sha256>& digests, bool are_manife
 }
 
 // Whether the cluster has all that this host needs of the image.
+// Podman, CRI-O and Docker do not fall back during a pull, so in an outage they get only images
+// whose layers are all available.
 bool Source::is_complete(FoundManifest image, const Search& search, const Caller& caller) {
   for (int depth = 0; image.manifest->is_index; ++depth) {
     const BlobInfo* own = image.manifest->find(Platform::of_this_host());

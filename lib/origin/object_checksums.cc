@@ -89,6 +89,8 @@ Result<std::vector<std::uint64_t>> part_sizes(Client& client, const Request& req
 }
 
 // Whether nothing protects the data on its way.
+// MD5 is slow, so the ETag of a multipart object, or of an SSE-S3 object outside Amazon, is
+// compared only for an exposed download.
 bool is_exposed(const std::string& url) {
   return url.starts_with("http://") && !split_url(url).value_or(UrlParts()).is_loopback();
 }

@@ -310,6 +310,7 @@ std::int64_t Requester::expiry(const Overview& overview) const {
 }
 
 // Returns whether it has submitted another version.
+// If the only source exits before the first copy is complete, the request ends with its lease.
 bool Requester::update_lease(const Tally& tally, const Overview& overview, Time now) {
   if (!leased_at_) return false;
   // The request of a concurrent command may be a lease too, so it is made final all the same.

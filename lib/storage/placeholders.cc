@@ -75,6 +75,8 @@ bool remove_empty_folders(int parent, const std::string& name, int home, std::si
 
 }  // namespace
 
+// Closing the file removes its placeholder, which changes the folder's mtime. For an archive,
+// `verify` reports that, and an update repairs it.
 bool is_placeholder(int folder, std::string_view name) {
   return std::ranges::any_of(kPlaceholderFormats, [&](const PlaceholderFormat& format) {
     return format.matches(name) && format.is_used_in(folder);

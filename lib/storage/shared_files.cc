@@ -358,6 +358,8 @@ std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std:
   return std::make_shared<const SharedFiles>(*std::move(shared));
 }
 
+// Other hosts will get these files, so the agent accepts a CRC or Azure's Content-MD5 only from a
+// command that runs as root or as the agent's user.
 std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& target,
                                                    const ObjectList& objects, const Bitfield& which,
                                                    bool are_certain, const std::stop_token& stop,

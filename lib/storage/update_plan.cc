@@ -436,6 +436,8 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   return {};
 }
 
+// With --only or --except, a chunk that spans a selected file and an omitted one cannot be hashed
+// here, so each run downloads it.
 void UpdatePlan::mark_missing_chunks() {
   for (ChunkIndex i = present_.next_clear(0); i < present_.size(); i = present_.next_clear(i + 1))
     for_files_in(i, [&](std::size_t entry, std::uint64_t, std::uint64_t, std::uint64_t bytes) {

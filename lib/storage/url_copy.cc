@@ -153,6 +153,8 @@ bool UrlCopy::is_up_to_date(const Fd& root, std::size_t entry, const FileId& id,
   return !placement_.rehashes && is_weakly_confirmed(file, id, record, stop);
 }
 
+// A weak checksum counts only if the file's mtime is not older than the object. An outdated file
+// can still pass, as after `cp` without -p, so `verify` and --rehash do not rely on this.
 bool UrlCopy::is_weakly_confirmed(const Opened& file, const FileId& id, Record record,
                                   const std::stop_token& stop) const {
   const bool may_be_older = id.modified == 0 || file.status.st_mtime < id.modified;

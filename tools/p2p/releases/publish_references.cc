@@ -65,6 +65,8 @@ void NameReferences::remember_earlier_request(const ContentId& next) {
 }
 
 // Succeeds if it has withdrawn enough for the copies to fit.
+// A replica that its host has also pinned frees no space. The publisher cannot tell which one that
+// is, so on a nearly full store it may refuse a release that would just fit.
 Status NameReferences::free_space(ListChange change, const ContentId& next, std::uint64_t bytes,
                                   const Error& shortage) {
   // The first dry run came before the files were hashed, which may have taken long.

@@ -103,6 +103,7 @@ bool is_inconclusive(const Error& failure, const GrantOptions& options, bool ask
 }
 
 // The key alone suffices for a renewal, so the cluster must respond only if the user has named it.
+// If the list of revocations is full, a grant that expired over a day ago cannot be renewed.
 Status check_not_revoked_in_cluster(const agent::GrantId& id, const GrantOptions& options) {
   const auto found = agent_for_revocations(options);
   if (!found) net::log_warn("running without the agent: " + found.error().message);

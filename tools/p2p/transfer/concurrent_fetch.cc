@@ -16,6 +16,7 @@ constexpr Duration kMaxTurnPause = std::chrono::milliseconds(200);
 
 // Polls until `is_over`. False if the holder makes no progress for the timeout, which may be zero
 // for none.
+// If a stalled holder resumes later, it or its successor may fail with kExists.
 Result<bool> await_holder(const FetchTurn& turn, Duration timeout,
                           const std::function<bool()>& is_over) {
   std::int64_t heartbeat = turn.heartbeat();
