@@ -12,10 +12,14 @@ struct RequestRow {
   std::int64_t expires = 0;
   std::uint32_t wanted = 0, complete = 0, fetching = 0, down = 0;
   std::string owner = "operator", content = {};  // not from version 0.2
+  // Only an imported image has these.
+  std::string digest = {};
+  std::int64_t imported = 0;
   friend void json_fields(auto& f, RequestRow& r) {
     P2P_KEYS(kRequired, id, name, zone, state, reason, bytes, all, expires, wanted, complete,
              fetching, down);
     P2P_KEYS(kOptional, owner, content);
+    P2P_KEYS(kSparse, digest, imported);
   }
 };
 

@@ -93,10 +93,14 @@ agent::Service own_hold_service(engine::LocalEngine& engine) {
 
 }  // namespace
 
-void ImageService::serve(agent::Control& control) {
+void ImageService::serve(agent::Control& control, const KnownTags& imported_tags) {
   serve_uploads(control, engine_);
   control.serve<agent::StoredImagesRequest>(
-      std::bind_front(scan_images, std::ref(engine_), std::cref(blobs_)));
+      [this, imported_tags](const auto& request, const agent::Tell& tell) {
+        auto tags = imported_tags();
+        tags.merge(blobs_.digests_by_name());
+        return scan_images(engine_, std::move(tags), request, tell);
+      });
   control.serve(kImagesFetchOp, agent::typed_service<agent::ImageRequest>(
                                     std::bind_front(&ImageService::fetch_for_mirror, this)));
   control.serve(kImagesHoldOp, agent::typed_service<agent::ImageRequest>(

@@ -29,8 +29,9 @@ class ImageService {
                         std::vector<std::string> private_registries = {})
       : engine_(engine), blobs_(engine.loop(), engine, std::move(private_registries)) {}
 
+  using KnownTags = std::function<std::map<std::string, Sha256>()>;
   // The service must outlive `control`.
-  void serve(agent::Control& control);
+  void serve(agent::Control& control, const KnownTags& imported_tags);
   agent::Started hold(const agent::ImageRequest& request, const agent::Tell& tell);
 
   agent::Blobs& blobs() { return blobs_; }

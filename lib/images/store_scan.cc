@@ -39,13 +39,12 @@ ImageBlob image_blob_of(const engine::Catalog& catalog, const engine::EntryRecor
 
 }  // namespace
 
-Status scan_images(engine::LocalEngine& engine, const agent::StoreBlobs& blobs,
+Status scan_images(engine::LocalEngine& engine, std::map<std::string, Sha256> tags,
                    const agent::StoredImagesRequest& request, const agent::Tell& tell) {
   std::vector<engine::EntryRecord> records;
   for (engine::ContentReport& each : engine.report())
     if (each.record.is_blob() && each.record.in_store()) records.push_back(std::move(each.record));
 
-  std::map<std::string, Sha256> tags = blobs.digests_by_name();
   std::erase_if(tags, [](const auto& tag) { return image_name_of(tag.first) != tag.first; });
   if (const auto wanted = parse_image_name(request.id); wanted && wanted->digest)
     tags[request.id] = *wanted->digest;

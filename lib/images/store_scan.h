@@ -9,8 +9,8 @@
 
 namespace p2p::images {
 
-// It does not count as a use of any blob.
-Status scan_images(engine::LocalEngine& engine, const agent::StoreBlobs& blobs,
+// `tags` may also have names that are not those of images. The scan counts as no use of any blob.
+Status scan_images(engine::LocalEngine& engine, std::map<std::string, Sha256> tags,
                    const agent::StoredImagesRequest& request, const agent::Tell& tell);
 
 // `wanted` may be a name with a digest, which is then among the results if that manifest is stored.

@@ -114,9 +114,8 @@ class AgentReplicas {
   std::vector<std::shared_ptr<void>> marks_;  // of the stored replicas, while there is no holder
   net::ServiceHealth loading_{"reading the list of replicas"};
   net::Timer load_timer_;
-  TagResolver tags_{agent_, config_.operators, [this](const RequestId& id) {
-                      return holder_ ? holder_->holder().request(id) : nullptr;
-                    }};
+  TagResolver tags_{agent_, config_.operators,
+                    [this] { return holder_ ? &holder_->holder() : nullptr; }};
 };
 
 }  // namespace p2p::replica

@@ -10,6 +10,12 @@ bool is_import(const Request& request) {
          !request.is_image && request.link.empty();
 }
 
+std::optional<Sha256> imported_digest(const Request& request) {
+  if (!is_import(request) || request.items.empty() || !request.items.front().blob)
+    return std::nullopt;
+  return request.items.front().blob->digest;
+}
+
 bool is_import_tag(const Request& request) { return request.name.find('@') == std::string::npos; }
 
 std::string_view repository_of(const Request& request) {

@@ -11,6 +11,8 @@
 namespace p2p::replica {
 
 bool is_import(const Request& request);
+// Returns the digest of the image, or nothing for any other request.
+std::optional<Sha256> imported_digest(const Request& request);
 // These two need a request for which is_import() holds.
 bool is_import_tag(const Request& request);
 std::string_view repository_of(const Request& request);

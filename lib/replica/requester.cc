@@ -177,6 +177,9 @@ Status Requester::submit_first(const Overview& overview, Time now) {
   role_ = role_in(overview);
   P2P_ASSIGN(Request next, next_version(overview));
   const bool is_active = previous_ && !previous_->is_withdrawn();
+  // A further tag of an imported digest must not take copies from the earlier ones.
+  if (is_active && change_.needs_all && is_import(next) && !next.is_withdrawn())
+    next.copies = std::max(next.copies, previous_->copies);
   if (!next.is_withdrawn()) {
     // Without a signature, the final version could not expire before the lease.
     const bool may_lease = role_ != Role::kUnsigned || change_.lifetime == Duration::zero() ||

@@ -2,6 +2,8 @@
 
 #include <array>
 
+#include "replica/imports.h"
+
 namespace p2p::replica {
 namespace {
 
@@ -21,6 +23,7 @@ const char* copy_state_name(const Location& location) {
 
 agent::RequestRow row_of(const Tally& tally) {
   const Request& request = *tally.request;
+  const auto digest = imported_digest(request);
   return {.id = request.id.hex(),
           .name = request.name,
           .zone = request.zone,
@@ -34,7 +37,9 @@ agent::RequestRow row_of(const Tally& tally) {
           .fetching = tally.fetching,
           .down = tally.down,
           .owner = request.owner_text(),
-          .content = request.content() ? request.content()->hex() : ""};
+          .content = request.content() ? request.content()->hex() : "",
+          .digest = digest ? "sha256:" + digest->hex() : "",
+          .imported = digest ? request.resolved : 0};
 }
 
 agent::ListedRequest::Holder row_of(const Location& location) {

@@ -20,11 +20,11 @@ struct TagResolver::Lookup {
   bool has_ended = false;
 };
 
-TagResolver::TagResolver(engine::LocalEngine& engine, Operators operators, Stored stored)
+TagResolver::TagResolver(engine::LocalEngine& engine, Operators operators, GetHolder holder)
     : engine_(engine),
       has_own_operators_(!operators.empty()),
       authority_(std::move(operators)),
-      stored_(std::move(stored)) {}
+      holder_(std::move(holder)) {}
 
 TagResolver::~TagResolver() = default;
 
@@ -46,9 +46,23 @@ void TagResolver::resolve(const std::string& name, const agent::OnImportedTag& d
 
 RequestPtr TagResolver::newest_known(const RequestId& id) const {
   const RequestPtr* const resolved = resolved_.find(id);
-  RequestPtr stored = stored_(id);
+  RequestPtr stored = holder_() != nullptr ? holder_()->request(id) : nullptr;
   if (resolved == nullptr) return stored;
   return stored && stored->supersedes(**resolved) ? stored : *resolved;
+}
+
+std::map<std::string, Sha256> TagResolver::known_tags() const {
+  std::map<std::string, Sha256> tags;
+  const auto add = [&](const RequestPtr& any) {
+    if (!is_import(*any) || !is_import_tag(*any)) return;
+    if (const RequestPtr newest = newest_known(any->id);
+        check_tag(newest.get(), any->name, authority_))
+      tags[any->name] = *imported_digest(*newest);
+  };
+  resolved_.for_each(add);
+  if (holder_() != nullptr)
+    for (const StoredRequest& each : holder_()->stored().requests) add(each.request);
+  return tags;
 }
 
 void TagResolver::on_change(const std::string& name) {
@@ -86,8 +100,11 @@ Result<agent::ImportedTag> TagResolver::result_of(const std::string& name, const
   }
 
   const Status checked = check_tag(request.get(), name, authority_);
-  if (!checked) return outage ? outage->prefixed("cannot resolve " + name + ": ") : checked.error();
-  return agent::ImportedTag{request->items.front().blob->digest, request->resolved,
+  if (!checked && outage)
+    return outage->reworded("cannot resolve ", name, ": ", outage->message,
+                            ". If this host has the image, pull it by its digest");
+  P2P_TRY(checked);
+  return agent::ImportedTag{*imported_digest(*request), request->resolved,
                             outage ? outage->message : ""};
 }
 

@@ -9,7 +9,7 @@
 #include "agent/blobs.h"
 #include "base/recent.h"
 #include "net/lifetime.h"
-#include "replica/authority.h"
+#include "replica/holder.h"
 
 namespace p2p::engine {
 class LocalEngine;
@@ -23,15 +23,17 @@ inline constexpr Duration kKnownTagTimeout = std::chrono::seconds(3);
 
 class TagResolver {
  public:
-  // Returns the request that this host stores as a holder or witness, or null.
-  using Stored = std::function<RequestPtr(const RequestId&)>;
+  // Returns this host's holder, which may be null.
+  using GetHolder = std::function<const Holder*()>;
 
   // The engine must outlive it. Without `operators`, those of the planners count.
-  TagResolver(engine::LocalEngine& engine, Operators operators, Stored stored);
+  TagResolver(engine::LocalEngine& engine, Operators operators, GetHolder holder);
   ~TagResolver();
 
   // While no planner responds, the result is the newest version that this host has seen.
   void resolve(const std::string& name, const agent::OnImportedTag& done);
+  // The tags that this host has resolved, or stores as a holder or witness.
+  std::map<std::string, Sha256> known_tags() const;
 
  private:
   struct Lookup;
@@ -44,7 +46,7 @@ class TagResolver {
   engine::LocalEngine& engine_;
   const bool has_own_operators_;
   Authority authority_;
-  const Stored stored_;
+  const GetHolder holder_;
   Recent<RequestId, RequestPtr> resolved_{kMaxResolvedTags};
   std::map<std::string, std::unique_ptr<Lookup>> lookups_;
   net::Lifetime lifetime_;

@@ -155,6 +155,26 @@ class Tags(Imports):
         self.assertEqual(self.pull(fast), layers)
         self.assertEqual((job.stop(signal.SIGINT), set(self.rows()), self.pull(importer)), (INTERRUPTED, before, layers))
 
+    def test_several_tags_of_one_digest(self):
+        self.start_tracker()
+        holder, _ = self.mirror(), self.mirror()
+        files, other = docker_files([layer()]), "p2p.invalid/app:dev"
+        earlier = self.imported(files, copies=2)
+        self.imported(files, name=other)
+        self.assertEqual({name: (row["wanted"], row["digest"]) for name, row in self.rows().items()},
+                         {APP: (2, earlier), other: (1, earlier), f"p2p.invalid/app@{earlier}": (2, earlier)})
+        holder.agent.stop(signal.SIGKILL)
+        self.wait_reporting(holder.restart_agent())
+        for command in ("pin", "unpin"):
+            holder.run(command, APP, other)
+
+        self.assertIn(f"replicate p2p.invalid/app@{earlier} --copies 0", self.ci_run("replicate", other, "--copies", 0).error_text())
+        later = self.imported(docker_files([layer()]), copies=2)
+        table = "\n".join(filter(None, holder.run("replicas").out))
+        self.assertRegex(table, f"{earlier} .* once tag dev, imported .* ago")
+        self.assertRegex(table, f"{later} .*  tag 1, imported .* ago")
+        self.assert_refused(holder.start("rm", f"p2p.invalid/app@{earlier}"), (USAGE, "as a replica"))
+
     def test_gossip_members_resolve_a_tag(self):
         self.tracker_flags = ("--gossip", address := f"127.0.0.1:{free_port()}")
         first = self.mirror()

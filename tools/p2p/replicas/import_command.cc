@@ -133,7 +133,6 @@ Status replicate_import(const ImportOptions& options, const std::optional<agent:
                                       std::bind_front(&ImportSteps::next, &steps))));
 
   done["name"] = name.to_string();
-  done["digest"] = "sha256:" + digest.hex();
   progress.on_done(done);
   if (!options.json) print("sha256:", digest.hex(), "\n");
   return {};

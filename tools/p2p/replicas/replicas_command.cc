@@ -1,5 +1,6 @@
 // p2p replicas: the wanted and the actual copies of everything that the cluster keeps.
 #include <algorithm>
+#include <map>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -46,6 +47,28 @@ std::string holders_text(const std::vector<ListedRequest::Holder>& hosts) {
   return texts.empty() ? "-" : absl::StrJoin(texts, ", ");
 }
 
+// The versions of an imported image are in the order of their import.
+auto listing_order(const ListedRequest& row) {
+  const std::string_view name = row.name;
+  return std::pair(row.digest.empty() ? name : name.substr(0, name.find('@')), row.imported);
+}
+
+// Shows which tags point to each imported digest now, and its age.
+void describe_imports(std::vector<ListedRequest>& requests, std::int64_t now) {
+  std::map<std::string, std::vector<std::string>> tags;
+  for (const ListedRequest& row : requests)
+    if (const auto by_digest = digest_name_of_tag(row))
+      tags[*by_digest].push_back(row.name.substr(row.name.rfind(':') + 1));
+
+  for (ListedRequest& row : requests) {
+    if (row.digest.empty() || digest_name_of_tag(row)) continue;
+    const auto found = tags.find(row.name);
+    row.owner =
+        found == tags.end() ? "once " + row.owner : "tag " + absl::StrJoin(found->second, " and ");
+    row.owner += ", imported " + ago_text(now - row.imported);
+  }
+}
+
 std::vector<std::string> request_row(const ListedRequest& row, std::int64_t now) {
   const std::chrono::seconds left(std::max<std::int64_t>(row.expires - now, 0));
   return {row.id.substr(0, kRequestIdDigits),
@@ -81,6 +104,7 @@ Result<int> list_replicas(const ReplicasOptions& options) {
   if (!listing.cluster.settled)
     net::log_warn(
         "the tracker or member has just started, and some agents may not have reported yet");
+  if (!options.json) describe_imports(requests, listing.cluster.time);
   if (!options.content.empty()) {
     const auto link = Link::parse(options.content);
     const std::string text = link ? link->content.hex() : options.content;
@@ -89,7 +113,7 @@ Result<int> list_replicas(const ReplicasOptions& options) {
       return usage_error(Cause::kNotFound, "no replicas of '", text,
                          "' were requested; `p2p replicas` lists all requests");
   }
-  std::ranges::stable_sort(requests, {}, &ListedRequest::name);
+  std::ranges::stable_sort(requests, {}, listing_order);
   if (options.json)
     for (const ListedRequest& row : requests) print_json(row);
   else

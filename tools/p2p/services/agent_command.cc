@@ -273,7 +273,7 @@ Status AgentDaemon::start() {
   engine_->network().on_new_keys([this](const Keyring& keys) { names_->set_keys(keys); });
   images_.emplace(*engine_, options_.images.private_registries);
   agent::Control& control = control_.emplace(loop_);
-  images_->serve(control);
+  images_->serve(control, [this] { return replicas_->tags().known_tags(); });
   P2P_TRY(start_replicas(config.limits));
   agent::serve_fetches(control, *engine_);
   agent::serve_store(control, *engine_);

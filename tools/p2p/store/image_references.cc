@@ -169,7 +169,12 @@ std::vector<ListedContent> with_image_rows(std::vector<ListedContent> rows,
   for (const StoredImage& image : images) grouped.insert(image.blobs.begin(), image.blobs.end());
   std::erase_if(rows, [&](const ListedContent& row) { return grouped.contains(row.id); });
 
+  std::set<std::string> tagged;  // as REPOSITORY@DIGEST
+  for (const StoredImage& image : images)
+    if (image.name.find('@') == std::string::npos)
+      tagged.insert(image.name.substr(0, image.name.rfind(':')) + "@" + image.digest);
   for (const StoredImage& image : images) {
+    if (tagged.contains(image.name)) continue;
     std::vector<const ListedContent*> blobs;
     for (const std::string& id : image.blobs)
       if (by_id.contains(id)) blobs.push_back(&by_id.at(id));
