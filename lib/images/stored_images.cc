@@ -119,6 +119,17 @@ std::vector<StoredImage> group_images(const std::vector<ImageBlob>& blobs,
       names[name].roots.insert(names[name].roots.begin(), root);
   names.erase("");
 
+  // An earlier version that is selected by its digest leaves its tag, or `rm` would spare it.
+  std::set<Sha256> selected;
+  for (const auto& [name, digest] : tags)
+    if (name.find('@') != name.npos) selected.insert(digest);
+  for (auto& [name, named] : names) {
+    const Sha256 current = named.roots.empty() ? Sha256() : named.roots.front()->digest;
+    std::erase_if(named.roots, [&](const ImageBlob* root) {
+      return root->digest != current && selected.contains(root->digest);
+    });
+  }
+
   std::vector<StoredImage> images;
   for (const auto& [name, named] : names) {
     StoredImage& image = images.emplace_back(StoredImage{name});
