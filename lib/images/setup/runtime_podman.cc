@@ -252,10 +252,12 @@ struct Registries {
   }
 };
 
-Result<Registries> read_registries(RuntimeFiles& files) {
+Result<Registries> read_registries(RuntimeFiles& files, const MirrorSetup& setup) {
   P2P_ASSIGN(std::vector<fs::path> paths, all_files(files));
-  P2P_ASSIGN(const std::vector<fs::path> of_root, drop_ins(files, kRootsOwnFolder));
-  paths.insert(paths.end(), of_root.begin(), of_root.end());
+  if (setup.reads_roots_home) {
+    P2P_ASSIGN(const std::vector<fs::path> of_root, drop_ins(files, kRootsOwnFolder));
+    paths.insert(paths.end(), of_root.begin(), of_root.end());
+  }
   Registries registries;
   for (const fs::path& path : paths) {
     P2P_ASSIGN(const TomlText toml, read_toml(files, path));
@@ -273,7 +275,7 @@ Status remove_stale_mirrors(RuntimeFiles& files, const MirrorSetup& setup) {
   const auto is_pruned = [&](const Entry& entry) {
     return setup.prunes && !is_listed(setup, entry.location);
   };
-  P2P_ASSIGN(const Registries found, read_registries(files));
+  P2P_ASSIGN(const Registries found, read_registries(files, setup));
   std::vector<Entry> stale;
   for (const auto& [prefix, entry] : found.ours)
     if (is_pruned(entry) || found.theirs.contains(prefix) ||
@@ -293,7 +295,7 @@ Status remove_stale_mirrors(RuntimeFiles& files, const MirrorSetup& setup) {
 Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup) {
   RuntimeNotes notes;
   P2P_TRY(remove_stale_mirrors(files, setup));
-  P2P_ASSIGN(const Registries found, read_registries(files));
+  P2P_ASSIGN(const Registries found, read_registries(files, setup));
   for (const auto& [prefix, entry] : found.theirs) {
     if (!is_listed(setup, prefix) && !is_listed(setup, entry.location)) continue;
     if (is_listed(setup, entry.location) && !fits_path(entry.location)) continue;  // told below
@@ -327,7 +329,8 @@ Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup
       P2P_TRY(add_entry(files, registry, setup.mirror));
     }
   }
-  P2P_ASSIGN(const std::optional<std::string> own, files.read(kRootsOwnFile));
+  std::optional<std::string> own;
+  if (setup.reads_roots_home) P2P_SET(own, files.read(kRootsOwnFile));
   if (own)
     notes.lines.push_back(absl::StrCat("root's Podman reads ", files.shown(kRootsOwnFile).string(),
                                        " instead of ", files.shown(kMainFile).string(),

@@ -33,6 +33,7 @@ struct MirrorSetup {
   // config.toml is never changed.
   std::filesystem::path containerd_config = {}, containerd_hosts = {};
   std::vector<std::string> patterns = {};  // "*.pkg.dev"; they are not among `registries`
+  bool reads_roots_home = true;  // for the policy of its Podman; only a status may go without
 };
 // Takes what --images and --registry of the agent take: HOST, HOST=URL or a pattern.
 Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
@@ -61,8 +62,7 @@ struct RuntimeStatus {
   bool has_entries = false;    // its files have entries of a set-up, for any registries
 };
 // Whether each runtime of the host asks the mirror, as its files and the time of its start tell.
-std::vector<RuntimeStatus> runtime_status(const std::filesystem::path& root,
-                                          const MirrorSetup& setup);
+std::vector<RuntimeStatus> runtime_status(const std::filesystem::path& root, MirrorSetup setup);
 
 inline constexpr const char* kRestartContainerd = "systemctl restart containerd";
 // Whether containerd was started before an earlier set-up changed its configuration. False if

@@ -131,7 +131,8 @@ std::string what_differs(const RuntimeFiles& files) {
 
 }  // namespace
 
-std::vector<RuntimeStatus> runtime_status(const fs::path& root, const MirrorSetup& setup) {
+std::vector<RuntimeStatus> runtime_status(const fs::path& root, MirrorSetup setup) {
+  setup.reads_roots_home = geteuid() == 0;
   std::vector<RuntimeStatus> all;
   for (const FoundRuntime& found : find_runtimes(root)) {
     RuntimeFiles files(root);

@@ -94,6 +94,10 @@ class Runtimes(Imports):
         self.assertIn(digest(manifest), self.shell(f"ctr content fetch --hosts-dir /etc/containerd/certs.d a.{domain}/app:v1"))
         self.assertRegex(str(host.run("images").out), f"containerd: (set up|uses the mirror).*a.{domain}: up")
 
+        self.shell(f"cp {BINARY} p2p; chmod a+rx . {host.folder}; chmod a+w {host.env['P2P_AGENT']}")
+        self.assertIn("Podman and CRI-O: uses the mirror",
+                      self.shell(f"setpriv --reuid 65534 env -i ./p2p images --agent {host.env['P2P_AGENT']}"))
+
         registry.quirk = lambda handler: handler.respond(307, {"Location": storage.url + handler.path})
         request(host.mirror, f"/v2/app/blobs/{digest(b'x')}?ns=b.{domain}")
         self.assertEqual(storage.requests, [])
