@@ -352,10 +352,13 @@ Outcome<FoundManifest> Source::imported_manifest(const ImageName& name, const Ca
   return *std::move(found);
 }
 
-Outcome<FoundBlob> Source::imported_blob(const ImageName& name) {
+Outcome<FoundBlob> Source::imported_blob(const ImageName& name, const Caller& caller) {
+  // Its manifest has told its length, and a search would double a new host's announces.
+  if (const auto before = known(name); before && !caller.head)
+    return FoundBlob{{*name.digest, before->bytes, {}, before->image}};
+
   auto copy = find({*name.digest}, false, search_for_import(name)).front();
   if (!copy) return no_copy_of(*name.digest);
-  if (const auto before = known(name)) copy->bytes = before->bytes;
   copy->name = image_of(name);
   return FoundBlob{*std::move(copy)};
 }
@@ -473,7 +476,7 @@ Refused Source::missed(const ImageName& name, UpstreamReply failure) {
 }
 
 Outcome<FoundBlob> Source::blob(const ImageName& name, const Caller& caller, Wait wait) {
-  if (is_import(name)) return imported_blob(name);
+  if (is_import(name)) return imported_blob(name, caller);
   const auto listed = registry(name.registry);
   if (listed == nullptr) return not_listed(name);
   auto told = describe(*listed, {false, name}, caller, wait);

@@ -124,7 +124,7 @@ class Source {
                                      const std::string& type);
 
   Outcome<FoundManifest> imported_manifest(const ImageName& name, const Caller& caller);
-  Outcome<FoundBlob> imported_blob(const ImageName& name);
+  Outcome<FoundBlob> imported_blob(const ImageName& name, const Caller& caller);
   Search search_for_import(const ImageName& name) const;
 
   // While the registry fails.
