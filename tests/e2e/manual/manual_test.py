@@ -18,6 +18,7 @@ CLUSTER = "--tracker tracker.example:7000 --cluster-key cluster.key"
 MOCKS = """
 import pathlib, signal, sys
 from tests.kit.object_stores import S3, Hub, Storage
+from tests.kit.saved_images import docker_files, tar
 from tests.kit.upstream import Upstream
 files = {str(path.relative_to("/srv/origin")): path.read_bytes() for path in pathlib.Path("/srv/origin").rglob("*") if path.is_file()}
 bucket, registry = S3({"model/" + name: data for name, data in files.items()}), Upstream()
@@ -253,9 +254,12 @@ class Clusters(Examples):
 
     def test_images(self):
         self.origins()
-        self.cluster("here", flags=f"--images 127.0.0.1:7949 --registry registry.example={self.registry}")
+        self.cluster("here", "web1", "web2", flags=f"--replica-space 1GiB --images 127.0.0.1:7949 --registry registry.example={self.registry}")
         self.step()
         self.query_step()
+        self.give_key("ci")
+        self.path("ci", "app.tar").write_bytes(tar(docker_files([b"layer"])))
+        self.step()
 
     def test_kubernetes(self):
         self.origins()
