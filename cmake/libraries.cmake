@@ -12,7 +12,6 @@ endif()
 # p2p_library(NAME PKG ARCHIVES...): a target from an archive where there is one, else through pkg-config.
 function(p2p_library name package)
   pkg_check_modules(${package} REQUIRED ${package})
-  add_library(${name} INTERFACE)
   if(P2P_STATIC)
     # Not by its libdir, which is wrong for Debian's hiredis and zstd.
     list(GET ${package}_LINK_LIBRARIES 0 library)
@@ -21,13 +20,17 @@ function(p2p_library name package)
   else()
     unset(${name}_archive CACHE)
   endif()
-  # A package's other compiler flags would make the precompiled headers unusable.
-  target_include_directories(${name} SYSTEM INTERFACE ${${package}_INCLUDE_DIRS})
   if(${name}_archive)
-    target_link_libraries(${name} INTERFACE ${${name}_archive} Threads::Threads ${CMAKE_DL_LIBS} rt)
+    # Only as a target does an archive come before those that it needs on the linker's line.
+    add_library(${name} STATIC IMPORTED)
+    set_target_properties(${name} PROPERTIES IMPORTED_LOCATION ${${name}_archive})
+    target_link_libraries(${name} INTERFACE Threads::Threads ${CMAKE_DL_LIBS} rt)
   else()
+    add_library(${name} INTERFACE)
     target_link_libraries(${name} INTERFACE ${${package}_LINK_LIBRARIES} Threads::Threads ${CMAKE_DL_LIBS})
   endif()
+  # A package's other compiler flags would make the precompiled headers unusable.
+  target_include_directories(${name} SYSTEM INTERFACE ${${package}_INCLUDE_DIRS})
 endfunction()
 
 # p2p_headers(NAME HEADER...): a target with the folders of these headers.
