@@ -1,4 +1,5 @@
-// Ignore files, and the patterns that p2p suggests. tests/e2e/folders/tree_test.py compares with git.
+// Ignore files, and the patterns that p2p suggests. tests/e2e/folders/tree_test.py compares with
+// git.
 #include <catch2/catch.hpp>
 
 #include "base/random.h"
