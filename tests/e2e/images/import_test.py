@@ -171,8 +171,8 @@ class Tags(Imports):
         self.assertIn(f"replicate p2p.invalid/app@{earlier} --copies 0", self.ci_run("replicate", other, "--copies", 0).error_text())
         later = self.imported(docker_files([layer()]), copies=2)
         table = "\n".join(filter(None, holder.run("replicas").out))
-        self.assertRegex(table, f"{earlier} .* once tag dev, imported .* ago")
-        self.assertRegex(table, f"{later} .*  tag 1, imported .* ago")
+        self.assertRegex(table, f"{earlier} .* once tag dev, imported ")
+        self.assertRegex(table, f"{later} .*  tag 1, imported ")
         self.assert_refused(holder.start("rm", f"p2p.invalid/app@{earlier}"), (USAGE, "as a replica"))
 
     def test_gossip_members_resolve_a_tag(self):

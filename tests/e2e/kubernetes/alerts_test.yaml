@@ -1,5 +1,5 @@
 # Unit tests of the shipped alerts: promtool test rules alerts_test.yaml. Samples are one minute apart.
-rule_files: [../../tools/deploy/helm/p2p/files/alerts.yaml]
+rule_files: [../../../tools/deploy/helm/p2p/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
   - name: a target of p2p is down, and one of another job

@@ -9,6 +9,7 @@ from tests.e2e.support.transcripts import BLOCK, PAGES, PROMPT, Scenario, masked
 from tests.kit.checkout import ROOT
 from tests.kit.harness import FAILED, MALFORMED, UNREACHABLE
 from tests.kit.hosts import MIB, needs_fuse
+from tests.kit.saved_images import docker_files, tar
 from tests.kit.waiting import wait_until
 
 ROLLOUT_FAILED = 10
@@ -18,7 +19,6 @@ CLUSTER = "--tracker tracker.example:7000 --cluster-key cluster.key"
 MOCKS = """
 import pathlib, signal, sys
 from tests.kit.object_stores import S3, Hub, Storage
-from tests.kit.saved_images import docker_files, tar
 from tests.kit.upstream import Upstream
 files = {str(path.relative_to("/srv/origin")): path.read_bytes() for path in pathlib.Path("/srv/origin").rglob("*") if path.is_file()}
 bucket, registry = S3({"model/" + name: data for name, data in files.items()}), Upstream()
