@@ -43,10 +43,10 @@ CircuitBreaker::Step CircuitBreaker::next(const Attempt& attempt, Time now) cons
   const Time give_up_at = std::max({attempt.deadline, alive_until, now});
   const Time due = std::max(attempt.due, now);
   const bool may_hang = due < alive_until || (is_hanging_ && due < give_up_at - kDeadlineLead);
-  return std::ranges::min({Step{Action::kGiveUp, give_up_at},
-                           Step{Action::kCheckForCopy, may_hang && !silence_ ? due : kNever},
-                           Step{Action::kPing, std::max({attempt.ping_at, alive_until, now})}},
-                          {}, &Step::at);
+  const Step steps[] = {{Action::kGiveUp, give_up_at},
+                        {Action::kCheckForCopy, may_hang && !silence_ ? due : kNever},
+                        {Action::kPing, std::max({attempt.ping_at, alive_until, now})}};
+  return *std::ranges::min_element(steps, {}, &Step::at);
 }
 
 void CircuitBreaker::on_response(Time began, Time now) {
