@@ -126,10 +126,15 @@ class Tags(Imports):
         self.start_tracker()
         hosts, base = [self.mirror() for _ in range(5)], layer(1_000_000)
         first, second = [base, layer()], [base, layer()]
-        earlier = self.imported(docker_files(first), copies=2)
+
+        def received():
+            wait_until(lambda: all(row["complete"] == 2 for row in self.rows().values()), "the tag has its copies too")
+            return sum(host.run("status", "--json").json_lines()[0]["received_bytes"] for host in hosts)
+
+        earlier, before = self.imported(docker_files(first), copies=2), received()
         later = self.imported(docker_files(second), copies=2)
-        wait_until(lambda: [row["complete"] for row in self.rows().values()] == [2] * 3, "the tag has its copies too")
-        self.assertLess(sum(host.run("status", "--json").json_lines()[0]["received_bytes"] for host in hosts), 2.9 * len(base))
+        self.assertLess(received() - before, len(base) / 2)
+        self.assertEqual(sum(bool(host.listed()) for host in hosts), 2)
         for host in hosts:
             host.run("gc")
         reader = self.mirror(space="0")
