@@ -56,7 +56,7 @@ Error wrong(std::string_view text, std::string_view why) {
 // Docker Hub's registry endpoint. The host in image names serves a web site instead.
 constexpr char kDockerHubUrl[] = "https://registry-1.docker.io";
 
-// Whoever can create a pod chooses the rest of the name, and must not get to any server or address.
+// The domain must be narrow and no IP address, since a pod's author chooses the rest of the name.
 Result<RegistryAddress> parse_registry_pattern(std::string_view text) {
   const std::string pattern(text.substr(0, text.find('=')));
   if (pattern != text)
