@@ -326,6 +326,8 @@ class Beside1cb07e5(Access):
         self.assert_is_refused("a", link)
         with self.by(OLD):
             self.restart_with(host, "b", *tracker)
+            # An agent of 0.1.0 refuses peers while it checks its store, and a fetch of that version does not ask again.
+            wait_until(lambda: host.listed()["data.bin"]["activity"] == "serving", "the agent has read its store", host.agent)
             self.assert_gets("b", link)
 
 
