@@ -10,10 +10,12 @@
 #include "images/name.h"
 #include "net/log.h"
 #include "os/temp_folder.h"
+#include "replica/import_steps.h"
 #include "replica/request.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/operator_keys.h"
+#include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/replicas/origin_replication.h"
 #include "tools/p2p/standard_streams.h"
 
@@ -58,49 +60,6 @@ Result<images::SpooledTar> spool_archive(const std::string& path) {
                               "; set TMPDIR to a folder on a larger disk");
 }
 
-// Orders the copies, then the tag, and withdraws the copies again if the tag is refused.
-class ImportSteps {
- public:
-  ImportSteps(std::string by_digest, std::string by_tag)
-      : by_digest_(std::move(by_digest)), by_tag_(std::move(by_tag)) {}
-
-  // See NextOrder.
-  bool next(replica::ReplicateOrder& order, const Result<nlohmann::json>& last) {
-    if (is_copying()) {
-      if (!last) return false;
-      copied_ = *last;
-      order.key = order.name = by_tag_;
-      order.owner.clear();
-      order.wait = false;
-      return true;
-    }
-    if (last || refusal_ || may_have_moved(last.error())) return false;
-    refusal_ = last.error();
-    order.key = order.name = by_digest_;
-    order.copies = 0;
-    return !copied_.get<agent::ReplicateResult>().was_requested;
-  }
-
-  bool is_copying() const { return copied_.is_null(); }
-
-  // Returns the result of the copies.
-  Result<nlohmann::json> outcome(const Result<nlohmann::json>& last) const {
-    if (refusal_) return *refusal_;
-    if (last) return {copied_};
-    if (is_copying()) return last.error().prefixed("cannot import " + by_tag_ + ": ");
-    return last.error().prefixed(by_digest_ + " has its copies, but its tag is not confirmed: ");
-  }
-
- private:
-  static bool may_have_moved(const Error& why) {
-    return why.code == ErrorCode::kInterrupted || why.code == ErrorCode::kUnreachable;
-  }
-
-  const std::string by_digest_, by_tag_;
-  nlohmann::json copied_;
-  std::optional<Error> refusal_;
-};
-
 Status replicate_import(const ImportOptions& options, const std::optional<agent::Client>& agent,
                         const images::ImageName& name, const images::SavedImage& image,
                         const std::shared_ptr<const Fd>& spool) {
@@ -117,7 +76,7 @@ Status replicate_import(const ImportOptions& options, const std::optional<agent:
     order.stored.push_back(blob_id(blob.digest, BlobKind::kOpen));
   }
 
-  ImportSteps steps(order.name, name.to_string());
+  replica::ImportSteps steps(order.name, name.to_string());
   CopiesProgress progress(options.json);
   const auto on_event = [&](nlohmann::json event) {
     event["name"] = name.to_string();
@@ -130,7 +89,7 @@ Status replicate_import(const ImportOptions& options, const std::optional<agent:
   };
   P2P_ASSIGN(nlohmann::json done, steps.outcome(replicate_origin(
                                       options, agent, order, TimeLimit(0), on_event, start_upload,
-                                      std::bind_front(&ImportSteps::next, &steps))));
+                                      std::bind_front(&replica::ImportSteps::next, &steps))));
 
   done["name"] = name.to_string();
   progress.on_done(done);

@@ -42,7 +42,8 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
   const std::function<void()> submit = [&] {
     order.timeout_seconds = to_seconds(limit.left());
     const auto on_end = [&](const Result<nlohmann::json>& last) {
-      next&& next(order, last) ? submit() : end(last);
+      if (next && next(order, last)) return submit();
+      end(last);
     };
     call = replica::start_order(callee, order, {on_event, on_end});
   };
