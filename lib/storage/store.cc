@@ -87,7 +87,8 @@ void rename_staged(const Manifest& manifest, const Manifest& staged, const Fd& d
 bool is_moved_or_closed(const UpdatePlan& plan) {
   struct stat named = {}, opened = {};
   const bool is_in_place = stat(plan.target().c_str(), &named) == 0 &&
-                           fstat(plan.root().get(), &opened) == 0 && named.st_ino == opened.st_ino;
+                           fstat(plan.root().get(), &opened) == 0 &&
+                           named.st_ino == opened.st_ino && named.st_dev == opened.st_dev;
   if (!is_in_place) return true;
 
   const Metadata* const top = plan.folders().front().metadata;
