@@ -80,6 +80,10 @@ Result<Link> make_grant(const Link& link, const Keyring& keys, std::optional<std
   return Link{link.content, {}, {}, grant_secret(link.content, id, keys[0]), {}};
 }
 
+bool looks_like_grant(const Link& link) {
+  return link.secret && link.seeders.empty() && link.trackers.empty() && link.members.empty();
+}
+
 bool is_grant(const Link& link, const Keyring& keys) {
   return link.secret && std::ranges::any_of(keys.secrets(), [&](const Secret& key) {
            return grant_secret(link.content, id_of_grant(*link.secret), key) == *link.secret;

@@ -39,6 +39,8 @@ GrantId id_of_grant(const Secret& secret);
 Secret grant_secret(const ContentId& content, const GrantId& id, const Secret& cluster_key);
 // Also if it has expired or is revoked.
 bool is_grant(const Link& link, const Keyring& keys);
+// A guess for hosts without the keys: the link has a secret and no addresses.
+bool looks_like_grant(const Link& link);
 Error invalid_grant();
 Error revoked_grant(const GrantId& id);
 

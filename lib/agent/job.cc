@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
+#include "agent/grant.h"
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "origin/caller.h"
@@ -22,10 +23,6 @@ std::string advice_on_proxy(const std::optional<Client>& agent, const Error& fai
   const std::string difference =
       agent && origin::is_connection_failure(failure) ? proxy_difference(*agent) : "";
   return difference.empty() ? "" : difference + ". If the server needs one, " + kAgentProxyAdvice;
-}
-
-bool looks_like_grant(const Link& link) {
-  return link.secret && link.seeders.empty() && link.trackers.empty() && link.members.empty();
 }
 
 }  // namespace

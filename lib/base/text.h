@@ -29,6 +29,13 @@ inline std::string_view take_until(std::string_view& text, char separator) {
   return part;
 }
 
+// Likewise for any of the delimiters, but the delimiter stays in `text`.
+inline std::string take_before(std::string_view& text, const char* delimiters) {
+  std::string front(text.substr(0, text.find_first_of(delimiters)));
+  text.remove_prefix(front.size());
+  return front;
+}
+
 // Unlike absl::SimpleAtoi, this accepts no blanks and no '+'. Nothing if the number does not fit.
 template <typename Number = std::uint64_t>
 std::optional<Number> parse_number(std::string_view text) {

@@ -334,8 +334,7 @@ Result<SwarmFacts> probe_swarm(net::SteppedLoop& loop, const NetworkSetup& setup
                                bool is_blob, OwnCopy own) {
   if (agent::is_grant(link, setup.keys)) link.secret.reset();
   SwarmFacts facts{.is_complete = own == OwnCopy::kComplete};
-  facts.is_like_grant =
-      link.secret && link.trackers.empty() && link.seeders.empty() && link.members.empty();
+  facts.is_like_grant = agent::looks_like_grant(link);
   facts.key = key_state_of(setup);
   facts.is_blob = is_blob;
   facts.has_link_secret = link.secret.has_value();

@@ -102,6 +102,11 @@ bool looks_like_registry(std::string_view first_part) {
          std::ranges::any_of(first_part, absl::ascii_isupper);
 }
 
+std::optional<std::string> digest_name_of_tag(const std::string& name, const std::string& digest) {
+  if (digest.empty() || name.find('@') != std::string::npos) return std::nullopt;
+  return name.substr(0, name.rfind(':')) + "@" + digest;
+}
+
 std::string ImageName::to_string() const {
   std::string text = absl::StrCat(registry, "/", repository);
   if (!tag.empty()) absl::StrAppend(&text, ":", tag);

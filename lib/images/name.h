@@ -34,6 +34,10 @@ struct ImageName {
 // With the tag "latest" where neither a tag nor a digest is written. kUsage says what is wrong.
 Result<ImageName> parse_image_name(std::string_view text);
 
+// Turns the full name "REPOSITORY:TAG" into "REPOSITORY@DIGEST". Nothing if it has a digest
+// already, or if `digest` is empty.
+std::optional<std::string> digest_name_of_tag(const std::string& name, const std::string& digest);
+
 // Parts of a name, each by itself.
 bool is_registry(std::string_view text);    // with or without a port
 bool is_repository(std::string_view text);  // "library/debian"

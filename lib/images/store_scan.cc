@@ -5,7 +5,6 @@
 #include "absl/strings/strip.h"
 #include "crypto/sha256.h"
 #include "engine/cache/cache.h"
-#include "engine/local_engine.h"
 #include "images/name.h"
 #include "net/jobs.h"
 #include "os/state_file.h"

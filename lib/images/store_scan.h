@@ -4,7 +4,7 @@
 #include "agent/client.h"
 #include "agent/requests.h"
 #include "agent/service.h"
-#include "agent/store_blobs.h"
+#include "engine/local_engine.h"
 #include "images/stored_images.h"
 
 namespace p2p::images {

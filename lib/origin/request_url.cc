@@ -15,13 +15,6 @@
 namespace p2p::origin {
 namespace {
 
-// Removes all before the first of the delimiters from `text`, and returns it.
-std::string take_before(std::string_view& text, const char* delimiters) {
-  const std::string front(text.substr(0, text.find_first_of(delimiters)));
-  text.remove_prefix(front.size());
-  return front;
-}
-
 // A '%' without two hexadecimal digits stands for itself.
 std::string decode_leniently(std::string_view text) {
   std::string decoded;

@@ -19,18 +19,11 @@
 namespace p2p::origin {
 namespace {
 
-// Removes the first `count` characters from `text` and returns them.
-std::string take_front(std::string_view& text, std::size_t count) {
-  const std::string front(text.substr(0, count));
-  text.remove_prefix(front.size());
-  return front;
-}
-
 bool split_host_and_port(std::string_view text, UrlParts& parts) {
   const bool is_ipv6 = text.starts_with('[');
   if (is_ipv6) text.remove_prefix(1);
-  parts.host = absl::AsciiStrToLower(take_front(text, text.find(is_ipv6 ? ']' : ':')));
-  if (is_ipv6 && (take_front(text, 1) != "]" || parts.host.find(':') == std::string::npos))
+  parts.host = absl::AsciiStrToLower(take_before(text, is_ipv6 ? "]" : ":"));
+  if (is_ipv6 && (take_before(text, ":") != "]" || parts.host.find(':') == std::string::npos))
     return false;
   const char* const allowed =
       is_ipv6 ? "0123456789abcdef:." : "0123456789abcdefghijklmnopqrstuvwxyz.-_";
@@ -38,7 +31,7 @@ bool split_host_and_port(std::string_view text, UrlParts& parts) {
     return false;
   if (text.empty() || text == ":") return true;
   const auto port = parse_number<std::uint16_t>(text.substr(1));
-  if (text.front() != ':' || !port) return false;
+  if (!port) return false;
   if (*port != (parts.scheme == "https" ? 443 : 80)) parts.port = std::to_string(*port);
   return true;
 }
@@ -212,13 +205,13 @@ std::optional<UrlParts> split_url(std::string_view url) {
   UrlParts parts{.scheme = scheme_name(url)};
   if (parts.scheme != "http" && parts.scheme != "https") return std::nullopt;
   url = url.substr(0, url.find('#')).substr(parts.scheme.size() + 3);
-  const std::string authority = take_front(url, url.find_first_of("/?"));
+  const std::string authority = take_before(url, "/?");
   const std::size_t at = authority.find('@');
   if (at != std::string::npos) parts.login = authority.substr(0, at);
   if (parts.login.find('\\') != std::string::npos ||
       !split_host_and_port(std::string_view(authority).substr(at + 1), parts))
     return std::nullopt;
-  parts.path = take_front(url, url.find('?'));
+  parts.path = take_before(url, "?");
   if (!url.empty()) parts.query = url.substr(1);
   return parts;
 }

@@ -8,6 +8,7 @@
 #include "agent/socket_path.h"
 #include "base/counted.h"
 #include "base/units.h"
+#include "images/name.h"
 #include "net/log.h"
 #include "replica/list_service.h"
 #include "replica/request.h"
@@ -69,7 +70,7 @@ void log_withdrawal(const agent::ReplicateResult& result) {
                               id.substr(0, kRequestIdDigits), " --copies 0` withdraws those");
   }
   if (is_purged && !reason.empty()) net::log_warn(reason);
-  if (const auto by_digest = digest_name_of_tag(result))
+  if (const auto by_digest = images::digest_name_of_tag(result.name, result.digest))
     net::log_info("the digest keeps its own replicas, since pods may use it; `p2p replicate ",
                   *by_digest, " --copies 0", is_purged ? " --purge" : "", "` ends those");
 }
@@ -199,11 +200,6 @@ Result<replica::SpaceListing> list_space(const NetworkOptions& options,
   return run_listing<replica::SpaceListing>(
       agent::HostsRequest{with_tracker_ports(options.trackers), true}, replica::hosts_service,
       options, agent, members);
-}
-
-std::optional<std::string> digest_name_of_tag(const agent::RequestRow& row) {
-  if (row.digest.empty() || row.name.ends_with(row.digest)) return std::nullopt;
-  return row.name.substr(0, row.name.rfind(':')) + "@" + row.digest;
 }
 
 void CopiesProgress::on_progress(const nlohmann::json& event) {

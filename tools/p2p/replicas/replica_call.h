@@ -76,9 +76,6 @@ Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
                                          const NetworkOptions& options,
                                          const std::optional<agent::Client>& agent);
 
-// For the tag of an imported image, returns the name of the request for its digest.
-std::optional<std::string> digest_name_of_tag(const agent::RequestRow& row);
-
 // Shows the events of the op "replicate": on stdout as JSON, or else on stderr.
 class CopiesProgress {
  public:

@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "base/units.h"
+#include "images/name.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "tools/p2p/json_output.h"
@@ -57,11 +58,11 @@ auto listing_order(const ListedRequest& row) {
 void describe_imports(std::vector<ListedRequest>& requests, std::int64_t now) {
   std::map<std::string, std::vector<std::string>> tags;
   for (const ListedRequest& row : requests)
-    if (const auto by_digest = digest_name_of_tag(row))
+    if (const auto by_digest = images::digest_name_of_tag(row.name, row.digest))
       tags[*by_digest].push_back(row.name.substr(row.name.rfind(':') + 1));
 
   for (ListedRequest& row : requests) {
-    if (row.digest.empty() || digest_name_of_tag(row)) continue;
+    if (row.digest.empty() || images::digest_name_of_tag(row.name, row.digest)) continue;
     const auto found = tags.find(row.name);
     row.owner =
         found == tags.end() ? "once " + row.owner : "tag " + absl::StrJoin(found->second, " and ");

@@ -6,6 +6,7 @@
 #include "base/counted.h"
 #include "images/image_service.h"
 #include "images/logins.h"
+#include "images/name.h"
 #include "images/store_scan.h"
 #include "net/log.h"
 
@@ -171,8 +172,8 @@ std::vector<ListedContent> with_image_rows(std::vector<ListedContent> rows,
 
   std::set<std::string> tagged;  // as REPOSITORY@DIGEST
   for (const StoredImage& image : images)
-    if (image.name.find('@') == std::string::npos)
-      tagged.insert(image.name.substr(0, image.name.rfind(':')) + "@" + image.digest);
+    if (const auto by_digest = images::digest_name_of_tag(image.name, image.digest))
+      tagged.insert(*by_digest);
   for (const StoredImage& image : images) {
     if (tagged.contains(image.name)) continue;
     std::vector<const ListedContent*> blobs;
