@@ -1,7 +1,7 @@
 #!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
 """Data of real sizes on a real disk (root). Each time includes the hashing and a final sync.
 
-  model      4 cold shards to one host, beside a local cp and rsync
+  model      4 cold shards, or a copy of --model, to one host, beside a local cp and rsync
   files      many cold files of 4 KiB to one host; then an update after one has grown, and after one was rewritten
   neighbour  3 small files, alone and while another program has unwritten data
   fleet      a cold model to 8 hosts on limited links by `p2p cp`, from the command's start
@@ -15,6 +15,7 @@ import contextlib
 import functools
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import time
@@ -120,7 +121,9 @@ class Bench:
         if way == "local":
             self.run("cp", "-r", self.source, self.target)
         elif way == "rsync":
-            self.run("rsync", "-a", "-e", "ssh -c aes128-gcm@openssh.com", f"{self.source}/", f"{SOURCE}:{self.target}")
+            # A small run rewrites a file within one second, so rsync must compare nanoseconds.
+            self.run("rsync", "-a", "--modify-window=-1", "-e", "ssh -c aes128-gcm@openssh.com",
+                     f"{self.source}/", f"{SOURCE}:{self.target}")
         elif way == "cp":
             self.run(binary, "cp", "-T", self.source, f"{SOURCE}:{self.target}", *flags)
         else:
@@ -160,8 +163,12 @@ class Bench:
         return figures
 
     def model(self) -> None:
-        make_model(self.source, self.options.mib)
-        self.compare("model", f"{self.options.mib:g} MiB", ("local", "rsync", *P2P_WAYS), self.cold_copy)
+        if self.options.model:
+            shutil.copytree(self.options.model, self.source)
+        else:
+            make_model(self.source, self.options.mib)
+        mib = sum(path.stat().st_size for path in self.source.rglob("*") if path.is_file()) / MIB
+        self.compare("model", f"{mib:.0f} MiB", ("local", "rsync", *P2P_WAYS), self.cold_copy)
 
     def files(self) -> None:
         add_files(self.source, range(self.options.files))
@@ -241,6 +248,7 @@ def main() -> int:
     parser.add_argument("--beside", type=executable, metavar="BINARY", help="another p2p to compare with")
     parser.add_argument("--only", action="append", choices=("local", "rsync", *P2P_WAYS), help="may be repeated")
     parser.add_argument("--mib", type=positive(float), default=8192, help="of the model; the neighbour has 1/4 of it, and the fleet 1/16")
+    parser.add_argument("--model", metavar="FOLDER", help="real files for the row `model`, in place of random data")
     parser.add_argument("--files", type=positive(int), default=200_000)
     parser.add_argument("--hosts", type=positive(int), default=8, help="of the fleet")
     parser.add_argument("--mbit", type=positive(float), default=200, help="of the fleet's links")
