@@ -566,6 +566,9 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
   Pins before;
   before.insert(edit.unpin(owner));
   if (owner != kOperator || !change.pinned) before.insert(edit.unpin(kLegacyOwner));
+  if (owner == kOperator && !change.pinned)
+    for (const auto& [other, release] : Pins(edit.entry().record.pins))
+      if (other.starts_with(kImageOwner)) before.insert(edit.unpin(other));
   if (change.pinned) {
     edit.set_pin_volume(owner, "");
     edit.pin(owner, change.release);

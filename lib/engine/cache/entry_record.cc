@@ -1,6 +1,7 @@
 #include "engine/cache/entry_record.h"
 
 #include <algorithm>
+#include <functional>
 #include <span>
 
 #include "absl/strings/str_cat.h"
@@ -42,6 +43,18 @@ void blob_fields(auto&& f, StoredBlob& r) {
   P2P_KEYS(kSparse, selection);
 }
 
+// The images' pins have a key of their own, since `unpin` of an earlier version could not end them.
+void pin_fields(auto& f, EntryRecord& r) {
+  Pins of_images = r.pins;
+  const auto is_of_image = [](const auto& pin) { return pin.first.starts_with(kImageOwner); };
+  std::erase_if(of_images, std::not_fn(is_of_image));
+  std::erase_if(r.pins, is_of_image);
+
+  P2P_KEYS(kSparse, pins, pin_volumes);
+  f("image_pins", of_images, Presence::kSparse);
+  r.pins.merge(of_images);
+}
+
 // All but the kind. Its conversions work in both directions, so a writer needs a copy of the
 // record.
 void record_fields(auto&& f, EntryRecord& r) {
@@ -57,7 +70,8 @@ void record_fields(auto&& f, EntryRecord& r) {
   f("limits", r.detached_limits, Presence::kSparse);
   parts_field(f, "detached_parts", r.detached_parts);
   P2P_KEYS(kRequired, has_link_secret, trackers, seeders, members, name, bytes, added, last_used);
-  P2P_KEYS(kSparse, hole_bytes, pins, pin_volumes, verified_at, used_at, spare_paths);
+  P2P_KEYS(kSparse, hole_bytes, verified_at, used_at, spare_paths);
+  pin_fields(f, r);
   const auto secret = Secret::parse(psk);
   if (version != kVersion || !secret) reject_record();
   r.psk = *secret;

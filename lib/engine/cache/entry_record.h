@@ -130,7 +130,8 @@ struct EntryRecord {
 std::vector<std::string> owners_of(const EntryRecord& record);
 // Followed by the path.
 inline constexpr const char* kSeedOwner = "seed of ";
-// Followed by the name of an image: the operator's pin on each of its blobs.
+// Followed by the name of an image. On each of its blobs, this records why the operator has pinned
+// it, and ends with that pin.
 inline constexpr const char* kImageOwner = "operator, for the image ";
 // Released agents send only an owner's text, so its kind follows from that.
 enum class OwnerKind { kOperatorsPin, kOperatorsReplica, kSeed, kOther };

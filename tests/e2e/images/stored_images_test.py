@@ -7,7 +7,8 @@ import subprocess
 import unittest
 
 from tests.e2e.replicas.replicas_images_test import APP, INDEX, OWN, Images
-from tests.kit.harness import BINARY, UNREACHABLE, USAGE
+from tests.kit.harness import BINARY, USAGE
+from tests.kit.released_binaries import NoBinary, released_binary
 from tests.kit.upstream import sha256
 
 OTHER, BASE_BYTES = "r.test/other:v1", 200_000
@@ -70,7 +71,10 @@ class References(Images):
     def test_a_pin_fetches_the_rest_or_names_it(self):
         self.node.run("rm", self.base_id())
         self.registry.quirk = lambda handler: sha256(self.base) in handler.path and handler.respond(404)
-        self.assert_refused(self.node.start("pin", APP), (UNREACHABLE, f"lacks sha256:{sha256(self.base)}"))
+        partial = self.node.run("pin", APP, "--json")
+        self.assertRegex(partial.error_text(), f"warning: only a part .* lacks sha256:{sha256(self.base)}")
+        self.assertEqual(partial.json_lines()[0]["missing"], [f"sha256:{sha256(self.base)}"])
+        self.assert_pins(4)
         self.registry.quirk = self.registry.check_token
         self.registry.push_image()  # the tag moves
         self.node.run("pin", APP)
@@ -98,6 +102,38 @@ class References(Images):
         self.assert_pins(5)
         self.node.run("unpin", APP)
         self.assert_pins(0)
+
+    def test_rm_ends_an_earlier_versions_pin_on_a_shared_layer(self):
+        self.node.run("pin", *(blob["id"] for blob in self.blobs()))
+        self.node.run("unpin", APP)
+        self.node.run("rm", OTHER)
+        self.assert_pins(0)
+
+    def test_old_and_new_pins_spare_each_other(self):
+        for first, second in ((APP, OTHER), (OTHER, APP)):
+            self.node.run("pin", *(blob["id"] for blob in self.blobs()), APP)
+            self.node.agent.stop()
+            self.node.restart_agent().run("unpin", first)
+            self.assert_pins(5)
+            self.node.run("unpin", second)
+            self.assert_pins(0)
+
+    def test_the_last_release_ends_an_images_pin(self):
+        try:
+            released = str(released_binary("2c84110"))
+        except NoBinary as why:
+            self.skipTest(str(why))
+        for is_downgraded in (False, True):
+            self.binary = BINARY
+            self.node.run("pin", OTHER)
+            self.assertEqual(sum("operator" in blob["pins"] for blob in self.blobs()), 5)
+            self.binary = released
+            if is_downgraded:
+                self.node.agent.stop()
+                self.node.restart_agent()
+            self.assert_pins(5)
+            self.node.run("unpin", OTHER)
+            self.assert_pins(0)
 
     def test_only_a_terminal_gets_one_row_for_each_image(self):
         self.node.run("pin", APP)

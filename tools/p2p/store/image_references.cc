@@ -16,9 +16,15 @@ namespace {
 using engine::ListedContent;
 using images::StoredImage;
 
-// `pin ID` makes such a pin, as did `pin IMAGE` before version 0.6.0.
-bool has_plain_pin(const ListedContent& blob) {
+bool has_operators_pin(const ListedContent& blob) {
   return blob.pins.contains(engine::kOperator) || blob.pins.contains(engine::kLegacyOwner);
+}
+
+// `pin ID` makes such a pin, as did `pin IMAGE` before version 0.6.0.
+bool has_unnamed_pin(const ListedContent& blob) {
+  return has_operators_pin(blob) && std::ranges::none_of(blob.pins, [](const auto& pin) {
+           return pin.first.starts_with(engine::kImageOwner);
+         });
 }
 
 // Its owners and last use are those of the first blob, which is the manifest. It has no id, since
@@ -81,11 +87,10 @@ bool ImageReferences::any_of(const Ids& ids, const Test& test) const {
 }
 
 ImageReferences::Ids ImageReferences::blobs_except(
-    const std::function<bool(const StoredImage&)>& is_spared) const {
+    Ids ids, const std::function<bool(const StoredImage&)>& is_spared) const {
   std::set<std::string> spared;
   for (const StoredImage& other : others_)
     if (is_spared(other)) spared.insert(other.blobs.begin(), other.blobs.end());
-  Ids ids = image_.blobs;
   std::erase_if(ids, [&](const std::string& id) { return spared.contains(id); });
   return ids;
 }
@@ -107,46 +112,58 @@ Status ImageReferences::fetch_missing() const {
   return {};
 }
 
+Result<engine::Changed> ImageReferences::pin_stored() const {
+  P2P_TRY(change(image_.blobs, {true}));
+  return change(image_.blobs, {true, owner()});
+}
+
 Result<engine::Changed> ImageReferences::pin() {
-  P2P_ASSIGN(engine::Changed changed, change(image_.blobs, {true, owner()}));
+  P2P_ASSIGN(engine::Changed changed, pin_stored());
   if (image_.missing.empty()) return changed;
 
   const Status fetched = fetch_missing();
+  if (!fetched && fetched.error().code == ErrorCode::kInterrupted) return fetched.error();
   P2P_TRY(load());
-  P2P_ASSIGN(changed, change(image_.blobs, {true, owner()}));
-  if (image_.missing.empty()) return changed;
+  P2P_ASSIGN(changed, pin_stored());
+  if (!image_.missing.empty())
+    net::log_warn("only a part of ", image_.name, " is pinned; it lacks ",
+                  absl::StrJoin(image_.missing, ", "), ": ",
+                  fetched ? std::string("the store has not kept it") : fetched.error().message);
+  return changed;
+}
 
-  const Error why = fetched ? limit_error("the store has not kept it") : fetched.error();
-  return why.reworded("only a part of ", image_.name, " is pinned; it lacks ",
-                      absl::StrJoin(image_.missing, ", "), ": ", why.message);
+bool ImageReferences::is_pinned_for_another(const std::string& id) const {
+  return contents_.contains(id) && std::ranges::any_of(contents_.at(id).pins, [&](const auto& pin) {
+           return pin.first.starts_with(engine::kImageOwner) && pin.first != owner();
+         });
+}
+
+Status ImageReferences::release(const Ids& ids) const {
+  Ids unneeded = blobs_except(ids, [&](const StoredImage& other) {
+    return other.roots != image_.roots && any_of(other.roots, has_unnamed_pin);
+  });
+  std::erase_if(unneeded, [&](const std::string& id) { return is_pinned_for_another(id); });
+  P2P_TRY(change(unneeded, {false}));
+  P2P_TRY(change(ids, {false, owner()}));
+  return {};
 }
 
 Result<engine::Changed> ImageReferences::unpin() const {
   // A layer keeps the pin even if its manifest was removed by its id.
-  Ids pinned;
+  std::set<std::string> ids(image_.blobs.begin(), image_.blobs.end());
   for (const auto& [id, content] : contents_)
-    if (content.pins.contains(owner())) pinned.push_back(id);
-  P2P_TRY(change(pinned, {false, owner()}));
+    if (content.pins.contains(owner())) ids.insert(id);
+  P2P_TRY(release({ids.begin(), ids.end()}));
 
-  if (any_of(image_.blobs, has_plain_pin))
-    P2P_TRY(change(blobs_except([&](const StoredImage& other) {
-                     return other.roots != image_.roots && any_of(other.roots, has_plain_pin);
-                   }),
-                   {false}));
   // The owners of a shared layer do not keep this image.
   return change({image_.blobs.front()}, {false, owner()});
 }
 
 Result<engine::Changed> ImageReferences::remove() const {
   // A further tag of the same manifest keeps it only by a pin.
-  Ids unshared =
-      blobs_except([&](const StoredImage& other) { return other.digest != image_.digest; });
-  const auto has_other_pin = [&](const ListedContent& blob) {
-    return std::ranges::any_of(blob.pins, [&](const auto& pin) {
-      return pin.first.starts_with(engine::kImageOwner) && pin.first != owner();
-    });
-  };
-  std::erase_if(unshared, [&](const std::string& id) { return any_of({id}, has_other_pin); });
+  Ids unshared = blobs_except(
+      image_.blobs, [&](const StoredImage& other) { return other.digest != image_.digest; });
+  std::erase_if(unshared, [&](const std::string& id) { return is_pinned_for_another(id); });
 
   engine::Changed changed{image_.blobs.front(), ""};
   if (!unshared.empty())
@@ -155,7 +172,7 @@ Result<engine::Changed> ImageReferences::remove() const {
   Ids spared = image_.blobs;
   std::erase_if(spared,
                 [&](const std::string& id) { return std::ranges::count(unshared, id) > 0; });
-  P2P_TRY(change(spared, {false, owner()}));
+  if (any_of(image_.roots, has_operators_pin)) P2P_TRY(release(spared));
   if (!spared.empty())
     net::log_info("keeping ", counted(spared.size(), "blob"), " of ", image_.name,
                   " for other images");

@@ -18,8 +18,10 @@ class ImageReferences {
   static Result<std::optional<ImageReferences>> find(const agent::Client& agent,
                                                      const std::string& text);
 
-  // Pins what is stored, and fetches and pins the rest. An error names what is still missing.
+  // Pins what is stored, and fetches and pins the rest. If parts are still missing, it only warns,
+  // since scripts have always been able to pin such an image.
   Result<engine::Changed> pin();
+  const std::vector<std::string>& missing() const { return image_.missing; }
   Result<engine::Changed> unpin() const;
   // Spares the blobs that other images have too.
   Result<engine::Changed> remove() const;
@@ -33,10 +35,14 @@ class ImageReferences {
   // False if the agent knows no such name.
   Result<bool> load();
   Status fetch_missing() const;
+  Result<engine::Changed> pin_stored() const;
+  // Ends this image's pin on these blobs, and the operator's where no other image needs it.
+  Status release(const Ids& ids) const;
+  bool is_pinned_for_another(const std::string& id) const;
   std::string owner() const { return engine::kImageOwner + image_.name; }
   bool any_of(const Ids& ids, const Test& test) const;
-  // Without the blobs of those other images.
-  Ids blobs_except(const std::function<bool(const images::StoredImage&)>& is_spared) const;
+  // Removes the blobs of those other images.
+  Ids blobs_except(Ids ids, const std::function<bool(const images::StoredImage&)>& is_spared) const;
   Result<engine::Changed> change(const Ids& ids, const engine::PinChange& how) const;
 
   agent::Client agent_;

@@ -185,8 +185,8 @@ Result<int> for_each(
 }
 
 // Seeded paths are the operator's too.
-void print_change(const engine::Changed& changed, const char* key, bool value) {
-  nlohmann::json json = {{"id", changed.id}, {key, value}};
+void print_change(const engine::Changed& changed, nlohmann::json json) {
+  json["id"] = changed.id;
   for (const std::string& owner : changed.owners)
     if (const engine::OwnerKind kind = engine::kind_of_owner(owner);
         kind != engine::OwnerKind::kOperatorsPin && kind != engine::OwnerKind::kSeed)
@@ -205,27 +205,29 @@ Result<engine::Changed> unpin_removed_releases(const agent::Client& agent,
   return changed;
 }
 
-Result<engine::Changed> change_pin(const agent::Client& agent, const std::string& content,
-                                   bool is_pinned) {
-  P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
-  if (image) return is_pinned ? image->pin() : image->unpin();
-
-  P2P_ASSIGN(engine::Changed changed, agent::set_pinned(agent, content, {is_pinned}));
-  if (is_pinned) return changed;
-  // The id of a blob ends all of the operator's pins on it.
-  for (const std::string& owner : std::vector(changed.owners))
-    if (owner.starts_with(engine::kImageOwner))
-      P2P_SET(changed, agent::set_pinned(agent, content, {false, owner}));
-  return unpin_removed_releases(agent, changed);
-}
-
-template <bool kPinned>
 Result<int> pin_contents(const StoreFlags& options) {
   return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
-    P2P_ASSIGN(const engine::Changed changed, change_pin(agent, content, kPinned));
-    if (!kPinned && !changed.owners.empty())
+    P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
+    P2P_ASSIGN(const engine::Changed changed,
+               image ? image->pin() : agent::set_pinned(agent, content, {true}));
+
+    nlohmann::json json = {{"pinned", true}};
+    if (image && !image->missing().empty()) json["missing"] = image->missing();
+    if (options.json) print_change(changed, json);
+    return {};
+  });
+}
+
+Result<int> unpin_contents(const StoreFlags& options) {
+  return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
+    P2P_ASSIGN(const auto image, ImageReferences::find(agent, content));
+    P2P_ASSIGN(engine::Changed changed,
+               image ? image->unpin() : agent::set_pinned(agent, content, {false}));
+    P2P_SET(changed, unpin_removed_releases(agent, changed));
+
+    if (!changed.owners.empty())
       net::log_info(content, " is still kept: ", absl::StrJoin(changed.owners, "; "));
-    if (options.json) print_change(changed, "pinned", kPinned);
+    if (options.json) print_change(changed, {{"pinned", false}});
     return {};
   });
 }
@@ -238,7 +240,7 @@ Result<int> remove_contents(const StoreFlags& options) {
     if (!changed.pinned_title.empty())
       net::log_warn("removed " + changed.pinned_title + ", which was pinned" +
                     (changed.owners.empty() ? "" : " for " + absl::StrJoin(changed.owners, "; ")));
-    if (options.json) print_change(changed, "removed", true);
+    if (options.json) print_change(changed, {{"removed", true}});
     return {};
   });
 }
@@ -291,9 +293,9 @@ void add_store_commands(CommandSpec& app, Run& run) {
   }
   add_for_contents(app, run, "link", "Print the link of a content in the agent's store",
                    print_links);
-  add_for_contents(app, run, "pin", "Protect a content from eviction", pin_contents<true>);
+  add_for_contents(app, run, "pin", "Protect a content from eviction", pin_contents);
   add_for_contents(app, run, "unpin", "Remove your pin, so that the agent may evict a content",
-                   pin_contents<false>);
+                   unpin_contents);
   add_for_contents(app, run, "rm", "Remove a content from the agent's store", remove_contents);
   const auto [command, options] =
       add(app, run, "gc", "Evict all contents that are neither pinned nor in use", collect_garbage);
