@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../tests/env.sh" python3 -B "$0" "$@"'
 """Builds the OCI image of p2p without a container engine, and prints the path of its archive.
 
 The first layer has files of Debian 12: the packages that the Containerfile names, a shell and basic tools, but no package manager.
@@ -17,11 +17,9 @@ import sys
 import tarfile
 import tempfile
 
-sys.dont_write_bytecode = True
+from tests.kit.checkout import ROOT
+from tools.kubernetes.oci import Image, Layer, tar_of
 
-from oci import Image, Layer, tar_of  # noqa: E402
-
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 CONTAINERFILE = ROOT / "tools/deploy/kubernetes/Containerfile"
 SUITE = "bookworm"
 BASE_PACKAGES = ("base-files", "coreutils", "dash", "grep", "tar", "util-linux")  # the Containerfile's base image has these

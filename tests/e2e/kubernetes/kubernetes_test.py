@@ -27,6 +27,7 @@ from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.ports import free_port
 from tests.kit.waiting import DEADLINE, wait_until
 from tests.kit.wire import Origin, OriginHandler
+from tools.kubernetes import image, oci
 
 try:
     import kubernetes.client
@@ -35,11 +36,6 @@ except ImportError:
 
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
 PATH = os.pathsep.join([os.environ["PATH"], str(ROOT / "build/helm/bin")])
-sys.path.append(str(ROOT / "tools/kubernetes"))  # image.py is a standalone script, and imports oci from its own folder
-
-import image  # noqa: E402
-import oci  # noqa: E402
-
 ALERT_TESTS = pathlib.Path(__file__).with_name("alerts_test.yaml")
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 EVERYTHING = {

@@ -16,7 +16,7 @@ import subprocess
 import sys
 import time
 
-from tests.kit.checkout import ROOT
+from tests.kit.checkout import ROOT, python_command
 from tools.lab.cluster.kube_cluster import PROGRAMS, Cluster
 from tools.lab.cluster.kube_control import search_path
 from tools.lab.cluster.kube_steps import IMAGE, STEPS, KubernetesLab
@@ -28,7 +28,7 @@ DOOR = ROOT / "build/lab/on"
 
 def build_image(options: argparse.Namespace) -> pathlib.Path:
     source = [f"--binary={options.binary}"] if options.binary else [f"--package={options.package}"] if options.package else []
-    built = subprocess.run([sys.executable, ROOT / "tools/kubernetes/image.py", *source], stdout=subprocess.PIPE, text=True)
+    built = subprocess.run(python_command(ROOT / "tools/kubernetes/image.py", *source), stdout=subprocess.PIPE, text=True)
     if built.returncode != 0:
         raise Failed("the image could not be built")
     return pathlib.Path(built.stdout.strip())
