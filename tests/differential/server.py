@@ -40,6 +40,8 @@ def make_certificate(pem):
 
 
 class Request(http.server.BaseHTTPRequestHandler):
+    """Unlike MockHandler, this handler lets a ConnectionError escape, so that Server cuts the connection without TLS's close_notify."""
+
     protocol_version = "HTTP/1.1"
 
     def log_message(self, *_):
