@@ -12,7 +12,7 @@ The steps, each on what the ones before left:
   again      both playbooks once more: no host reports a change
   absent     a new version while two hosts are off; they get it when they are on again
   rollback   to the first version; and once more, without a change
-  full       a version for which one host's disk is too small: it says so, the others have it, and it gets it with more room
+  full       a pinned version for which one host's store is too small: it says so, the others have it, and it gets it with more room
   killed     the seeder's agent is killed as soon as one host has it all; the others get the rest from each other
   metrics    promtool on what each tells, and a Prometheus that scrapes them all
   ssh        the same hosts by deploy.sh: p2p on the one that lost it, a version, a rollback
@@ -188,7 +188,10 @@ p2p_tracker_flags={{"http": "0.0.0.0:{TRACKER_HTTP_PORT}"}}
                 os.kill(int(pid), signal.SIGKILL)
 
     def start_play(self, playbook, **variables):
-        arguments = [argument for name, value in variables.items() for argument in ("-e", f"p2p_{name}={value}")]
+        arguments = []
+        for name, value in variables.items():
+            # Ansible reads NAME=VALUE as a string, so a list needs JSON.
+            arguments += ["-e", json.dumps({f"p2p_{name}": value}) if isinstance(value, list) else f"p2p_{name}={value}"]
         return self.start_on_control("ansible-playbook", "-i", self.folder / "inventory.ini", DEPLOY / "ansible" / playbook,
                                      *arguments, stdout=subprocess.PIPE)
 
@@ -358,7 +361,8 @@ def full(lab):
     one.run("systemctl", "start", "p2p-agent")
     lab.wait_for_agent(name)
     version = lab.make_version(3)
-    recap, said = lab.play("release.yml", expect_failed=[name], path=version)
+    # Without --pin, a release that does not fit the store goes straight to its folder.
+    recap, said = lab.play("release.yml", expect_failed=[name], path=version, fetch_flags=["--pin"])
     check(lab.changed(recap) == sorted(set(lab.names) - {name}), f"release.yml changed only {lab.changed(recap)}")
     failure = re.search(rf"^fatal: \[{name}\]: FAILED! => (.*)", said, re.MULTILINE)
     result = json.loads(failure[1]) if failure else {}
