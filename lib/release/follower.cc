@@ -54,6 +54,14 @@ std::optional<Duration> legacy_uptime(const ReleasesFolder& folder) {
   return std::chrono::seconds(folder.is_command_pending() ? 0 : seconds);
 }
 
+// Followers before version 0.3 stored no installations. Without the previous one, the host would
+// count as new, and its failure as a canary would be ignored.
+std::optional<Installation> previous_in_folder(const ReleasesFolder& folder) {
+  const auto history = folder.previous();
+  if (!folder.current() || !history || history->empty()) return std::nullopt;
+  return Installation{history->back()};
+}
+
 HostRollout make_rollout(const FollowedFolder& folder, const FollowerConfig& config) {
   const std::optional<std::string>& stored = folder.memory;
   const auto decoded = HostMemory::decode(stored ? bytes_of(*stored) : ByteView());
@@ -62,6 +70,8 @@ HostRollout make_rollout(const FollowedFolder& folder, const FollowerConfig& con
   HostMemory memory = decoded.value_or(HostMemory());
   // An operator removes the record to let the folder follow another name, or another history.
   if (!folder.record.exists) memory = {.run = memory.run};
+  if (folder.record.verified && !memory.installed)
+    memory.previous = previous_in_folder(folder.releases);
   // The clock keeps the number rising even if the file was lost.
   memory.run = std::max(memory.run + 1, static_cast<std::uint64_t>(unix_time()));
   RolloutConfig rollout{{folder.host_key.id(), machine_of(folder.releases)}, config.zone};

@@ -324,6 +324,23 @@ class Beside95243c0(Versions, Fleet):
         wait_release(self.join("b"), 2)
         wait_until(lambda: [each["state"] for each in self.releases(self.link)] == ["promoted"] * 2, "the outcome is known")
 
+    def test_a_canary_that_is_upgraded_during_its_command_fails_the_release(self):
+        go = self.folder / "go"
+        self.begin("b", f"until test $TEXT = one -o -e {go}; do sleep 0.1; done; test $TEXT = one")
+        self.addCleanup(go.touch)
+        with self.by(OLD):
+            canary = self.join("a")
+        wait_release(canary, 1)
+        wait_until(lambda: self.states() == ["current"] * 2, "it has reported")
+        self.log.write_text("")
+        job = self.job(self.build("bad"), "--canary", "a", "--bake-time", "0", "--wait")
+        wait_until(self.log.read_text, "the command runs")
+        canary.stop()
+        go.touch()
+        self.join("a")
+        self.assert_ends(job, FAILED)
+        self.assertEqual((self.releases(self.link)[-1]["state"], self.runs("a", "b")), ("failed", ["bad", "one"]))
+
     def test_an_old_follower_waits_for_the_last_wave(self):
         self.begin("ab", "test $TEXT != bad -o $HOST = a")
         with self.by(OLD):
