@@ -13,8 +13,8 @@ if(CPACK_GENERATOR STREQUAL "DEB")
   set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
   set(CPACK_DEBIAN_PACKAGE_SECTION net)
   set(CPACK_DEBIAN_PACKAGE_DEPENDS "adduser, init-system-helpers (>= 1.54~)") # for the maintainer scripts
-  if(CPACK_P2P_IS_CROSS OR CPACK_P2P_OTHER)
-    # dpkg-shlibdeps knows only the libraries that are installed on this machine.
+  if(CPACK_P2P_IS_CROSS OR CPACK_P2P_OTHER OR CPACK_P2P_GLIBC_SYSROOT)
+    # dpkg-shlibdeps knows only the libraries that are installed on this machine, and would demand their glibc.
     string(REPLACE aarch64 arm64 CPACK_DEBIAN_PACKAGE_ARCHITECTURE "${CPACK_P2P_PROCESSOR}")
     string(REPLACE x86_64 amd64 CPACK_DEBIAN_PACKAGE_ARCHITECTURE "${CPACK_DEBIAN_PACKAGE_ARCHITECTURE}")
     execute_process(COMMAND readelf --version-info "${CPACK_P2P_BUILD}/bin/p2p" OUTPUT_VARIABLE glibc COMMAND_ERROR_IS_FATAL ANY)

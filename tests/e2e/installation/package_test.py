@@ -84,6 +84,12 @@ class Package(EndToEnd):
     def test_it_needs_no_library_but_that_of_c(self):
         needed = {re.split(r"[ (]", name.strip())[0] for name in self.field("Depends").split(",")}
         self.assertEqual(needed, {"adduser", "init-system-helpers", "libc6"})
+        for library in re.findall(r"Shared library: \[(.*)]", run("readelf", "--dynamic", BINARY)):
+            self.assertRegex(library, r"^(ld-linux|lib(c|m|dl|pthread|rt)\.so)")
+
+    def test_it_demands_no_newer_glibc_than_its_program(self):
+        minor = max(map(int, re.findall(r"GLIBC_2\.(\d+)", run("readelf", "--version-info", BINARY))))
+        self.assertIn(f"libc6 (>= 2.{minor})", self.field("Depends"))
 
     def test_its_version_and_date_are_those_of_the_program(self):
         said, version = run(BINARY, "--version"), self.field("Version")
