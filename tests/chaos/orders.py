@@ -11,6 +11,7 @@ class Orders:
         self.running, self.started = {}, {}  # by host: its build, and all that it has had
         self.allowed = None  # the newest order and its fallback, while a step knows both
         self.switching, self.healthy = set(), set()
+        self.killed = set()  # since their last switch
 
     def give(self, *builds):
         self.builds.append(set(builds))
@@ -28,6 +29,7 @@ class Orders:
         position = next((each for each in range(first, len(self.builds)) if build in self.builds[each]), None)
         self.position[host] = position or 0
         check(position is not None, ORDERS, "a host changes its release without a newer order", f"{host}: from {before} to {build}")
+        self.killed.discard(host)
         was_healthy = host in self.healthy
         self.healthy.discard(host)
         if is_judged and was_healthy and not rolls_back:
@@ -36,5 +38,8 @@ class Orders:
             check(len(hosts) <= self.limits.get(build, len(hosts)), ORDERS, "more hosts switch than --max-unavailable allows", hosts)
 
     def on_end(self, host, is_killed):
-        self.healthy.discard(host) if is_killed else self.healthy.add(host)
+        if is_killed:
+            self.killed.add(host)
+        # A command may outlive its follower, which then has not seen the host healthy.
+        self.healthy.discard(host) if host in self.killed else self.healthy.add(host)
         self.switching = {each for each in self.switching if each[0] != host}
