@@ -69,7 +69,11 @@ struct PinChangeRequest {
   std::string id;
   std::optional<std::string> owner = {};  // none before version 0.3
   std::uint64_t release = 0;
-  friend void json_fields(auto& f, PinChangeRequest& r) { P2P_KEYS(kOptional, id, owner, release); }
+  bool keeps_operator = false;
+  friend void json_fields(auto& f, PinChangeRequest& r) {
+    P2P_KEYS(kOptional, id, owner, release);
+    P2P_KEYS(kSparse, keeps_operator);
+  }
 };
 using PinRequest = PinChangeRequest<"pin">;
 using UnpinRequest = PinChangeRequest<"unpin">;

@@ -9,7 +9,7 @@ namespace {
 
 nlohmann::json pin_request(const std::string& content, const engine::PinChange& change) {
   if (change.pinned) return PinRequest{content, change.owner, change.release};
-  return UnpinRequest{content, change.owner, change.release};
+  return UnpinRequest{content, change.owner, change.release, change.keeps_operator};
 }
 
 class RemoteSeed : public engine::SeedHandle {

@@ -138,10 +138,9 @@ Status on_unpin(LocalEngine& engine, const UnpinRequest& request, const Tell& te
   const auto ids = engine.find_all(request.id);
   const bool is_legacy =
       ids && engine.report(ids->front())->record.pins.contains(engine::kLegacyOwner);
-  engine.set_pinned(
-      request.id,
-      {false, request.owner.value_or(is_legacy ? engine::kLegacyOwner : ""), request.release},
-      reply_to(tell));
+  const std::string owner = request.owner.value_or(is_legacy ? engine::kLegacyOwner : "");
+  engine.set_pinned(request.id, {false, owner, request.release, request.keeps_operator},
+                    reply_to(tell));
   return {};
 }
 

@@ -87,6 +87,7 @@ struct PinChange {
   bool pinned = true;
   std::string owner = {};  // empty: the operator
   std::uint64_t release = 0;
+  bool keeps_operator = false;  // otherwise the last image's pin ends the operator's too
 };
 using OnDone = std::function<void(const Status&)>;
 using OnChanged = std::function<void(const Result<Changed>&)>;

@@ -137,6 +137,27 @@ bool needs_access_change(const CacheEntry& entry, const Link& link, const Networ
   return !link.secret && entry.is_complete() && access_of(entry.record, network) == Access::kLink;
 }
 
+// The owners whose pins a change by `owner` ends or replaces. The agent decides this in one step,
+// since commands for images that share a layer may run at the same time.
+std::vector<std::string> pins_ended_by(const std::string& owner, const PinChange& change,
+                                       const Pins& pins) {
+  std::vector<std::string> other_images;
+  for (const auto& [other, release] : pins)
+    if (other != owner && other.starts_with(kImageOwner)) other_images.push_back(other);
+
+  if (owner.starts_with(kImageOwner)) {
+    const bool is_still_needed = change.keeps_operator || !other_images.empty();
+    if (!change.pinned && is_still_needed) return {owner};
+    return {owner, kOperator, kLegacyOwner};
+  }
+  if (owner != kOperator) return {owner, kLegacyOwner};
+  if (change.pinned) return {owner};
+
+  std::vector<std::string> ended = {owner, kLegacyOwner};
+  ended.insert(ended.end(), other_images.begin(), other_images.end());
+  return ended;
+}
+
 }  // namespace
 
 LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
@@ -564,23 +585,24 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
     return refuse(std::move(done),
                   limit_error("the owners' names of one content exceed ", kMaxPinBytes, " bytes"));
   Pins before;
-  before.insert(edit.unpin(owner));
-  if (owner != kOperator || !change.pinned) before.insert(edit.unpin(kLegacyOwner));
-  if (owner == kOperator && !change.pinned)
-    for (const auto& [other, release] : Pins(edit.entry().record.pins))
-      if (other.starts_with(kImageOwner)) before.insert(edit.unpin(other));
+  for (const std::string& ended : pins_ended_by(owner, change, edit.entry().record.pins))
+    before.insert(edit.unpin(ended));
+  const bool adds_operator = change.pinned && owner.starts_with(kImageOwner);
+  if (adds_operator) edit.pin(kOperator, 0);
   if (change.pinned) {
     edit.set_pin_volume(owner, "");
     edit.pin(owner, change.release);
     folder_pins_->check(id, owner);
   }
-  edit.save(lifetime_.guard([this, id, owner, before, done = std::move(done)](const Status& saved) {
-    if (Transfer* const same = contents_->get(id); same != nullptr && !saved) {
-      same->edit().unpin(owner);
-      for (const auto& [earlier, release] : before) same->edit().pin(earlier, release);
-    }
-    if (done) done(saved);
-  }));
+  edit.save(lifetime_.guard(
+      [this, id, owner, adds_operator, before, done = std::move(done)](const Status& saved) {
+        if (Transfer* const same = contents_->get(id); same != nullptr && !saved) {
+          same->edit().unpin(owner);
+          if (adds_operator) same->edit().unpin(kOperator);
+          for (const auto& [earlier, release] : before) same->edit().pin(earlier, release);
+        }
+        if (done) done(saved);
+      }));
 }
 
 std::shared_ptr<void> LocalEngine::keep(const ContentId& id, const std::string& owner) {

@@ -76,6 +76,29 @@ class Runtimes(Imports):
                 if tag != "zstd":  # Docker 20.10 cannot unpack that
                     self.assertIn(printed, self.shell(f"docker pull {new.mirror}/{image}; docker rmi {new.mirror}/{image}"))
 
+    def test_a_pinned_image_is_whole_although_containerd_had_its_base_layer(self):
+        holder, base = self.mirror(), layer()
+        names = [f"p2p.invalid/{name}:1" for name in ("first", "second")]
+        for name in names:
+            (self.folder / "app.tar").write_bytes(tar(docker_files([base, layer()])))
+            self.publisher.run("images", "import", self.folder / "app.tar", "--as", name, "--copies", 1, *self.network_flags)
+        self.set_up(node := self.mirror(space="0"), "p2p.invalid")
+        pull = "ctr images pull --snapshotter native --hosts-dir /etc/containerd/certs.d"
+
+        self.shell(f"{pull} {names[0]}")
+        node.run("gc")
+        self.shell(f"{pull} {names[1]}")
+        self.assertIn("fetching the missing parts", node.run("pin", names[1]).error_text())
+        node.run("images", "fetch", names[0])
+        node.run("pin", names[0])
+        node.run("unpin", names[0])
+        node.run("gc")
+
+        holder.agent.stop()
+        self.shell(f"ctr images rm --sync {' '.join(names)}")
+        self.assertEqual(self.shell("ctr content ls -q"), "")
+        self.shell(f"{pull} {names[1]}")
+
     def test_a_pattern_mirrors_its_domain_by_https_and_nothing_else(self):
         tls = (self.folder / "ca.crt", self.folder / "ca.key")
         make_certificate(*tls, "DNS:*.reg.localhost,DNS:*.other.localhost")

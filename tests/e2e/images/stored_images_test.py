@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import socket
 import subprocess
 import unittest
 
@@ -10,6 +11,7 @@ from tests.e2e.replicas.replicas_images_test import APP, INDEX, OWN, Images
 from tests.kit.harness import BINARY, USAGE
 from tests.kit.released_binaries import NoBinary, released_binary
 from tests.kit.upstream import sha256
+from tests.kit.waiting import DEADLINE
 
 OTHER, BASE_BYTES = "r.test/other:v1", 200_000
 
@@ -52,9 +54,20 @@ class References(Images):
         self.node.run("unpin", APP)
         self.assert_pins(0)
 
+    def test_the_agent_ends_the_operators_pin_with_the_last_images(self):
+        """Commands that run at the same time send these requests without knowing of each other."""
+        base = self.base_id()
+        for op, image, is_pinned in (("pin", OTHER, True), ("pin", APP, True), ("unpin", OTHER, True), ("unpin", OTHER, True), ("unpin", APP, False)):
+            with socket.socket(socket.AF_UNIX) as agent, agent.makefile("rwb", buffering=0) as stream:
+                agent.settimeout(DEADLINE)
+                agent.connect(self.node.env["P2P_AGENT"])
+                stream.write(json.dumps({"op": op, "id": base, "owner": f"operator, for the image {image}"}).encode() + b"\n")
+                self.assertEqual("operator" in json.loads(stream.readline())["owners"], is_pinned, (op, image))
+        self.assert_pins(0)
+
     def test_rm_spares_what_another_image_has(self):
         self.node.run("pin", OTHER)
-        self.assertIn("keeping 1 blob", self.node.run("rm", OTHER).error_text())
+        self.assertRegex(self.node.run("rm", OTHER).error_text(), f"(?s)keeping 1 blob.*pinned for operator, for the image {OTHER}$")
         self.assert_pins(0)
         for command in ("rm", "pin"):  # the base layer still has that name
             self.assert_refused(self.node.start(command, OTHER), (USAGE, "only layers"))

@@ -27,6 +27,12 @@ bool has_unnamed_pin(const ListedContent& blob) {
          });
 }
 
+std::vector<std::string> without(std::vector<std::string> ids,
+                                 const std::vector<std::string>& others) {
+  std::erase_if(ids, [&](const std::string& id) { return std::ranges::count(others, id) > 0; });
+  return ids;
+}
+
 // Its owners and last use are those of the first blob, which is the manifest. It has no id, since
 // `pin` and `rm` of that would act on the manifest alone.
 ListedContent image_row(const StoredImage& image, const std::vector<const ListedContent*>& blobs) {
@@ -112,19 +118,14 @@ Status ImageReferences::fetch_missing() const {
   return {};
 }
 
-Result<engine::Changed> ImageReferences::pin_stored() const {
-  P2P_TRY(change(image_.blobs, {true}));
-  return change(image_.blobs, {true, owner()});
-}
-
 Result<engine::Changed> ImageReferences::pin() {
-  P2P_ASSIGN(engine::Changed changed, pin_stored());
+  P2P_ASSIGN(engine::Changed changed, change(image_.blobs, {true, owner()}));
   if (image_.missing.empty()) return changed;
 
   const Status fetched = fetch_missing();
   if (!fetched && fetched.error().code == ErrorCode::kInterrupted) return fetched.error();
   P2P_TRY(load());
-  P2P_ASSIGN(changed, pin_stored());
+  P2P_ASSIGN(changed, change(image_.blobs, {true, owner()}));
   if (!image_.missing.empty())
     net::log_warn("only a part of ", image_.name, " is pinned; it lacks ",
                   absl::StrJoin(image_.missing, ", "), ": ",
@@ -138,13 +139,16 @@ bool ImageReferences::is_pinned_for_another(const std::string& id) const {
          });
 }
 
+Result<engine::Changed> ImageReferences::end_own_pin(const Ids& ids) const {
+  return change(ids, {.pinned = false, .owner = owner(), .keeps_operator = true});
+}
+
 Status ImageReferences::release(const Ids& ids) const {
-  Ids unneeded = blobs_except(ids, [&](const StoredImage& other) {
+  const Ids unneeded = blobs_except(ids, [&](const StoredImage& other) {
     return other.roots != image_.roots && any_of(other.roots, has_unnamed_pin);
   });
-  std::erase_if(unneeded, [&](const std::string& id) { return is_pinned_for_another(id); });
-  P2P_TRY(change(unneeded, {false}));
-  P2P_TRY(change(ids, {false, owner()}));
+  P2P_TRY(change(unneeded, {false, owner()}));
+  P2P_TRY(end_own_pin(without(ids, unneeded)));
   return {};
 }
 
@@ -156,7 +160,7 @@ Result<engine::Changed> ImageReferences::unpin() const {
   P2P_TRY(release({ids.begin(), ids.end()}));
 
   // The owners of a shared layer do not keep this image.
-  return change({image_.blobs.front()}, {false, owner()});
+  return end_own_pin({image_.blobs.front()});
 }
 
 Result<engine::Changed> ImageReferences::remove() const {
@@ -169,9 +173,7 @@ Result<engine::Changed> ImageReferences::remove() const {
   if (!unshared.empty())
     P2P_SET(changed, agent::remove_content(agent_, absl::StrJoin(unshared, ",")));
 
-  Ids spared = image_.blobs;
-  std::erase_if(spared,
-                [&](const std::string& id) { return std::ranges::count(unshared, id) > 0; });
+  const Ids spared = without(image_.blobs, unshared);
   if (any_of(image_.roots, has_operators_pin)) P2P_TRY(release(spared));
   if (!spared.empty())
     net::log_info("keeping ", counted(spared.size(), "blob"), " of ", image_.name,

@@ -35,7 +35,7 @@ class ImageReferences {
   // False if the agent knows no such name.
   Result<bool> load();
   Status fetch_missing() const;
-  Result<engine::Changed> pin_stored() const;
+  Result<engine::Changed> end_own_pin(const Ids& ids) const;
   // Ends this image's pin on these blobs, and the operator's where no other image needs it.
   Status release(const Ids& ids) const;
   bool is_pinned_for_another(const std::string& id) const;

@@ -184,6 +184,15 @@ Result<int> for_each(
   return code;
 }
 
+// An image's pin already names the operator.
+std::string owners_text(std::vector<std::string> owners) {
+  const auto is_image = [](const std::string& owner) {
+    return owner.starts_with(engine::kImageOwner);
+  };
+  if (std::ranges::any_of(owners, is_image)) std::erase(owners, engine::kOperator);
+  return absl::StrJoin(owners, "; ");
+}
+
 // Seeded paths are the operator's too.
 void print_change(const engine::Changed& changed, nlohmann::json json) {
   json["id"] = changed.id;
@@ -226,7 +235,7 @@ Result<int> unpin_contents(const StoreFlags& options) {
     P2P_SET(changed, unpin_removed_releases(agent, changed));
 
     if (!changed.owners.empty())
-      net::log_info(content, " is still kept: ", absl::StrJoin(changed.owners, "; "));
+      net::log_info(content, " is still kept: ", owners_text(changed.owners));
     if (options.json) print_change(changed, {{"pinned", false}});
     return {};
   });
@@ -239,7 +248,7 @@ Result<int> remove_contents(const StoreFlags& options) {
                image ? image->remove() : agent::remove_content(agent, content));
     if (!changed.pinned_title.empty())
       net::log_warn("removed " + changed.pinned_title + ", which was pinned" +
-                    (changed.owners.empty() ? "" : " for " + absl::StrJoin(changed.owners, "; ")));
+                    (changed.owners.empty() ? "" : " for " + owners_text(changed.owners)));
     if (options.json) print_change(changed, {{"removed", true}});
     return {};
   });
