@@ -13,7 +13,7 @@ import sys
 import unittest
 
 from tests.e2e.reference.json_test import documented, keys_in
-from tests.e2e.support.builds import glibc_needed_by
+from tests.e2e.support.builds import glibc_needed_by, is_sanitized
 from tests.e2e.support.random_tree import ACCESS_ACL, DEFAULT_ACL, acl
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions
 from tests.kit.harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
@@ -47,6 +47,13 @@ class Copies(EndToEnd):
         self.source = self.folder / "model"
         self.random_file("model/weights", 3 * MIB)
         self.random_file("model/sub/token", 100).chmod(0o600)
+
+        # A sanitized binary has up to 200 MB, and compressing it would take most of each test's time.
+        self.failing_gzip = self.folder / "no-gzip/gzip"
+        if is_sanitized(BINARY):
+            self.failing_gzip.parent.mkdir()
+            self.failing_gzip.symlink_to("/bin/false")
+            self.env["PATH"] = f"{self.failing_gzip.parent}:{self.env['PATH']}"
 
     def start_cp(self, *arguments):
         return self.start("cp", *arguments, "--rsh", self.rsh, "--json")
@@ -880,6 +887,7 @@ class Failures(Copies):
         self.assertEqual(((self.folder / "ran").exists(), cached.stat().st_mode & 0o777), (False, 0o700))
 
     def test_a_host_that_cannot_run_the_binary_gets_a_remedy_or_another_folder(self):
+        self.failing_gzip.unlink(missing_ok=True)
         self.login("sparc", 'mkdir bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; PATH=$PWD/bin:$PATH CACHE=$PWD')
         self.login("no-cache", "CACHE=/dev/null")
         self.login("installed", f"mkdir bin; ln -s {BINARY} bin/p2p; PATH=$PWD/bin:$PATH CACHE=$PWD")

@@ -1,5 +1,6 @@
 """Makes and unpacks packages, and runs transfers between two builds of p2p."""
 
+import functools
 import os
 import re
 import shlex
@@ -41,6 +42,11 @@ def unpack(package, folder):
 
 def glibc_needed_by(binary):
     return "2." + max(re.findall(r"GLIBC_2\.(\d+)", run("readelf", "--version-info", binary)), key=int)
+
+
+@functools.cache
+def is_sanitized(binary):
+    return re.search(r"lib[at]san\.so", run("readelf", "--dynamic", binary)) is not None
 
 
 class Builds(Hosts):
