@@ -60,8 +60,11 @@ def copy_a_running_job(world, host, item, update):
 
     versions, stop = [bytes([number]) * (1_100_000 + number) for number in range(1, 8)], threading.Event()
 
+    # cp must read the file between two writes, and otherwise rightly exits with 8.
+    pause = 0.5 if host.binary["sanitized"] else 0.03
+
     def train():
-        while not stop.wait(0.03):
+        while not stop.wait(pause):
             versions.append(versions.pop(0))
             (source / "last.ckpt").write_bytes(versions[0])
 
