@@ -24,6 +24,13 @@ else()
   target_include_directories(catch_main SYSTEM PUBLIC support/catch2_v3)
 endif()
 
+# The sanitizer calls this code before it has initialised itself, so it must not be instrumented.
+add_library(leak_roots OBJECT support/leak_roots.cc)
+set_target_properties(leak_roots PROPERTIES COMPILE_OPTIONS -O1)
+if(P2P_SANITIZE STREQUAL "address,undefined")
+  target_link_libraries(p2p PRIVATE leak_roots)
+endif()
+
 # Sanitizers make some tests twenty times as slow.
 set(P2P_TEST_TIMEOUT 120)
 set(P2P_PYTHON_TIMEOUT 300)
