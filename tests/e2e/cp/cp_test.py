@@ -894,7 +894,7 @@ class Failures(Copies):
         # The loader rejects the binary for want of a symbol version, as it does on a host with an old glibc.
         self.login("old", r"""mkdir bin; printf '#!/bin/sh\n/bin/gzip "$@" | sed s/GLIBC_2.17/GLIBC_9.99/' >bin/gzip; chmod +x bin/gzip
                               PATH=$PWD/bin:$PATH CACHE=$PWD""")
-        results = self.cp(self.source, "sparc,old,no-cache,installed:.", code=FAILED)
+        results = self.cp(self.source, "sparc,old,no-cache,installed:.", "--stall-timeout", "2m", code=FAILED)
         self.assertEqual(sorted(host for host, each in results.items() if not each["ok"]), ["old", "sparc"])
         self.assertRegex(results["old"]["message"], f"needs glibc {glibc_needed_by(BINARY)} or later.*GLIBC_9.99.*install a p2p")
         self.assertRegex(results["sparc"]["message"], "sparc64.*install p2p")
