@@ -6,7 +6,10 @@
 #include "content/blob.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
+#include "engine/contents.h"
 #include "engine/network.h"
+#include "engine/notes.h"
+#include "engine/sync/check_notes.h"
 #include "tests/content/memory_content.h"
 #include "tests/engine/hosts.h"
 #include "tests/node/honest_side.h"
@@ -46,6 +49,7 @@ struct OneDownload {
         consumers(
             entry, [] {}, [this] { loop.post(lifetime.guard([this] { download->update(); })); }),
         request{link} {
+    context.check_notes = &check_notes;
     REQUIRE(network.start(false).has_value());
     engine::EntryRecord record{.seeders = link.seeders};
     engine::set_access(record, link, network);
@@ -81,6 +85,9 @@ struct OneDownload {
   engine::Network network;
   std::shared_ptr<GatedCache> cache;
   engine::Context context;
+  engine::Contents contents{context};
+  engine::Notes notes{context, contents};
+  engine::CheckNotes check_notes{context, contents, notes};
   engine::EntryEditor edit;
   const engine::CacheEntry& entry = edit.entry();
   engine::Consumers consumers;
