@@ -8,10 +8,8 @@
 #include <span>
 #include <string_view>
 // The linter's compiler may lack <sanitizer/lsan_interface.h>.
-// NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming)
 extern "C" void __lsan_register_root_region(const void* start, std::size_t bytes);
 extern "C" const char* __lsan_default_options() { return "use_globals=0"; }
-// NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming)
 
 namespace {
 
