@@ -7,6 +7,7 @@
 #include <cstdlib>
 #include <span>
 #include <string_view>
+
 // The linter's compiler may lack <sanitizer/lsan_interface.h>.
 extern "C" void __lsan_register_root_region(const void* start, std::size_t bytes);
 extern "C" const char* __lsan_default_options() { return "use_globals=0"; }
