@@ -25,9 +25,16 @@ int write_plain_zeros(int fd, std::uint64_t offset, std::uint64_t bytes) {
   return 0;
 }
 
+// A reported hole counts only if the file has fewer blocks than its size needs, as in cp(1).
+// Otherwise a file system with a faulty SEEK_DATA would turn data into zeros.
 bool has_data_in(int fd, std::uint64_t offset, std::uint64_t bytes) {
   const off_t data = lseek(fd, static_cast<off_t>(offset), SEEK_DATA);
-  return data < 0 ? errno != ENXIO : static_cast<std::uint64_t>(data) < offset + bytes;
+  if (data < 0 ? errno != ENXIO : static_cast<std::uint64_t>(data) < offset + bytes) return true;
+
+  struct stat status {};
+  if (fstat(fd, &status) != 0) return true;
+  const bool is_sparse = status.st_blocks < status.st_size / S_BLKSIZE;
+  return !is_sparse && offset < static_cast<std::uint64_t>(status.st_size);
 }
 
 bool reaches(int fd, std::uint64_t end) {

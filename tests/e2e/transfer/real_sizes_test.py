@@ -33,6 +33,14 @@ class SystemCalls(Copies):
         self.assert_same(self.source, self.hosts / "a/model")
         return sum(f'{number:03}.jpg"' in self.trace.read_text() for number in range(300))
 
+    def test_a_reported_hole_in_a_file_with_all_its_blocks_is_read(self):
+        source = self.random_file("dense", 1_000_000)
+        faulty = Builds.launcher(self, "faulty", "strace", "-Dfo", str(self.trace), "-P", str(source), "-e", "inject=lseek:error=ENXIO", BINARY)
+        link = self.start("seed", source, "--no-agent", "--listen", "127.0.0.1:0", binary=faulty).first_line()
+        self.assertEqual(self.run_p2p("fetch", link, "-o", "got").wait(), OK)
+        self.assert_same(source, self.folder / "got")
+        self.assertRegex(self.trace.read_text(), "ENXIO.*INJECTED")
+
     def test_a_host_reads_only_what_has_changed_although_all_chunks_move(self):
         files = [self.random_file(f"model/set/{number:03}.jpg", 10_000) for number in range(300)]
         time.sleep(SETTLE_SECONDS)
