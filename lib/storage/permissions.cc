@@ -20,8 +20,12 @@ Permissions for_kept_top(Metadata wanted, const Metadata& existing, Restore rest
   for (const mode_t bits : {S_IRWXG, S_IRWXO})
     if (const mode_t entry = bits & 0555; (granted & entry) != entry) limit_to_source(bits);
 
+  // A folder that stays closed to others keeps its group. The source admits that group's members as
+  // others, so a new group would lock them out.
+  const bool stays_closed = (granted & ~wanted.mode & (S_IROTH | S_IXOTH)) != 0;
+  if (restore != Restore::kAll || stays_closed) wanted.gid = existing.gid;
+
   // The existing bits were meant for the existing group.
-  if (restore != Restore::kAll) wanted.gid = existing.gid;
   if (wanted.gid != existing.gid) limit_to_source(S_IRWXG);
 
   std::erase_if(wanted.xattrs, is_system_xattr);

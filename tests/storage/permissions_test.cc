@@ -57,6 +57,26 @@ TEST_CASE("the permissions of an existing entry follow from the source and the p
   }
 }
 
+TEST_CASE("a top folder keeps its group if it stays closed to others that its source admits") {
+  constexpr std::uint32_t kSource = 10, kExisting = 30;
+  struct Row {
+    std::uint32_t source_mode, existing_mode, mode, group;
+  };
+  const Row rows[] = {
+      {0755, 0750, 0750, kExisting}, {0755, 02770, 02770, kExisting}, {0755, 0751, 0751, kExisting},
+      {0751, 0750, 0750, kExisting}, {0755, 0755, 0755, kSource},     {0777, 0755, 0755, kSource},
+      {0750, 0750, 0750, kSource},
+  };
+  for (const Row& row : rows) {
+    CAPTURE(&row - rows);
+    const ExistingEntry top{ExistingEntry::Kind::kTopFolder, {row.existing_mode, 0, kExisting}};
+    const Permissions got =
+        permissions_for({row.source_mode, 0, kSource}, top, {kMirrorBelowTop, Restore::kAll});
+    CHECK(got.metadata.mode == row.mode);
+    CHECK(got.metadata.gid == row.group);
+  }
+}
+
 TEST_CASE("a kept top folder takes only the user attributes of its source") {
   const Metadata source{.mode = 0755, .xattrs = {{"trusted.a", "new"}, {"user.a", "new"}}};
   const Metadata top{.mode = 0755, .xattrs = {{"trusted.b", "old"}, {"user.b", "old"}}};

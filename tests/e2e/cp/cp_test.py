@@ -496,12 +496,23 @@ class Permissions(Copies):
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
     def test_same_owner_sets_the_group_of_the_top_folder_and_grants_it_no_more_than_the_source(self):
+        self.source.chmod(0o750)
         os.chown(self.source, -1, 3000)
         for host, flags in (("a", []), ("b", ["--update"]), ("c", ["--overwrite"])):
             (top := self.hosts / host / "model").mkdir(parents=True)
             top.chmod(0o2770)
             self.cp("model", f"{host}:", "--same-owner", *flags)
             self.assertEqual((top.stat().st_mode & 0o7777, top.stat().st_gid), (0o2750, 3000))
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_same_owner_keeps_the_group_of_a_top_folder_that_stays_closed(self):
+        self.source.chmod(0o755)
+        for host, flags in (("a", []), ("b", ["--update"]), ("c", ["--overwrite"])):
+            (top := self.hosts / host / "model").mkdir(0o750, parents=True)
+            os.chown(top, 4000, 3000)
+            for _ in range(2):
+                self.cp("model", f"{host}:", "--same-owner", *flags)
+                self.assertEqual((top.stat().st_mode & 0o7777, top.stat().st_uid, top.stat().st_gid), (0o750, 0, 3000))
 
     def test_a_top_folder_that_stays_closed_gets_a_warning(self):
         self.source.chmod(0o700)
