@@ -98,6 +98,11 @@ SyncSituation UrlCopy::situation() const {
   return now;
 }
 
+bool UrlCopy::may_empty_copy() const {
+  const SyncSituation now = situation();
+  return may_delete() && !now.has_data && (now.would_delete_files || needs_all_);
+}
+
 Error missing_object_error(const std::string& path) {
   return corrupt_error(path, kListedButNotFound, "; try again once all objects can be read");
 }

@@ -741,8 +741,9 @@ class Missing(Live):
         self.assertEqual(host.run(*update, "--max-delete", count, "--dry-run", "--json").json_lines()[-1]["updated"]["deleted"], count)
         self.assert_has(host.got, self.files)
 
-        host.run(*update, "--max-delete", count)
-        self.assertEqual(list(host.got.iterdir()), [])
+        for warnings in (1, 0):
+            self.assertEqual(host.run(*update, "--max-delete", count).error_text().count("--delete empties the copy"), warnings)
+            self.assertEqual(list(host.got.iterdir()), [])
 
     def test_max_delete_also_lets_cp_empty_the_copy(self):
         self.sync(host := self.host())
@@ -750,7 +751,7 @@ class Missing(Live):
         copy = ("cp", PREFIX, f"a:{host.got}", "-T", "--rsh", f"XDG_CACHE_HOME={self.folder} sh -s", "--update", "--delete", "--max-delete")
         self.assertEqual(host.start(*copy, 1).wait(), LIMIT)
         self.assert_has(host.got, self.files)
-        host.run(*copy, 100)
+        self.assertIn("--delete empties the copy", host.run(*copy, 100).error_text())
         self.assertEqual(list(host.got.iterdir()), [])
 
     @cases(ALONE, AGENT, ONLY_COPY)
