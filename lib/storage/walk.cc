@@ -95,7 +95,8 @@ constexpr std::array<NoteWording, WalkReport::kTopics> kNoteWordings = {{
      "$0 out of the folder, and may be dangling in a copy: $1; pass -L (--dereference) to seed the "
      "targets instead"},
     {"private file or folder", "private files or folders",
-     "$0 will be readable by other users in a copy: $1; pass --archive to keep modes"},
+     "$0 will be readable by other users in a copy, and through an agent's --http: $1; pass "
+     "--archive to keep modes, or --exclude to skip files"},
     {"file", "files", "$0 will lose the setuid or setgid bit: $1; pass --archive to keep modes"},
     {"name contains", "names contain",
      "older versions of p2p cannot fetch this, because $0 a backslash: $1"},

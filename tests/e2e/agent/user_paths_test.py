@@ -1,6 +1,8 @@
 """Paths that a user gives to the agent: on a disk that is unmounted later, or where the agent cannot read them."""
 
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import unittest
@@ -8,7 +10,7 @@ import unittest
 from tests.e2e.object_stores.live_objects_test import cases
 from tests.e2e.support.builds import Builds
 from tests.kit.harness import BINARY, LIMIT
-from tests.kit.hosts import CHUNK, Host, Hosts
+from tests.kit.hosts import CHUNK, Host, Hosts, http_get
 from tests.kit.waiting import wait_until
 
 NOBODY = 65534
@@ -111,6 +113,40 @@ class Publishing(Paths):
         self.host.run("gc")
         self.assertEqual(len(self.host.listed()), 1 - copies)
         self.assert_served(link, self.build)
+
+    def test_seed_prints_how_to_unpin_the_earlier_versions_of_its_path_only(self):
+        def seed(path):
+            return re.findall(r"earlier version.*`p2p (unpin .*)`", self.host.run("seed", path).error_text())
+
+        def pinned():
+            return {entry["id"] for entry in self.host.run("list", "--json").json_lines() if entry["pinned"]}
+
+        self.start_cluster(key=True)
+        self.start_blind_agent(DENIED)
+        self.assertEqual(seed(self.random_folder("home/other/build", 10)), [])
+        namesake = pinned()
+        self.assertEqual(seed(self.build), [])
+        for night in range(2):
+            before = pinned()
+            (self.build / "night").write_text(str(night))
+            command, = seed("home/build/")
+        newest = pinned() - before
+        self.assertEqual(len(pinned()), 4)
+
+        self.host.run(*shlex.split(command))
+        self.assertEqual(pinned(), namesake | newest)
+        self.assertEqual(seed(self.build), [])
+
+    def test_seed_warns_of_the_private_files_that_http_serves(self):
+        self.start_cluster(key=True)
+        self.start_blind_agent(DENIED)
+        self.random_file("home/build/.env", 10).chmod(0o600)
+        for flags, status in (((), 200), (("--archive",), 403), (("--exclude", ".env"), 404)):
+            said = self.host.run("seed", self.build, *flags).error_text()
+            self.assertEqual(bool(re.search(r"--http: \.env; .*--archive.*--exclude", said)), status == 200, said)
+            [entry] = self.host.run("list", "--json").json_lines()
+            self.assertEqual(http_get(self.host.http, f"/content/{entry['id']}/.env")[0], status)
+            self.host.run("rm", entry["id"])
 
 
 if __name__ == "__main__":

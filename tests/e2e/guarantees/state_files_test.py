@@ -69,6 +69,7 @@ OTHER_ROWS = ("models of the Helm chart",  # kubernetes_test.Volumes
               "manifest with", "manifest of an [archive]", "key `", "keys `", "the blob kind", "a mount's cache", "marker of", "a user's grants",
               "the mirror's second entry",  # images_setup_test
               "replaced folders",  # placeholders_test
+              "the versions of a path",  # user_paths_test
               "the path of a store",  # init_test.Recovery
               "the service's access",  # service_store_test
               "signature of", "a turn of `cp`", "a user's key",

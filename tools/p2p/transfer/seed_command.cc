@@ -11,6 +11,7 @@
 #include "agent/store_client.h"
 #include "base/counted.h"
 #include "base/exit_code.h"
+#include "base/shell_word.h"
 #include "base/units.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
@@ -184,8 +185,10 @@ class SeedRun {
     stored_ = *std::move(imported);
 
     // A release and a request for replicas make their own references.
-    if (!options_.on_link && !wants_copies(options_))
+    if (!options_.on_link && !wants_copies(options_)) {
       P2P_TRY(agent::set_pinned(*callee_.agent, stored_->content().hex(), {true}));
+      warn_of_earlier_pins();
+    }
 
     P2P_ASSIGN(const Link link, agent::link_of(*callee_.agent, stored_->content().hex()));
     seeded_ = engine::Seeded{link, true};
@@ -214,6 +217,22 @@ class SeedRun {
   }
 
  private:
+  // The pins stay, since the links of those versions may be in use.
+  void warn_of_earlier_pins() const {
+    const auto earlier = record_pinned_version(*callee_.agent, options_.paths, stored_->content());
+    if (!earlier)
+      return net::log_warn("cannot look for earlier pinned versions: ", earlier.error().message);
+    if (earlier->empty()) return;
+
+    std::string command = "p2p unpin ";
+    if (demands_agent(options_.agent))
+      command += "--agent " + shell_word(callee_.agent->socket().string()) + " ";
+    net::log_warn("the agent's store still pins ", counted(earlier->size(), "earlier version"),
+                  " of ", absl::StrJoin(options_.paths, ", "),
+                  "; if only the new link is needed, run `", command, absl::StrJoin(*earlier, " "),
+                  "`");
+  }
+
   Status use_agent(engine::SeedRequest& request) {
     P2P_ASSIGN(request.trackers, parse_trackers(options_.trackers));
     request.is_transient = stays_ || wants_copies(options_) || options_.is_pinned_by_caller;

@@ -9,6 +9,10 @@
 #include "engine/local_engine.h"
 #include "engine/network.h"
 #include "net/lifetime.h"
+#include "os/private_file.h"
+#include "os/state_file.h"
+#include "os/state_folder.h"
+#include "storage/hash_cache.h"
 #include "storage/scan.h"
 #include "tools/p2p/engine_choice.h"
 
@@ -84,6 +88,28 @@ Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
       "it has no space for ", format_bytes(bytes),
       ". Move the files to a folder that the agent can read, which needs no copy. Or enlarge the "
       "store: see `p2p status`, the agent's --max-size and `p2p set-store`");
+}
+
+Result<std::vector<std::string>> record_pinned_version(const agent::Client& agent,
+                                                       const std::vector<std::string>& paths,
+                                                       const ContentId& content) {
+  Hasher hasher;
+  for (const std::string& path : paths) {
+    P2P_ASSIGN(const Digest key, HashCache::key_of(path, 0));
+    hasher.update(key.view());
+  }
+  P2P_ASSIGN(const std::filesystem::path folder, make_state_folder("pinned-seeds"));
+  const std::string prefix = folder / (hasher.finish().hex() + ".");
+  P2P_TRY(write_private_file(prefix + content.hex(), "", Replace::kYes));
+
+  std::vector<std::string> earlier;
+  P2P_ASSIGN(const auto listed, agent::list_contents(agent));
+  for (const engine::ListedContent& each : listed) {
+    if (each.id == content.hex() || !each.pins.contains(engine::kOperator)) continue;
+    P2P_ASSIGN(const bool is_version, path_exists(prefix + each.id));
+    if (is_version) earlier.push_back(each.id.substr(0, content.short_hex().size()));
+  }
+  return earlier;
 }
 
 }  // namespace p2p::cli

@@ -15,4 +15,11 @@ Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
                                                           const agent::Client& agent,
                                                           engine::SeedRequest request);
 
+// Records that `seed` has pinned `content` as a copy of `paths`. Returns the short ids of their
+// other versions that the operator still pins. A name would not do, since other paths may have it
+// too.
+Result<std::vector<std::string>> record_pinned_version(const agent::Client& agent,
+                                                       const std::vector<std::string>& paths,
+                                                       const ContentId& content);
+
 }  // namespace p2p::cli
