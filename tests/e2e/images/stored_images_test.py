@@ -1,4 +1,4 @@
-"""`pin`, `unpin`, `rm` and `list` of images that share a base layer."""
+"""`pin`, `unpin`, `rm`, `verify` and `list` of images that share a base layer."""
 
 import json
 import os
@@ -8,7 +8,8 @@ import subprocess
 import unittest
 
 from tests.e2e.replicas.replicas_images_test import APP, INDEX, OWN, Images
-from tests.kit.harness import BINARY, USAGE
+from tests.kit.harness import BINARY, CORRUPT, USAGE, flip_bytes
+from tests.kit.hosts import files_in
 from tests.kit.released_binaries import NoBinary, released_binary
 from tests.kit.upstream import sha256
 from tests.kit.waiting import DEADLINE
@@ -147,6 +148,31 @@ class References(Images):
             self.assert_pins(5)
             self.node.run("unpin", OTHER)
             self.assert_pins(0)
+
+    def corrupt(self, data):
+        path, = (path for path in files_in(self.node.store) if path.read_bytes() == data)
+        flip_bytes(path, [10])
+        return path
+
+    def test_verify_reports_a_corrupt_layer_that_a_later_image_shares(self):
+        self.corrupt(self.base)
+        self.assert_refused(self.node.start("verify", APP, "--stall-timeout", "1s"), (CORRUPT, f"{APP}.* is corrupt"))
+
+    def test_verify_repairs_a_manifest_and_then_its_layers(self):
+        intact, = self.node.run("verify", APP, "--json").json_lines()
+        self.assertEqual((intact["name"], round(intact["bytes"] / 1024), intact["repaired"]), (APP, 294, False))
+        self.mirror().run("images", "fetch", APP)
+        own, = (entry["digest"] for entry in json.loads(self.index)["manifests"] if entry["platform"]["architecture"] == OWN)
+        self.corrupt(self.registry.resources[f"/v2/app/manifests/{own}"][1])
+        base = self.corrupt(self.base)
+        self.assertEqual(self.node.run("verify", APP, "--json").json_lines(), [intact | {"repaired": True}])
+        self.assertEqual(base.read_bytes(), self.base)
+
+    def test_verify_names_the_parts_that_are_not_stored(self):
+        self.node.run("rm", self.base_id())
+        partial = self.node.run("verify", APP, "--json")
+        self.assertIn("warning: only a part", partial.error_text())
+        self.assertEqual(partial.json_lines()[0]["missing"], [f"sha256:{sha256(self.base)}"])
 
     def test_only_a_terminal_gets_one_row_for_each_image(self):
         self.node.run("pin", APP)

@@ -181,6 +181,26 @@ Result<engine::Changed> ImageReferences::remove() const {
   return changed;
 }
 
+Result<agent::Verified> ImageReferences::verify(double timeout_seconds) {
+  agent::Verified all{image_.name};
+  Ids checked;
+  for (Ids ids = image_.blobs; !ids.empty(); ids = without(image_.blobs, checked)) {
+    const auto done = agent::verify_stored(agent_, absl::StrJoin(ids, ","), timeout_seconds);
+    if (!done) return done.error().prefixed("checking the blobs of " + image_.name + ": ");
+    all.bytes += done->bytes;
+    all.repaired |= done->repaired;
+    checked.insert(checked.end(), ids.begin(), ids.end());
+
+    // A corrupt manifest hides its layers until it is repaired.
+    if (!image_.missing.empty()) P2P_TRY(load());
+  }
+
+  if (!image_.missing.empty())
+    net::log_warn("only a part of ", image_.name, " was verified; the store lacks ",
+                  absl::StrJoin(image_.missing, ", "));
+  return all;
+}
+
 std::vector<ListedContent> with_image_rows(std::vector<ListedContent> rows,
                                            const std::vector<StoredImage>& images) {
   std::map<std::string, ListedContent> by_id;

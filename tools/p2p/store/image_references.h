@@ -1,5 +1,5 @@
-// Applies `pin`, `unpin`, `rm` and `list` to an image, which is several blobs that other images
-// may share. Calls block.
+// Applies `pin`, `unpin`, `rm`, `verify` and `list` to an image, which is several blobs that other
+// images may share. Calls block.
 #pragma once
 
 #include <map>
@@ -25,6 +25,9 @@ class ImageReferences {
   Result<engine::Changed> unpin() const;
   // Spares the blobs that other images have too.
   Result<engine::Changed> remove() const;
+  // Rehashes and repairs every stored blob. Missing parts only get a warning, since a runtime does
+  // not pull the layers that it has.
+  Result<agent::Verified> verify(double timeout_seconds);
 
  private:
   using Ids = std::vector<std::string>;

@@ -24,6 +24,7 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
+#include "tools/p2p/store/image_references.h"
 #include "tools/p2p/subject.h"
 #include "tools/p2p/transfer/fetch_progress.h"
 #include "tools/p2p/transfer/update_preview.h"
@@ -229,14 +230,17 @@ Result<int> verify_in_store(const VerifyOptions& options) {
   P2P_TRY(agent);
   P2P_ASSIGN(const std::string text, read_link_text(options.subject));
   const auto link = parse_pasted_link(text);
-  P2P_ASSIGN(
-      const agent::Verified done,
-      agent::verify_stored(*agent, link ? link->content.hex() : text, options.timeout_seconds));
+  const std::string content = link ? link->content.hex() : text;
+  P2P_ASSIGN(auto image, ImageReferences::find(*agent, content));
+  P2P_ASSIGN(const agent::Verified done,
+             image ? image->verify(options.timeout_seconds)
+                   : agent::verify_stored(*agent, content, options.timeout_seconds));
+
+  nlohmann::json json = {
+      {"name", done.name}, {"bytes", done.bytes}, {"matches", true}, {"repaired", done.repaired}};
+  if (image && !image->missing().empty()) json["missing"] = image->missing();
   if (options.json)
-    print_json({{"name", done.name},
-                {"bytes", done.bytes},
-                {"matches", true},
-                {"repaired", done.repaired}});
+    print_json(json);
   else
     print("the agent's copy of ", net::terminal_text(done.name),
           done.repaired ? " was corrupt, and is repaired: " : " matches: ",
