@@ -117,6 +117,18 @@ class References(Images):
         self.node.run("unpin", APP)
         self.assert_pins(0)
 
+    def test_an_earlier_versions_pin_does_not_end_through_another_tag(self):
+        stable = "r.test/app:stable"
+        self.registry.put("app", INDEX, self.index, "stable")
+        self.node.run("images", "fetch", stable)
+        for commands in ([], ["unpin"], ["pin", "unpin"], ["rm"]):
+            self.node.run("pin", *(blob["id"] for blob in self.blobs() if blob["name"] == stable))
+            for command in commands:
+                self.node.run(command, APP)
+            self.assert_pins(5)
+            self.node.run("unpin", stable)
+            self.assert_pins(0)
+
     def test_rm_ends_an_earlier_versions_pin_on_a_shared_layer(self):
         self.node.run("pin", *(blob["id"] for blob in self.blobs()))
         self.node.run("unpin", APP)
@@ -132,7 +144,7 @@ class References(Images):
             self.node.run("unpin", second)
             self.assert_pins(0)
 
-    def test_the_last_release_ends_an_images_pin(self):
+    def test_version_0_5_ends_an_images_pin(self):
         try:
             released = str(released_binary("2c84110"))
         except NoBinary as why:

@@ -107,6 +107,30 @@ Result<engine::Changed> ImageReferences::change(const Ids& ids,
   return agent::set_pinned(agent_, absl::StrJoin(ids, ","), how);
 }
 
+// An unnamed pin of a manifest with several tags belongs to those that its pinned blobs are named
+// after, since versions before 0.6.0 pinned blobs by name. Recording that for the other tags keeps
+// a change of this one from ending their pin.
+Status ImageReferences::assign_unnamed_pins() {
+  bool has_assigned = false;
+  for (const StoredImage& other : others_) {
+    const auto is_shared_root = [&](const ListedContent& root) {
+      return has_unnamed_pin(root) && std::ranges::count(image_.roots, root.id) > 0;
+    };
+    const auto is_pinned_by_name = [&](const ListedContent& blob) {
+      return has_unnamed_pin(blob) && images::image_name_of(blob.name) == other.name;
+    };
+    if (!any_of(other.roots, is_shared_root) || !any_of(other.blobs, is_pinned_by_name)) continue;
+
+    Ids pinned = other.blobs;
+    std::erase_if(pinned, [&](const std::string& id) { return !any_of({id}, has_operators_pin); });
+    P2P_TRY(change(pinned, {true, engine::kImageOwner + other.name}));
+    has_assigned = true;
+  }
+
+  if (has_assigned) P2P_TRY(load());
+  return {};
+}
+
 // By its digest, since the tag may have moved.
 Status ImageReferences::fetch_missing() const {
   P2P_ASSIGN(images::ImageName name, images::parse_image_name(image_.name));
@@ -119,6 +143,8 @@ Status ImageReferences::fetch_missing() const {
 }
 
 Result<engine::Changed> ImageReferences::pin() {
+  P2P_TRY(assign_unnamed_pins());
+
   P2P_ASSIGN(engine::Changed changed, change(image_.blobs, {true, owner()}));
   if (image_.missing.empty()) return changed;
 
@@ -152,7 +178,9 @@ Status ImageReferences::release(const Ids& ids) const {
   return {};
 }
 
-Result<engine::Changed> ImageReferences::unpin() const {
+Result<engine::Changed> ImageReferences::unpin() {
+  P2P_TRY(assign_unnamed_pins());
+
   // A layer keeps the pin even if its manifest was removed by its id.
   std::set<std::string> ids(image_.blobs.begin(), image_.blobs.end());
   for (const auto& [id, content] : contents_)
@@ -163,7 +191,9 @@ Result<engine::Changed> ImageReferences::unpin() const {
   return end_own_pin({image_.blobs.front()});
 }
 
-Result<engine::Changed> ImageReferences::remove() const {
+Result<engine::Changed> ImageReferences::remove() {
+  P2P_TRY(assign_unnamed_pins());
+
   // A further tag of the same manifest keeps it only by a pin.
   Ids unshared = blobs_except(
       image_.blobs, [&](const StoredImage& other) { return other.digest != image_.digest; });

@@ -22,9 +22,9 @@ class ImageReferences {
   // since scripts have always been able to pin such an image.
   Result<engine::Changed> pin();
   const std::vector<std::string>& missing() const { return image_.missing; }
-  Result<engine::Changed> unpin() const;
+  Result<engine::Changed> unpin();
   // Spares the blobs that other images have too.
-  Result<engine::Changed> remove() const;
+  Result<engine::Changed> remove();
   // Rehashes and repairs every stored blob. Missing parts only get a warning, since a runtime does
   // not pull the layers that it has.
   Result<agent::Verified> verify(double timeout_seconds);
@@ -37,6 +37,7 @@ class ImageReferences {
       : agent_(std::move(agent)), image_{std::move(name)} {}
   // False if the agent knows no such name.
   Result<bool> load();
+  Status assign_unnamed_pins();
   Status fetch_missing() const;
   Result<engine::Changed> end_own_pin(const Ids& ids) const;
   // Ends this image's pin on these blobs, and the operator's where no other image needs it.

@@ -229,7 +229,7 @@ Result<int> pin_contents(const StoreFlags& options) {
 
 Result<int> unpin_contents(const StoreFlags& options) {
   return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
-    P2P_ASSIGN(const auto image, ImageReferences::find(agent, content));
+    P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
     P2P_ASSIGN(engine::Changed changed,
                image ? image->unpin() : agent::set_pinned(agent, content, {false}));
     P2P_SET(changed, unpin_removed_releases(agent, changed));
@@ -243,7 +243,7 @@ Result<int> unpin_contents(const StoreFlags& options) {
 
 Result<int> remove_contents(const StoreFlags& options) {
   return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
-    P2P_ASSIGN(const auto image, ImageReferences::find(agent, content));
+    P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
     P2P_ASSIGN(const engine::Changed changed,
                image ? image->remove() : agent::remove_content(agent, content));
     if (!changed.pinned_title.empty())
