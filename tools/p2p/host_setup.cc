@@ -11,6 +11,7 @@
 #include <cerrno>
 #include <cstdlib>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
@@ -95,16 +96,17 @@ Result<HostSetup> HostSetup::find() {
     return usage_error("no folder for the configuration; set HOME or XDG_CONFIG_HOME");
   if (!setup.has_services_) return setup;
   if (const auto unit = installed_unit("agent")) {
-    P2P_ASSIGN(const std::string text, read_whole_file(*unit, kMaxUnitBytes));
+    P2P_ASSIGN(std::string text, read_whole_file(*unit, kMaxUnitBytes));
+    // A flag's value may follow "=", be quoted, or stand on a continuation line.
+    absl::StrReplaceAll({{"=", " "}, {"\"", ""}, {"'", ""}, {"\\\n", " "}, {"\t", " "}}, &text);
+    absl::RemoveExtraAsciiWhitespace(&text);
     const auto reads = [&](const char* folder) {
       return text.find(absl::StrCat("--config ", folder, "/agent.toml")) != std::string::npos;
     };
     if (reads(kTarballFolder))
       setup.folder_ = kTarballFolder;
     else if (!reads(kSystemFolder))
-      return exists_error(unit->string() +
-                          " does not read /etc/p2p/agent.toml; configure that service by "
-                          "hand, or remove it");
+      setup.foreign_unit_ = unit;
   }
   const char* const name = std::getenv("SUDO_USER");
   if (const passwd* const user = name ? getpwnam(name) : nullptr; user && user->pw_uid != 0) {
@@ -112,6 +114,13 @@ Result<HostSetup> HostSetup::find() {
     setup.caller_id_ = user->pw_uid;
   }
   return setup;
+}
+
+Status HostSetup::check_unit() const {
+  if (!foreign_unit_) return {};
+  return exists_error(
+      foreign_unit_->string(),
+      " does not read /etc/p2p/agent.toml; configure that service by hand, or remove it");
 }
 
 Result<ServiceConfig> HostSetup::read_config(const std::string& service) const {

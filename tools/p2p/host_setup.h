@@ -38,6 +38,8 @@ class HostSetup {
   static Result<HostSetup> find();
 
   bool has_services() const { return has_services_; }
+  // Fails if the agent's unit does not name the configuration in folder().
+  Status check_unit() const;
   const std::filesystem::path& folder() const { return folder_; }
   std::filesystem::path config_of(const std::string& service) const {
     return folder_ / (service + ".toml");
@@ -59,6 +61,7 @@ class HostSetup {
 
   bool has_services_ = false;
   std::filesystem::path folder_;
+  std::optional<std::filesystem::path> foreign_unit_;
   std::string caller_;  // empty: this process's own user
   uid_t caller_id_ = 0;
   gid_t group_ = 0;

@@ -17,6 +17,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
@@ -90,24 +91,55 @@ struct ServiceAccount {
   std::string name;
   uid_t user;
   gid_t group;
+  std::vector<gid_t> supplementary_groups = {};
 };
 
+Result<gid_t> service_group(const std::string& name) {
+  if (gid_t id = 0; absl::SimpleAtoi(name, &id)) return id;
+  if (const group* const found = getgrnam(name.c_str())) return found->gr_gid;
+  return io_error("the group ", name, " of p2p-agent.service does not exist");
+}
+
+std::vector<gid_t> groups_of_user(const std::string& name, gid_t primary) {
+  std::vector<gid_t> groups(1);
+  int count = 1;
+  while (getgrouplist(name.c_str(), primary, groups.data(), &count) < 0)
+    groups.resize(static_cast<std::size_t>(count));
+  groups.resize(static_cast<std::size_t>(count));
+  return groups;
+}
+
+// Users and groups are names or numbers, and the default user is root (systemd.exec(5)). A unit
+// that is not installed yet will have p2p's user.
 Result<ServiceAccount> service_account() {
   std::string name = agent_unit_setting("User");
-  if (name.empty()) name = kServiceUser;
-  const passwd* const found = getpwnam(name.c_str());
-  if (found == nullptr) return io_error("the user ", name, " of p2p-agent.service does not exist");
-  return ServiceAccount{name, found->pw_uid, found->pw_gid};
+  if (name.empty()) name = agent_unit_setting("ExecStart").empty() ? kServiceUser : "root";
+  const std::string primary = agent_unit_setting("Group");
+
+  ServiceAccount account{name, 0, 0};
+  const bool is_number = absl::SimpleAtoi(name, &account.user);
+  if (const passwd* const found = is_number ? getpwuid(account.user) : getpwnam(name.c_str()))
+    account = {found->pw_name, found->pw_uid, found->pw_gid};
+  else if (!is_number || primary.empty())
+    return io_error("the user ", name, " of p2p-agent.service does not exist");
+  if (!primary.empty()) P2P_SET(account.group, service_group(primary));
+
+  account.supplementary_groups = groups_of_user(account.name, account.group);
+  const std::vector<std::string> further =
+      absl::StrSplit(agent_unit_setting("SupplementaryGroups"), ' ', absl::SkipEmpty());
+  for (const std::string& each : further)
+    P2P_SET(account.supplementary_groups.emplace_back(), service_group(each));
+  return account;
 }
 
 // Asks the kernel as that user, so that groups and ACLs count. The folders above are not checked.
 Result<bool> has_access(const ServiceAccount& account, const fs::path& folder, const char* name,
                         int mode) {
   enum Answer { kAllowed, kDenied, kUnknown };
+  const std::vector<gid_t>& groups = account.supplementary_groups;
   const pid_t child = fork();
   if (child == 0) {
-    if (chdir(folder.c_str()) != 0 || initgroups(account.name.c_str(), account.group) != 0)
-      _exit(kUnknown);
+    if (chdir(folder.c_str()) != 0 || setgroups(groups.size(), groups.data()) != 0) _exit(kUnknown);
     if (setgid(account.group) != 0 || setuid(account.user) != 0) _exit(kUnknown);
     _exit(access(name, mode) == 0 ? kAllowed : kDenied);
   }
@@ -118,18 +150,24 @@ Result<bool> has_access(const ServiceAccount& account, const fs::path& folder, c
   return io_error("cannot check the access of the user ", account.name, " to ", folder.string());
 }
 
+Result<bool> may_write_store(const ServiceAccount& account, const fs::path& store) {
+  P2P_ASSIGN(const bool is_writable, has_access(account, store, ".", W_OK));
+  if (!is_writable || !is_store(store)) return is_writable;
+  return has_access(account, store, "lock", W_OK);
+}
+
 // Returns false if the service could use the folder already.
 Result<bool> give_store_to(const ServiceAccount& account, const fs::path& store) {
   std::error_code failure;
   fs::create_directories(store, failure);
   if (failure) return system_error("create", store, failure.value());
 
-  P2P_ASSIGN(bool is_usable, has_access(account, store, ".", W_OK));
-  if (is_usable && is_store(store)) P2P_SET(is_usable, has_access(account, store, "lock", W_OK));
+  P2P_ASSIGN(const bool is_usable, may_write_store(account, store));
   if (is_usable) return false;
 
   P2P_TRY(check_can_become_store(store));
-  P2P_TRY(run_program({"chown", "-R", "-P", account.name + ":", store}));
+  P2P_TRY(
+      run_program({"chown", "-R", "-P", absl::StrCat(account.user, ":", account.group), store}));
   if (chmod(store.c_str(), 0750) != 0) return system_error("set the permissions of", store, errno);
   return true;
 }
@@ -178,9 +216,23 @@ Result<bool> set_drop_in(const std::string& text) {
   return true;
 }
 
+// Whether ProtectSystem= or ProtectHome= covers the path (systemd.exec(5)).
+bool is_protected(const fs::path& path) {
+  const auto is_on = [](const std::string& value) { return !value.empty() && value != "no"; };
+  const auto is_below = [&](std::initializer_list<const char*> folders) {
+    return std::ranges::any_of(folders, [&](const char* each) { return lies_in(path, each); });
+  };
+
+  const std::string level = agent_unit_setting("ProtectSystem");
+  if (level == "strict") return true;
+  if (is_below({"/etc"})) return level == "full";
+  if (is_below({"/usr", "/boot", "/efi"})) return is_on(level);
+  return is_below({"/home", "/root", "/run/user"}) && is_on(agent_unit_setting("ProtectHome"));
+}
+
 // `systemctl show` separates paths by spaces, and may add quotes, a prefix or options.
 bool is_writable_in_sandbox(const fs::path& store) {
-  if (agent_unit_setting("ProtectSystem") != "strict") return true;
+  if (!is_protected(resolved_path(store))) return true;
 
   std::string listed = absl::StrCat(" ", kServiceStateFolder, " ");
   for (const char* name : {"ReadWritePaths", "BindPaths"}) listed += agent_unit_setting(name) + " ";
@@ -251,6 +303,18 @@ Result<bool> prepare_service_store(const fs::path& store) {
   P2P_ASSIGN(const auto closed, closed_parent(account, real));
   P2P_ASSIGN(const bool has_new_unit, set_drop_in(drop_in_text(real, closed)));
   return has_new_owner || has_new_unit;
+}
+
+bool works_without_drop_in(const fs::path& store) {
+  if (may_exist(kStoreDropIn)) return false;
+  if (store.empty()) return true;
+  if (!check_service_can_use(store) || !is_writable_in_sandbox(store)) return false;
+
+  const fs::path real = resolved_path(store);
+  const auto account = service_account();
+  if (!account || !may_write_store(*account, real).value_or(false)) return false;
+  const auto closed = closed_parent(*account, real);
+  return closed && !*closed;
 }
 
 std::optional<std::string> larger_disk_advice(const fs::path& folder) {

@@ -21,6 +21,10 @@ Status check_service_can_use(const std::filesystem::path& store);
 // the default store, which needs neither. Returns whether anything has changed.
 Result<bool> prepare_service_store(const std::filesystem::path& store);
 
+// Whether p2p has written no drop-in, and the service can use the store as it is. False if in
+// doubt.
+bool works_without_drop_in(const std::filesystem::path& store);
+
 // Names --store, if another local disk has much more free space than that of `folder`.
 std::optional<std::string> larger_disk_advice(const std::filesystem::path& folder);
 

@@ -11,11 +11,12 @@ from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, EndToEnd
 
 DEPLOY = ROOT / "tools/deploy"
+UNIT = "/etc/systemd/system/p2p-agent.service"
 DROP_IN = "/etc/systemd/system/p2p-agent.service.d/p2p-store.conf"
 SYSTEMCTL = f"""#!/bin/sh
 echo "$*" >>/run/systemctl.log
 case $1$2 in
-  show--value) cat /etc/systemd/system/p2p-agent.service {DROP_IN} 2>/dev/null | sed -n "s/^${{3#*=}}=//p" | tr -d '"' ;;
+  show--value) cat {UNIT} {DROP_IN} 2>/dev/null | sed -n "s/^${{3#*=}}=//p" | tr -d '"' ;;
   show*) printf 'LoadState=loaded\\nActiveState=active\\n' ;;
 esac
 """
@@ -92,12 +93,40 @@ class Service(EndToEnd):
             echo '[agent]' >agent.toml; sh install.sh; test ! -e {DROP_IN}""")
         self.assertEqual(said.split(), ["installed", "unchanged", "p2p", "installed", "installed"])
 
+    def install_with_unit(self, edit, owner, store="/srv/p2p"):
+        """Returns the result of install.sh, the store's owner and mode, and the drop-in's path if there is one."""
+        return self.run_host(f"""
+            p2p init >/dev/null 2>&1; useradd -u 4000 -g users operator4000; sed -i '{edit}' {UNIT}
+            mkdir -m 770 {store}; chown {owner} {store}
+            cd /run/deploy; printf '[agent]\\nstore = "{store}"\\n' | tee /etc/p2p/agent.toml >agent.toml
+            sh install.sh; stat -c '%u:%g %a' {store}; ls {DROP_IN} 2>/dev/null || true""").split()
+
+    def test_deploy_sh_leaves_a_store_alone_that_the_service_can_use(self):
+        numeric = "s/^User=.*/User=4000/"
+        for edit, owner in ((numeric, "4000:0"), ("s/^User=.*/User=4001/", "4001:0"), ("/^User=/d", "0:0"), ("s/^Group=.*/Group=3000/", "0:3000"),
+                            ("/^Group=/a SupplementaryGroups=users 3000", "0:3000"), (f"{numeric}; s/--config /--config=/", "4000:0"),
+                            (f"{numeric}; s|^ExecStart=.*|ExecStart=/opt/wrapper|", "4000:0")):
+            with self.subTest(edit):
+                self.assertEqual(self.install_with_unit(f"s|^UMask=|ReadWritePaths=/srv\\n&|; {edit}", owner), ["unchanged", owner, "770"])
+
+    def test_deploy_sh_sets_up_a_store_that_an_adapted_unit_cannot_use(self):
+        edit = "s/^User=.*/User=4000/; s/^Group=.*/Group=3000/; s/--config /--config=/"
+        self.assertEqual(self.install_with_unit(edit, "0:0"), ["installed", "4000:3000", "750", DROP_IN])
+        self.assertEqual(self.install_with_unit(edit, "4000:0"), ["installed", "4000:0", "770", DROP_IN])
+        self.assertEqual(self.install_with_unit(f"{edit}; s/=strict/=full/", "4000:0", "/home/p2p"), ["installed", "4000:0", "770", DROP_IN])
+
+    def test_a_unit_with_another_configuration_is_not_set_up(self):
+        said = self.run_host(f"""
+            p2p init; echo 'store = "/srv/p2p"' >>/etc/p2p/agent.toml; sed -i 's|--config .*|--config=/opt/agent.toml|' {UNIT}
+            for command in init set-store 'set-store /srv/p2p'; do p2p $command || echo "code $?"; done; test ! -e /srv/p2p""")
+        self.assertEqual(re.findall(r"code (\d+)", said), ["7"] * 3)
+
     @unittest.skipUnless(shutil.which("ansible-playbook"), "needs ansible-playbook")
     def test_ansible_follows_the_configured_store(self):
         plays = [{"hosts": "localhost", "gather_facts": False, "roles": ["p2p"], "vars": {"p2p_agent_flags": flags}}
                  for flags in ({"store": "/srv/p2p"}, {"store": "/srv/p2p"}, {}, {})]
         said = self.run_host(f"""
-            p2p init; p2p agent --store other 2>log &
+            p2p init; sed -i "s/^User=.*/User=$(id -u p2p)/; s/--config /--config=/" {UNIT}; p2p agent --store other 2>log &
             cd /run/deploy/ansible; echo '{json.dumps(plays)}' >test.yml; ansible-playbook -c local -i localhost, test.yml
             test "$(stat -c %U /srv/p2p)" = p2p; test ! -e {DROP_IN}""")
         self.assertEqual(re.findall(r"for its store\].*\n(\w+)", said), ["changed", "ok", "changed", "ok"], said)

@@ -68,6 +68,7 @@ Error in_other_cluster(const std::filesystem::path& file) {
 
 Result<HostFiles> read_host_files(const JoinOptions& options) {
   P2P_ASSIGN(HostSetup setup, HostSetup::find());
+  P2P_TRY(setup.check_unit());
   if (const auto folder = joined_folder(); folder && *folder != setup.folder())
     return exists_error("p2p is set up in ", folder->string(), "; run this ",
                         setup.has_services() ? "after you have moved that away" : "with sudo");

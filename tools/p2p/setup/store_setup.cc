@@ -54,20 +54,36 @@ Status pass_on_identity(const HostSetup& setup, const fs::path& store) {
   return setup.write(file, first.value_or(before), HostSetup::Readers::kAll);
 }
 
-Result<int> set_store(const SetStoreOptions& options) {
-  P2P_ASSIGN(HostSetup setup, HostSetup::find());
-  const fs::path file = setup.config_of("agent");
-  if (access(file.c_str(), F_OK) != 0)
-    return usage_error(Cause::kNotFound, "no agent is configured in ", setup.folder().string(),
-                       "; run this with sudo, or pass --store to `p2p init` or `p2p join`");
-  P2P_ASSIGN(ServiceConfig agent, setup.read_config("agent"));
-  P2P_TRY(choose_store(setup, agent, options.folder));
+// Returns whether anything has changed.
+Result<bool> apply_store(HostSetup& setup, ServiceConfig& agent, const std::string& folder) {
+  // Installers run this on every host, including those whose unit an operator has adapted.
+  const std::string configured = agent.first("store");
+  if (folder.empty() && setup.has_services() && works_without_drop_in(configured)) {
+    if (!configured.empty()) P2P_TRY(pass_on_identity(setup, configured));
+    return false;
+  }
+
+  P2P_TRY(setup.check_unit());
+  P2P_TRY(choose_store(setup, agent, folder));
 
   P2P_TRY(setup.prepare());
   P2P_ASSIGN(const bool has_new_service, prepare_store(setup, agent));
-  if (agent.is_changed()) P2P_TRY(setup.write(file, agent.text(), HostSetup::Readers::kAll));
+  if (agent.is_changed())
+    P2P_TRY(setup.write(setup.config_of("agent"), agent.text(), HostSetup::Readers::kAll));
+  return has_new_service || agent.is_changed();
+}
 
-  const bool is_changed = has_new_service || agent.is_changed();
+Result<int> set_store(const SetStoreOptions& options) {
+  P2P_ASSIGN(HostSetup setup, HostSetup::find());
+  const fs::path file = setup.config_of("agent");
+  if (access(file.c_str(), F_OK) != 0) {
+    P2P_TRY(setup.check_unit());
+    return usage_error(Cause::kNotFound, "no agent is configured in ", setup.folder().string(),
+                       "; run this with sudo, or pass --store to `p2p init` or `p2p join`");
+  }
+  P2P_ASSIGN(ServiceConfig agent, setup.read_config("agent"));
+  P2P_ASSIGN(const bool is_changed, apply_store(setup, agent, options.folder));
+
   const std::string store = store_in_use(setup, agent);
   if (options.json)
     print_json({{"store", store}, {"changed", is_changed}});
