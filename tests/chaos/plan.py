@@ -3,7 +3,7 @@
 import collections
 import random
 
-RELEASES = ("1cb07e5", "95243c0", "724bd89", "6581126", "e5ca2ea", "2c84110")
+RELEASES = ("1cb07e5", "95243c0", "724bd89", "6581126", "e5ca2ea", "2c84110", "9568d6f")
 YES_NO = ("no", "yes")
 RARELY = ("no", "no", "no", "yes")
 SETUP = {

@@ -9,6 +9,8 @@ RELEASES = "release-1", "release-2"
 MOUNT_READ_BYTES = 4096  # read from the start of UNFINISHED through an on-demand mount
 # From e5ca2ea on. A stored file list belongs to its hub's URL, so that has no port; the mock is reached as its proxy.
 HUB = "http://hub.test"
+# From 9568d6f on. Two tags of one manifest.
+IMAGES = "r.test/app:v1", "r.test/app:stable"
 
 
 def text(size):

@@ -17,10 +17,12 @@ HERE = pathlib.Path(__file__).resolve().parent
 os.environ["P2P_BINARY"] = str(pathlib.Path(sys.argv[1]).resolve())
 
 from tests.e2e.images.private_images_test import LOGIN, OPT_IN, demand_login, saved_names  # noqa: E402
+from tests.e2e.replicas.replicas_images_test import Registry  # noqa: E402
 from tests.kit.harness import BINARY, CORRUPT, flip_bytes  # noqa: E402
 from tests.kit.hosts import Host, Hosts, files_in, http_get, wait_release  # noqa: E402
 from tests.kit.object_stores import Hub  # noqa: E402
 from tests.kit.ports import free_port  # noqa: E402
+from tests.kit.saved_images import Layout  # noqa: E402
 from tests.kit.upstream import Upstream, request, sha256  # noqa: E402
 from tests.kit.waiting import wait_until  # noqa: E402
 from tests.kit.wire import Relay  # noqa: E402
@@ -58,6 +60,10 @@ class Maker(Hosts):
             self.keep_unsigned_proofs()
             self.keep_private_layer()
             self.keep_copy_frames()
+        if sys.argv[2] not in ("1cb07e5", "95243c0", "724bd89", "6581126", "e5ca2ea", "2c84110"):
+            self.keep_image_pins()
+        for path in self.kept.glob("*/first-path"):
+            path.write_text(path.read_text().replace(str(self.kept), "/srv"))
         for path in files_in(self.kept):
             self.assertFalse(self.folder.name.encode() in path.read_bytes(), f"{path} contains a path of this machine")
         with tarfile.open(HERE / f"{sys.argv[2]}.tar.xz", "w:xz", format=tarfile.PAX_FORMAT, preset=9) as archive:
@@ -294,12 +300,30 @@ class Maker(Hosts):
         wait_until(lambda: [entry["state"] for entry in host.listed().values()] == ["complete"], "the layer is stored")
         host.agent.stop()
 
+    def keep_image_pins(self):
+        """A store with an image that is pinned under two tags."""
+        registry, layout = Registry(), Layout()
+        self.addCleanup(registry.close)
+        manifest = layout.image([(self.sources / contents.SMALL).read_bytes()])
+        for part in layout.parts(manifest):
+            registry.put("app", part["mediaType"], layout.blobs[part["digest"]])
+
+        host = Host(self, "images")
+        host.store = self.kept / "image-store"
+        host.start_agent("--images", f"127.0.0.1:{free_port()}", "--registry", f"r.test={registry.url}", "--hub", registry.url)
+        for image in contents.IMAGES:
+            registry.put("app", manifest["mediaType"], layout.blobs[manifest["digest"]], image.split(":")[1])
+            host.run("images", "fetch", image)
+            host.run("pin", image)
+        host.agent.stop()
+
     def keep_copy_frames(self):
         """The frames that `cp` sends to a remote source. Those for a receiver have the source's real path."""
         programs = self.folder / "bin"
         programs.mkdir()
+        # Stdin and stdout are one socket. Without cat, p2p would make it non-blocking for tee too.
         scripts = {"rsh": f'cd {self.sources}; shift; HOME=$PWD XDG_CACHE_HOME=$PWD PATH={programs}:$PATH exec "$@"',
-                   "p2p": f'exec {BINARY} "$@" < <(tee -a {self.kept}/cp-frames 2>/dev/null)'}
+                   "p2p": f'exec {BINARY} "$@" < <(tee -a {self.kept}/cp-frames 2>/dev/null) > >(cat)'}
         for name, script in scripts.items():
             (programs / name).write_text(f"#!/bin/bash\n{script}\n")
             (programs / name).chmod(0o755)

@@ -93,7 +93,8 @@ TEST_CASE("a store's records, manifests and hashes are read") {
 }
 
 TEST_CASE("the file indexes of stores since 0.3.0 are read") {
-  const std::string commit = GENERATE(as<std::string>{}, "6581126", "e5ca2ea", "2c84110");
+  const std::string commit =
+      GENERATE(as<std::string>{}, "6581126", "e5ca2ea", "2c84110", "9568d6f");
   CAPTURE(commit);
   const fs::path store = fs::path(P2P_STORED) / commit / "cluster-store";
   const TempFolder copy;

@@ -12,7 +12,7 @@ from tools.lab.cluster.kube_control import CHART, CONTROL, CONTROL_PROGRAMS, Con
 from tools.lab.cluster.testbed import Command, Failed
 
 PATH = os.pathsep.join([str(ROOT / "build/lab/kubernetes/bin"), os.environ["PATH"]])
-VERSION_0_3, VERSION_0_4, VERSION_0_5 = "6581126", "e5ca2ea", "2c84110"
+VERSION_0_3, VERSION_0_4, VERSION_0_5, VERSION_0_6 = "6581126", "e5ca2ea", "2c84110", "9568d6f"
 AFFINITY = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "gpu", "operator": "Exists"}]}]}}
 PLACEMENTS = ({}, {"tolerations": [{"key": "gpu", "operator": "Exists"}]}, {"nodeAffinity": AFFINITY, "nodeSelector": {"pool": "a"}})
 
@@ -26,7 +26,7 @@ class Charts(unittest.TestCase):
             network.check_possible()
             cls.plane = cls.enterClassContext(ControlPlane(PATH, (), ROOT / "build/lab/kubernetes-logs/charts"))
             cls.charts = {}
-            for commit in (VERSION_0_3, VERSION_0_4, VERSION_0_5):
+            for commit in (VERSION_0_3, VERSION_0_4, VERSION_0_5, VERSION_0_6):
                 (cls.plane.folder / commit).mkdir()
                 cls.charts[commit] = extract_chart(commit, cls.plane.folder / commit)
         except network.CannotRun as reason:

@@ -9,7 +9,8 @@ import random
 
 from tests.upgrade import jobs
 
-VERSIONS = {"1cb07e5": "0.1.0", "95243c0": "0.1.0", "724bd89": "0.2.0", "6581126": "0.3.0", "e5ca2ea": "0.4.0", "2c84110": "0.5.0"}  # oldest first
+VERSIONS = {"1cb07e5": "0.1.0", "95243c0": "0.1.0", "724bd89": "0.2.0", "6581126": "0.3.0", "e5ca2ea": "0.4.0", "2c84110": "0.5.0",
+            "9568d6f": "0.6.0"}  # oldest first
 COMMITS = tuple(VERSIONS)
 # Contents that fit under --max-size and the disk reserve, replicas that fit the replica space, and releases that a name lists.
 CAPACITY, REPLICAS, LISTED = 4, 3, 8
@@ -339,7 +340,7 @@ def draw_halves(rng, commit, name):
 def draw(seed, commit=None, name=None):
     """With a given commit and theme, a seed keeps its script when others are added."""
     rng = random.Random(seed)
-    drawn = rng.choices(COMMITS, (1, 2, 3, 3, 6, 6))[0]
+    drawn = rng.choices(COMMITS, (1, 2, 3, 3, 6, 6, 6))[0]
     commit = commit or drawn
     themes = [name] if name else [each for each, theme in THEMES.items() if offers(commit, theme.first)]
     name = rng.choices(themes, [THEMES[each].weight for each in themes])[0]

@@ -170,5 +170,19 @@ class Beside2c84110(Versions):
         self.assert_files(source, self.got)
 
 
+class Beside9568d6f(Versions):
+    commit = "9568d6f"
+
+    def test_a_released_agent_takes_parts_too(self):
+        self.start_cluster(key=True)
+        _, link = self.serve_link(source := self.random_folder("data", MIB))
+        with self.by(OLD):
+            self.host.start_agent(*self.network_flags, "--max-size", "512KiB")
+        self.assertIn(NOTICE, self.host.run("fetch", link, "-o", "part", "--only", "a.bin").error_text())
+        self.assert_same(source / "a.bin", self.folder / "part/a.bin")
+        self.assertIn(NOTICE, self.host.run("fetch", link, "-o", self.got).error_text())
+        self.assert_files(source, self.got)
+
+
 if __name__ == "__main__":
     unittest.main()

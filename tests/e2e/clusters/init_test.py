@@ -493,3 +493,7 @@ class Beside2c84110(Besidee5ca2ea):
             self.new_host(f"new-{number}").run("join", invite)
             with self.by(OLD):
                 self.new_host(f"old-{number}").run("join", invite)
+
+
+class Beside9568d6f(Beside2c84110):
+    commit = "9568d6f"

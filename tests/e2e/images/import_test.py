@@ -10,7 +10,7 @@ import signal
 
 from tests.e2e.replicas.replicas_images_test import Registry
 from tests.e2e.replicas.replicas_test import Cluster
-from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions
 from tests.kit.harness import CORRUPT, INTERRUPTED, LIMIT, MALFORMED, REFUSED, USAGE
 from tests.kit.hosts import files_in
 from tests.kit.ports import free_port
@@ -252,3 +252,19 @@ class Beside2c84110(Imports, Versions):
                 host.agent.stop(signal.SIGKILL)
                 self.wait_reporting(host.restart_agent())
         self.assertEqual(self.pull(self.mirror(space="0")), layers)
+
+
+class Beside9568d6f(Imports, Versions):
+    commit = "9568d6f"
+
+    def test_each_version_imports_through_the_others_agent(self):
+        del self.host  # it hides the method of Cluster
+        with self.by(OLD):
+            self.start_tracker()
+            old = self.mirror()
+        new = self.mirror()
+        for version, host, other in ((OLD, new, old), (NEW, old, new)):
+            with self.by(version):
+                self.imported(docker_files(layers := [layer()]), name=f"p2p.invalid/app:{version}", copies=2, host=host)
+            self.assertEqual(self.pull(other, version), layers)
+            self.assertGreater(other.run("verify", f"p2p.invalid/app:{version}", "--json").json_lines()[0]["bytes"], 50_000)

@@ -316,3 +316,7 @@ class PlainStorage(Private):
         response = self.get(self.host, self.layer, Authorization="Bearer mine")
         self.assertEqual((response.status, response.headers["WWW-Authenticate"]), (401, None))
         self.assertEqual({login for _, _, login in self.upstream.requests}, {None})
+
+
+class Beside9568d6f(Beside2c84110):
+    commit = "9568d6f"

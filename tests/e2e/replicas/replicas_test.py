@@ -506,5 +506,9 @@ class Beside2c84110(Besidee5ca2ea):
     commit = "2c84110"
 
 
+class Beside9568d6f(Beside2c84110):
+    commit = "9568d6f"
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -752,5 +752,9 @@ class Upgraded2c84110(Upgraded6581126):
     commit = "2c84110"
 
 
+class Upgraded9568d6f(Upgraded2c84110):
+    commit = "9568d6f"
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -781,6 +781,18 @@ class Names2c84110(Names, Versions):
     commit = "2c84110"
 
 
+class Beside9568d6f(Beside2c84110):
+    commit = "9568d6f"
+
+
+class Agents9568d6f(Agents2c84110):
+    commit = "9568d6f"
+
+
+class Names9568d6f(Names2c84110):
+    commit = "9568d6f"
+
+
 class Archive(Versions):
     """Unpacks an archive of tests/released. Needs no released binary."""
 
@@ -1029,6 +1041,7 @@ class Stored2c84110(Storede5ca2ea):
     """It added suspects, the records of private images, and version 2 of the frames of `cp`."""
 
     stored_by = "2c84110"
+    frames_version = "2"
 
     def test_a_users_suspects_reach_the_agent(self):
         self.host.start_agent()
@@ -1052,12 +1065,30 @@ class Stored2c84110(Storede5ca2ea):
 
     def test_a_source_carries_out_the_job_of_cp(self):
         output = self.folder / "responses"
-        with open(output, "wb") as file, subprocess.Popen([BINARY, "cp-host", "2", "60"], cwd=self.sources, env=self.env,
+        with open(output, "wb") as file, subprocess.Popen([BINARY, "cp-host", self.frames_version, "60"], cwd=self.sources, env=self.env,
                                                           stdin=subprocess.PIPE, stdout=file, bufsize=0) as source:
             source.stdin.write((self.folder / "cp-frames").read_bytes())
             wait_until(lambda: b'"op":"seeding"' in output.read_bytes(), "the source seeds")
             self.host.run("fetch", re.search(rb'"link":"([^"]+)"', output.read_bytes())[1].decode(), "-o", self.got)
         self.assertCountEqual(os.listdir(self.got), ["empty", "link", "notes.txt"], "the job excludes the file tool")
+
+
+class Stored9568d6f(Stored2c84110):
+    """It added the pins of images, and version 3 of the frames of `cp`."""
+
+    stored_by = "9568d6f"
+    frames_version = "3"
+
+    def test_each_image_keeps_its_own_pin(self):
+        def pinned():
+            return sum(blob["pinned"] for blob in self.host.run("list", "--json").json_lines())
+
+        self.host.store = self.folder / "image-store"
+        self.host.start_agent()
+        for image in contents.IMAGES:
+            self.assertEqual(pinned(), 3)
+            self.host.run("unpin", image)
+        self.assertEqual(pinned(), 0)
 
 
 if __name__ == "__main__":

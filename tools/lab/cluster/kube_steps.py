@@ -20,7 +20,7 @@ from tools.lab.cluster.testbed import Command, Failed
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
 IMAGE = "registry.example/p2p:0.7.0"
 NAMESPACE = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "p2p"}})
-RELEASED, LAST_RELEASE, LAST_IMAGE = "95243c0", "2c84110", "p2p:0.5.0"
+RELEASED, LAST_RELEASE, LAST_IMAGE = "95243c0", "9568d6f", "p2p:0.6.0"
 DATA_BYTES = 16 << 20  # of each test image and model
 ONE_COPY = 1.25  # allows for ranges that two nodes both read
 SLOW_RATE = DATA_BYTES / 60
