@@ -86,6 +86,13 @@ def compare(script, old_steps, new_steps):
     return None, used
 
 
+def skips_the_store(line, before, facts):
+    """Since 0.6.0, a content that does not fit the store is not refused, but served from its target."""
+    if not line.startswith(("fetch", "deploy")) or "--copy none" in line:
+        return False
+    return any(fact.startswith("host ") and "in place" in state and before.get(fact) != state for fact, state in facts.items())
+
+
 def limit_reached_at(script, steps):
     """The first step that shows the theme's limit at work, or None."""
     for step in range(1, len(steps)):
@@ -94,7 +101,7 @@ def limit_reached_at(script, steps):
             numbers = [int(value) for fact, value in facts.items() if fact.endswith(".number") and fact.startswith("value ")]
             if len(numbers) == LISTED and max(numbers) > LISTED:
                 return step
-        elif facts.get("exit") in (LIMIT, DISK_FULL):
+        elif facts.get("exit") in (LIMIT, DISK_FULL) or skips_the_store(script[step], before, facts):
             return step
         elif script[step].startswith(("fetch", "deploy")) and any(fact.startswith("host ") and fact not in facts for fact in before):
             return step

@@ -108,6 +108,7 @@ class Verdicts(unittest.TestCase):
         script = ["setup 724bd89 max-size", *["fetch"] * 4]
         self.assertIsNone(check_limit(script, records(stored("a"), stored("b"), stored("c"), stored("d"))))
         self.assertIsNotNone(check_limit(script, records(stored("a"), stored("a"), stored("c"), stored("d"))))
+        self.assertIsNone(check_limit(script, records(stored("a"), *[stored("a") | {"host b": "complete, in place"}] * 3)))
         self.assertIsNotNone(check_limit(script, records(*[stored("a")] * 4)))
 
 
