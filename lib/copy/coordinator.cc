@@ -58,16 +58,21 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
 Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, std::size_t host) {
   std::vector<Done> results;
   std::vector<std::string> problems;
-  std::size_t withheld = 0;
+  std::size_t withheld = 0, spared = 0;
   for (const RoundTracker& source : sources) {
-    withheld += results.emplace_back(source.result(host)).withheld_deletions;
-    if (!source.offer().round.failure.empty()) problems.push_back(source.offer().round.failure);
+    const Round& round = source.offer().round;
+    (round.spared_extensions.empty() ? withheld : spared) +=
+        results.emplace_back(source.result(host)).withheld_deletions;
+    if (!round.failure.empty()) problems.push_back(round.failure);
   }
 
   if (withheld > 0)
     problems.push_back(
         "withheld " + counted(withheld, "deletion") +
         (problems.empty() ? ", since a file that vanished may have been renamed" : ""));
+  if (spared > 0)
+    problems.push_back("withheld " + counted(spared, "deletion") +
+                       ", to keep the earlier versions of a file that is still being written");
   if (problems.empty()) return results;
   return corrupt_error(Cause::kSourceChanged, absl::StrJoin(problems, "; "),
                        "; run it again with --update, or exclude such files");
@@ -82,7 +87,10 @@ Coordinator::Coordinator(Plan plan, Handlers handlers, Time now)
       now_(now),
       next_ping_(now),
       progressed_(now),
-      received_(now) {}
+      received_(now) {
+  for (SeedJob& seed : plan_.seeds)
+    seed.deletes = plan_.fetch.placement.deletes || plan_.fetch.overwrite;
+}
 
 void Coordinator::on_timeout(Time now) {
   now_ = now;
@@ -137,7 +145,7 @@ void Coordinator::on_activity(std::size_t number, Time now) {
 
 // Fails if the job needs a feature or a check that this version lacks.
 Status Coordinator::check_version(std::size_t number, unsigned version) const {
-  if (version == kProtocolVersion) return {};
+  if (version >= kRoundsVersion) return {};
   const auto refuse = [&](const char* why) {
     return io_error(Cause::kUnsupported, describe_version(version), why, "; upgrade it");
   };
@@ -167,9 +175,9 @@ void Coordinator::on_ready(std::size_t number, Time now, unsigned version) {
   if (const Status supported = check_version(number, version); !supported)
     return on_closed(number, supported.error());
   if (version == 1)
-    handlers_.warn(
-        plan_.names[number] + ": " + describe_version(version) +
-        "does not guard against a target that is one level off, or more private than the source");
+    handlers_.warn(std::nullopt, plan_.names[number] + ": " + describe_version(version) +
+                                     "does not guard against a target that is one level off, or "
+                                     "more private than the source");
 
   members_[number].state = State::kReady;
   members_[number].version = version;
@@ -195,7 +203,10 @@ void Coordinator::send_job(std::size_t number, RoundTracker& source, Time now) {
 
   plan_.fetch.host = plan_.names[number].substr(plan_.names[number].rfind('@') + 1);
   plan_.fetch.namesakes = namesakes_[offer.name];
-  send(number, frame_of(job_for(plan_.fetch, plan_.seeds[offer.index], offer)));
+  FetchJob job = job_for(plan_.fetch, plan_.seeds[offer.index], offer);
+  if (member.version < kSparingVersion && !offer.round.spared_extensions.empty())
+    job.source.round.kind = Round::Kind::kWithheldDeletions;
+  send(number, frame_of(job));
   progressed_ = received_ = now;
 }
 
@@ -219,9 +230,9 @@ void Coordinator::on_frame(std::size_t number, Frame frame, Time now) {
   const auto handle = [&](const auto& message) { on_message(number, message, now); };
   const Status handled =
       number == 0
-          ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Failed>(frame, handle)
-          : dispatch<Progress, Listening, Probed, Marker, PendingChange, Shrunk, Done, Failed>(
-                frame, handle);
+          ? dispatch<Seeding, Vanished, Stale, Progress, Marker, Warning, Failed>(frame, handle)
+          : dispatch<Progress, Listening, Probed, Marker, PendingChange, Shrunk, Done, Warning,
+                     Failed>(frame, handle);
   if (!handled) on_closed(number, handled.error());
 }
 
@@ -318,6 +329,7 @@ void Coordinator::on_message(std::size_t number, const Probed& probed, Time) {
   has_warned_ = true;
   probing_.clear();
   handlers_.warn(
+      std::nullopt,
       absl::StrCat(plan_.names[number], " cannot reach ", plan_.names[first_->first], " at ",
                    first_->second.to_string(), ", so hosts may each get a whole copy ",
                    members_[number].is_tunnelled ? "through ssh" : "from the source",
@@ -353,6 +365,10 @@ void Coordinator::finish(std::size_t number) {
   member.is_done = true;
   ++ended_;
   if (!std::exchange(member.has_outcome, true)) handlers_.on_outcome(number, outcome);
+}
+
+void Coordinator::on_message(std::size_t number, const Warning& warning, Time) {
+  handlers_.warn(number, warning.message);
 }
 
 void Coordinator::on_message(std::size_t number, const Failed& failed, Time) {

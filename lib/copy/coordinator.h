@@ -52,7 +52,7 @@ class Coordinator {
     // Once for each host, with a Done for each source. An error can follow a success, if a
     // later change of the source fails on that host.
     std::function<void(std::size_t, const Result<std::vector<Done>>&)> on_outcome;
-    std::function<void(const std::string&)> warn;
+    std::function<void(std::optional<std::size_t> sender, const std::string&)> warn;
   };
   struct Totals {
     std::size_t hosts = 0, done = 0, failed = 0;
@@ -110,6 +110,7 @@ class Coordinator {
   void on_message(std::size_t number, const PendingChange& change, Time now);
   void on_message(std::size_t number, const Marker& marker, Time now);
   void on_message(std::size_t number, const Done& done, Time now);
+  void on_message(std::size_t number, const Warning& warning, Time now);
   void on_message(std::size_t number, const Failed& failed, Time now);
 
   Plan plan_;

@@ -8,21 +8,13 @@
 #include "engine/kept_hashes.h"
 #include "net/log.h"
 #include "os/state_file.h"
+#include "os/temp_folder.h"
 
 namespace p2p::copy {
 namespace {
 
 // Further files are only counted.
 constexpr std::size_t kMaxNamedFiles = 20;
-
-std::string name_files(const std::vector<std::string>& paths) {
-  std::string text;
-  for (std::size_t i = 0; i < std::min(paths.size(), kMaxNamedFiles); ++i)
-    absl::StrAppend(&text, i > 0 ? ", " : "", paths[i]);
-  if (paths.size() > kMaxNamedFiles)
-    absl::StrAppend(&text, " and ", paths.size() - kMaxNamedFiles, " more");
-  return text;
-}
 
 bool has_changed_folder(const Walked& walked) {
   const Manifest& manifest = walked.manifest;
@@ -91,7 +83,7 @@ Result<LiveSource::Offer> LiveSource::first() {
   P2P_SET(selection_, PartFilter::parse(job_.part));
   const auto scan_live = [&](const auto&, const ScanOptions& options) -> Result<Scan> {
     P2P_ASSIGN(Walked walked, walk_live(path, {how.name, true, how.tree, how.on_refused}));
-    for (const std::string& each : walked.vanished) vanished_.push_back(shown(each));
+    P2P_TRY(add_vanished(walked.vanished));
     std::vector<std::string> notes = std::move(walked.notes);
 
     latest_ = whole_ = std::make_shared<LiveScan>(std::move(walked), read_mode(job_.tree));
@@ -113,20 +105,35 @@ bool LiveSource::is_selected(const std::string& path) {
   return path.empty() || selection_.selects(path, false);
 }
 
+Status LiveSource::add_vanished(const std::vector<std::string>& paths) {
+  P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(job_.part.except));
+  for (const std::string& path : paths) {
+    // Any folder may have held files that --only selects.
+    const bool counts = path.ends_with('/') ? !excepted.match(path.substr(0, path.size() - 1), true)
+                                            : is_selected(path);
+    if (counts) vanished_.push_back(shown(path));
+  }
+  return {};
+}
+
 // Also warns, since a checkpoint that is being saved cannot be told from a binary log.
-FileSizes LiveSource::find_half_saved() {
-  FileSizes found;
+void LiveSource::add_open_files(Round& round) {
+  using enum VersionTrust::Warning;
+  const bool deletes = job_.deletes && whole_->manifest().root == Manifest::Root::kFolder;
   std::vector<std::string> names;
   for (const LiveScan::File& file : latest_->files()) {
     const Entry& entry = latest_->manifest().entries[file.entry];
-    if (!file.may_be_half_saved || file.is_dropped() || !is_selected(entry.path)) continue;
-    found.emplace(entry.path, entry.size_bytes);
-    if (entry.size_bytes > 0) names.push_back(shown(entry.path));
+    const VersionTrust& trust = file.trust;
+    if (trust == VersionTrust() || file.is_dropped() || !is_selected(entry.path)) continue;
+
+    if (trust.max_replaced_bytes) round.half_saved.emplace(entry.path, *trust.max_replaced_bytes);
+    if (trust.warning == kIfShorter) round.open_text.emplace(entry.path, entry.size_bytes);
+    if (trust.warning == kHalfSaved) names.push_back(shown(entry.path));
+    if (trust.spares_others && deletes) spared_extensions_.insert(saved_extension(entry.path));
   }
 
   if (!names.empty())
     net::log_warn("still being written, and so perhaps incomplete: ", name_files(names));
-  return found;
 }
 
 Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
@@ -136,9 +143,10 @@ Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
       (is_file || round_ > 0) && std::ranges::all_of(latest_->files(), &LiveScan::File::is_dropped);
   if (has_nothing) return next();
 
-  round.half_saved = find_half_saved();
+  add_open_files(round);
   round.kept = std::move(scan.kept);
-  const bool is_whole = round_ == 0 && round.skipped.empty() && vanished_.empty();
+  const bool may_delete_all = vanished_.empty() && spared_extensions_.empty();
+  const bool is_whole = round_ == 0 && round.skipped.empty() && may_delete_all;
   round.kind = is_whole ? Round::Kind::kWhole : Round::Kind::kPartial;
   return Offer{std::move(scan), std::move(round)};
 }
@@ -185,6 +193,8 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
       .kind = is_complete ? Round::Kind::kDeletions : Round::Kind::kWithheldDeletions,
       .skipped = {{0, scan.manifest->entries.size()}},
   };
+  if (is_complete)
+    round.spared_extensions.assign(spared_extensions_.begin(), spared_extensions_.end());
   for (const LiveScan::File& file : whole_->files()) {
     const Entry& entry = whole_->manifest().entries[file.entry];
     if (file.is_dropped() && std::ranges::binary_search(vanished_, shown(entry.path)))
@@ -194,8 +204,21 @@ Result<LiveSource::Offer> LiveSource::close(const std::vector<LiveScan::File>& l
     round.failure = "all files arrived except " + name_files(uncaught) + ", which kept changing";
   if (is_only_file && !is_complete)
     round.failure = job_.path + (uncaught.empty() ? " vanished" : " kept changing");
+  if (!uncaught.empty() && std::ranges::any_of(left, &LiveScan::File::lacks_space))
+    absl::StrAppend(&round.failure, "; a snapshot did not fit into ",
+                    TemporaryFolder::place().string(),
+                    ", so set TMPDIR on the source's host to a larger disk");
 
   return Offer{std::move(scan), std::move(round)};
+}
+
+std::string name_files(const std::vector<std::string>& paths) {
+  std::string text;
+  for (std::size_t i = 0; i < std::min(paths.size(), kMaxNamedFiles); ++i)
+    absl::StrAppend(&text, i > 0 ? ", " : "", paths[i]);
+  if (paths.size() > kMaxNamedFiles)
+    absl::StrAppend(&text, " and ", paths.size() - kMaxNamedFiles, " more");
+  return text;
 }
 
 // A host that was done before a file vanished keeps that file.

@@ -4,6 +4,8 @@
 // next() unless it was the last. These three block on the disk. Not thread-safe.
 #pragma once
 
+#include <set>
+
 #include "copy/messages.h"
 #include "storage/live_scan.h"
 
@@ -30,7 +32,8 @@ class LiveSource {
  private:
   Result<Offer> offer(Scan scan);
   Result<Offer> close(const std::vector<LiveScan::File>& left);
-  FileSizes find_half_saved();
+  void add_open_files(Round& round);
+  Status add_vanished(const std::vector<std::string>& paths);
   bool is_selected(const std::string& path);
   std::string shown(const std::string& path) const;
 
@@ -42,8 +45,11 @@ class LiveSource {
   unsigned round_ = 0;
   std::optional<ContentId> first_revision_;  // of this round
   std::vector<std::string> vanished_;
+  std::set<std::string> spared_extensions_;
 };
 
+// Lists the first few, and counts the rest.
+std::string name_files(const std::vector<std::string>& paths);
 void warn_of_vanished(const std::string& paths);
 
 }  // namespace p2p::copy

@@ -2,7 +2,7 @@
 //
 // The source gets a SeedJob for each path. It sends Progress, and a Seeding for each in order.
 // A host gets a FetchJob for each. It sends Progress, Listening, any changes, and a Done for each.
-// Both may send Failed instead.
+// Both may send Failed instead, and a Warning at any time.
 //
 // A host gets a Probe at any time after its job, and responds with Probed. It may send a Marker,
 // which the source sends back. Both kinds go on serving until their stdin ends.
@@ -46,10 +46,11 @@ struct SeedJob {
   std::size_t excludes_from_files = 0;  // so many of the first excludes are from --exclude-from
   PartPatterns part = {};               // as in FetchJob
   bool may_vanish = false;              // it has existed, and is not the only source
+  bool deletes = false;                 // the hosts delete the files that it lacks
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
              same_owner, doubts, excludes_from_files);
-    P2P_KEYS(kOptional, part, may_vanish);
+    P2P_KEYS(kOptional, part, may_vanish, deletes);
   }
 };
 
@@ -68,7 +69,9 @@ struct Round {
   EntryRanges skipped = {};
   std::optional<ContentId> resumes = std::nullopt;  // the content that this one is a revision of
   std::string failure = {};   // in the last round: names the files that could not be copied
-  FileSizes half_saved = {};  // possibly so; they must not replace longer files
+  FileSizes half_saved = {};  // possibly so; they must not replace copies above these sizes
+  FileSizes open_text = {};   // these replace longer copies, with a warning
+  std::vector<std::string> spared_extensions = {};  // for kDeletions; see spare_extensions()
 
   std::uint64_t vanished_bytes = 0;  // in the last round: of the first round's content
   KeptRanges kept = {};
@@ -77,6 +80,7 @@ struct Round {
   bool has_files() const { return kind == Kind::kWhole || kind == Kind::kPartial; }
   friend void json_fields(auto& f, Round& r) {
     P2P_KEYS(kOptional, number, kind, skipped, resumes, failure, half_saved, vanished_bytes, kept);
+    P2P_KEYS(kOptional, open_text, spared_extensions);
   }
 };
 
@@ -237,6 +241,13 @@ struct Done {
     P2P_KEYS(kOptional, path, bytes_fetched, updated, written, index, round, has_written,
              withheld_deletions);
   }
+};
+
+// A line of the sender's log. On stderr, it could arrive after the message that ends the copy.
+struct Warning {
+  static constexpr const char* kOp = "warning";
+  std::string message;
+  friend void json_fields(auto& f, Warning& r) { P2P_KEYS(kRequired, message); }
 };
 
 struct Failed {

@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "base/json.h"
@@ -143,7 +144,7 @@ void RemoteShell::on_bytes(std::string_view bytes) {
 }
 
 void RemoteShell::on_line(std::string_view line) {
-  constexpr std::string_view kUnsupported = "unsupported ";
+  constexpr std::string_view kUnsupported = "unsupported ", kEarlier = "earlier ";
   if (!line.starts_with(kMarker)) return;
   line.remove_prefix(kMarker.size());
   handlers_.on_activity();
@@ -156,8 +157,8 @@ void RemoteShell::on_line(std::string_view line) {
     handlers_.on_ready(version_);
   } else if (wanted != bootstrap_.binaries.end() && ++uploads_ <= kMaxUploads) {
     upload(*wanted, line.ends_with(" gzip"));
-  } else if (line == "earlier 1" || line == "earlier 2") {
-    version_ = line == "earlier 1" ? 1 : 2;
+  } else if (line.starts_with(kEarlier)) {
+    if (!absl::SimpleAtoi(std::string(line.substr(kEarlier.size())), &version_)) version_ = 1;
   } else if (line != "login") {
     fail(io_error(
         Cause::kUnsupported,
@@ -183,7 +184,8 @@ void RemoteShell::upload_from(const std::string& bytes, std::size_t offset) {
   });
 }
 
-// `p2p cp-host` logs JSON. Other lines are from ssh or the shell, and may explain a failure.
+// An earlier `p2p cp-host` logs JSON. Other lines are from ssh or the shell, and may explain a
+// failure.
 void RemoteShell::on_error_line(std::optional<std::string_view> line) {
   if (!line) return;
   const nlohmann::json logged = parse_untrusted_json(*line);

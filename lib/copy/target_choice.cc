@@ -36,7 +36,8 @@ struct TargetFacts {
   bool leads_to_folder = false, is_empty_folder = false;
   bool has_shown_marker = false;  // the source has found this target's Marker in itself
   bool is_under_sudo = false, starts_at_home = false;
-  FileSizes longer_copies = {};
+  bool may_overlap_in_container = false;
+  FileSizes longer_copies = {}, longer_text = {};
   LevelVerdict level = LevelVerdict::kProceed;
 };
 
@@ -101,6 +102,14 @@ FileSizes find_longer_copies(const FileSizes& files, const fs::path& place) {
   return longer;
 }
 
+// A container may have a boot id of its own, and then looks like a clone of the source's machine.
+bool may_overlap_in_container(FetchJob job, const TargetFacts& facts, const std::string& home) {
+  if (!differ_only_in_boot(job.source.disk, facts.location.disk)) return false;
+  job.source.disk = facts.location.disk;
+  return job.source.inode == facts.location.inode ||
+         !check_overlap(job, facts.place, facts.location, home, "");
+}
+
 Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
                                  const std::string& seen_in) {
   const Seeding& source = job.source;
@@ -128,6 +137,8 @@ Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
   facts.is_under_sudo = home != own_home();
   facts.starts_at_home = fs::equivalent(".", home, ignored);
   facts.longer_copies = find_longer_copies(source.round.half_saved, place);
+  facts.longer_text = find_longer_copies(source.round.open_text, place);
+  facts.may_overlap_in_container = may_overlap_in_container(job, facts, home);
   facts.level = find_level(job, facts.path);
   return facts;
 }
@@ -199,6 +210,7 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.deletes &= round.kind != Round::Kind::kPartial;
   placement.updates |= job.has_written;
   placement.skipped = round.skipped;
+  placement.spared_extensions = round.spared_extensions;
   placement.resumes = round.resumes;
   placement.kept_at_source = round.kept;
 
@@ -236,7 +248,7 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
   choice.is_source = !is_link && (facts.has_shown_marker || is_surely_same(facts.location, source));
   const bool has_data = source.is_folder ? facts.leads_to_folder : fs::exists(facts.found);
   choice.has_source_inode = facts.location.inode == source.inode;
-  const bool is_shared = may_share_disk(facts.location, source);
+  const bool is_shared = may_share_disk(facts.location, source) || facts.may_overlap_in_container;
   const bool needs_proof = (may_replace(job) || choice.has_source_inode) && has_data && !is_link;
   if (needs_proof && is_shared && !source.disk.empty())
     choice.to_mark = source.is_folder ? facts.place : facts.absolute_place.parent_path();
@@ -252,9 +264,11 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
   }
   placement.updates |= !placement.skipped.empty();
 
-  const bool may_be_source = choice.is_source || (is_shared && choice.has_source_inode);
-  if ((may_replace(job) || job.has_written) && !may_be_source)
+  if ((may_replace(job) || job.has_written) && !choice.is_source) {
     choice.longer_copies = facts.longer_copies;
+    for (const auto& [path, bytes] : facts.longer_text)
+      choice.shortened.push_back(path.empty() ? facts.place : facts.place / path);
+  }
 
   // With -L, the source lacks the files that replace its symlinks in a copy.
   const bool is_proven_source = choice.is_source && (facts.has_shown_marker || !is_shared);

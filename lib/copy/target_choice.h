@@ -19,6 +19,7 @@ struct TargetChoice {
   bool has_source_inode = false;
   bool has_no_work = false;
   FileSizes longer_copies = {};  // of the files in Round::half_saved, which the job would replace
+  std::vector<std::string> shortened = {};  // the paths of such copies for Round::open_text
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without

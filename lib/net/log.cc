@@ -17,6 +17,7 @@ namespace p2p::net {
 namespace {
 
 std::atomic<void (*)()> before_line = nullptr;
+std::atomic<void (*)(const std::string&)> log_sink = nullptr;
 std::atomic<LogFormat> format = LogFormat::kText;
 
 constexpr char kTextPattern[] = "p2p %H:%M:%S.%e %l: %v";
@@ -62,11 +63,13 @@ bool logs(LogLevel level) { return logger().should_log(level_of(level)); }
 void write_log(LogLevel level, const std::string& message) {
   if (!logs(level)) return;
   const std::string text = redact_secrets(message);
+  if (auto sink = log_sink.load()) return sink(text);
   if (auto wipe = before_line.load()) wipe();
   logger().log(level_of(level), format == LogFormat::kJson ? json_entry(level_of(level), text)
                                                            : terminal_text(text));
 }
 
 void set_before_log_line(void (*wipe)()) { before_line = wipe; }
+void set_log_sink(void (*sink)(const std::string&)) { log_sink = sink; }
 
 }  // namespace p2p::net

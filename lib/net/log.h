@@ -28,5 +28,7 @@ void log_error(const auto&... parts) { write_log(LogLevel::kError, absl::StrCat(
 // A terminal's progress line is below the log: it is wiped before a log line is written. Called on
 // the logging thread.
 void set_before_log_line(void (*wipe)());
+// Gives each message to `sink`, on the thread that logs it, and writes none to stderr.
+void set_log_sink(void (*sink)(const std::string& message));
 
 }  // namespace p2p::net

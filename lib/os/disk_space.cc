@@ -45,6 +45,11 @@ std::string disk_id(const std::filesystem::path& path) {
   return boot + " " + std::to_string(status.st_dev);
 }
 
+bool differ_only_in_boot(const std::string& disk, const std::string& other) {
+  const std::size_t space = disk.find(' ');
+  return disk != other && space != disk.npos && other.ends_with(disk.substr(space));
+}
+
 std::string backing_path(const std::filesystem::path& path) {
   std::string mount = mount_of(path), backing = mount;
   std::ifstream table("/proc/self/mountinfo");

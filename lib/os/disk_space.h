@@ -22,6 +22,8 @@ bool is_on_network(const std::filesystem::path& folder);
 // file system may show the files of another, and has the id kSharedDisk.
 inline constexpr const char* kSharedDisk = "shared";
 std::string disk_id(const std::filesystem::path& path);
+// Whether two such ids have the same device number, but other boot ids.
+bool differ_only_in_boot(const std::string& disk, const std::string& other);
 // A real path with its mount point replaced by the device or export, and the folder mounted there.
 std::string backing_path(const std::filesystem::path& path);
 

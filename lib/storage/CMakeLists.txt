@@ -1,4 +1,5 @@
 add_library(p2p_storage STATIC
+  changing_file.cc
   differences.cc
   earlier_download.cc
   fetch_turn.cc

@@ -4,16 +4,21 @@
 #include <optional>
 #include <vector>
 
+#include "storage/changing_file.h"
 #include "storage/snapshot_space.h"
 #include "storage/write_watch.h"
 
 namespace p2p {
 
+// Each takes a descriptor. Further files get snapshots, or are read by their names.
+inline constexpr std::size_t kMaxHeldFiles = 200;
+
 struct WantedFile {
   std::size_t file = 0;   // its number in the FileSet
   bool may_grow = false;  // see WriteWatch
   std::optional<SnapshotSpace::Medium> snapshot = std::nullopt;
-  std::uint64_t earlier_bytes = 0;  // a file that may be half saved is not taken below this size
+  std::uint64_t earlier_bytes = 0;  // of a whole version that it would replace
+  std::uint64_t earlier_inode = 0;  // in the last try, if known
 };
 
 struct CaughtFile {
@@ -22,9 +27,12 @@ struct CaughtFile {
   // The others are set for kWhole and kGrowing.
   FileStamp stamp = {};
   Metadata metadata = {};
-  Writers writers = Writers::kUnknown;
-  bool may_be_half_saved = false;  // it has a writer, and does not begin like a text log
+  bool hides_changes = false;  // a mapping, or a coarse timestamp, may leave its stamp as it is
+  bool is_text = false;
+  VersionTrust trust = {};
   std::optional<FileSet::Substitute> snapshot = std::nullopt;
+  std::shared_ptr<const Fd> held = nullptr;  // keeps this version if another file takes its name
+  bool lacks_space = false;                  // for a snapshot on disk
 };
 
 // Returns a result for each wanted file. Blocks for about kWatchTime at most, plus the time that

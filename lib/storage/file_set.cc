@@ -45,13 +45,6 @@ FileStamp cached_stamp(const Fd& file) {
           status.stx_ino, nanoseconds({status.stx_ctime.tv_sec, status.stx_ctime.tv_nsec})};
 }
 
-// Nothing: it has no name any more, or cannot be looked at.
-std::optional<FileStamp> stamp_of_open(const Fd& fd) {
-  struct stat status {};
-  if (fstat(fd.get(), &status) != 0 || status.st_nlink == 0) return std::nullopt;
-  return stamp_of(status);
-}
-
 // A writer can set the modification time back, but not the change time.
 bool is_untouched(const FileStamp& now, const FileStamp& before) {
   return now == before && now.ctime_ns == before.ctime_ns;
@@ -171,6 +164,7 @@ struct FileSet::Impl {
   OnChange on_change = OnChange::kHash;
   std::chrono::nanoseconds settle_time = kSettleTime;
   Substitutes substitutes;
+  HeldFiles held;
   std::function<Error(ChunkIndex, const Error&)> map_read_error;
 
   // The root folder, or the one that holds the single file. One that is read may be closed
@@ -216,6 +210,7 @@ struct FileSet::Impl {
   Result<std::shared_ptr<const Fd>> folder() const;
   Result<std::shared_ptr<const Fd>> descriptor(std::size_t file, bool create) const;
   Opened try_open(int folder, std::size_t file, bool create) const;
+  std::optional<FileStamp> stamp_of_open(std::size_t file, const Fd& fd) const;
   Looker looker(const Fd& folder) const {
     return {folder.get(), is_single() ? root.parent_path() : root};
   }
@@ -274,8 +269,17 @@ Opened FileSet::Impl::try_open(int folder, std::size_t file, bool create) const 
   return attempt();
 }
 
+// Nothing: it has lost its name and is not held, or cannot be looked at.
+std::optional<FileStamp> FileSet::Impl::stamp_of_open(std::size_t file, const Fd& fd) const {
+  struct stat status {};
+  if (fstat(fd.get(), &status) != 0) return std::nullopt;
+  if (status.st_nlink == 0 && !held.contains(file)) return std::nullopt;
+  return stamp_of(status);
+}
+
 // For a file that must exist.
 Result<struct stat> FileSet::Impl::stat_file(int folder, Looker& looker, std::size_t file) const {
+  if (struct stat own{}; held.contains(file) && fstat(held.at(file)->get(), &own) == 0) return own;
   P2P_ASSIGN(const FileStatus status,
              mode == Mode::kFollow
                  ? stat_at(folder, path_of(file), is_single() ? root.parent_path() : root, 0)
@@ -285,6 +289,7 @@ Result<struct stat> FileSet::Impl::stat_file(int folder, Looker& looker, std::si
 }
 
 Result<std::shared_ptr<const Fd>> FileSet::Impl::descriptor(std::size_t file, bool create) const {
+  if (held.contains(file)) return held.at(file);
   std::shared_lock lock(replace_mutex, std::defer_lock);
   if (!shared.empty()) lock.lock();
   if (auto found = open.find(file)) return found;
@@ -331,7 +336,7 @@ Result<std::pair<std::shared_ptr<const Fd>, FileStamp>> FileSet::Impl::look(
     std::size_t file) const {
   for (int attempt = 0; attempt < 2; ++attempt) {
     P2P_ASSIGN(auto fd, descriptor(file, false));
-    if (const auto stamp = stamp_of_open(*fd)) return std::pair(std::move(fd), *stamp);
+    if (const auto stamp = stamp_of_open(file, *fd)) return std::pair(std::move(fd), *stamp);
     open.close(file);
   }
   return waits(file, " is being replaced, or is not accessible");
@@ -360,7 +365,7 @@ Result<bool> FileSet::Impl::read_expected(ChunkIndex chunk, const Span& span,
                                           std::uint8_t* to) const {
   P2P_ASSIGN(const auto fd, descriptor(span.file, false));
   const int failure = try_read_all(fd->get(), to, span.bytes, static_cast<off_t>(span.offset));
-  const auto stamp = stamp_of_open(*fd);
+  const auto stamp = stamp_of_open(span.file, *fd);
   const bool expected = stamp && *stamp == stamps[span.file];
   if (failure == 0 && expected) return true;
   if (on_change == OnChange::kHash)
@@ -542,14 +547,14 @@ void FileSet::Impl::prefetch(ChunkIndex chunk) const {
 // A small file costs little but its system calls, so this makes as few as it can. False if anything
 // is unusual; the other reads then find out what.
 bool FileSet::Impl::try_read_whole(Looker& looker, const Span& span, std::uint8_t* to) const {
-  if (span.bytes < files[span.file].size) return false;
+  if (span.bytes < files[span.file].size || held.contains(span.file)) return false;
   const bool is_served = !stamps.empty() && on_change == OnChange::kHash;
 
   // A mere comparison should not write each inode. Only a file's owner can prevent that.
   const Fd file = looker.open(path_of(span.file), !is_served && may_keep_atimes ? O_NOATIME : 0);
   if (!file && errno == EPERM) may_keep_atimes = false;
   if (!file || try_read_all(file.get(), to, span.bytes, 0) != 0) return false;
-  return !is_served || stamp_of_open(file) == stamps[span.file];
+  return !is_served || stamp_of_open(span.file, file) == stamps[span.file];
 }
 
 Status FileSet::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
@@ -584,6 +589,8 @@ Status FileSet::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) c
 
 void FileSet::substitute(Substitutes substitutes) { impl_->substitutes = std::move(substitutes); }
 
+void FileSet::hold(HeldFiles files) { impl_->held = std::move(files); }
+
 void FileSet::map_read_errors(std::function<Error(ChunkIndex, const Error&)> map) {
   impl_->map_read_error = std::move(map);
 }
@@ -596,7 +603,8 @@ bool FileSet::is_hole(ChunkIndex chunk) const {
   if (impl_->substitutes.contains(first.file)) return !impl_->substitutes.at(first.file).file;
   const auto fd = impl_->descriptor(first.file, false);
   if (!fd || !is_hole_at((*fd)->get(), first.offset, length)) return false;
-  return impl_->stamps.empty() || stamp_of_open(**fd) == impl_->stamps[first.file];
+  return impl_->stamps.empty() ||
+         impl_->stamp_of_open(first.file, **fd) == impl_->stamps[first.file];
 }
 
 Status FileSet::keep_shared(std::string spare) {

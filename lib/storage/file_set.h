@@ -129,8 +129,11 @@ class FileSet : public ChunkReader {
     std::uint64_t offset = 0;
   };
   using Substitutes = std::map<std::size_t, Substitute>;  // by file
-  // Neither of these may be called while others read. `map` runs on the threads that read.
+  // Descriptors that are read whatever has their file's name now. Their stamps still count.
+  using HeldFiles = std::map<std::size_t, std::shared_ptr<const Fd>>;
+  // None of these may be called while others read. `map` runs on the threads that read.
   void substitute(Substitutes substitutes);
+  void hold(HeldFiles files);
   void map_read_errors(std::function<Error(ChunkIndex, const Error&)> map);
 
   // The present stamps of the files in chunks that have failed their check. It skips a chunk if a

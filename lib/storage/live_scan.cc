@@ -66,6 +66,8 @@ std::unique_ptr<LiveScan> LiveScan::retry(const std::vector<File>& dropped) cons
   for (std::size_t i = 0; i < dropped.size(); ++i) {
     scan->files_[i].link_group = dropped[i].link_group;
     scan->files_[i].is_log = dropped[i].is_log;
+    scan->files_[i].lacks_space = dropped[i].lacks_space;
+    scan->files_[i].earlier_inode = dropped[i].earlier_inode;
     scan->files_[i].earlier_bytes = std::max(dropped[i].earlier_bytes, dropped[i].stamp.size_bytes);
   }
   return scan;
@@ -80,13 +82,14 @@ Result<std::unique_ptr<FileSet>> LiveScan::open_files() const {
   auto reader = FileSet::open_at(manifest_, std::move(folder), root_.filename(), root_, mode_);
   reader->release_folder();
   reader->substitute(substitutes_);
+  reader->hold(held_);
   return reader;
 }
 
 // A stamp without an inode matches no file.
 std::vector<FileStamp> LiveScan::reliable_stamps() const {
   return transformed(files_, [](const File& file) {
-    return file.is_open ? FileStamp{file.stamp.size_bytes} : file.stamp;
+    return file.hides_changes ? FileStamp{file.stamp.size_bytes} : file.stamp;
   });
 }
 
@@ -96,7 +99,8 @@ std::vector<WantedFile> LiveScan::choose_watched() const {
   std::vector<WantedFile> wanted;
   if (is_retry_) {
     for (std::size_t i = 0; i < files_.size(); ++i)
-      wanted.push_back({i, files_[i].is_log, Medium::kMemoryOrDisk, files_[i].earlier_bytes});
+      wanted.push_back({i, files_[i].is_log, Medium::kMemoryOrDisk, files_[i].earlier_bytes,
+                        files_[i].earlier_inode});
     return wanted;
   }
 
@@ -112,7 +116,7 @@ std::vector<WantedFile> LiveScan::choose_watched() const {
     const bool is_small = files_[i].stamp.size_bytes <= kMaxEarlySnapshotBytes;
     if (is_small && ++snapshots <= kMaxEarlySnapshots)
       wanted.push_back({i, true, Medium::kMemory});
-    else if (!is_small || age < kQuietTime)
+    else if (!is_small || age < kQuietTime + timestamp_step(files_[i].stamp))
       wanted.push_back({i, true});
   }
   return wanted;
@@ -139,9 +143,11 @@ Status LiveScan::catch_versions(SnapshotSpace& space) {
     entry.kind =
         (caught.metadata.mode & S_IXUSR) != 0 ? Entry::Kind::kExecutable : Entry::Kind::kFile;
     manifest_->archive->entries[file.entry] = std::move(caught.metadata);
-    file.may_be_half_saved = caught.may_be_half_saved;
-    file.is_log |= caught.outcome == kGrowing && !caught.may_be_half_saved;
-    file.is_open = caught.writers == Writers::kSome;
+    file.trust = caught.trust;
+    file.is_log |= caught.outcome == kGrowing && caught.is_text;
+    file.hides_changes = caught.hides_changes;
+    file.lacks_space = caught.lacks_space;
+    if (caught.held) held_[wanted[i].file] = caught.held;
     if (caught.snapshot) {
       file.state = State::kSnapshot;
       substitutes_[wanted[i].file] = *caught.snapshot;
@@ -197,6 +203,7 @@ Bitfield LiveScan::drop(const std::vector<std::size_t>& files) {
   for (const std::size_t i : files) {
     File& file = files_[i];
     if (std::exchange(file.state, State::kDropped) == State::kDropped) continue;
+    file.earlier_inode = file.stamp.inode;
     file.stamp = {file.stamp.size_bytes};
     substitutes_[i] = {};
     // The content needs a new id even if the file held only zeros.
@@ -216,7 +223,7 @@ Result<std::vector<std::size_t>> LiveScan::find_changed(const Bitfield& chunks,
     const FileStamp& then = files_[i].stamp;
     if (!may_have_same_start(now[i], then))
       changed.push_back(i);
-    else if (now[i] != then || now[i].ctime_ns != then.ctime_ns || files_[i].is_open)
+    else if (now[i] != then || now[i].ctime_ns != then.ctime_ns || files_[i].hides_changes)
       doubtful.push_back(i);
   }
   if (doubtful.empty()) return changed;
@@ -283,6 +290,7 @@ Result<Scan> LiveScan::revise(const HashJob& job,
     if (const auto earlier = earlier_sizes.find(manifest_->entries[files_[i].entry].path);
         earlier != earlier_sizes.end()) {
       files_[i].earlier_bytes = earlier->second;
+      files_[i].is_log = false;
       changed.push_back(i);
     }
 

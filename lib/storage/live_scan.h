@@ -35,10 +35,10 @@ class LiveScan {
     std::uint32_t entry = 0;
     std::uint32_t link_group = 0;  // equal for the names of one file
     State state = State::kInPlace;
-    bool is_log = false;              // text that was seen to grow
-    bool is_open = false;             // a writer may have mapped it, so its stamp proves nothing
-    bool may_be_half_saved = false;   // see CaughtFile
-    std::uint64_t earlier_bytes = 0;  // see WantedFile
+    bool is_log = false;                                 // text that was seen to grow
+    bool hides_changes = false, lacks_space = false;     // see CaughtFile
+    std::uint64_t earlier_bytes = 0, earlier_inode = 0;  // see WantedFile
+    VersionTrust trust = {};
     FileStamp stamp = {};
     bool is_dropped() const { return state == State::kDropped || state == State::kGone; }
   };
@@ -91,6 +91,7 @@ class LiveScan {
   bool is_retry_ = false;
   std::vector<File> files_;
   FileSet::Substitutes substitutes_;
+  FileSet::HeldFiles held_;
   std::shared_ptr<Failures> failures_ = std::make_shared<Failures>();
 };
 

@@ -34,7 +34,8 @@ struct Placement {
   bool only_adds = false;  // an update adds missing entries, and fails if an existing one differs
   AccessPolicy access = kMirrorSource;
   std::vector<std::string> spared = {};  // patterns of paths that an update does not delete
-  EntryRanges skipped = {};              // an update neither writes nor deletes these
+  std::vector<std::string> spared_extensions = {};  // see spare_extensions()
+  EntryRanges skipped = {};                         // an update neither writes nor deletes these
   // Another content with the same layout. Its unfinished download is verified and continued.
   std::optional<ContentId> resumes = std::nullopt;
   // Only from `cp`, whose source is trusted. If set, a new target gets a record for its first

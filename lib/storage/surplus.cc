@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -120,6 +121,31 @@ bool is_own_folder(const Fd& folder, const std::vector<Listed>& names) {
   return false;
 }
 
+const Entry* first_from(const Manifest& manifest, const std::string& path) {
+  const auto at = std::ranges::lower_bound(manifest.entries, path, {}, &Entry::path);
+  return at == manifest.entries.end() ? nullptr : &*at;
+}
+
+const Entry* entry_at(const Manifest& manifest, const std::string& path) {
+  const Entry* const entry = first_from(manifest, path);
+  return entry != nullptr && entry->path == path ? entry : nullptr;
+}
+
+bool has_folder(const Manifest& manifest, const std::string& path) {
+  if (const Entry* const entry = entry_at(manifest, path))
+    return entry->kind == Entry::Kind::kEmptyFolder;
+  const Entry* const below = first_from(manifest, path + "/");
+  return below != nullptr && is_below(below->path, path);
+}
+
+// The highest folder of this path that the content lacks, or else the path itself.
+std::string top_of_surplus(const Manifest& manifest, const std::string& path) {
+  std::size_t end = path.find('/');
+  while (end != path.npos && has_folder(manifest, path.substr(0, end)))
+    end = path.find('/', end + 1);
+  return path.substr(0, end);
+}
+
 class SurplusSearch {
  public:
   SurplusSearch(const Manifest& manifest, PartFilter filter, NamePatterns excepted,
@@ -173,11 +199,10 @@ class SurplusSearch {
         child.may_be_link ? stat_at(folder.get(), child.name, {}, 0) : FileStatus();
     const bool leads_to_folder = child.is_folder || !end || (*end && S_ISDIR((*end)->st_mode));
     unmatched.add(path, leads_to_folder);
-    const Entry* const entry = entry_at(path);
-    const bool is_content_folder =
-        entry != nullptr ? entry->kind == Entry::Kind::kEmptyFolder : has_entry_below(path);
     // A file that the content replaces is no surplus; a folder in a file's place is.
-    if (!child.is_folder && (entry != nullptr || is_content_folder)) return false;
+    if (!child.is_folder && entry_at(manifest_, path) != nullptr) return false;
+    const bool is_content_folder = has_folder(manifest_, path);
+    if (!child.is_folder && is_content_folder) return false;
     if (path == kLostAndFound || PartialFolder::is_name_of_one(child.name) ||
         PartRecord::is_name_of_one(child.name))
       return false;
@@ -210,19 +235,6 @@ class SurplusSearch {
     if (!is_selected) return false;
     found.all.push_back(child.is_folder ? path + "/" : path);
     return true;
-  }
-
-  const Entry* first_from(const std::string& path) const {
-    const auto at = std::ranges::lower_bound(manifest_.entries, path, {}, &Entry::path);
-    return at == manifest_.entries.end() ? nullptr : &*at;
-  }
-  const Entry* entry_at(const std::string& path) const {
-    const Entry* const entry = first_from(path);
-    return entry != nullptr && entry->path == path ? entry : nullptr;
-  }
-  bool has_entry_below(const std::string& path) const {
-    const Entry* const entry = first_from(path + "/");
-    return entry != nullptr && is_below(entry->path, path);
   }
 
   // Whether `name` leads to the directory entry of `child`. A hard link is another entry.
@@ -269,6 +281,21 @@ void spare_new_paths(Surplus& surplus, const std::vector<std::string>& earlier) 
       last_new = std::move(path);
     else if (!path.ends_with('/') || !last_new.starts_with(path))
       surplus.all.push_back(std::move(path));
+}
+
+void spare_extensions(Surplus& surplus, const Manifest& manifest,
+                      const std::vector<std::string>& extensions) {
+  if (extensions.empty()) return;
+
+  std::set<std::string> spared;
+  for (const std::string& path : surplus.all)
+    if (!path.ends_with('/') &&
+        std::ranges::count(extensions, std::filesystem::path(path).extension().native()) > 0)
+      spared.insert(top_of_surplus(manifest, path));
+
+  surplus.withheld = std::erase_if(surplus.all, [&](const std::string& path) {
+    return spared.contains(top_of_surplus(manifest, path));
+  });
 }
 
 Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,

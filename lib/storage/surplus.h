@@ -19,6 +19,7 @@ struct Surplus {
   std::vector<std::string> notes;  // for the user
   // Files that were deleted while open. They are not in `all`, since they may refuse to go.
   std::vector<std::string> placeholders;
+  std::size_t withheld = 0;  // by spare_extensions()
 };
 
 // Finds the paths that the content lacks and the patterns select. Keeps mount points, the folders
@@ -32,5 +33,10 @@ Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patte
 
 // Removes the paths that are not in `earlier`, which is sorted, and the folders above them.
 void spare_new_paths(Surplus& surplus, const std::vector<std::string>& earlier);
+
+// Removes the files that have one of these extensions, such as ".pt" or "". A folder that the
+// content lacks stays whole if it holds such a file.
+void spare_extensions(Surplus& surplus, const Manifest& manifest,
+                      const std::vector<std::string>& extensions);
 
 }  // namespace p2p

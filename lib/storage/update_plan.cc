@@ -125,8 +125,12 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
 }
 
 Result<Surplus> UpdatePlan::search_surplus() const {
-  if (!placement_.url_copy)
-    return find_surplus(*manifest_, patterns_, patterns_.except, root_, target_, placement_.spared);
+  if (!placement_.url_copy) {
+    P2P_ASSIGN(Surplus surplus, find_surplus(*manifest_, patterns_, patterns_.except, root_,
+                                             target_, placement_.spared));
+    spare_extensions(surplus, *manifest_, placement_.spared_extensions);
+    return surplus;
+  }
   const ObjectList& objects = placement_.url_copy->objects();
   P2P_ASSIGN(Surplus surplus, find_surplus(objects.manifest ? *objects.manifest : *manifest_,
                                            patterns_, objects.unmatched, root_, target_));

@@ -258,7 +258,7 @@ class Walk {
     std::string name, path, shown;
     struct stat status {};
     Status usable = {};  // an error refuses it, unless it has vanished
-    bool has_vanished = false;
+    bool has_vanished = false, was_folder = false;
     Result<Metadata> metadata = Metadata();  // of a file of an archive
 
     void fail(const char* action, int error_number) {
@@ -328,7 +328,10 @@ class Walk {
     children.reserve(names.size());
     for (const Listed& each : names)
       if (std::string below = prefix + each.name; !is_skipped(folder, each, below))
-        children.push_back({each.name, std::move(below), shown_prefix + each.name});
+        children.push_back({.name = each.name,
+                            .path = std::move(below),
+                            .shown = shown_prefix + each.name,
+                            .was_folder = each.type == DT_DIR});
 
     P2P_TRY(in_batches(children.size(), [&](std::size_t first, std::size_t end) {
       for (std::size_t i = first; i < end; ++i) examine(folder, children[i]);
@@ -399,7 +402,7 @@ class Walk {
         return {};
       }
       if (path.empty()) return system_error("list the folder", shown, why);
-      return unless_vanished("list the folder", shown, why, path);
+      return unless_vanished("list the folder", shown, why, why == ENOENT ? path + "/" : path);
     }
     const auto names = list_folder(folder, shown, kMaxEntries);
     if (!names) return refuse(names.error(), path);
@@ -425,7 +428,7 @@ class Walk {
 
   Status add_file(Child& file) {
     if (file.has_vanished) {
-      vanished_.push_back(file.path);
+      vanished_.push_back(file.was_folder ? file.path + "/" : file.path);
       return {};
     }
     if (!file.usable) return refuse(file.usable.error(), file.path);

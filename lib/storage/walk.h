@@ -33,9 +33,10 @@ struct Walked {
   // What the person should know, a sentence each: what was left out, and who cannot fetch it.
   std::vector<std::string> notes;
   std::map<dev_t, std::filesystem::path> devices;  // a file on each of its file systems
-  std::vector<std::string> vanished = {};  // paths that were listed, and gone a moment later
-  std::vector<FileStamp> stamps = {};      // one for each file
-  std::int64_t began_ns = 0;               // file_clock_ns() before the first of them
+  // Paths that were listed, and gone a moment later. A folder's ends in '/'.
+  std::vector<std::string> vanished = {};
+  std::vector<FileStamp> stamps = {};  // one for each file
+  std::int64_t began_ns = 0;           // file_clock_ns() before the first of them
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,

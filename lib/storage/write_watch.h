@@ -20,6 +20,10 @@ inline constexpr std::chrono::milliseconds kSingleWriteQuietTime{100};
 // The length of one try.
 inline constexpr std::chrono::milliseconds kWatchTime{2000};
 
+// A file can change for this long after its ctime, and keep that ctime. Lustre and sshfs store
+// whole seconds, and FAT even ones.
+std::chrono::seconds timestamp_step(const FileStamp& stamp);
+
 enum class Writers { kNone, kSome, kUnknown };
 
 class WriteWatch {
@@ -38,7 +42,9 @@ class WriteWatch {
 
   Verdict on_look(Look look);
   // Whether the try is over. Needs a look.
-  bool has_expired() const { return last_->time - began_ >= kWatchTime; }
+  bool has_expired() const {
+    return last_->time - began_ >= kWatchTime + timestamp_step(last_->stamp);
+  }
 
  private:
   bool may_grow_, has_grown_ = false;

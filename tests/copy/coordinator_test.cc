@@ -78,6 +78,20 @@ TEST_CASE("a silent host fails, and so does one that responds without progress")
   CHECK((test.core.is_finished() && !test.is_ok.at(2)));
 }
 
+TEST_CASE("a host that cannot spare some files withholds all deletions") {
+  TestCopy test(2);
+  test.core.on_ready(1, test.now);
+  test.core.on_ready(2, test.now, kSparingVersion - 1);
+  const Round round{.number = 1, .kind = Round::Kind::kDeletions, .spared_extensions = {".pt"}};
+  test.core.on_frame(0, frame_of(Seeding{.name = "name", .round = round}), test.now);
+
+  const auto kind_at = [&](std::size_t host) {
+    return parse_exact(test.last[host].payload).get<FetchJob>().source.round.kind;
+  };
+  CHECK(kind_at(1) == Round::Kind::kDeletions);
+  CHECK(kind_at(2) == Round::Kind::kWithheldDeletions);
+}
+
 TEST_CASE("the streams of a host that fails are closed at the source") {
   TestCopy test(2);
   test.core.on_ready(2, test.now);

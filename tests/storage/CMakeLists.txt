@@ -3,6 +3,7 @@ p2p_test(
   ../support/child.cc
   ../support/failing_stats.cc
   ../support/failing_syncs.cc
+  changing_file_test.cc
   file_set_test.cc
   file_source_test.cc
   kept_ranges_test.cc

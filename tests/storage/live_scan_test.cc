@@ -111,7 +111,7 @@ TEST_CASE("an open file is whole once it is quiet, or if it only grows") {
     for (std::size_t i = 0;; ++i) {
       const std::size_t step = std::min(i, sizes.size() - 1);
       const auto verdict =
-          watching.on_look({i * 500ms, 0s, {sizes[step], std::int64_t(step), 1}, writers});
+          watching.on_look({i * 500ms, 0s, {sizes[step], std::int64_t(step), 1, 1}, writers});
       if (verdict != kUnfinished || watching.has_expired()) return std::pair(verdict, int(i));
     }
   };
@@ -123,6 +123,48 @@ TEST_CASE("an open file is whole once it is quiet, or if it only grows") {
   CHECK(watch(false, Writers::kSome, {1, 2, 3, 4, 5}).first == kUnfinished);
   CHECK(watch(true, Writers::kSome, {1, 2, 0, 4, 5}).first == kUnfinished);
   CHECK(watch(true, Writers::kSome, {5, 5, 5, 5, 5}).first == kUnfinished);
+}
+
+TEST_CASE("a coarse timestamp does not make a file look quiet") {
+  using namespace std::chrono_literals;
+  const auto wait_for_whole = [](std::chrono::nanoseconds ctime, std::uint64_t bytes) {
+    WriteWatch watch(false);
+    auto waited = 0ms;
+    while (watch.on_look({waited, 900ms + waited, {bytes, 0, 1, ctime.count()}}) !=
+           WriteWatch::Verdict::kWhole) {
+      REQUIRE_FALSE(watch.has_expired());
+      waited += 100ms;
+    }
+    return waited;
+  };
+  CHECK(wait_for_whole(7001ms, 9000) == 100ms);
+  CHECK(wait_for_whole(7s, 9000) == 1100ms);
+  CHECK(wait_for_whole(8s, 9000) == 2100ms);
+  CHECK(wait_for_whole(7001ms, 10) == 0ms);
+  CHECK(wait_for_whole(8s, 10) == kSingleWriteQuietTime);
+}
+
+TEST_CASE("files that are replaced by rename are kept open, up to a limit") {
+  LiveTree tree;
+  std::filesystem::resize_file(tree.root / "a", kSnapshotMemoryBytes);
+  const Fd filler(open((tree.root / "a").c_str(), O_RDONLY));
+  REQUIRE(tree.space.add(filler, kSnapshotMemoryBytes, SnapshotSpace::Medium::kMemory).value());
+  std::filesystem::remove_all(tree.root);
+  const auto replace_all = [&](const std::string& text) {
+    for (std::size_t i = 0; i <= kMaxHeldFiles; ++i) {
+      write_file(tree.root / "next", text);
+      std::filesystem::rename(tree.root / "next", tree.root / std::to_string(i));
+    }
+  };
+
+  replace_all("first");
+  tree.hash([&] { replace_all("second"); });
+  const auto retry = tree.live->retry(tree.live->files());
+  const Scan scan = retry->hash({}, tree.space).value();
+  replace_all("third");
+  CHECK(serves_all(scan));
+  CHECK(std::ranges::count(retry->files(), LiveScan::State::kInPlace, &LiveScan::File::state) ==
+        kMaxHeldFiles);
 }
 
 TEST_CASE("a plain scan names every changed file, with its exclude") {

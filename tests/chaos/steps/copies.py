@@ -8,7 +8,7 @@ from tests.chaos.host import HOSTS
 from tests.chaos.plan import YES_NO, step
 from tests.chaos.steps.updates import ENDINGS, OWN, files_at
 from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, require
-from tests.kit.harness import EXISTS, OK, UNREACHABLE
+from tests.kit.harness import CORRUPT, EXISTS, OK, UNREACHABLE
 
 RECEIVERS = ("a", "b", "c")
 SHELL = """sh -c 'cd "$RECEIVERS/$0" && exec "$1"'"""
@@ -82,3 +82,23 @@ def copy_a_running_job(world, host, item, update):
     checkpoints = {copy.pop("last.ckpt", None) for copy in copies}
     host.check(len(checkpoints) == 1 and checkpoints <= set(versions), BYTES, "the hosts lack one whole version of a rewritten file", process)
     host.check(all(copy == CONTENTS[item] for copy in copies), BYTES, "a rewritten file has cost other files", process)
+
+
+@step(1, host=HOSTS, item=FOLDERS, text=YES_NO)
+def copy_during_a_save(world, host, item, text):
+    require(host.tested and host.run("cp-host", "4", "1", "--check").code == OK)
+    root = world.new_path(host.folder)
+    write_tree(source := root / "run", CONTENTS[item])
+    earlier = {"step1/state.saved": b"whole", "step1/config": b"its settings"}
+    write_tree(root / "a/run", earlier | {"stale.other": b""})
+    (root / "bin").mkdir()
+    (root / "bin/p2p").symlink_to(host.binary["path"])
+
+    with open(source / "step2.saved.tmp", "wb", buffering=0) as file:
+        file.write(fragment := (b"row\n" if text == "yes" else b"row\0") * 2000)
+        process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "--update", "--delete")
+
+    found = files_at(root / "a/run")
+    host.check(earlier.items() <= found.items(), DESTROYS, "cp deleted the last whole checkpoint", process)
+    host.check(found == CONTENTS[item] | earlier | {"step2.saved.tmp": fragment}, BYTES, "a half saved file has cost other files", process)
+    host.check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that withheld deletions", process)

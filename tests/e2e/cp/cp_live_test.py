@@ -4,11 +4,14 @@ import contextlib
 import itertools
 import mmap
 import os
+import shutil
+import subprocess
 import threading
 import time
+import uuid
 
 from tests.e2e.cp.cp_test import Copies
-from tests.kit.harness import CORRUPT, EXISTS, OK
+from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, USAGE
 from tests.kit.hosts import MIB, files_in
 from tests.kit.waiting import wait_until
 
@@ -174,3 +177,115 @@ class Writers(Jobs):
             time.sleep(0.05)
             self.copy_with_change(lambda: mapped.write(b"and the times stay"), "model", "a:")
         self.assert_same(self.source, self.hosts / "a/model")
+
+
+@contextlib.contextmanager
+def growing(path, mode, block, first=1):
+    with open(path, mode, buffering=0) as file:
+        file.write(block * first)
+        with running(lambda _: file.write(block), 0.01):
+            yield
+
+
+class GoodCopies(Jobs):
+    def test_a_half_written_export_replaces_no_longer_copy(self):
+        whole, copy = b"1,old\n" * MIB, self.hosts / "a/model"
+        for name in ("export.csv", "job.out"):
+            (self.source / name).write_bytes(whole)
+        self.cp("model", "a:")
+        with growing(self.source / "export.csv", "wb", b"2,new\n"), growing(self.source / "job.out", "wb", b"step\n"):
+            self.assertIn("except model/export.csv,", self.cp("model", "a:", "--update", code=CORRUPT)["a"]["message"])
+        self.assertTrue((copy / "export.csv").read_bytes() == whole)
+        self.assertTrue((copy / "job.out").read_text().startswith("step"))
+        self.assertRegex(self.process.error_text(), "a shorter version .*model/job.out")
+
+    def test_a_half_saved_checkpoint_spares_the_earlier_ones(self):
+        for flags in (["--update", "--delete"], ["--overwrite"]):
+            kept = [self.random_file(f"hosts/a/model/{path}", 10) for path in ("1.pt", "step0/a.pt", "step0/config")]
+            gone = [self.random_file(f"hosts/{host}/model/old.bin", 10) for host in "ab"]
+            with growing(self.source / "2.pt.tmp", "wb", bytes(5000)), growing(self.source / "events.bin", "ab", bytes(5000)):
+                results = self.cp("model", "a,b:", *flags, code=CORRUPT)
+            self.assertIn("withheld 4 deletions", results["a"]["message"])
+            self.assertTrue(results["b"]["ok"])
+            self.assertEqual([path for path in kept + gone if path.exists()], kept)
+
+            (self.source / "2.pt.tmp").rename(self.source / "2.pt")
+            self.cp("model", "a,b:", *flags)
+            self.assert_same(self.source, self.hosts / "a/model")
+
+    def test_a_rotated_log_and_an_idle_open_file_arrive(self):
+        (log := self.source / "access").write_text("GET\n" * 100)
+        self.cp("model", "a:")
+        with open(log, "ab") as rotated, open(self.checkpoint, "r+b") as idle:
+            rotated.truncate(0)
+            idle.truncate(MIB)
+            os.utime(self.checkpoint, (0, time.time() - 601))
+            self.cp("model", "a:", "--update", "--delete")
+        self.assert_same(self.source, self.hosts / "a/model")
+
+    def test_files_that_are_left_out_may_vanish(self):
+        for number in range(3000):
+            (self.source / f"sub/{number}").touch()
+
+        def churn(number):
+            (self.source / f"z{number}.tmp").touch()
+            (self.source / f"z{number - 1}.tmp").unlink(missing_ok=True)
+
+        with running(churn, 0.001):
+            surplus = self.random_file("hosts/a/model/surplus", 10)
+            self.cp("model", "a:", "--update", "--delete", "--except", "*.tmp")
+        self.assertFalse(surplus.exists())
+
+    def test_every_warning_of_a_remote_source_arrives(self):
+        for number in range(300):
+            (self.source / f"link{number}").symlink_to("nowhere")
+        self.login("a", "exec 2>/dev/null")  # as if stderr came too late
+        self.assertEqual(self.said(f"a:{self.source}", "copy", "-L", code=FAILED).count("skip it with --exclude"), 300)
+
+
+class Surroundings(Jobs):
+    def setUp(self):
+        super().setUp()
+        if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode != 0:
+            self.skipTest("mounts need root")
+
+    def enter(self, host, mounts):
+        self.login(host, "ENTER='unshare --mount sh ./enter'")
+        (self.hosts / host / "enter").write_text(f'{mounts} && exec "$@"')
+
+    def test_the_source_is_recognised_under_another_boot_id(self):
+        (boot := self.folder / "boot").write_text(f"{uuid.uuid4()}\n")
+        self.enter("a", f"sleep 1; mount --bind {boot} /proc/sys/kernel/random/boot_id")
+        (self.folder / "disk").mkdir()
+        source, samples = self.source.rename(self.folder / "disk/model"), []
+
+        def step(number):
+            samples.append(source / f"sample{number}")
+            samples[-1].touch()
+
+        with running(step, 0.05), growing(source / "events", "ab", bytes(10)):
+            self.cp(source, f"a:{source.parent}", "--update", "--delete")
+        result = self.cp(source / "sub", f"a:{source.parent}", "-T", "--update", "--delete", code=USAGE)
+        self.assertIn("contains the source", result["a"]["message"])
+        self.assertEqual([each for each in samples if not each.exists()], [])
+
+    def test_only_a_file_that_is_rewritten_in_place_needs_space_for_a_snapshot(self):
+        self.enter("s", "mount -t tmpfs -o size=1m none tmp")
+        self.checkpoint.write_bytes(os.urandom(33 * MIB))
+
+        def rewrite(number, path=self.checkpoint):
+            with open(path, "r+b") as file:
+                for offset in range(0, 33 * MIB, 1 << 16):
+                    os.pwrite(file.fileno(), b"%8d" % number, offset)
+
+        def replace(number):
+            rewrite(number, shutil.copy(self.checkpoint, self.folder / "next"))
+            os.replace(self.folder / "next", self.checkpoint)
+
+        with running(replace, 0.3):
+            self.cp(f"s:{self.source}", "a:", "--up-limit", "15MB/s")
+        data = (self.hosts / "a/model/a.ckpt").read_bytes()
+        self.assertEqual(len({data[at:at + 8] for at in range(0, 33 * MIB, 1 << 16)}), 1)
+
+        with running(rewrite, 0.3):
+            self.assertIn("TMPDIR", self.cp(f"s:{self.source}", "b:", "--up-limit", "15MB/s", code=CORRUPT)["b"]["message"])

@@ -1,5 +1,6 @@
 """Runs `rsync -r` and `p2p cp` with the same random arguments. Where they differ, p2p must have done no harm."""
 
+import contextlib
 import os
 import random
 import re
@@ -7,7 +8,7 @@ import shutil
 import subprocess
 import unittest
 
-from tests.e2e.cp.cp_live_test import running
+from tests.e2e.cp.cp_live_test import growing, running
 from tests.e2e.cp.cp_test import Copies
 from tests.kit.harness import CORRUPT, EXISTS, OK, USAGE
 
@@ -197,6 +198,48 @@ class BesideRsyncWithAWriter(Copies):
         for path in first.keys() - {"surplus"}:
             self.assertTrue(writer.has_written(path, first[path]), f"{path} is no whole version\n{story}")
             self.assertTrue(second.get(path, first[path]) == first[path], f"the hosts differ in {path}\n{story}")
+
+
+@unittest.skipUnless(shutil.which("rsync"), "there is no rsync")
+class BesideRsyncWithOpenFiles(Copies):
+    """Writers truncate, append or save under a temporary name, and are still at work during both copies."""
+
+    def test_it_differs_from_rsync_only_by_keeping_whole_versions(self):
+        for seed in range(FIRST_SEED, FIRST_SEED + SEEDS // 20):
+            with self.subTest(P2P_CP_FIRST_SEED=seed):
+                self.compare(random.Random(seed))
+
+    def compare(self, rng):
+        ours, theirs = self.hosts / "a/model", self.folder / "theirs"
+        habits = {f"{rng.choice(FOLDERS)}/data.{number}": rng.choice(("truncate", "append", "rename")) for number in range(rng.randint(1, 3))}
+        line, flags = rng.choice(("row\n", "row\0")), rng.choice((["--update"], ["--update", "--delete"], ["--overwrite"]))
+        whole, deletes = line * 500_000 + "END", flags != ["--update"]
+        for folder in (self.source, ours, theirs):
+            shutil.rmtree(folder, ignore_errors=True)
+            write_tree(folder, habits, whole)
+            write_tree(folder, ["config"], str(folder))
+
+        with contextlib.ExitStack() as writers:
+            for path, habit in habits.items():
+                if habit == "rename":
+                    (self.source / path).unlink()
+                name, mode = path + ".tmp" * (habit == "rename"), "ab" if habit == "append" else "wb"
+                writers.enter_context(growing(self.source / name, mode, line.encode(), first=2000))
+            process = self.run_p2p("cp", "model", "a:", *flags, "--rsh", self.rsh)
+            subprocess.run(["rsync", "-rI", *["--delete"] * deletes, f"{self.source}/", theirs], check=True)
+
+        after, wanted, story = files_in(ours), files_in(theirs), f"{habits} {line!r} {flags}\n{process.error_text()}"
+        lost_by_rsync = {path for path in habits if not wanted.get(path, "").startswith(whole)}
+        self.assertEqual(process.wait(), CORRUPT if lost_by_rsync else OK, story)
+        self.assertEqual(after.keys(), wanted.keys() | lost_by_rsync, story)
+        for path, text in after.items():
+            self.assertTrue(text == whole if path in lost_by_rsync else wanted[path].startswith(text), f"{path}\n{story}")
+            self.assertTrue(habits.get(path) != "append" or len(text) > len(whole), f"{path}\n{story}")
+
+        for temporary in self.source.rglob("*.tmp"):
+            temporary.rename(temporary.with_suffix(""))
+        self.cp("model", "a:", "--update", "--delete")
+        self.assert_same(self.source, ours)
 
 
 if __name__ == "__main__":

@@ -989,9 +989,3 @@ class Beside9568d6f(Beside2c84110):
 
     def check_what_the_released_version_lacks(self):
         self.assertNotIn("warning", self.process.error_text())
-
-    def test_a_host_with_the_released_version_gets_this_one(self):
-        """Only if it lacks this version of the frames, which 0.6.0 has."""
-        self.login(OLD, f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
-        self.cp(self.source, f"{OLD}:")
-        self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [])

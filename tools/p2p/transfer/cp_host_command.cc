@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <memory>
+#include <mutex>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
@@ -64,6 +65,23 @@ std::optional<IpAddress> address_of_login(const std::string& connection) {
   return address && is_own_address(*address) ? std::optional(*address) : std::nullopt;
 }
 
+// The log lines of all threads, until they are sent. Thread-safe.
+class PendingWarnings {
+ public:
+  static void add(const std::string& message) {
+    const std::lock_guard lock(mutex);
+    messages.push_back(message);
+  }
+  static std::vector<std::string> take() {
+    const std::lock_guard lock(mutex);
+    return std::exchange(messages, {});
+  }
+
+ private:
+  static inline std::mutex mutex;
+  static inline std::vector<std::string> messages;
+};
+
 // Lives until the process ends, so no callback outlives it.
 class CopyHost {
  public:
@@ -74,11 +92,20 @@ class CopyHost {
     loop_.on_termination([this](int) { leave(); });
     report_timer_.arm(net::Loop::now());
     loop_.run();
+    send_warnings();
     std::_Exit(kOk);
   }
 
  private:
-  void send(const nlohmann::json& message) { output_.write(copy::frame_of(message).encode()); }
+  void send(const nlohmann::json& message) {
+    send_warnings();
+    output_.write(copy::frame_of(message).encode());
+  }
+
+  void send_warnings() {
+    for (std::string& each : PendingWarnings::take())
+      output_.write(copy::frame_of(copy::Warning{std::move(each)}).encode());
+  }
 
   void fail(const Error& why) {
     if (is_leaving_) return loop_.stop();
@@ -295,6 +322,7 @@ Result<int> serve_copy(const CopyHostOptions& given) {
   if (options.only_checks) return kOk;
   net::set_log_format(net::LogFormat::kJson);
   net::set_log_level(net::LogLevel::kWarn);
+  if (options.version >= copy::kWarningsVersion) net::set_log_sink(PendingWarnings::add);
   if (options.connection.empty()) {
     const char* const connection = std::getenv("SSH_CONNECTION");
     options.connection = connection != nullptr ? connection : "";

@@ -25,7 +25,7 @@ namespace {
 constexpr Duration kCopyJsonInterval = std::chrono::milliseconds(500);
 constexpr Duration kRateWindow = std::chrono::seconds(5);
 constexpr std::size_t kBarColumns = 10, kBarNameColumns = 16;
-constexpr std::size_t kMaxHostWarnings = 100, kMaxNamedPaths = 3;
+constexpr std::size_t kMaxNamedPaths = 3;
 
 // Shows one run of a Coordinator, and connects it to the shells.
 class CopyRun {
@@ -43,7 +43,7 @@ class CopyRun {
              [this](std::size_t i, const copy::Frame& frame) { shells_[i]->send(frame); },
              std::bind_front(&CopyRun::on_change, this),
              std::bind_front(&CopyRun::on_outcome, this),
-             [this](const std::string& text) { net::log_warn(text); }},
+             std::bind_front(&CopyRun::on_warning, this)},
             began_),
         shells_(names_.size()) {}
 
@@ -85,11 +85,7 @@ class CopyRun {
           coordinator_.on_frame(number, std::move(frame), net::Loop::now());
           stop_if_finished();
         },
-        [this, number](const std::string& text) {
-          // Most hosts have the same to say.
-          if (warnings_.size() < kMaxHostWarnings && warnings_.insert(text).second)
-            net::log_warn(named(number, text));
-        },
+        std::bind_front(&CopyRun::on_warning, this, number),
         [=, this](const Error& why) {
           coordinator_.on_closed(number, why);
           stop_if_finished();
@@ -101,6 +97,11 @@ class CopyRun {
                                                  : std::vector<std::string>(as_root ? 1 : 0, "sh");
     shells_[number] = std::make_unique<copy::RemoteShell>(loop_, processes_, bootstrap_, command,
                                                           as_root, std::move(handlers));
+  }
+
+  void on_warning(std::optional<std::size_t> sender, const std::string& text) {
+    // Most hosts have the same to say.
+    if (warnings_.insert(text).second) net::log_warn(sender ? named(*sender, text) : text);
   }
 
   void tick() {

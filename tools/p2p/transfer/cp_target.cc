@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "copy/live_source.h"
 #include "copy/location.h"
 #include "crypto/digest.h"
 #include "net/jobs.h"
@@ -85,13 +86,27 @@ void CopyTarget::attempt() {
 void CopyTarget::on_chosen(const copy::TargetChoice& choice) {
   if (!choice.warning.empty()) net::log_warn(choice.warning);
   if (choice.has_no_work) return end(copy::Done{*choice.target.output, 0, UpdateCounts()});
+
+  // The source itself has longer and newer files than its scan, as soon as a job writes to it.
+  const bool has_longer_files = !choice.longer_copies.empty() || !choice.shortened.empty();
+  if (choice.has_source_inode && (has_longer_files || !job_.source.round.has_files()))
+    return ask_if_source(choice, [=, this] { begin(choice); });
+  begin(choice);
+}
+
+void CopyTarget::begin(const copy::TargetChoice& choice) {
   if (!choice.longer_copies.empty())
     return handlers_.send(
         copy::Shrunk{job_.source.index, job_.source.link.content, choice.longer_copies});
+  if (!choice.shortened.empty())
+    net::log_warn("a shorter version that is still being written replaces ",
+                  copy::name_files(choice.shortened));
 
-  const bool only_reports =
-      job_.dry_run || job_.source.round.kind == copy::Round::Kind::kWithheldDeletions;
-  if (only_reports || job_.lists || choice.only_compares) return compare(choice);
+  const copy::Round& round = job_.source.round;
+  const bool may_withhold =
+      round.kind == copy::Round::Kind::kWithheldDeletions || !round.spared_extensions.empty();
+  const bool reports = job_.dry_run || job_.lists;
+  if (may_withhold || reports || choice.only_compares) return compare(choice);
   open_unless_source(choice, choice.target);
 }
 
@@ -140,6 +155,7 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
   }
   if (job_.source.round.kind == copy::Round::Kind::kWithheldDeletions)
     return end(copy::Done{.path = plan->target(), .withheld_deletions = plan->counts().deleted});
+  withheld_deletions_ = plan->surplus().withheld;
   const std::string prefix =
       job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
   if (job_.dry_run || job_.lists)
@@ -205,6 +221,7 @@ void CopyTarget::open(const engine::Target& target) {
                                               : handle_->manifest()->entries.size()};
     copy::Done result{done.path, done.bytes_fetched, done.updated, planned_.value_or(all)};
     result.has_written = true;
+    result.withheld_deletions = withheld_deletions_;
     end(result);
   };
   events.on_failed = [this](const Error& why) { on_failed(why); };

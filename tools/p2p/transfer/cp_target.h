@@ -41,6 +41,7 @@ class CopyTarget {
  private:
   void attempt();
   void on_chosen(const copy::TargetChoice& choice);
+  void begin(const copy::TargetChoice& choice);
   void compare(const copy::TargetChoice& choice);
   void on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
                    const std::optional<Error>& difference);
@@ -60,6 +61,7 @@ class CopyTarget {
   net::Timer retry_timer_{loop_, [this] { attempt(); }};
   std::unique_ptr<engine::Handle> handle_;
   std::optional<UpdateCounts> planned_;  // by the comparison before --overwrite
+  std::size_t withheld_deletions_ = 0;
   const std::uint64_t marker_id_ = random_seed();
   std::filesystem::path marked_;
   std::function<void()> unless_source_;  // until the source has looked for the marker
