@@ -20,9 +20,7 @@ void OriginRanges::set_partial(const PartialChunk& partial) {
   known_[partial.chunk] = whole.end - first - bytes_of_ranges(partial.missing);
 }
 
-ChunkIndex OriginRanges::chunk_at(std::uint64_t offset) const {
-  return static_cast<ChunkIndex>(offset / layout_.chunk_bytes);
-}
+ChunkIndex OriginRanges::chunk_at(std::uint64_t offset) const { return layout_.chunk_at(offset); }
 
 std::uint64_t OriginRanges::round_up(std::uint64_t offset) const {
   return layout_.offset_of(chunk_at(offset + layout_.chunk_bytes - 1));

@@ -36,7 +36,7 @@ void PartialChunks::add(const std::vector<PartialChunk>& chunks) {
 std::uint32_t PartialChunks::mean_length() const {
   const Layout& layout = state_.layout;
   const Bitfield& have = state_.have;
-  if (chunks_.empty() || have.all()) return layout.chunk_bytes;
+  if ((chunks_.empty() && !layout.cuts) || have.all()) return layout.chunk_bytes;
   std::uint64_t bytes = layout.total_bytes - bytes_of_chunks(layout, have);
   for (const PartialChunk& each : chunks_)
     if (!have.test(each.chunk))

@@ -50,7 +50,7 @@ struct SwarmState {
   bool is_warming_up() const {
     if (neighbours.all().size() != 1) return false;
     const std::uint64_t sent =
-        std::uint64_t{neighbours.all().front()->uploads.got} * layout.chunk_bytes;
+        std::uint64_t{neighbours.all().front()->uploads.got} * layout.usual_length();
     return (completed ? sent : stats.received_bytes) < kSlowStartBytes;
   }
 

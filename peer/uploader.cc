@@ -170,7 +170,7 @@ void Uploader::update_rank() {
     ++count;
   }
   // No other host can send what this one reads from an origin, so that goes before relayed chunks.
-  rank_ = {best, queue_.is_filling() ? 0 : missing / count * state_.layout.chunk_bytes};
+  rank_ = {best, queue_.is_filling() ? 0 : missing / count * state_.layout.usual_length()};
 }
 
 void Uploader::reject_further_copies(Time now) {

@@ -62,6 +62,11 @@ FetchRequest request_for(const Client& client, const engine::Request& request,
 // Whether the agent knows updates and archives.
 bool knows_trees(const Client& client) { return client.knows("fetch", "chunks"); }
 
+// A grant port does not list the keys of `seed`.
+bool knows_all_manifests(const Client& client) {
+  return client.is_remote() ? knows_trees(client) : client.knows("seed", "cuts_at_files");
+}
+
 // Whether the agent can download into the request's target. For some files of a link, that came
 // with the key `has_fallback`.
 bool takes_only_copy(const Client& client, const engine::Request& request) {
@@ -185,7 +190,7 @@ class RemoteHandle final : public CachedHandle {
                client_.start(loop_, fetch, [this](const Result<nlohmann::json>& event) {
                  if (event) return check(on_event(*event));
                  Error why = event.error();
-                 if (why.code == ErrorCode::kMalformed && !knows_trees(client_))
+                 if (why.code == ErrorCode::kMalformed && !knows_all_manifests(client_))
                    why.message +=
                        " (reported by the agent, which runs an older version; upgrade it, or pass "
                        "--no-agent)";

@@ -70,13 +70,14 @@ class StoredChunks {
     if (!agent_) return agent_.error();
     const std::shared_ptr<ByteSource> agent = *agent_;
     lock.unlock();
-    Status read = read_blocking(*agent, std::uint64_t{chunk} * job_.manifest->chunk_bytes, out);
+    Status read = read_blocking(*agent, layout_.offset_of(chunk), out);
     lock.lock();
     if (!read) agent_ = read.error();
     return read;
   }
 
   const CopyOut& job_;
+  const Layout layout_ = job_.manifest->layout();
   std::unique_ptr<FileSet> files_;
   std::mutex mutex_;
   Result<std::shared_ptr<ByteSource>> agent_{nullptr};  // guarded by mutex_

@@ -46,12 +46,10 @@ class JoinedOlder : public ByteSource {
         offset -= layout.total_bytes;
         continue;
       }
-      const auto chunk = static_cast<ChunkIndex>(offset / layout.chunk_bytes);
-      const auto within = static_cast<std::uint32_t>(offset % layout.chunk_bytes);
-      if (bytes > layout.length_of(chunk) - within) break;
+      if (bytes > layout.total_bytes - offset) break;
       thread_local Bytes block;
       block.resize(bytes);
-      const Status got = reader->read(chunk, within, block);
+      const Status got = read_run(layout, *reader, offset, block);
       return got ? done(ByteView(block)) : done(got.error());
     }
     done(usage_error("read past the end of the older versions"));

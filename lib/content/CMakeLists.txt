@@ -7,7 +7,9 @@ add_library(p2p_content STATIC
   check_chunks.cc
   checked_record.cc
   chunk_proofs.cc
+  file_cuts.cc
   invite.cc
+  layout.cc
   link.cc
   manifest.cc
   manifest_codec.cc

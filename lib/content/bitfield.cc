@@ -83,8 +83,17 @@ ChunkIndex Bitfield::next_set_not_in(const Bitfield& other, ChunkIndex from) con
 
 std::uint64_t bytes_of_chunks(const Layout& layout, const Bitfield& which) {
   std::uint64_t bytes = 0;
-  for (ChunkIndex i = which.next_set(0); i < which.size(); i = which.next_set(i + 1))
-    bytes += layout.length_of(i);
+  for (ChunkIndex first = which.next_set(0), end = 0; first < which.size();
+       first = which.next_set(end)) {
+    end = which.next_clear(first);
+    bytes += layout.end_of(end - 1) - layout.offset_of(first);
+  }
+  return bytes;
+}
+
+std::uint64_t bytes_of_chunks(const Layout& layout, const std::vector<ChunkIndex>& which) {
+  std::uint64_t bytes = 0;
+  for (const ChunkIndex chunk : which) bytes += layout.length_of(chunk);
   return bytes;
 }
 

@@ -78,5 +78,6 @@ class Bitfield {
 
 // The bytes of the content that lie in these chunks.
 std::uint64_t bytes_of_chunks(const Layout& layout, const Bitfield& which);
+std::uint64_t bytes_of_chunks(const Layout& layout, const std::vector<ChunkIndex>& which);
 
 }  // namespace p2p

@@ -64,9 +64,8 @@ Status read_blocking(ByteSource& source, std::uint64_t offset, MutableBytes out,
   return outcome_of(read, stop);
 }
 
-Status read_range(ByteSource& source, std::uint64_t first, std::uint64_t end,
-                  std::uint32_t chunk_bytes, const std::function<Status(ByteView)>& sink,
-                  const std::stop_token& stop) {
+Status read_range(ByteSource& source, std::uint64_t first, std::uint64_t end, const Layout& layout,
+                  const std::function<Status(ByteView)>& sink, const std::stop_token& stop) {
   // Several reads hide the round trip to an agent.
   constexpr std::size_t kReadsInFlight = 4;
   struct Block {
@@ -78,7 +77,7 @@ Status read_range(ByteSource& source, std::uint64_t first, std::uint64_t end,
   std::deque<Block> blocks;
   for (Bytes spare; first < end || !blocks.empty(); blocks.pop_front()) {
     for (; first < end && blocks.size() < kReadsInFlight; first += blocks.back().bytes.size()) {
-      spare.resize(std::min(chunk_bytes - first % chunk_bytes, end - first));
+      spare.resize(std::min(layout.left_in_chunk(first), end - first));
       blocks.emplace_back(source, first, std::exchange(spare, {}));
     }
     P2P_TRY(outcome_of(blocks.front().read, stop));

@@ -11,6 +11,7 @@
 #include "base/bytes.h"
 #include "base/result.h"
 #include "base/time.h"
+#include "content/layout.h"
 
 namespace p2p {
 
@@ -62,8 +63,7 @@ Status read_blocking(ByteSource& source, std::uint64_t offset, MutableBytes out,
                      const std::stop_token& stop = {});
 
 // Passes the bytes from `first` up to `end` to `sink`, each chunk as soon as it is there.
-Status read_range(ByteSource& source, std::uint64_t first, std::uint64_t end,
-                  std::uint32_t chunk_bytes, const std::function<Status(ByteView)>& sink,
-                  const std::stop_token& stop = {});
+Status read_range(ByteSource& source, std::uint64_t first, std::uint64_t end, const Layout& layout,
+                  const std::function<Status(ByteView)>& sink, const std::stop_token& stop = {});
 
 }  // namespace p2p

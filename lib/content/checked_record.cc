@@ -40,6 +40,10 @@ Bytes wrap_record(const RecordKind& kind, ByteView subject, std::size_t body_byt
   return bytes;
 }
 
+std::uint32_t record_version(ByteView bytes) {
+  return bytes.size() < kSubjectAt ? 0 : get_u32(bytes.data() + kVersionAt);
+}
+
 Result<ByteView> unwrap_record(const RecordKind& kind, ByteView subject, ByteView bytes) {
   if (bytes.size() < kBodyAt + Digest::kSize) return malformed_record(kind, "truncated");
   if (!std::ranges::equal(bytes.first(kind.magic.size()), kind.magic))
@@ -47,7 +51,7 @@ Result<ByteView> unwrap_record(const RecordKind& kind, ByteView subject, ByteVie
   const ByteView checked = bytes.first(bytes.size() - Digest::kSize);
   if (!std::ranges::equal(chunk_digest(checked).view(), bytes.last(Digest::kSize)))
     return malformed_record(kind, "checksum mismatch");
-  const std::uint32_t version = get_u32(checked.data() + kVersionAt);
+  const std::uint32_t version = record_version(checked);
   if (version != kind.version)
     return malformed_record(
         kind, absl::StrCat("unsupported version ", version, ", expected ", kind.version));

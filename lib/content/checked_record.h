@@ -29,6 +29,8 @@ Bytes wrap_record(const RecordKind& kind, ByteView subject, std::size_t body_byt
 // The body, within `bytes`. kMalformed for anything that is not a whole, unharmed record of this
 // kind and subject.
 Result<ByteView> unwrap_record(const RecordKind& kind, ByteView subject, ByteView bytes);
+// The version that these bytes claim, unchecked. 0 if they are too short.
+std::uint32_t record_version(ByteView bytes);
 // The same error for a body that is not as it should be.
 Error malformed_record(const RecordKind& kind, const std::string& problem);
 

@@ -34,8 +34,8 @@ class ChunkReader {
 inline Status read_run(const Layout& layout, const ChunkReader& reader, std::uint64_t offset,
                        MutableBytes out) {
   while (!out.empty()) {
-    const auto chunk = static_cast<ChunkIndex>(offset / layout.chunk_bytes);
-    const auto within = static_cast<std::uint32_t>(offset % layout.chunk_bytes);
+    const auto chunk = layout.chunk_at(offset);
+    const auto within = layout.within_chunk(offset);
     const auto part = std::min<std::size_t>(out.size(), layout.length_of(chunk) - within);
     P2P_TRY(reader.read(chunk, within, out.first(part)));
     offset += part;

@@ -21,15 +21,14 @@ Status of_manifest(const Status& status) {
   return status ? status : bad_manifest(status.error().message);
 }
 
-// The path has been checked, so it may be shown.
-Status check_fields(const Entry& entry) {
+Status check_fields(const Entry& entry, NameRules rules) {
   const auto about = [&] { return absl::StrCat("entry '", entry.path, "': "); };
   if (entry.kind > Entry::Kind::kSymlink)
     return bad_manifest(about(), "unknown kind ", static_cast<unsigned>(entry.kind));
   if (!entry.is_file() && entry.size_bytes != 0)
     return bad_manifest(about() + "has a size but is not a file");
   if (entry.kind == Entry::Kind::kSymlink) {
-    const Status target = check_symlink_target(entry.target);
+    const Status target = check_symlink_target(entry.target, rules);
     return target ? target : bad_manifest(about() + target.error().message);
   }
   if (!entry.target.empty())
@@ -64,12 +63,13 @@ Status check_entries(const Manifest& manifest) {
     const Entry& file = manifest.entries.front();
     if (!file.is_file() || !file.path.empty())
       return bad_manifest("the entry of a single file must be a file without a path");
-    return check_fields(file);
+    return check_fields(file, NameRules::kPortable);
   }
+  const NameRules rules = manifest.cuts ? NameRules::kLinux : NameRules::kPortable;
   std::vector<std::string_view> prefixes;
   for (const Entry& entry : manifest.entries) {
-    P2P_TRY(of_manifest(check_path(entry.path)));
-    P2P_TRY(check_fields(entry));
+    P2P_TRY(of_manifest(check_path(entry.path, rules)));
+    P2P_TRY(check_fields(entry, rules));
     P2P_TRY(check_order(entry.path, prefixes));
   }
   return {};
@@ -87,7 +87,11 @@ Status check_chunks_named(const Manifest& manifest) {
                          " bytes the content is larger than ", kMaxContentBytes, " bytes");
     total_bytes += entry.size_bytes;
   }
-  const ChunkIndex chunks = Layout{total_bytes, manifest.chunk_bytes}.chunk_count();
+  const Layout layout{total_bytes, manifest.chunk_bytes, manifest.cuts};
+  if (manifest.cuts && manifest.root == Manifest::Root::kFile)
+    return bad_manifest("a single file must have chunks of equal size");
+  if (!layout.has_valid_cuts()) return bad_manifest("the chunk lengths do not fit the content");
+  const ChunkIndex chunks = layout.chunk_count();
   if (chunks > kMaxChunks) return over_limit("chunks", chunks, kMaxChunks);
   if (manifest.chunk_hashes.size() != chunks)
     return bad_manifest(manifest.chunk_hashes.size(), " chunk hashes for ", chunks, " chunks");
@@ -126,12 +130,14 @@ std::pair<std::string, std::string> colliding_parts(std::string_view a, std::str
 }  // namespace
 
 Layout Manifest::layout() const {
+  if (cuts) return {cuts->offsets().back(), chunk_bytes, cuts};
   Layout layout{0, chunk_bytes};
   for (const Entry& entry : entries) layout.total_bytes += entry.size_bytes;
   return layout;
 }
 
 std::uint32_t version_of(const Manifest& manifest) {
+  if (manifest.cuts) return 4;
   if (manifest.archive) return 3;
   const auto has_backslash = [](const std::string& text) {
     return text.find('\\') != std::string::npos;

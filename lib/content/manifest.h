@@ -17,7 +17,7 @@
 namespace p2p {
 
 // The newest version of the format that this program reads and writes.
-inline constexpr std::uint32_t kManifestVersion = 3;
+inline constexpr std::uint32_t kManifestVersion = 4;
 inline constexpr std::size_t kMaxEntries = 10'000'000;
 // The limit of versions up to 0.5.0.
 inline constexpr std::size_t kMaxSmallEntries = 1'000'000;
@@ -46,14 +46,16 @@ struct Manifest {
   std::vector<Entry> entries;
   std::vector<Digest> chunk_hashes;
   std::optional<Archive> archive = std::nullopt;
+  // With them, paths and symlink targets may have any bytes that Linux allows.
+  std::optional<ChunkCuts> cuts = std::nullopt;
 
   Layout layout() const;
   bool operator==(const Manifest&) const = default;
 };
 
 // A manifest has the first version that can say what it holds, so that there is one encoding, and
-// one id, for each content: 3 with an archive; 2 where a name has a backslash, which version 1
-// refuses; else 1.
+// one id, for each content: 4 with cuts; 3 with an archive; 2 where a name has a backslash, which
+// version 1 refuses; else 1.
 std::uint32_t version_of(const Manifest& manifest);
 
 // Everything the format demands; decode_manifest has called it, and encode_manifest relies on it.
@@ -66,7 +68,7 @@ Bytes encode_manifest(const Manifest& manifest);
 std::uint64_t encoded_manifest_bytes(const Manifest& manifest);
 // Refuses whatever is not the canonical encoding of a valid manifest.
 Result<Manifest> decode_manifest(ByteView bytes);
-// Looks only at the version.
+// Looks only at the first fields.
 bool may_be_archive(ByteView encoded);
 
 // Whether versions up to 0.5.0 refuse a manifest of this size.

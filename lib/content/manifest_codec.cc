@@ -32,8 +32,20 @@ void entry_fields(auto& fields, auto& entry) {
     fields.number(entry.size_bytes, kMaxContentBytes, "size of a manifest entry");
 }
 
-// `archive` is the encoding of the manifest's.
-void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive,
+void chunk_field(auto& fields, auto& chunk_bytes, auto& lengths) {
+  const std::string field = key_field(fields, "chunk");
+  if (!fields.is_next(FieldType::kArray, lengths.has_value()))
+    return fields.number(chunk_bytes, kMaxChunkBytes, field);
+
+  fields.tuple(field, [&] {
+    fields.number(chunk_bytes, kMaxChunkBytes, field);
+    fields.list(fields.present(lengths), kMaxChunks, field,
+                [&](auto& length) { fields.number(length, kMaxChunkBytes, field); });
+  });
+}
+
+// `archive` is the encoding of the manifest's, and `lengths` are those of its cuts.
+void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive, auto& lengths,
                      const auto& before_entries) {
   fields.map(kKeys, "manifest");
   fields.numbers(key_field(fields, "v"), version);
@@ -41,8 +53,8 @@ void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive,
                absl::StrCat("unsupported version ", version, " (this p2p reads up to version ",
                             kManifestVersion, "); upgrade p2p"));
   fields.text(manifest.name, kMaxComponentBytes, key_field(fields, "name"));
-  // Released versions check the keys before the version. So the archive has no key of its own, and
-  // their error names the version.
+  // Released versions check the keys before the version. So the archive and the cuts have no keys,
+  // and their error names the version.
   const std::string root = key_field(fields, "root");
   if (fields.is_next(FieldType::kArray, archive.has_value()))
     fields.tuple(root, [&] {
@@ -51,7 +63,7 @@ void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive,
     });
   else
     fields.number(manifest.root, Manifest::Root::kFolder, root);
-  fields.number(manifest.chunk_bytes, kMaxChunkBytes, key_field(fields, "chunk"));
+  chunk_field(fields, manifest.chunk_bytes, lengths);
   const std::string entries = key_field(fields, "entries");
   before_entries(entries);
   fields.list(manifest.entries, kMaxEntries, entries, [&](auto& entry) {
@@ -62,8 +74,10 @@ void manifest_fields(auto& fields, auto& manifest, auto& version, auto& archive,
 
 auto fields_to_write(const Manifest& manifest, std::uint64_t version) {
   auto archive = manifest.archive ? std::optional(encode_archive(*manifest.archive)) : std::nullopt;
-  return [&manifest, version, archive = std::move(archive)](FieldWriter& fields) {
-    manifest_fields(fields, manifest, version, archive, [](const std::string&) {});
+  auto lengths = manifest.cuts ? std::optional(manifest.cuts->lengths()) : std::nullopt;
+  return [&manifest, version, archive = std::move(archive),
+          lengths = std::move(lengths)](FieldWriter& fields) {
+    manifest_fields(fields, manifest, version, archive, lengths, [](const std::string&) {});
   };
 }
 
@@ -82,8 +96,18 @@ Bytes encode_manifest(const Manifest& manifest) {
 }
 
 bool may_be_archive(ByteView encoded) {
-  const std::string_view text = text_of(encoded);
-  return !text.starts_with("\x86\xa1v\x01") && !text.starts_with("\x86\xa1v\x02");
+  bool is_plain = false;
+  // It fails, since the rest is not read.
+  (void)FieldReader::decode(encoded, "manifest", [&](FieldReader& fields) {
+    std::uint64_t version = 0;
+    std::string name;
+    fields.map(kKeys, "manifest");
+    fields.numbers(key_field(fields, "v"), version);
+    fields.text(name, kMaxComponentBytes, key_field(fields, "name"));
+    key_field(fields, "root");
+    is_plain = version <= kManifestVersion && fields.is_next(FieldType::kNumber, false);
+  });
+  return !is_plain;
 }
 
 Result<Manifest> decode_manifest(ByteView bytes) {
@@ -93,9 +117,10 @@ Result<Manifest> decode_manifest(ByteView bytes) {
   Manifest manifest;
   std::uint64_t version = 0;
   std::optional<ByteView> archive;
+  std::optional<std::vector<std::uint32_t>> lengths;
   Status fits;
   const Status decoded = FieldReader::decode(bytes, "manifest", [&](FieldReader& fields) {
-    manifest_fields(fields, manifest, version, archive, [&](const std::string& field) {
+    manifest_fields(fields, manifest, version, archive, lengths, [&](const std::string& field) {
       const std::size_t entries = fields.next_list_size(kMaxEntries);
       fits = check_manifest_memory(entries, bytes.size(), own_resources().memory_bytes);
       fields.check(fits && entries * kMinEntryBytes <= bytes.size(), field, "truncated");
@@ -104,6 +129,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
   P2P_TRY(fits);
   P2P_TRY(decoded);
 
+  if (lengths) manifest.cuts.emplace(*lengths);
   if (archive) P2P_SET(manifest.archive, decode_archive(*archive, manifest));
   P2P_TRY(validate_manifest(manifest));
   // The hash of these bytes is the content id, so a content must have one encoding.

@@ -21,8 +21,8 @@ Status each_end(const Manifest& manifest, const Part& part,
     const Entry& entry = manifest.entries[i];
     const std::uint64_t end = start + entry.size_bytes;
     for (std::uint64_t at = start; part.chosen[i] && at < end;) {
-      const auto chunk = static_cast<ChunkIndex>(at / layout.chunk_bytes);
-      const std::uint64_t next = std::min(end, layout.offset_of(chunk) + layout.chunk_bytes);
+      const auto chunk = layout.chunk_at(at);
+      const std::uint64_t next = std::min(end, layout.end_of(chunk));
       if (!whole.test(chunk))
         P2P_TRY(each(entry, chunk, static_cast<std::uint32_t>(at - layout.offset_of(chunk)),
                      static_cast<std::uint32_t>(next - at)));
@@ -59,9 +59,8 @@ Bitfield Part::chunks(const Manifest& manifest) const {
   for (std::size_t i = 0; i < chosen.size(); ++i) {
     const std::uint64_t size = manifest.entries[i].size_bytes;
     if (chosen[i] && size > 0)
-      for (std::uint64_t at = start / layout.chunk_bytes;
-           at <= (start + size - 1) / layout.chunk_bytes; ++at)
-        found.set(static_cast<ChunkIndex>(at));
+      for (auto [chunk, end] = layout.chunks_touching(start, start + size); chunk < end; ++chunk)
+        found.set(chunk);
     start += size;
   }
   return found;

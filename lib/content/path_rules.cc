@@ -22,7 +22,8 @@ bool is_control(utf8proc_int32_t point) {
 }
 
 // What is wrong with the characters, or null.
-const char* character_problem(std::string_view text, Bidi bidi) {
+const char* character_problem(std::string_view text, Bidi bidi, NameRules rules) {
+  if (rules == NameRules::kLinux) return text.find('\0') == text.npos ? nullptr : "has a NUL byte";
   if (std::ranges::all_of(text, [](char c) { return c >= ' ' && c <= '~'; })) return nullptr;
   while (!text.empty()) {
     const std::int32_t point = take_character(text).point;
@@ -71,12 +72,13 @@ Status check_component(std::string_view what, std::string_view text, std::string
 }
 
 // The rules that names and paths share.
-Status check_whole(std::string_view what, std::string_view text) {
+Status check_whole(std::string_view what, std::string_view text, NameRules rules) {
   if (text.size() > kMaxPathBytes)
     return too_much(what, text, "has ", text.size(), " bytes, more than ", kMaxPathBytes);
-  if (const char* problem = character_problem(text, Bidi::kRefused))
+  if (const char* problem = character_problem(text, Bidi::kRefused, rules))
     return refuse(what, text, problem);
-  if (has_drive_letter(text)) return refuse(what, text, "begins with a drive letter");
+  if (rules == NameRules::kPortable && has_drive_letter(text))
+    return refuse(what, text, "begins with a drive letter");
   return {};
 }
 
@@ -97,11 +99,11 @@ bool is_direction_mark(std::int32_t point) {
          point == 0x200e || point == 0x200f || point == 0x061c;
 }
 
-Status check_path(std::string_view path) {
+Status check_path(std::string_view path, NameRules rules) {
   constexpr std::string_view kWhat = "the path";
   if (path.empty()) return Error{ErrorCode::kMalformed, "a path is empty"};
   if (path.front() == '/') return refuse(kWhat, path, "is absolute");
-  P2P_TRY(check_whole(kWhat, path));
+  P2P_TRY(check_whole(kWhat, path, rules));
   std::size_t depth = 0;
   for (std::string_view rest = path;; ++depth) {
     const std::size_t slash = rest.find('/');
@@ -114,20 +116,20 @@ Status check_path(std::string_view path) {
   return {};
 }
 
-Status check_name(std::string_view name) {
+Status check_name(std::string_view name, NameRules rules) {
   constexpr std::string_view kWhat = "the name";
   if (name.empty()) return Error{ErrorCode::kMalformed, "the name is empty"};
   if (name.find('/') != std::string_view::npos) return refuse(kWhat, name, "has a '/'");
-  P2P_TRY(check_whole(kWhat, name));
+  P2P_TRY(check_whole(kWhat, name, rules));
   return check_component(kWhat, name, name);
 }
 
-Status check_symlink_target(std::string_view target) {
+Status check_symlink_target(std::string_view target, NameRules rules) {
   constexpr std::string_view kWhat = "the symlink target";
   if (target.empty()) return Error{ErrorCode::kMalformed, "a symlink target is empty"};
   if (target.size() > kMaxSymlinkBytes)
     return too_much(kWhat, target, "has ", target.size(), " bytes, more than ", kMaxSymlinkBytes);
-  if (const char* problem = character_problem(target, Bidi::kAllowed))
+  if (const char* problem = character_problem(target, Bidi::kAllowed, rules))
     return refuse(kWhat, target, problem);
   return {};
 }
@@ -141,7 +143,7 @@ std::string collision_key(std::string_view path) {
   // Decomposed before it is folded, as canonical caseless matching demands (Unicode 3.13, D145):
   // folding turns a combining iota into a letter, so marks must be in order by then. Ignorable
   // characters go because ext4 leaves them out, too, when it folds.
-  text = map_unicode(text, UTF8PROC_STABLE | UTF8PROC_DECOMPOSE);
+  text = map_unicode(valid_utf8(text), UTF8PROC_STABLE | UTF8PROC_DECOMPOSE);
   return map_unicode(text,
                      UTF8PROC_STABLE | UTF8PROC_COMPOSE | UTF8PROC_CASEFOLD | UTF8PROC_IGNORE);
 }

@@ -176,7 +176,7 @@ RepeatCandidates repeat_candidates(const Manifest& manifest, const Bitfield& mis
     std::uint64_t at = std::exchange(end, end + entry.size_bytes);
     if (entry.size_bytes == 0 || sizes.insert(entry.size_bytes).second) continue;
     ++found.files;
-    for (auto chunk = static_cast<ChunkIndex>(at / layout.chunk_bytes); at < end; ++chunk) {
+    for (auto chunk = layout.chunk_at(at); at < end; ++chunk) {
       const std::uint64_t to = std::min(end, layout.offset_of(chunk + 1));
       bytes_in[chunk] += static_cast<std::uint32_t>(to - std::exchange(at, to));
     }

@@ -65,10 +65,15 @@ std::uint32_t checksum_block_bytes(const Layout& layout) {
 VerifiedChunks::VerifiedChunks(Config config)
     : config_(std::move(config)),
       block_bytes_(checksum_block_bytes(config_.layout)),
-      first_block_(next_block_number.fetch_add(config_.layout.total_bytes / block_bytes_ + 1)) {}
+      first_block_(next_block_number.fetch_add(blocks_before(config_.layout.chunk_count()) + 1)) {}
+
+// Blocks begin at the start of their chunk, so each cut may add one.
+std::uint64_t VerifiedChunks::blocks_before(ChunkIndex chunk) const {
+  return config_.layout.offset_of(chunk) / block_bytes_ + (config_.layout.cuts ? chunk : 0);
+}
 
 std::uint64_t VerifiedChunks::block_at(ChunkIndex chunk, std::uint32_t offset) const {
-  return first_block_ + (config_.layout.offset_of(chunk) + offset) / block_bytes_;
+  return first_block_ + blocks_before(chunk) + offset / block_bytes_;
 }
 
 Status VerifiedChunks::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {

@@ -46,6 +46,7 @@ class VerifiedChunks : public ChunkReader, public ChunkWriter {
   // These take whole blocks.
   Status read_blocks(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const;
   Status hash_chunk(ChunkIndex chunk, std::uint32_t offset, ByteView already_read) const;
+  std::uint64_t blocks_before(ChunkIndex chunk) const;
   std::uint64_t block_at(ChunkIndex chunk, std::uint32_t offset) const;
 
   const Config config_;

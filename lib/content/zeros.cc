@@ -11,12 +11,17 @@
 namespace p2p {
 namespace {
 
-Digest hash_zeros(std::uint32_t length) {
+// Returns the hash of all bytes so far.
+Digest add_zeros(Hasher& hasher, std::uint32_t length) {
   static const std::array<std::uint8_t, kMinChunkBytes> kZeros{};
-  Hasher hasher;
   for (std::uint32_t done = 0; done < length; done += kMinChunkBytes)
     hasher.update(ByteView(kZeros).first(std::min(kMinChunkBytes, length - done)));
   return hasher.finish();
+}
+
+Digest hash_zeros(std::uint32_t length) {
+  Hasher hasher;
+  return add_zeros(hasher, length);
 }
 
 }  // namespace
@@ -38,13 +43,20 @@ Digest zero_chunk_digest(std::uint32_t length) {
 Bitfield zero_chunks(const Manifest& manifest) {
   const Layout layout = manifest.layout();
   Bitfield zeros(layout.chunk_count());
-  if (zeros.size() == 0) return zeros;
-  const ChunkIndex last = zeros.size() - 1;
-  if (manifest.chunk_hashes[last] == zero_chunk_digest(layout.length_of(last))) zeros.set(last);
-  if (last == 0) return zeros;
+  std::vector<std::pair<std::uint32_t, ChunkIndex>> shorter;
   const Digest whole = zero_chunk_digest(layout.chunk_bytes);
-  for (ChunkIndex i = 0; i < last; ++i)
-    if (manifest.chunk_hashes[i] == whole) zeros.set(i);
+  for (ChunkIndex i = 0; i < zeros.size(); ++i)
+    if (layout.length_of(i) < layout.chunk_bytes)
+      shorter.emplace_back(layout.length_of(i), i);
+    else if (manifest.chunk_hashes[i] == whole)
+      zeros.set(i);
+
+  // In this order, one pass over a chunk of zeros gives the hashes of all lengths.
+  std::ranges::sort(shorter);
+  Hasher hasher;
+  for (std::uint32_t hashed = 0; const auto& [length, chunk] : shorter)
+    if (manifest.chunk_hashes[chunk] == add_zeros(hasher, length - std::exchange(hashed, length)))
+      zeros.set(chunk);
   return zeros;
 }
 

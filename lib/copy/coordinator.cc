@@ -88,8 +88,10 @@ Coordinator::Coordinator(Plan plan, Handlers handlers, Time now)
       next_ping_(now),
       progressed_(now),
       received_(now) {
-  for (SeedJob& seed : plan_.seeds)
+  for (SeedJob& seed : plan_.seeds) {
     seed.deletes = plan_.fetch.placement.deletes || plan_.fetch.overwrite;
+    seed.tree.cuts_at_files = true;
+  }
 }
 
 void Coordinator::on_timeout(Time now) {
@@ -106,8 +108,8 @@ void Coordinator::on_timeout(Time now) {
     const auto give_up = [&](const char* what, Duration time) {
       on_closed(number, {ErrorCode::kUnreachable, what + format_duration(time), Cause::kTimeout});
     };
-    const bool is_receiving =
-        source_ && number > 0 && member.state == State::kReady && !member.is_done;
+    const bool has_job = source_ && number > 0 && !awaits_fixed_cuts(member);
+    const bool is_receiving = has_job && member.state == State::kReady && !member.is_done;
     if (now - member.heard > timeout)
       give_up(member.state == State::kStarting ? "its shell did not start p2p, and was silent for "
                                                : "no response for ",
@@ -118,8 +120,33 @@ void Coordinator::on_timeout(Time now) {
           "for ",
           kStuckTimeouts * timeout);
   }
+  restart_for_earlier_hosts(now);
   advance_rounds(now);
   start_more(now);
+}
+
+bool Coordinator::awaits_fixed_cuts(const Member& member) const {
+  if (member.state != State::kReady || member.version >= kCutsVersion) return false;
+  if (source_) return source_->has_cuts;
+  return plan_.seeds.front().tree.cuts_at_files && members_[0].version >= kCutsVersion;
+}
+
+void Coordinator::restart_for_earlier_hosts(Time now) {
+  const auto waiting =
+      std::ranges::count_if(members_, [&](const Member& each) { return awaits_fixed_cuts(each); });
+  if (waiting == 0 || ended_ + waiting + 1 < members_.size() || source_failure_) return;
+
+  for (SeedJob& seed : plan_.seeds) seed.tree.cuts_at_files = false;
+  if (members_[0].state != State::kReady) return;  // it has no jobs yet
+
+  for (std::size_t number = 1; number < members_.size(); ++number)
+    if (members_[number].is_done) on_closed(number, {});
+  handlers_.kill(0);
+  members_[0] = {};
+  retries_.emplace(now + kSourceRestartPause, 0);
+  seeded_.clear();
+  namesakes_.clear();
+  source_.reset();
 }
 
 void Coordinator::start_more(Time now) {
@@ -194,6 +221,7 @@ void Coordinator::send_jobs(std::size_t number, Time now) {
 
 void Coordinator::send_job(std::size_t number, RoundTracker& source, Time now) {
   const Member& member = members_[number];
+  if (awaits_fixed_cuts(member)) return source.on_lost(number);
   if (member.state != State::kReady || !source.take_job(number)) return;
 
   const Seeding& offer = source.offer();
@@ -301,6 +329,7 @@ void Coordinator::begin_copy(Time now) {
   for (const RoundTracker& source : seeded_) {
     const Seeding& each = source.offer();
     source_->bytes += each.bytes;
+    source_->has_cuts |= each.has_cuts;
     for (const std::filesystem::path& name : std::filesystem::path(each.path))
       if (const auto other = namesakes_.find(name); other != namesakes_.end() && name != each.name)
         other->second.emplace_back(each.path, each.inode);

@@ -3,18 +3,28 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "content/path_rules.h"
 #include "copy/location.h"
 #include "crypto/digest.h"
 #include "engine/kept_hashes.h"
 #include "net/log.h"
 #include "os/state_file.h"
 #include "os/temp_folder.h"
+#include "storage/folders.h"
 
 namespace p2p::copy {
 namespace {
 
 // Further files are only counted.
 constexpr std::size_t kMaxNamedFiles = 20;
+
+// A manifest's own name reaches trackers and lists, so its rules stay strict.
+std::string portable_name(std::string name) {
+  if (!check_name(name))
+    std::ranges::replace_if(
+        name, [](char c) { return c < ' ' || c > '~' || c == ':'; }, '_');
+  return name;
+}
 
 bool has_changed_folder(const Walked& walked) {
   const Manifest& manifest = walked.manifest;
@@ -69,8 +79,10 @@ std::string LiveSource::shown(const std::string& path) const {
 
 Result<LiveSource::Offer> LiveSource::first() {
   const std::filesystem::path path = expand_home(job_.path);
+  name_ = job_.name.empty() ? typed_name(path) : job_.name;
+  if (name_.empty()) name_ = real_path(path).value_or("").filename();
   const ScanOptions how{.job = hashing_,
-                        .name = job_.name.empty() ? typed_name(path) : job_.name,
+                        .name = portable_name(name_),
                         .tree = job_.tree,
                         .on_refused = net::log_warn<std::string>};
   const auto use = job_.rehash ? engine::KeptHashes::kReplace : engine::KeptHashes::kUse;
@@ -144,7 +156,6 @@ Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
   if (has_nothing) return next();
 
   add_open_files(round);
-  round.kept = std::move(scan.kept);
   const bool may_delete_all = vanished_.empty() && spared_extensions_.empty();
   const bool is_whole = round_ == 0 && round.skipped.empty() && may_delete_all;
   round.kind = is_whole ? Round::Kind::kWhole : Round::Kind::kPartial;
@@ -167,7 +178,7 @@ Result<LiveSource::Offer> LiveSource::next() {
   first_revision_.reset();
   if (++round_ == kTriesPerFile || again.empty()) return close(again);
   latest_ = latest_->retry(again);
-  P2P_ASSIGN(Scan scan, latest_->hash({.job = hashing_}, space_));
+  P2P_ASSIGN(Scan scan, latest_->hash({.job = hashing_, .tree = job_.tree}, space_));
   return offer(std::move(scan));
 }
 

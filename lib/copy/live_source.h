@@ -25,6 +25,8 @@ class LiveSource {
       : job_(std::move(job)), hashing_(std::move(hashing)), space_(space) {}
 
   Result<Offer> first();
+  // After first(): the name of the copies, which may differ from the manifest's.
+  const std::string& name() const { return name_; }
   bool is_stale() const { return latest_ && latest_->is_stale(); }
   Result<Offer> revise(const FileSizes& earlier_sizes);
   Result<Offer> next();
@@ -40,6 +42,7 @@ class LiveSource {
   const SeedJob job_;
   const HashJob hashing_;
   SnapshotSpace& space_;
+  std::string name_;
   PartFilter selection_;
   std::shared_ptr<LiveScan> whole_, latest_;
   unsigned round_ = 0;

@@ -107,19 +107,19 @@ Seeding locate(const fs::path& path, Seeding at) {
   return at;
 }
 
-Seeding describe_source(const fs::path& path, const Manifest& content) {
-  Seeding source{
-      {}, content.name, content.root == Manifest::Root::kFolder, content.layout().total_bytes};
+Seeding describe_source(const fs::path& path, const std::string& name, const Manifest& content) {
+  Seeding source{{}, name, content.root == Manifest::Root::kFolder, content.layout().total_bytes};
   const std::size_t all = source.is_folder ? content.entries.size() : 0;
   for (std::size_t i = 0, count = std::min(all, kSampledPaths); i < count; ++i)
     source.sample.push_back(content.entries[i * all / count].path);
   for (const Entry& entry : content.entries)
-    if (source.nested.size() < kSampledPaths && entry.path.starts_with(content.name + "/") &&
-        !std::ranges::binary_search(content.entries, entry.path.substr(content.name.size() + 1), {},
+    if (source.nested.size() < kSampledPaths && entry.path.starts_with(name + "/") &&
+        !std::ranges::binary_search(content.entries, entry.path.substr(name.size() + 1), {},
                                     &Entry::path))
       source.nested.push_back(entry.path);
   if (source.is_folder && content.archive)
     source.plain_mode = restorable(content.archive->folders[0], true, Restore::kUnprivileged).mode;
+  source.has_cuts = content.cuts.has_value();
   source.home = own_home();
   return locate(path, std::move(source));
 }

@@ -14,7 +14,8 @@ std::filesystem::path expand_home(const std::string& path, const std::string& ho
 // Sets the fields that say where a real path is.
 Seeding locate(const std::filesystem::path& path, Seeding at = {});
 // Sets all but the link and the address. `path` is a real path.
-Seeding describe_source(const std::filesystem::path& path, const Manifest& content);
+Seeding describe_source(const std::filesystem::path& path, const std::string& name,
+                        const Manifest& content);
 
 // How many of `paths` exist in the folder.
 std::size_t count_in(const std::filesystem::path& folder, const std::vector<std::string>& paths);

@@ -21,13 +21,6 @@
 #include "copy/frames.h"
 #include "copy/rsync_patterns.h"
 
-namespace p2p {
-
-void json_fields(auto& f, KeptRange& r) { P2P_KEYS(kRequired, offset, earlier_offset, bytes); }
-void json_fields(auto& f, KeptRanges& r) { P2P_KEYS(kRequired, earlier, ranges); }
-
-}  // namespace p2p
-
 namespace p2p::copy {
 
 void json_fields(auto& f, DoubtfulExclude& r) { P2P_KEYS(kRequired, meant, refusal); }
@@ -74,12 +67,11 @@ struct Round {
   std::vector<std::string> spared_extensions = {};  // for kDeletions; see spare_extensions()
 
   std::uint64_t vanished_bytes = 0;  // in the last round: of the first round's content
-  KeptRanges kept = {};
 
   bool is_last() const { return kind != Kind::kPartial; }
   bool has_files() const { return kind == Kind::kWhole || kind == Kind::kPartial; }
   friend void json_fields(auto& f, Round& r) {
-    P2P_KEYS(kOptional, number, kind, skipped, resumes, failure, half_saved, vanished_bytes, kept);
+    P2P_KEYS(kOptional, number, kind, skipped, resumes, failure, half_saved, vanished_bytes);
     P2P_KEYS(kOptional, open_text, spared_extensions);
   }
 };
@@ -106,10 +98,11 @@ struct Seeding {
   unsigned plain_mode = 0;   // of a new top folder, which does not get the ACL
   std::size_t index = 0;     // among the sources that have not vanished
   Round round = {};
+  bool has_cuts = false;  // so hosts need kCutsVersion
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
     P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
-    P2P_KEYS(kOptional, plain_mode, index, round);
+    P2P_KEYS(kOptional, plain_mode, index, round, has_cuts);
   }
 };
 

@@ -212,7 +212,7 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.skipped = round.skipped;
   placement.spared_extensions = round.spared_extensions;
   placement.resumes = round.resumes;
-  placement.kept_at_source = round.kept;
+  placement.records_hashes = true;
 
   const bool patterns_start_inside = (job.has_slash && job.is_copy_itself) || job.is_one_of_several;
   P2P_SET(placement.spared,

@@ -12,12 +12,15 @@ namespace {
 // A smaller content is hashed faster than it is looked up.
 constexpr std::uint64_t kMinKeptBytes = 1024 * 1024;
 
+// Each kind of cuts has its own record, since `cp` and `seed` may take turns on one path.
 Result<Digest> cache_key_of(const std::vector<std::filesystem::path>& paths,
-                            std::uint32_t chunk_bytes) {
-  std::string keys;
+                            const ScanOptions& how) {
+  std::error_code ignored;
+  const bool is_folder = paths.size() > 1 || is_directory(paths.front(), ignored);
+  std::string keys = is_folder && how.tree.cuts_at_files ? "files" : "";
   for (const std::filesystem::path& path : paths) {
-    P2P_ASSIGN(const Digest key, HashCache::key_of(path, chunk_bytes));
-    if (paths.size() == 1) return key;
+    P2P_ASSIGN(const Digest key, HashCache::key_of(path, how.chunk_bytes.value_or(0)));
+    if (paths.size() == 1 && keys.empty()) return key;
     keys += key.hex();
   }
   return chunk_digest(bytes_of(keys));
@@ -28,7 +31,7 @@ Result<Digest> cache_key_of(const std::vector<std::filesystem::path>& paths,
 Result<Scan> scan_with_kept_hashes(const std::vector<std::filesystem::path>& paths, ScanOptions how,
                                    KeptHashes use, const Scanner& scanner) {
   const auto cache = open_hash_cache();
-  P2P_ASSIGN(const Digest key, cache_key_of(paths, how.chunk_bytes.value_or(0)));
+  P2P_ASSIGN(const Digest key, cache_key_of(paths, how));
   how.rehashes = use == KeptHashes::kReplace;
   if (cache && use != KeptHashes::kIgnore)
     if (auto known = cache->load(key)) how.known = std::make_shared<HashRecord>(*std::move(known));

@@ -18,7 +18,7 @@ void json_fields(auto& f, TreeOptions& r) {
   std::vector<std::string> escaped;
   for (const std::string& pattern : r.excludes) escaped.push_back(absl::CEscape(pattern));
   f("exclude", escaped, Presence::kSparse);
-  P2P_KEYS(kSparse, dereference, archive);
+  P2P_KEYS(kSparse, dereference, archive, cuts_at_files);
   if constexpr (kReadsJson<decltype(f)>)
     for (const std::string& text : escaped)
       if (!absl::CUnescape(text, &r.excludes.emplace_back()))

@@ -46,14 +46,13 @@ std::vector<ChunkIndex> ReadAhead::next(const Bitfield& have, Time now) const {
     if (now - reader->read_at > kGone) break;
     const std::uint64_t ahead = std::min(reader->in_a_row, kMostAhead);
     if (reader->backward > 1) {
-      const std::uint64_t from = (reader->end - 1) / layout_.chunk_bytes;
-      const std::uint64_t to =
-          (reader->first - std::min(reader->first, ahead)) / layout_.chunk_bytes;
+      const std::uint64_t from = layout_.chunk_at(reader->end - 1);
+      const std::uint64_t to = layout_.chunk_at(reader->first - std::min(reader->first, ahead));
       for (std::uint64_t chunk = from + 1; chunk > to; --chunk) add(chunk - 1);
     } else {
       const std::uint64_t end = std::min(reader->end + ahead, layout_.total_bytes);
-      for (std::uint64_t chunk = reader->first / layout_.chunk_bytes;
-           chunk * layout_.chunk_bytes < end; ++chunk)
+      for (ChunkIndex chunk = layout_.chunk_at(reader->first); layout_.offset_of(chunk) < end;
+           ++chunk)
         add(chunk);
     }
   }

@@ -59,9 +59,7 @@ MountPoint Reader::mount() const {
   return mount_;
 }
 
-ChunkIndex Reader::chunk_at(std::uint64_t offset) const {
-  return static_cast<ChunkIndex>(offset / config_.layout.chunk_bytes);
-}
+ChunkIndex Reader::chunk_at(std::uint64_t offset) const { return config_.layout.chunk_at(offset); }
 
 bool Reader::is_present(ChunkIndex first, ChunkIndex last) const {
   for (ChunkIndex chunk = first; chunk <= last; ++chunk)

@@ -52,7 +52,7 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   // ---- for those who read ----
 
   std::uint64_t size() const { return config_.layout.total_bytes; }
-  std::uint32_t chunk_bytes() const { return config_.layout.chunk_bytes; }
+  const Layout& layout() const { return config_.layout; }
   MountPoint mount() const;
   void read(Read read, std::uint64_t offset, std::size_t bytes, Done done) override;
   void read_in_background(Read read, std::uint64_t offset, std::size_t bytes, Done done) override;

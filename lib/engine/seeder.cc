@@ -65,7 +65,8 @@ Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& pat
   P2P_ASSIGN(const auto before, FileSet::open(scan.manifest, path, mode));
   P2P_ASSIGN(auto stamps, before->take_stamps());
   P2P_ASSIGN(scan.files, open_checked_source(scan.manifest, path, options.job, mode));
-  scan.record = {scan.manifest->chunk_bytes, std::move(stamps), scan.manifest->chunk_hashes};
+  scan.record = {scan.manifest->chunk_bytes, std::move(stamps), scan.manifest->chunk_hashes,
+                 scan.manifest->cuts};
   return checked;
 }
 
@@ -82,7 +83,7 @@ Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options)
     if (const auto kept = read_whole_file(request.manifest, kMaxManifestBytes);
         kept && content_id_of(bytes_of(*kept)) == request.link->content)
       return check_against(bytes_of(*kept), path, options);
-  P2P_ASSIGN(Scan scan, scan_paths(request.paths, options));
+  P2P_ASSIGN(Scan scan, scan_with_either_cuts(options, std::bind_front(scan_paths, request.paths)));
   Bytes encoded = encode_manifest(*scan.manifest);
   if (request.link && request.link->content != content_id_of(encoded))
     return corrupt_error(path.string() +

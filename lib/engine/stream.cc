@@ -35,9 +35,9 @@ Result<Range> range_of_file(const Manifest& manifest, const Part* part) {
 Status start_stream(Handle& handle, std::function<Status(ByteView)> sink, OnDone done) {
   P2P_ASSIGN(const Range range, range_of_file(*handle.manifest(), handle.part()));
   try {
-    std::thread([source = handle.bytes(), range, chunk_bytes = handle.manifest()->chunk_bytes,
+    std::thread([source = handle.bytes(), range, layout = handle.manifest()->layout(),
                  sink = std::move(sink), done = std::move(done)] {
-      done(read_range(*source, range.first, range.end, chunk_bytes, sink));
+      done(read_range(*source, range.first, range.end, layout, sink));
     }).detach();
   } catch (const std::system_error& failure) {
     return io_error(Cause::kOutOfResources, "cannot start a thread: ", failure.what());

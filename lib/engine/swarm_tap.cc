@@ -39,8 +39,8 @@ class SwarmTap::Window : public ChunkReader, public ChunkWriter {
   Status take(std::uint64_t offset, MutableBytes out, const std::stop_token& stop) {
     if (offset > layout_.total_bytes || out.size() > layout_.total_bytes - offset) return Error{};
     while (!out.empty()) {
-      const auto chunk = static_cast<ChunkIndex>(offset / layout_.chunk_bytes);
-      const std::size_t first = offset % layout_.chunk_bytes;
+      const auto chunk = layout_.chunk_at(offset);
+      const std::size_t first = layout_.within_chunk(offset);
       const std::size_t count = std::min(out.size(), layout_.length_of(chunk) - first);
       const auto bytes = await(chunk, count, stop);
       if (!bytes) return unreachable_error("the peers have stopped sending");
@@ -53,8 +53,8 @@ class SwarmTap::Window : public ChunkReader, public ChunkWriter {
 
   void will_read(std::uint64_t offset, std::uint64_t bytes) {
     const std::lock_guard lock(mutex_);
-    for (std::uint64_t chunk = offset / layout_.chunk_bytes;
-         chunk < unrequested_.size() && chunk * layout_.chunk_bytes < offset + bytes; ++chunk)
+    for (ChunkIndex chunk = layout_.chunk_at(offset);
+         chunk < unrequested_.size() && layout_.offset_of(chunk) < offset + bytes; ++chunk)
       unrequested_.set(static_cast<ChunkIndex>(chunk));
   }
 

@@ -78,7 +78,7 @@ class BlobSender::Delivery {
       if (!read) {
         // The blob's last byte becomes readable with its check.
         const std::uint64_t offset = awaits_check ? reader->size() - 1 : at_;
-        const std::uint64_t in_chunk = reader->chunk_bytes() - at_ % reader->chunk_bytes();
+        const std::uint64_t in_chunk = reader->layout().left_in_chunk(at_);
         const std::uint64_t ready = std::max(in_chunk, reader->present_bytes(at_, end_ - at_));
         block.resize(awaits_check ? 1 : std::min({end_ - at_, ready, kSwarmBlockBytes}));
         read.emplace(*reader, offset, block);

@@ -182,7 +182,7 @@ class Job {
       return Status();
     };
     reader.will_read(0, reader.size());
-    const Status read = read_range(reader, 0, reader.size(), reader.chunk_bytes(), on_bytes, stop_);
+    const Status read = read_range(reader, 0, reader.size(), reader.layout(), on_bytes, stop_);
     if (stop_.stop_requested()) return interrupted_error("interrupted");
     if (!read)
       return failed(part.digest,

@@ -114,7 +114,8 @@ struct ReleaseChunks {
 
 Result<ReleaseChunks> release_chunks(const Manifest& manifest, const fs::path& root,
                                      const std::vector<FileStamp>& installed) {
-  const Bitfield all(manifest.layout().chunk_count(), true);
+  const Layout layout = manifest.layout();
+  const Bitfield all(layout.chunk_count(), true);
   ReleaseChunks chunks{all, all};
   const bool obeys_modes = manifest.archive && geteuid() != 0;
   std::uint64_t end = 0;
@@ -124,8 +125,8 @@ Result<ReleaseChunks> release_chunks(const Manifest& manifest, const fs::path& r
     if (!entry.is_file()) continue;
     const std::uint64_t start = std::exchange(end, end + entry.size_bytes);
     const auto leave_out_of = [&](Bitfield& set) {
-      for (auto chunk = start / manifest.chunk_bytes; chunk * manifest.chunk_bytes < end; ++chunk)
-        set.reset(static_cast<ChunkIndex>(chunk));
+      for (auto [chunk, past] = layout.chunks_touching(start, end); chunk < past; ++chunk)
+        set.reset(chunk);
     };
     const fs::path path = entry.path.empty() ? root : root / entry.path;
     struct stat now {};
@@ -288,9 +289,9 @@ void record_installation(const ReleasesFolder& folder, const ContentId& id,
   const auto files = FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead);
   const auto stamps = files ? (*files)->take_stamps() : files.error();
   if (!stamps) return net::log_warn(stamps.error().message);
-  write_record(
-      folder.stamps_of(id),
-      encode_hash_record({manifest->chunk_bytes, *stamps, manifest->chunk_hashes}, record_key(id)));
+  write_record(folder.stamps_of(id), encode_hash_record({manifest->chunk_bytes, *stamps,
+                                                         manifest->chunk_hashes, manifest->cuts},
+                                                        record_key(id)));
 }
 
 bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id) {

@@ -11,7 +11,7 @@ add_library(p2p_storage STATIC
   hash_record.cc
   holes.cc
   journal.cc
-  kept_ranges.cc
+  moved_ranges.cc
   folders.cc
   live_scan.cc
   metadata.cc

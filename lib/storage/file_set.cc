@@ -383,7 +383,8 @@ bool FileSet::Impl::is_proven(std::size_t file, ChunkIndex chunk, const FileStam
 
 std::size_t FileSet::Impl::chunks_of(std::size_t file) const {
   const File& of = files[file];
-  return (of.start + of.size - 1) / layout.chunk_bytes - of.start / layout.chunk_bytes + 1;
+  const auto [first, end] = layout.chunks_touching(of.start, of.start + of.size);
+  return end - first;
 }
 
 // What was hashed is what is given away: the file may be written to between two reads. Only of one
@@ -768,10 +769,9 @@ Status FileSet::write_zeros(const Bitfield& chunks) {
 // For a file that at least one kept chunk touches.
 Result<bool> FileSet::Impl::trim_file(int folder, std::size_t index, const Bitfield& kept) const {
   const File& file = files[index];
-  const auto last = static_cast<ChunkIndex>((file.start + file.size - 1) / layout.chunk_bytes);
+  const auto last = layout.chunk_at(file.start + file.size - 1);
   Opened opened;
-  for (auto chunk = static_cast<ChunkIndex>(file.start / layout.chunk_bytes); chunk <= last;
-       ++chunk) {
+  for (auto chunk = layout.chunk_at(file.start); chunk <= last; ++chunk) {
     if (kept.test(chunk)) continue;
     // One hole for each run of chunks, and past the end of the file for the last run: a block is
     // only freed if the hole covers all of it (fallocate(2)).
@@ -796,7 +796,7 @@ Result<bool> FileSet::keep_only(const Bitfield& kept) {
   ChunkIndex next_kept = kept.next_set(0);
   for (std::size_t i = 0; i < impl_->files.size(); ++i) {
     if (impl_->files[i].size == 0) continue;
-    const auto first = static_cast<ChunkIndex>(impl_->files[i].start / impl_->layout.chunk_bytes);
+    const auto first = impl_->layout.chunk_at(impl_->files[i].start);
     if (next_kept < first) next_kept = kept.next_set(first);
     if (next_kept - first < impl_->chunks_of(i)) {
       if (is_shared(i)) continue;
@@ -909,11 +909,9 @@ Status FileSet::check_lengths(std::size_t most) const {
 
 Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found) {
   const File& file = files[index];
-  const std::uint32_t chunk_bytes = layout.chunk_bytes;
   const auto each_chunk = [&](std::uint64_t from, std::uint64_t to, auto&& change) {
-    if (from >= to) return;
-    for (auto c = (file.start + from) / chunk_bytes; c <= (file.start + to - 1) / chunk_bytes; ++c)
-      change(static_cast<ChunkIndex>(c));
+    for (auto [c, end] = layout.chunks_touching(file.start + from, file.start + to); c < end; ++c)
+      change(c);
   };
   Opened opened = try_open_beneath(folder, path_of(index), O_RDONLY, 0);
   if (mode == Mode::kWrite && opened.fd && opened.status.st_nlink > 1 && !is_shared(index)) {

@@ -24,7 +24,8 @@ class MissingFiles {
 
     is_offered_.resize(wanted->entries.size());
     for (const Entry& entry : wanted->entries)
-      if (entry.size_bytes >= wanted->chunk_bytes || &entry == &wanted->entries.back())
+      if (entry.size_bytes >= wanted->chunk_bytes / (wanted->cuts ? 2 : 1) ||
+          &entry == &wanted->entries.back())
         sizes_.insert(entry.size_bytes);
   }
 

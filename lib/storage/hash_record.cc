@@ -8,6 +8,7 @@ namespace p2p {
 namespace {
 
 constexpr RecordKind kHashRecord{"hash record", {'p', '2', 'p', 'h'}, 1, "another content"};
+constexpr RecordKind kCutHashRecord{kHashRecord.name, kHashRecord.magic, 2, kHashRecord.of_another};
 
 // Within the body.
 constexpr std::size_t kChunkBytesAt = 0;
@@ -18,64 +19,76 @@ constexpr std::size_t kStampBytes = 4 * 8;
 
 Error malformed(const char* problem) { return malformed_record(kHashRecord, problem); }
 
-// A run of bytes within the content.
-struct Range {
-  std::uint64_t from, to;
+// Finds the recorded file that has a stamp. Most files follow the previous one, and need no search.
+class RecordedFiles {
+ public:
+  explicit RecordedFiles(const std::vector<FileStamp>& stamps) : stamps_(stamps) {
+    offsets_.reserve(stamps.size());
+    for (std::uint64_t end = 0; const FileStamp& stamp : stamps)
+      offsets_.push_back(std::exchange(end, end + stamp.size_bytes));
+  }
+
+  std::optional<std::uint64_t> offset_of(const FileStamp& stamp) {
+    // A file that has changed in place needs no search either.
+    const bool is_next = next_ < stamps_.size() && stamps_[next_].inode == stamp.inode;
+    const std::size_t file = is_next || stamp.inode == 0 ? next_ : search(stamp);
+    const bool is_same = matches(file, stamp);
+    next_ = (is_same ? file : next_) + 1;
+    return is_same ? std::optional(offsets_[file]) : std::nullopt;
+  }
+
+ private:
+  bool matches(std::size_t file, const FileStamp& stamp) const {
+    return file < stamps_.size() && is_unchanged(stamps_[file], stamp);
+  }
+
+  std::size_t search(const FileStamp& stamp) {
+    if (by_inode_.empty()) {
+      for (std::size_t i = 0; i < stamps_.size(); ++i) by_inode_.emplace_back(stamps_[i].inode, i);
+      std::ranges::sort(by_inode_);
+    }
+    const auto found = std::ranges::lower_bound(by_inode_, std::pair(stamp.inode, std::size_t{0}));
+    return found == by_inode_.end() ? stamps_.size() : found->second;
+  }
+
+  const std::vector<FileStamp>& stamps_;
+  std::vector<std::uint64_t> offsets_;
+  std::vector<std::pair<std::uint64_t, std::size_t>> by_inode_;
+  std::size_t next_ = 0;
 };
 
-std::vector<Range> unchanged_ranges(const std::vector<FileStamp>& then,
-                                    const std::vector<FileStamp>& now) {
-  std::vector<Range> ranges;
-  std::uint64_t then_at = 0;
-  std::uint64_t now_at = 0;
-  for (std::size_t a = 0, b = 0; a < then.size() && b < now.size();) {
-    if (then_at == now_at && is_unchanged(then[a], now[b])) {
-      const std::uint64_t end = now_at + now[b].size_bytes;
-      if (!ranges.empty() && ranges.back().to == now_at)
-        ranges.back().to = end;
-      else
-        ranges.push_back({now_at, end});
-      then_at = now_at = end;
-      ++a, ++b;
-    } else if (then_at + then[a].size_bytes <= now_at + now[b].size_bytes) {
-      then_at += then[a++].size_bytes;
-    } else {
-      now_at += now[b++].size_bytes;
-    }
+}  // namespace
+
+Layout HashRecord::layout() const {
+  Layout layout{0, chunk_bytes, cuts};
+  for (const FileStamp& stamp : stamps) layout.total_bytes += stamp.size_bytes;
+  return layout;
+}
+
+std::vector<MovedRange> unchanged_files(const HashRecord& record,
+                                        const std::vector<FileStamp>& stamps) {
+  std::vector<MovedRange> ranges;
+  RecordedFiles recorded(record.stamps);
+  for (std::uint64_t end = 0; const FileStamp& stamp : stamps) {
+    const std::uint64_t offset = std::exchange(end, end + stamp.size_bytes);
+    if (const auto earlier = recorded.offset_of(stamp))
+      append_moved(ranges, {offset, *earlier, stamp.size_bytes});
   }
   return ranges;
 }
 
-std::uint64_t total_of(const std::vector<FileStamp>& stamps) {
-  std::uint64_t total = 0;
-  for (const FileStamp& stamp : stamps) total += stamp.size_bytes;
-  return total;
-}
-
-}  // namespace
-
-Bitfield unchanged_chunks(const HashRecord& record, const Layout& layout,
-                          const std::vector<FileStamp>& stamps) {
-  Bitfield same(layout.chunk_count());
-  if (record.chunk_bytes != layout.chunk_bytes) return same;
-  const Layout then{total_of(record.stamps), record.chunk_bytes};
-  if (record.chunk_hashes.size() != then.chunk_count()) return same;
-  for (const Range& range : unchanged_ranges(record.stamps, stamps)) {
-    const std::uint64_t first = (range.from + layout.chunk_bytes - 1) / layout.chunk_bytes;
-    for (std::uint64_t i = first; i < std::min(layout.chunk_count(), then.chunk_count()); ++i) {
-      const auto chunk = static_cast<ChunkIndex>(i);
-      if (layout.offset_of(chunk) + layout.length_of(chunk) > range.to) break;
-      // The last one may have been shorter, or longer.
-      if (layout.length_of(chunk) == then.length_of(chunk)) same.set(chunk);
-    }
-  }
-  return same;
+std::vector<Digest> recorded_hashes(const HashRecord& record, const Layout& layout,
+                                    const std::vector<FileStamp>& stamps) {
+  return carried_hashes(layout, unchanged_files(record, stamps), record.layout(),
+                        record.chunk_hashes);
 }
 
 Bytes encode_hash_record(const HashRecord& record, const Digest& key) {
-  const std::size_t bytes =
-      kStampsAt + record.stamps.size() * kStampBytes + record.chunk_hashes.size() * Digest::kSize;
-  return wrap_record(kHashRecord, key.view(), bytes, [&](MutableBytes body) {
+  const auto lengths = record.cuts ? record.cuts->lengths() : std::vector<std::uint32_t>();
+  const std::size_t bytes = kStampsAt + record.stamps.size() * kStampBytes +
+                            record.chunk_hashes.size() * Digest::kSize + lengths.size() * 4;
+  const RecordKind& kind = record.cuts ? kCutHashRecord : kHashRecord;
+  return wrap_record(kind, key.view(), bytes, [&](MutableBytes body) {
     put_u32(body.data() + kChunkBytesAt, record.chunk_bytes);
     put_u32(body.data() + kFilesAt, static_cast<std::uint32_t>(record.stamps.size()));
     put_u32(body.data() + kChunksAt, static_cast<std::uint32_t>(record.chunk_hashes.size()));
@@ -89,16 +102,20 @@ Bytes encode_hash_record(const HashRecord& record, const Digest& key) {
     }
     for (const Digest& digest : record.chunk_hashes)
       at = std::copy(digest.bytes.begin(), digest.bytes.end(), at);
+    for (const std::uint32_t length : lengths) put_u32(std::exchange(at, at + 4), length);
   });
 }
 
 Result<HashRecord> decode_hash_record(ByteView bytes, const Digest& key) {
-  P2P_ASSIGN(const ByteView body, unwrap_record(kHashRecord, key.view(), bytes));
+  const bool has_cuts = record_version(bytes) == kCutHashRecord.version;
+  P2P_ASSIGN(const ByteView body,
+             unwrap_record(has_cuts ? kCutHashRecord : kHashRecord, key.view(), bytes));
   if (body.size() < kStampsAt) return malformed("too short");
   const std::uint64_t files = get_u32(body.data() + kFilesAt);
   const std::uint64_t chunks = get_u32(body.data() + kChunksAt);
   if (files > kMaxEntries || chunks > kMaxChunks ||
-      body.size() != kStampsAt + files * kStampBytes + chunks * Digest::kSize)
+      body.size() !=
+          kStampsAt + files * kStampBytes + chunks * (Digest::kSize + (has_cuts ? 4 : 0)))
     return malformed("wrong length");
   HashRecord record;
   record.chunk_bytes = get_u32(body.data() + kChunkBytesAt);
@@ -118,8 +135,14 @@ Result<HashRecord> decode_hash_record(ByteView bytes, const Digest& key) {
   }
   for (std::uint64_t i = 0; i < chunks; ++i, at += Digest::kSize)
     record.chunk_hashes.push_back(*Digest::from_bytes(ByteView(at, Digest::kSize)));
-  if (!is_valid_chunk_size(record.chunk_bytes) ||
-      Layout{total, record.chunk_bytes}.chunk_count() != chunks)
+  if (has_cuts) {
+    std::vector<std::uint32_t> lengths(chunks);
+    for (std::uint32_t& length : lengths) length = get_u32(std::exchange(at, at + 4));
+    record.cuts.emplace(lengths);
+  }
+  const Layout layout = record.layout();
+  if (!is_valid_chunk_size(layout.chunk_bytes) || !layout.has_valid_cuts() ||
+      layout.chunk_count() != chunks)
     return malformed("inconsistent sizes");
   return record;
 }

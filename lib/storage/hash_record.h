@@ -3,7 +3,7 @@
 //
 // A checked record (content/checked_record.h) "p2ph" of a key. Its body, big-endian: u32 chunk
 // size, u32 files, u32 chunks; for each file u64 size, i64 mtime, i64 ctime, u64 inode; the chunk
-// hashes.
+// hashes. Version 2 is for a content with cuts, and then adds the u32 length of each chunk.
 #pragma once
 
 #include <chrono>
@@ -15,6 +15,7 @@
 #include "base/result.h"
 #include "content/bitfield.h"
 #include "storage/file_set.h"
+#include "storage/moved_ranges.h"
 
 namespace p2p {
 
@@ -33,7 +34,9 @@ struct HashRecord {
   // One for each file, in the content's order; its inode is 0 where it is not to be relied upon.
   std::vector<FileStamp> stamps;
   std::vector<Digest> chunk_hashes;
+  std::optional<ChunkCuts> cuts = std::nullopt;
 
+  Layout layout() const;
   bool operator==(const HashRecord&) const = default;
 };
 
@@ -41,10 +44,12 @@ inline bool is_unchanged(const FileStamp& then, const FileStamp& now) {
   return then.inode != 0 && then == now && then.ctime_ns == now.ctime_ns;
 }
 
-// Which chunks of a content of these files have the hash that the record has for them: each that
-// lies in files alone which are as they were, at the place where they were.
-Bitfield unchanged_chunks(const HashRecord& record, const Layout& layout,
-                          const std::vector<FileStamp>& stamps);
+// The bytes of a content of these files that lie in files which are as the record has them.
+std::vector<MovedRange> unchanged_files(const HashRecord& record,
+                                        const std::vector<FileStamp>& stamps);
+// The hashes that the record knows of such a content's chunks; see carried_hashes().
+std::vector<Digest> recorded_hashes(const HashRecord& record, const Layout& layout,
+                                    const std::vector<FileStamp>& stamps);
 
 // `key` says what the record is of.
 Bytes encode_hash_record(const HashRecord& record, const Digest& key);

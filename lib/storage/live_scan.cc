@@ -183,17 +183,17 @@ Bitfield LiveScan::chunks_of(const std::vector<std::size_t>& files) const {
 
 std::vector<std::size_t> LiveScan::in_place_within(const Bitfield& chunks) const {
   std::vector<std::size_t> found;
+  const Layout layout = manifest_->layout();
   std::uint64_t end = 0;
   ChunkIndex next = chunks.next_set(0);
   for (std::size_t i = 0; i < files_.size() && next < chunks.size(); ++i) {
     const std::uint64_t size = files_[i].stamp.size_bytes;
     if (size == 0) continue;
 
-    const auto first = static_cast<ChunkIndex>(end / manifest_->chunk_bytes);
+    const auto first = layout.chunk_at(end);
     end += size;
     if (next < first) next = chunks.next_set(first);
-    if (std::uint64_t{next} * manifest_->chunk_bytes < end && files_[i].state == State::kInPlace)
-      found.push_back(i);
+    if (layout.offset_of(next) < end && files_[i].state == State::kInPlace) found.push_back(i);
   }
   return found;
 }
@@ -271,8 +271,6 @@ Result<Scan> LiveScan::hash(const ScanOptions& options, SnapshotSpace& space) {
   const std::vector<FileStamp> stamps = reliable_stamps();
   scan.record = record_of(*manifest_, stamps, stamps, walked_ns_);
   scan.hashed_bytes = bytes_of_chunks(manifest_->layout(), unknown);
-  if (options.known && !options.rehashes)
-    scan.kept = kept_since(*options.known, trusted_on(devices_, stamps));
   if (options.known && options.rehashes)
     scan.suspects =
         scan.files->suspects_in(contradicted_chunks(*options.known, *manifest_, stamps));

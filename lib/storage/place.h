@@ -11,7 +11,6 @@
 #include "content/manifest.h"
 #include "os/rooted.h"
 #include "storage/access_policy.h"
-#include "storage/kept_ranges.h"
 
 namespace p2p {
 
@@ -38,9 +37,7 @@ struct Placement {
   EntryRanges skipped = {};                         // an update neither writes nor deletes these
   // Another content with the same layout. Its unfinished download is verified and continued.
   std::optional<ContentId> resumes = std::nullopt;
-  // Only from `cp`, whose source is trusted. If set, a new target gets a record for its first
-  // update.
-  std::optional<KeptRanges> kept_at_source = std::nullopt;
+  bool records_hashes = false;  // also a new target gets a record, for its first update
 };
 
 // What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends

@@ -17,11 +17,11 @@ std::vector<std::uint32_t> choose_originals(const Manifest& manifest, const Repe
                                             const std::vector<std::uint64_t>& offsets) {
   enum Presence : std::uint8_t { kNever, kLater, kHere };
   std::vector<std::uint32_t> originals = first_copies(manifest, list), best = originals;
+  const Layout layout = manifest.layout();
   std::vector<Presence> presence(originals.size(), kHere);
   for (std::uint32_t entry = 0; entry < originals.size(); ++entry) {
     const std::uint64_t end = offsets[entry] + manifest.entries[entry].size_bytes;
-    for (auto chunk = static_cast<ChunkIndex>(offsets[entry] / manifest.chunk_bytes);
-         std::uint64_t{chunk} * manifest.chunk_bytes < end; ++chunk)
+    for (auto [chunk, past] = layout.chunks_touching(offsets[entry], end); chunk < past; ++chunk)
       if (!chunks.have.test(chunk))
         presence[entry] = std::min(presence[entry], chunks.missing.test(chunk) ? kLater : kNever);
     std::uint32_t& chosen = best[originals[entry]];
@@ -34,15 +34,15 @@ std::vector<std::uint32_t> choose_originals(const Manifest& manifest, const Repe
 // Takes runs in ascending order, each within one chunk and with one source.
 class RepeatPlanner {
  public:
-  RepeatPlanner(Layout layout, const RepeatPlan::Chunks& chunks)
+  RepeatPlanner(const Layout& layout, const RepeatPlan::Chunks& chunks)
       : sources(layout.chunk_count()),
         layout_(layout),
         chunks_(chunks),
         depths_(layout.chunk_count()) {}
 
   void add(std::uint64_t offset, std::uint64_t bytes, std::uint64_t from) {
-    const auto chunk = static_cast<ChunkIndex>(offset / layout_.chunk_bytes);
-    const auto source = static_cast<ChunkIndex>(from / layout_.chunk_bytes);
+    const auto chunk = layout_.chunk_at(offset);
+    const auto source = layout_.chunk_at(from);
     if (!chunks_.open.test(chunk)) return;
     if (chunk != chunk_) end_chunk();
     chunk_ = chunk;
@@ -91,16 +91,14 @@ RepeatPlan::RepeatPlan(const Manifest& manifest, const RepeatList& list, const C
   const Layout layout = manifest.layout();
   const std::vector<std::uint64_t> offsets = entry_offsets(manifest);
   const std::vector<std::uint32_t> originals = choose_originals(manifest, list, chunks, offsets);
-  const auto left_in_chunk = [&](std::uint64_t at) {
-    return layout.chunk_bytes - at % layout.chunk_bytes;
-  };
   RepeatPlanner planner(layout, chunks);
   for (std::uint32_t entry = 0; entry < originals.size(); ++entry) {
     if (originals[entry] == entry) continue;
     const std::uint64_t size = manifest.entries[entry].size_bytes;
     for (std::uint64_t done = 0; done < size;) {
       const std::uint64_t to = offsets[entry] + done, from = offsets[originals[entry]] + done;
-      const std::uint64_t bytes = std::min({size - done, left_in_chunk(to), left_in_chunk(from)});
+      const std::uint64_t bytes =
+          std::min({size - done, layout.left_in_chunk(to), layout.left_in_chunk(from)});
       planner.add(to, bytes, from);
       done += bytes;
     }

@@ -6,6 +6,8 @@
 #include <tuple>
 
 #include "absl/strings/str_cat.h"
+#include "base/units.h"
+#include "content/file_cuts.h"
 #include "content/hash_chunks.h"
 #include "content/name_pattern.h"
 #include "crypto/digest.h"
@@ -111,6 +113,28 @@ void add_expected_archive(const std::vector<fs::path>& paths, const ScanOptions&
     manifest.archive.reset();
 }
 
+// Gives inode 0 to the stamps that prove nothing on these file systems.
+std::vector<FileStamp> trusted_on(const std::map<dev_t, fs::path>& devices,
+                                  std::vector<FileStamp> stamps) {
+  for (const auto& [device, file] : devices) stamps = trusted_stamps(std::move(stamps), file);
+  return stamps;
+}
+
+void suggest_file_cuts(const ScanOptions& options, const std::vector<FileStamp>& stamps,
+                       const Layout& layout, std::uint64_t hashed_bytes, Walked& walked) {
+  if (!options.known || options.rehashes || layout.cuts) return;
+
+  std::uint64_t changed = layout.total_bytes;
+  for (const MovedRange& range :
+       unchanged_files(*options.known, trusted_on(walked.devices, stamps)))
+    changed -= range.bytes;
+  if (hashed_bytes > changed + kNotableRereadBytes)
+    walked.notes.push_back(absl::StrCat(
+        "read ", format_bytes(hashed_bytes - changed),
+        " of unchanged files again, because their chunks have moved; to avoid that, pass "
+        "--chunking files once all hosts have p2p 0.7"));
+}
+
 }  // namespace
 
 Status prepare_for_hashing(Manifest& manifest, const std::string& given,
@@ -131,7 +155,9 @@ Status prepare_for_hashing(Manifest& manifest, const std::string& given,
   if (chunks > kMaxChunks)
     return limit_error(given, " would have more than ", kMaxChunks,
                        " chunks; choose a larger --chunk-size");
-  manifest.chunk_hashes.resize(chunks);
+  if (options.tree.cuts_at_files && manifest.root == Manifest::Root::kFolder)
+    manifest.cuts = cut_at_files(manifest.entries, manifest.chunk_bytes);
+  manifest.chunk_hashes.resize(manifest.layout().chunk_count());
   const Status valid = validate_manifest(manifest);
   if (valid || valid.error().code != ErrorCode::kLimit) return valid;
   return valid.error().reworded(given, ": ", valid.error().message,
@@ -146,13 +172,7 @@ HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
         std::max(stamp.mtime_ns, stamp.ctime_ns) > first_look_ns - kUnsettledNs)
       stamp.inode = 0;
   }
-  return {manifest.chunk_bytes, std::move(before), manifest.chunk_hashes};
-}
-
-std::vector<FileStamp> trusted_on(const std::map<dev_t, fs::path>& devices,
-                                  std::vector<FileStamp> stamps) {
-  for (const auto& [device, file] : devices) stamps = trusted_stamps(std::move(stamps), file);
-  return stamps;
+  return {manifest.chunk_bytes, std::move(before), manifest.chunk_hashes, manifest.cuts};
 }
 
 Bitfield take_known(Manifest& manifest, const ScanOptions& options,
@@ -161,18 +181,19 @@ Bitfield take_known(Manifest& manifest, const ScanOptions& options,
   Bitfield unknown(manifest.layout().chunk_count(), true);
   if (!options.known || options.rehashes) return unknown;
 
-  const Bitfield same =
-      unchanged_chunks(*options.known, manifest.layout(), trusted_on(devices, stamps));
-  for (ChunkIndex i = same.next_set(0); i < same.size(); i = same.next_set(i + 1))
-    manifest.chunk_hashes[i] = options.known->chunk_hashes[i];
-  return unknown -= same;
+  manifest.chunk_hashes =
+      recorded_hashes(*options.known, manifest.layout(), trusted_on(devices, stamps));
+  for (ChunkIndex i = 0; i < unknown.size(); ++i)
+    if (manifest.chunk_hashes[i] != Digest()) unknown.reset(i);
+  return unknown;
 }
 
 Bitfield contradicted_chunks(const HashRecord& known, const Manifest& hashed,
                              const std::vector<FileStamp>& stamps) {
-  Bitfield chunks = unchanged_chunks(known, hashed.layout(), stamps);
-  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1))
-    if (known.chunk_hashes[i] == hashed.chunk_hashes[i]) chunks.reset(i);
+  const std::vector<Digest> hashes = recorded_hashes(known, hashed.layout(), stamps);
+  Bitfield chunks(static_cast<ChunkIndex>(hashes.size()));
+  for (ChunkIndex i = 0; i < chunks.size(); ++i)
+    if (hashes[i] != Digest() && hashes[i] != hashed.chunk_hashes[i]) chunks.set(i);
   return chunks;
 }
 
@@ -215,7 +236,9 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   P2P_TRY(hashed);
 
   add_expected_archive(paths, options, *manifest, walked.notes);
-  if (is_large_manifest(manifest->entries.size(), encoded_manifest_bytes(*manifest)))
+  suggest_file_cuts(options, stamps, layout, bytes_of_chunks(layout, unknown), walked);
+  if (!manifest->cuts &&
+      is_large_manifest(manifest->entries.size(), encoded_manifest_bytes(*manifest)))
     walked.notes.emplace_back("versions of p2p before 0.6 cannot fetch this many files");
   files->expect_stamps(stamps);  // now there are hashes to check it by
   HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns);
@@ -228,9 +251,31 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
               std::move(walked.parts), std::move(suspects)};
 }
 
+Result<Scan> scan_with_either_cuts(ScanOptions options,
+                                   const std::function<Result<Scan>(const ScanOptions&)>& scan) {
+  if (!options.expected) return scan(options);
+  const auto is_expected = [&](const Result<Scan>& scanned) {
+    return scanned && content_id_of(encode_manifest(*scanned->manifest)) == options.expected;
+  };
+
+  // A name that the first cuts refuse may be right for the others.
+  OnRefused on_refused = std::exchange(options.on_refused, nullptr);
+  Result<Scan> first = scan(options);
+  const bool is_final = first ? first->manifest->root == Manifest::Root::kFile
+                              : first.error().code == ErrorCode::kInterrupted;
+  if (is_final || is_expected(first)) return first;
+
+  options.tree.cuts_at_files = !options.tree.cuts_at_files;
+  if (!first) options.on_refused = std::move(on_refused);
+  Result<Scan> second = scan(options);
+  return !first || is_expected(second) ? std::move(second) : std::move(first);
+}
+
 Result<Listing> list_path(const fs::path& path, const TreeOptions& tree, const Manifest* expected) {
-  P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false, tree, nullptr, expected}));
-  P2P_TRY(prepare_for_hashing(walked.manifest, path.string(), {}));
+  ScanOptions options{.tree = tree};
+  options.tree.cuts_at_files = true;  // for all names
+  P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false, options.tree, nullptr, expected}));
+  P2P_TRY(prepare_for_hashing(walked.manifest, path.string(), options));
   auto manifest = std::make_shared<const Manifest>(std::move(walked.manifest));
   P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, read_mode(tree)));
   return Listing{std::move(manifest), std::move(files)};

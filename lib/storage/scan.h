@@ -11,10 +11,12 @@
 #include "content/manifest.h"
 #include "storage/file_set.h"
 #include "storage/hash_record.h"
-#include "storage/kept_ranges.h"
 #include "storage/walk.h"
 
 namespace p2p {
+
+// A scan that has read this much of unchanged files again suggests cuts at file borders.
+inline constexpr std::uint64_t kNotableRereadBytes = std::uint64_t{1} << 30;
 
 struct ScanOptions {
   std::optional<std::uint32_t> chunk_bytes;  // pick_chunk_bytes otherwise
@@ -41,7 +43,6 @@ struct Scan {
   std::filesystem::path root = {};  // these two as in Walked
   FileSet::Parts parts = {};
   std::vector<FileStamp> suspects = {};  // see storage/suspects.h
-  KeptRanges kept = {};                  // since ScanOptions::known; only from LiveScan::hash()
 };
 
 // Walks (storage/walk.h) and hashes `path`, a file or a folder. Errors beside those of the walk:
@@ -51,6 +52,11 @@ Result<Scan> scan_path(const std::filesystem::path& path, const ScanOptions& opt
 // The same of several paths, which become one folder.
 Result<Scan> scan_paths(const std::vector<std::filesystem::path>& paths,
                         const ScanOptions& options);
+
+// An id does not show its cuts. So this tries the other cuts too, unless those of `options` give
+// ScanOptions::expected. If neither do, it returns the first scan that has succeeded.
+Result<Scan> scan_with_either_cuts(ScanOptions options,
+                                   const std::function<Result<Scan>(const ScanOptions&)>& scan);
 
 // The same without hashes: what there is at the path, and a reader of it. It notices no change.
 struct Listing {

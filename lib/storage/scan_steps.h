@@ -5,13 +5,9 @@
 
 namespace p2p {
 
-// Chooses the chunk size, and checks the limits. `given` names the source in errors.
+// Chooses the chunk size and the cuts, and checks the limits. `given` names the source in errors.
 Status prepare_for_hashing(Manifest& manifest, const std::string& given,
                            const ScanOptions& options);
-
-// Gives inode 0 to the stamps that prove nothing on these file systems.
-std::vector<FileStamp> trusted_on(const std::map<dev_t, std::filesystem::path>& devices,
-                                  std::vector<FileStamp> stamps);
 
 // Fills in the hashes that `options` knows for files with these stamps. Returns the other chunks.
 Bitfield take_known(Manifest& manifest, const ScanOptions& options,

@@ -82,7 +82,7 @@ void save_placed_hashes(const std::filesystem::path& target, const Manifest& man
     ++file;
   }
   save_target_hashes(target, manifest.layout(),
-                     {manifest.chunk_bytes, std::move(now), manifest.chunk_hashes});
+                     {manifest.chunk_bytes, std::move(now), manifest.chunk_hashes, manifest.cuts});
 }
 
 }  // namespace p2p

@@ -126,10 +126,9 @@ class FileSharer {
   // The part of a file that lies in chunks of its own, as offsets in the content. May be empty.
   std::pair<std::uint64_t, std::uint64_t> inner_range(std::size_t entry) const {
     const std::uint64_t end = starts_[entry + 1];
-    const std::uint64_t first =
-        std::min(end, (starts_[entry] + chunk_bytes_ - 1) / chunk_bytes_ * chunk_bytes_);
-    return {first,
-            end == starts_.back() ? end : std::max(first, end / chunk_bytes_ * chunk_bytes_)};
+    const auto [first, past] = layout_.chunks_within(starts_[entry], end);
+    if (first == past) return {end, end};
+    return {layout_.offset_of(first), layout_.end_of(past - 1)};
   }
 
   void match_all() {
@@ -197,7 +196,7 @@ class FileSharer {
     const auto [first, end] = inner_range(entry);
     if (first == end) return true;
     for (const std::uint64_t at : {(first + end) / 2, first, end - 1}) {
-      const auto chunk = static_cast<ChunkIndex>(at / chunk_bytes_);
+      const auto chunk = layout_.chunk_at(at);
       if (missed_bytes_ > layout_.total_bytes + kMaxCandidates * chunk_bytes_) return false;
       if (chunk_digest(bytes_at(file, layout_.offset_of(chunk) - starts_[entry],
                                 layout_.length_of(chunk))) != job_.manifest->chunk_hashes[chunk]) {
@@ -213,9 +212,9 @@ class FileSharer {
     const Candidate& from = match.from;
     const OpenSource& source = opened_.at(from.source);
     const Manifest& manifest = *from.source->manifest;
-    const Layout layout{source.starts.back(), manifest.chunk_bytes};
+    const Layout layout{source.starts.back(), manifest.chunk_bytes, manifest.cuts};
     for (offset += source.starts[from.entry]; !out.empty();) {
-      const auto chunk = static_cast<ChunkIndex>(offset / layout.chunk_bytes);
+      const auto chunk = layout.chunk_at(offset);
       if (last.source != from.source || last.chunk != chunk) {
         last.source = from.source;
         last.chunk = chunk;
@@ -227,7 +226,7 @@ class FileSharer {
         if (is_read && !is_intact && !from.source->is_partial) match.is_corrupt = true;
       }
       if (last.bytes.empty()) return false;
-      const ByteView rest = ByteView(last.bytes).subspan(offset % layout.chunk_bytes);
+      const ByteView rest = ByteView(last.bytes).subspan(layout.within_chunk(offset));
       const std::size_t count = std::min(rest.size(), out.size());
       std::copy_n(rest.begin(), count, out.begin());
       out = out.subspan(count);
@@ -281,8 +280,8 @@ class FileSharer {
   }
 
   void clear_hashes(std::size_t entry, std::vector<Digest>& hashes) const {
-    for (std::uint64_t chunk = starts_[entry] / chunk_bytes_;
-         chunk * chunk_bytes_ < starts_[entry + 1]; ++chunk)
+    for (auto [chunk, end] = layout_.chunks_touching(starts_[entry], starts_[entry + 1]);
+         chunk < end; ++chunk)
       hashes[chunk] = {};
   }
 
@@ -418,6 +417,7 @@ Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolde
 
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>& stamps) {
   const std::vector<std::uint64_t> starts = entry_offsets(manifest);
+  const Layout layout = manifest.layout();
   const Bitfield zeros = zero_chunks(manifest);
   FileIndex index(manifest.entries.size());
   for (std::size_t i = 0, file = 0; i < index.size() && file < stamps.size(); ++i) {
@@ -427,9 +427,9 @@ FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>
     if (stamp.size_bytes == 0) continue;
     index[i].stamp = stamp_hash(stamp);
     for (std::uint64_t at = starts[i], end = 0; at < starts[i + 1]; at = end) {
-      const std::uint64_t chunk = at / manifest.chunk_bytes;
-      end = std::min(starts[i + 1], (chunk + 1) * manifest.chunk_bytes);
-      if (!zeros.test(static_cast<ChunkIndex>(chunk))) index[i].bytes += end - at;
+      const ChunkIndex chunk = layout.chunk_at(at);
+      end = std::min(starts[i + 1], layout.end_of(chunk));
+      if (!zeros.test(chunk)) index[i].bytes += end - at;
     }
   }
   return index;

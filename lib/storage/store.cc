@@ -787,7 +787,7 @@ Status Store::Impl::place() {
   P2P_TRY(move_into_place());
   if (!adds && part && old) P2P_TRY(record.save(parent, target_name, beside));
   const Placement& how = options.placement;
-  const bool needs_record = how.updates || how.url_copy || how.kept_at_source;
+  const bool needs_record = how.updates || how.url_copy || how.records_hashes;
   // The rename of a folder changes no file in it.
   const bool is_renamed_folder = is_folder() && !is_volume && !adds;
   if (needs_record && is_renamed_folder && !how.url_copy)
@@ -957,16 +957,16 @@ Fd Store::open_staged() const {
 }
 
 Bitfield chunks_in_few_files(const Manifest& manifest, const Bitfield& chunks) {
+  const Layout layout = manifest.layout();
   Bitfield few = chunks;
   std::uint64_t end = 0;
   std::size_t files = 0;
   ChunkIndex next = chunks.next_set(0);
   for (const Entry& entry : manifest.entries) {
-    const auto first = static_cast<ChunkIndex>(end / manifest.chunk_bytes);
+    const auto first = layout.chunk_at(end);
     end += entry.size_bytes;
     if (next < first) next = chunks.next_set(first);
-    if (entry.size_bytes == 0 || std::uint64_t{next} * manifest.chunk_bytes >= end ||
-        ++files <= kMaxSyncedFiles)
+    if (entry.size_bytes == 0 || layout.offset_of(next) >= end || ++files <= kMaxSyncedFiles)
       continue;
     for (; next < few.size(); next = few.next_set(next)) few.reset(next);
     break;

@@ -62,8 +62,9 @@ class Store::Impl::Copier {
     if (!from_) return damaged(folder);
     const Manifest& manifest = *impl_.manifest;
     const Bitfield chunks = Part{impl_.chosen_entries()}.chunks(manifest);
+    const Layout layout = manifest.layout();
     const auto is_hashed = [&](std::uint64_t offset) {
-      return chunks.test(static_cast<ChunkIndex>(offset / manifest.chunk_bytes));
+      return chunks.test(layout.chunk_at(offset));
     };
     std::uint64_t end = 0;
     for (std::size_t i = 0; i < manifest.entries.size(); ++i) {

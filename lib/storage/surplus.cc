@@ -248,7 +248,6 @@ class SurplusSearch {
 
   // On a file system that ignores case, "Readme" in the target is the content's "README".
   bool is_other_spelling(const Fd& folder, const Child& child, const std::string& path) {
-    if (!check_path(path)) return false;
     if (spellings_.empty()) {
       for (const Entry& entry : manifest_.entries)
         spellings_.emplace_back(collision_key(entry.path), entry.path);

@@ -10,6 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "content/file_cuts.h"
 #include "content/hash_chunks.h"
 #include "content/path_rules.h"
 #include "content/repeats.h"
@@ -374,7 +375,7 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   P2P_ASSIGN(Fd root, duplicate(root_, shown_root_));
   files_ = FileSet::open_at(manifest_, std::move(root), name_, target_, FileSet::Mode::kRead);
   // `record` has the content's sizes, and inode 0 for a file that it says nothing about.
-  HashRecord record{layout_.chunk_bytes, {}, std::vector<Digest>(count)};
+  HashRecord record{layout_.chunk_bytes, {}, std::vector<Digest>(count), layout_.cuts};
   std::vector<FileStamp> stamps;
   stamps.reserve(entries_.size());
   record.stamps.reserve(entries_.size());
@@ -400,16 +401,9 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   }
   if (const auto known =
           placement_.rehashes ? std::nullopt : load_target_hashes(target_, layout_)) {
-    const std::vector<FileStamp> trusted = trusted_stamps(record.stamps, target_);
-    if (const auto& source = placement_.kept_at_source; source && !source->ranges.empty()) {
-      const Bitfield kept = chunks_kept_by_both(*source, kept_since(*known, trusted), layout_);
-      for (ChunkIndex i = kept.next_set(0); i < count; i = kept.next_set(i + 1))
-        record.chunk_hashes[i] = manifest_->chunk_hashes[i];
-      unhashed -= kept;
-    }
-    const Bitfield same = unchanged_chunks(*known, layout_, trusted);
-    for (ChunkIndex i = same.next_set(0); i < count; i = same.next_set(i + 1))
-      if ((record.chunk_hashes[i] = known->chunk_hashes[i]) != Digest()) unhashed.reset(i);
+    record.chunk_hashes = recorded_hashes(*known, layout_, trusted_stamps(record.stamps, target_));
+    for (ChunkIndex i = 0; i < count; ++i)
+      if (record.chunk_hashes[i] != Digest()) unhashed.reset(i);
   }
   P2P_TRY(
       hash_chunks(layout_, *files_, unhashed, job, [&](ChunkIndex i, const Result<Digest>& hash) {
@@ -639,6 +633,8 @@ std::function<Result<OldSource>()> UpdatePlan::older_version(std::uint64_t missi
     std::erase_if(others->entries, [&](const Entry& entry) {
       return std::ranges::binary_search(kept, entry.path) || !filter.selects(entry.path, false);
     });
+    if (others->cuts) others->cuts = cut_at_files(others->entries, others->chunk_bytes);
+    others->chunk_hashes.resize(others->layout().chunk_count());
     P2P_ASSIGN(auto files, FileSet::open(others, target, FileSet::Mode::kRead));
     return OldSource{others->layout(), std::move(files)};
   };

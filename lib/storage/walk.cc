@@ -238,7 +238,7 @@ class Walk {
     manifest.entries = std::move(entries_);
     if (options_.tree.archive)
       manifest.archive = archive_of(manifest);
-    else
+    else if (!options_.tree.cuts_at_files)
       note_newer_paths(manifest);
 
     std::size_t files = 0;
@@ -267,6 +267,14 @@ class Walk {
     }
   };
 
+  Status check_text(Status (*check)(std::string_view, NameRules), std::string_view text) const {
+    if (options_.tree.cuts_at_files) return check(text, NameRules::kLinux);
+    Status portable = check(text, NameRules::kPortable);
+    if (portable || !check(text, NameRules::kLinux)) return portable;
+    return portable.error().reworded(portable.error().message,
+                                     ", which needs --chunking files and p2p 0.7 on all hosts");
+  }
+
   bool is_skipped(int folder, const Listed& listed, const std::string& path) {
     return is_deleted(folder, listed.name, path) ||
            (!excludes_.empty() && excludes_.match_itself(path, is_folder(folder, listed)));
@@ -275,7 +283,7 @@ class Walk {
   // Makes all system calls that a file needs. Thread-safe.
   void examine(int folder, Child& child) const {
     const char* const name = child.name.c_str();
-    if (const Status sound = check_path(child.path); !sound)
+    if (const Status sound = check_text(check_path, child.path); !sound)
       child.usable = bad_name(child.shown, sound.error());
     else if (fstatat(folder, name, &child.status, AT_SYMLINK_NOFOLLOW) != 0)
       child.fail("stat", errno);
@@ -449,7 +457,7 @@ class Walk {
     const ssize_t bytes = readlinkat(folder, name.c_str(), target.data(), target.size());
     if (bytes < 0) return unless_vanished("read the symlink", shown, errno, path);
     Entry link{Entry::Kind::kSymlink, path, 0, {target.data(), static_cast<std::size_t>(bytes)}};
-    if (Status sound = check_symlink_target(link.target); !sound)
+    if (Status sound = check_text(check_symlink_target, link.target); !sound)
       return refuse(bad_name(shown, sound.error()), path);
     if (leaves_content(link))
       report_.note(WalkReport::kOutsideLink, absl::StrCat(path, " -> ", link.target));

@@ -6,7 +6,6 @@ p2p_test(
   changing_file_test.cc
   file_set_test.cc
   file_source_test.cc
-  kept_ranges_test.cc
   sync_set_test.cc
   hash_cache_test.cc
   journal_test.cc

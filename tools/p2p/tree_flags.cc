@@ -6,6 +6,7 @@
 #include "content/name_pattern.h"
 #include "net/log.h"
 #include "os/private_file.h"
+#include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
 
 namespace p2p::cli {
@@ -64,10 +65,17 @@ void add_tree_flags(CommandSpec& command, TreeFlags& flags) {
              "covers them, and fetching needs p2p 0.2 or later")
       ->group(FlagGroup::kSelection)
       ->frequent();
+  add_flag_option(
+      command, "--chunking MODE", flags.chunking,
+      "How to cut a folder into chunks: `fixed` (the default), or `files`, so that an "
+      "update reads only the changed files. That changes the id, and fetching needs p2p 0.7")
+      ->group(FlagGroup::kSelection);
 }
 
 Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<std::string>& paths) {
-  TreeOptions tree{{}, flags.dereference, flags.archive};
+  TreeOptions tree{{}, flags.dereference, flags.archive, flags.chunking == "files"};
+  if (!tree.cuts_at_files && !flags.chunking.empty() && flags.chunking != "fixed")
+    return usage_error("--chunking: must be fixed or files, not " + flags.chunking);
   for (const std::string& path : flags.exclude_from) {
     P2P_ASSIGN(const auto patterns, read_ignore_file(path));
     tree.excludes.insert(tree.excludes.end(), patterns.begin(), patterns.end());
@@ -84,7 +92,8 @@ Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<st
 }
 
 void warn_of_unused_tree_flags(const std::string& reason) {
-  for (const char* flag : {"--exclude", "--exclude-from", "--dereference", "--archive"})
+  for (const char* flag :
+       {"--exclude", "--exclude-from", "--dereference", "--archive", "--chunking"})
     warn_of_no_effect(flag, reason);
 }
 

@@ -13,6 +13,7 @@ namespace p2p::cli {
 struct TreeFlags {
   std::vector<std::string> exclude, exclude_from;
   bool dereference = false, archive = false;
+  std::string chunking;
 };
 
 // The file may be a pipe. Of a longer one, it returns `max_bytes` and one more.
@@ -21,7 +22,7 @@ Result<std::string> read_flag_file(const char* flag, const std::string& path,
 
 // --exclude, --exclude-from and --dereference.
 void add_selection_flags(CommandSpec& command, TreeFlags& flags);
-// Those and --archive.
+// Those, --archive and --chunking.
 void add_tree_flags(CommandSpec& command, TreeFlags& flags);
 
 // Reads the files of --exclude-from, which may be pipes, so call it once. As in git, --exclude

@@ -266,8 +266,8 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
   if (as_checked && *as_checked != stamps)
     return corrupt_error(data_of(record).string() + " changed during verification");
   // The record only saves hashing, so a full disk does not keep intact data from being served.
-  const Status saved =
-      save_hashes(record.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes});
+  const Status saved = save_hashes(
+      record.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes, manifest->cuts});
   if (!saved && saved.error().code != ErrorCode::kDiskFull) return saved.error();
   files->expect_stamps(std::move(stamps));
   return files;

@@ -40,8 +40,8 @@ bool resembles_stored(const Manifest& wanted, const CacheEntry& stored) {
 }
 
 std::uint64_t evictable_bytes(Transfer& transfer) {
-  const std::uint64_t chunks = transfer.consumers().evictable().size();
-  return chunks == 0 ? 0 : chunks * transfer.entry().manifest->chunk_bytes;
+  const auto chunks = transfer.consumers().evictable();
+  return chunks.empty() ? 0 : bytes_of_chunks(transfer.entry().manifest->layout(), chunks);
 }
 
 const char* advice_on_less(const CacheEntry& entry) {

@@ -86,8 +86,7 @@ class BlobCheck::Run {
     const Layout& layout = config_->layout;
     const std::uint64_t until = std::min(available, position + kMaxStepBytes);
     const bool is_behind = until - position >= kMinPrefetchStepBytes;
-    ChunkPrefetcher chunks(config_->reader, layout,
-                           is_behind ? static_cast<ChunkIndex>(until / layout.chunk_bytes) : 0);
+    ChunkPrefetcher chunks(config_->reader, layout, is_behind ? layout.chunk_at(until) : 0);
 
     while (!is_done() && (position < until || until == end)) {
       if (!check_ && items[item_].stage == Stage::kDue) P2P_TRY(begin_object(stop));
@@ -112,10 +111,9 @@ class BlobCheck::Run {
   }
 
   Status hash_in_order(std::uint64_t until, ChunkPrefetcher& chunks) {
-    const std::uint32_t chunk_bytes = config_->layout.chunk_bytes;
     while (position < until) {
-      P2P_ASSIGN(ByteView part, chunks.get(static_cast<ChunkIndex>(position / chunk_bytes)));
-      part = part.subspan(position % chunk_bytes);
+      P2P_ASSIGN(ByteView part, chunks.get(config_->layout.chunk_at(position)));
+      part = part.subspan(config_->layout.within_chunk(position));
       part = part.first(std::min<std::uint64_t>(part.size(), until - position));
       check_->update(position - start_, part);
       position += part.size();
@@ -282,8 +280,7 @@ void BlobCheck::step() {
   for (const auto& run : runs_) {
     if (running_ == pool_sizes().checksum_jobs || !failure_) break;
     if (run->is_busy || run->is_done()) continue;
-    const ChunkIndex missing =
-        have_.next_clear(static_cast<ChunkIndex>(run->position / layout.chunk_bytes));
+    const ChunkIndex missing = have_.next_clear(layout.chunk_at(run->position));
     const std::uint64_t until = std::min(layout.offset_of(missing), run->end);
     if (until < std::min(run->end, run->position + kMinStepBytes)) continue;
     run->is_busy = true;
@@ -322,7 +319,7 @@ Mismatch BlobCheck::mismatch() const {
     for (const auto& [number, end] : run->wrong) {
       const origin::Object& object = config_->listing->objects[number];
       all.paths.insert(object.path);
-      for (auto chunk = static_cast<ChunkIndex>((end - object.bytes()) / layout.chunk_bytes);
+      for (auto chunk = layout.chunk_at(end - object.bytes());
            chunk < all.chunks.size() && layout.offset_of(chunk) < end; ++chunk)
         all.chunks.set(chunk);
     }

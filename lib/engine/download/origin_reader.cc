@@ -95,8 +95,8 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   void on_changed(std::size_t object, const Error& why) {
     if (change) change = why;
     changed.insert(object);
-    for (std::uint64_t chunk = ranges.start_of(object) / config.layout.chunk_bytes;
-         chunk * config.layout.chunk_bytes < ranges.end_of(object); ++chunk)
+    for (ChunkIndex chunk = config.layout.chunk_at(ranges.start_of(object));
+         config.layout.offset_of(chunk) < ranges.end_of(object); ++chunk)
       spoiled.set(static_cast<ChunkIndex>(chunk));
     set_wanted(wanted);
   }
@@ -120,7 +120,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
     // Connections to small objects share a chunk's buffer, so each counts only with its own bytes.
     const std::uint64_t chunk_bytes = config.layout.chunk_bytes;
     const std::uint64_t bytes = std::min(ranges.end_of(range->object) - range->first, chunk_bytes);
-    const bool has_buffer = buffers.contains(static_cast<ChunkIndex>(range->first / chunk_bytes));
+    const bool has_buffer = buffers.contains(config.layout.chunk_at(range->first));
     const std::uint64_t needed =
         std::max(leased_buffer_bytes + bytes, has_buffer ? 0 : buffers.size() * chunk_bytes);
     if (needed > max_buffer_bytes && connections > 1) {
@@ -448,7 +448,7 @@ bool OriginReader::Connection::begin_slice() {
                                                      peer::kMaxOriginGap));
   if (position_ == lease_.range.end || !ranges.is_worth_reading(position_, request_end_))
     return false;
-  const auto chunk = static_cast<ChunkIndex>(position_ / config_.layout.chunk_bytes);
+  const auto chunk = config_.layout.chunk_at(position_);
   slice_end_ = std::min(lease_.range.end, config_.layout.offset_of(chunk + 1));
   buffer_ = nullptr;
   if (!ranges.begin_slice(chunk)) return true;
@@ -476,7 +476,7 @@ Status OriginReader::Connection::on_bytes(ByteView bytes) {
     if (bytes.empty()) break;
     const auto taken = std::min<std::size_t>(bytes.size(), slice_end_ - position_);
     if (buffer_ != nullptr)
-      std::memcpy(buffer_ + position_ % config_.layout.chunk_bytes, bytes.data(), taken);
+      std::memcpy(buffer_ + config_.layout.within_chunk(position_), bytes.data(), taken);
     bytes = bytes.subspan(taken);
     position_ += taken;
     if (position_ == slice_end_) P2P_TRY(end_slice());
@@ -490,7 +490,7 @@ Status OriginReader::Connection::end_slice() {
   if (is_source_complete_ && buffer_ != nullptr)
     config_.sources->add_checked_bytes(lease_.range.object, position_ - first);
 
-  const auto chunk = static_cast<ChunkIndex>(first / config_.layout.chunk_bytes);
+  const auto chunk = config_.layout.chunk_at(first);
   std::unique_lock lock(job_->mutex);
   if (buffer_ == nullptr) job_->ranges.give_back(first, position_);
   if (buffer_ == nullptr || !job_->ranges.deliver(chunk, position_ - first)) return {};

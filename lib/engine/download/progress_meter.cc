@@ -36,13 +36,8 @@ FetchProgress ProgressMeter::progress(const node::SwarmSession& session, Time no
   progress.bytes_reused += progress.bytes_zero + progress.bytes_older;
   progress.bytes_repeated = session.repeated_bytes();
   progress.bytes_fetched = session.received_bytes();
-  if (session.running()) {
-    const Bitfield& have = session.swarm().have();
-    progress.bytes_verified = std::uint64_t{have.count()} * layout_.chunk_bytes - unwanted_bytes_;
-    // The last chunk may be shorter than the others.
-    if (have.size() > 0 && have.test(have.size() - 1))
-      progress.bytes_verified -= layout_.chunk_bytes - layout_.length_of(have.size() - 1);
-  }
+  if (session.running())
+    progress.bytes_verified = bytes_of_chunks(layout_, session.swarm().have()) - unwanted_bytes_;
   progress.rate = rates_.now();
   progress.peers = session.neighbours();
   progress.peers_met = session.peers_met();

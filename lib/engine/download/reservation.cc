@@ -75,7 +75,7 @@ void Reservation::admit() {
       continue;
     }
     // Readers of the same content may have filled the cache.
-    const std::uint64_t spare = consumers_.evictable().size() * std::uint64_t{layout_.chunk_bytes};
+    const std::uint64_t spare = bytes_of_chunks(layout_, consumers_.evictable());
     const bool would_fit = spare > 0 && evictor_->reserve(edit_, bytes - std::min(bytes, spare));
     would_fit ? evict_chunks(reserved.error()) : refuse_(*consumer, reserved.error());
   }

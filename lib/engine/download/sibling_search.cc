@@ -103,12 +103,12 @@ bool SiblingSearch::update(Time now) {
 
 SiblingSearch::Wanted SiblingSearch::wanted() const {
   const Manifest& manifest = *entry_.manifest;
+  const Layout layout = manifest.layout();
   Wanted objects;
   for (std::uint64_t i = 0, end = 0; i < ids_->size(); ++i) {
     const std::uint64_t first = std::exchange(end, end + manifest.entries[i].size_bytes);
-    const std::uint64_t missing =
-        session_.swarm().have().next_clear(static_cast<ChunkIndex>(first / manifest.chunk_bytes));
-    if (first < end && missing * manifest.chunk_bytes < end && !sources_->find(i).source)
+    const ChunkIndex missing = session_.swarm().have().next_clear(layout.chunk_at(first));
+    if (first < end && layout.offset_of(missing) < end && !sources_->find(i).source)
       objects.emplace((*ids_)[i].key, i);
   }
   return objects;

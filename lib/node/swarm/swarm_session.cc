@@ -592,7 +592,7 @@ void SwarmSession::steer_extras(Time now) {
       limits.peer_down > 0 || swarm_->is_done() || swarm_->is_deferred() || stopped_;
   const auto changes = extras_.update(
       {.received_bytes = received_bytes_,
-       .missing_bytes = std::uint64_t{have.size() - have.count()} * io_->layout.chunk_bytes,
+       .missing_bytes = std::uint64_t{have.size() - have.count()} * io_->layout.usual_length(),
        .limit = is_limited ? 1 : peer::kMaxProbedConnections,
        .threads = transport_.threads(),
        .is_writing = unwritten_ > 0,

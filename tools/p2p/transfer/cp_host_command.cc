@@ -212,7 +212,7 @@ class CopyHost {
 
   void start(const copy::FetchJob& job) {
     const Link& link = job.source.link;
-    if (!link.secret || link.seeders.empty() || !check_name(job.source.name))
+    if (!link.secret || link.seeders.empty() || !check_name(job.source.name, NameRules::kLinux))
       return fail(malformed_error("the source has sent an invalid link or name"));
     targets_.add(job);
     if (job_.source.link.secret) return;

@@ -246,8 +246,8 @@ class CopyRun {
     if (is_dry_run_)
       return tell(absl::StrCat("dry run, nothing was changed; ", where, " differs on ",
                                totals.hosts - unchanged_, " of ", hosts, ": ", counts));
-    tell(absl::StrCat("copied ", source.name, " (", format_bytes(source.bytes), ") to ", where,
-                      " on ", hosts, " in ", format_duration(took),
+    tell(absl::StrCat("copied ", net::terminal_text(source.name), " (", format_bytes(source.bytes),
+                      ") to ", where, " on ", hosts, " in ", format_duration(took),
                       unchanged_ == 0 ? "" : absl::StrCat("; ", unchanged_, " had it already"),
                       totals.hosts > 1 ? "; in all " : ": ", counts));
   }

@@ -24,10 +24,10 @@ bool copy_gets_other_readers(const Archive& archive) {
          std::ranges::any_of(archive.folders, changes_readers);
 }
 
-Status check_scanned(const copy::SeedJob& job, const Scan& scan) {
+Status check_scanned(const copy::SeedJob& job, const std::string& own_name, const Scan& scan) {
   const Manifest& content = *scan.manifest;
   P2P_TRY(copy::check_excludes_at_source(job, scan.root, content));
-  const std::string name = job.has_slash || job.is_one_of_several ? "" : content.name;
+  const std::string name = job.has_slash || job.is_one_of_several ? "" : own_name;
   P2P_ASSIGN(const std::string warning,
              copy::check_rsync_readings(job.tree.excludes, name, content));
 
@@ -49,7 +49,7 @@ Result<copy::LiveSource::Offer> first_offer(const copy::SeedJob& job, copy::Live
         job.path, " is a symlink; pass -L to follow symlinks, or copy its folder to keep them");
 
   auto offer = live.first();
-  if (offer) P2P_TRY(check_scanned(job, offer->scan));
+  if (offer) P2P_TRY(check_scanned(job, live.name(), offer->scan));
   if (!offer && offer.error().cause == Cause::kNotFound && job.path.find('*') != std::string::npos)
     return offer.error().reworded(offer.error().message,
                                   "; no pattern is expanded there, so copy its folder with --only");
@@ -92,7 +92,9 @@ void CopySources::scan(const copy::SeedJob& job) {
           return end_task();
         }
 
-        if (offer) source.seeding = copy::describe_source(offer->scan.root, *offer->scan.manifest);
+        if (offer)
+          source.seeding =
+              copy::describe_source(offer->scan.root, source.live.name(), *offer->scan.manifest);
         source.seeding.index = sources_.size() - 1;
         source.seeding.address = config_.address;
         serve(source, std::move(offer));

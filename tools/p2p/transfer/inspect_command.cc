@@ -61,7 +61,7 @@ void print_top(const Manifest& manifest) {
   }
   for (std::size_t i = 0; i < tops.size() && i < kShownTops; ++i)
     print(absl::StrFormat(
-        "%12s  %s%s\n", format_bytes(tops[i].bytes), tops[i].name,
+        "%12s  %s%s\n", format_bytes(tops[i].bytes), net::terminal_text(tops[i].name),
         tops[i].name.back() == '/' ? "  " + counted(tops[i].files, "file", "files") : ""));
   if (tops.size() > kShownTops)
     print("and ", tops.size() - kShownTops, " more; --files lists everything\n");
@@ -158,6 +158,7 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
     if (!options.part.empty())
       json["part"] = {{"entries", part.entries}, {"of", part.chosen.size()}, {"bytes", part.bytes}};
     if (manifest.archive) json["archive"] = true;
+    if (manifest.cuts) json["chunking"] = "files";
     if (options.files) add_listing_json(manifest, part, json);
     print_json(json);
     return {};
@@ -168,8 +169,8 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
           : "folder of " + counted(manifest.entries.size(), "entry", "entries");
   print("content    ", content.hex(), "\nname       ", manifest.name, "\nkind       ", kind,
         "\nsize       ", format_bytes(layout.total_bytes), " (", layout.total_bytes,
-        " bytes)\nchunks     ", layout.chunk_count(), " of ", format_bytes(layout.chunk_bytes),
-        "\n");
+        " bytes)\nchunks     ", layout.chunk_count(), manifest.cuts ? " of up to " : " of ",
+        format_bytes(layout.chunk_bytes), manifest.cuts ? ", cut at file borders\n" : "\n");
   if (manifest.archive)
     print("archive    with modes, owners, times, hard links and extended attributes\n");
   if (!options.part.empty())

@@ -51,11 +51,11 @@ Result<Scan> scan(const SeedOptions& options, const std::optional<ContentId>& ex
   how.expected = expected;
   if (expected) how.on_refused = nullptr;  // the caller goes on after a failure
   using enum engine::KeptHashes;
-  P2P_ASSIGN(Scan scanned, engine::scan_with_kept_hashes(
-                               {options.paths.begin(), options.paths.end()}, std::move(how),
-                               options.is_piped ? kIgnore
-                               : options.rehash ? kReplace
-                                                : kUse));
+  const auto use = options.is_piped ? kIgnore : options.rehash ? kReplace : kUse;
+  const auto scan_once = [&](const ScanOptions& each) {
+    return engine::scan_with_kept_hashes({options.paths.begin(), options.paths.end()}, each, use);
+  };
+  P2P_ASSIGN(Scan scanned, scan_with_either_cuts(std::move(how), scan_once));
   // The notes about stdin would describe its temporary file.
   if (!expected && !options.is_piped)
     for (const std::string& note : scanned.notes) net::log_warn(note);

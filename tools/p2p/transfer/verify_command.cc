@@ -104,7 +104,7 @@ int tell_verdict(const VerifyOptions& options, const std::vector<std::string>& d
   const std::string& path = options.path();
   if (options.json) return print_verdict_json(path, differences, bad_ranges(good));
   for (std::size_t i = 0; i < differences.size() && i < kShownDifferences; ++i)
-    print(differences[i] + "\n");
+    print(net::terminal_text(differences[i]) + "\n");
   if (differences.size() > kShownDifferences)
     print("... and ", differences.size() - kShownDifferences, " more\n");
   print_bad_chunks(bad_ranges(good));
@@ -151,13 +151,27 @@ Result<int> verify_part(const Subject& subject, const PartRecord& record, const 
                       part_text(part.entries, part.chosen.size(), part.bytes));
 }
 
+// A scan with the wrong cuts costs a pass, so a large folder is worth a short wait for the
+// manifest.
+bool is_known_to_have_cuts(Job job, const TreeOptions& tree, const VerifyOptions& options) {
+  const auto listing = list_path(options.path(), tree);
+  if (!listing || listing->manifest->root == Manifest::Root::kFile) return false;
+  if (listing->manifest->layout().total_bytes < kNotableRereadBytes) return false;
+
+  job.request.timeout = std::chrono::seconds(1);
+  const auto fetched = fetch_manifest(std::move(job), options);
+  return fetched && fetched->manifest->cuts;
+}
+
 Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
                          const VerifyOptions& options) {
   ProgressLine line;
   P2P_ASSIGN(ScanOptions how, scan_options(line, ""));
   how.tree = tree;
+  how.tree.cuts_at_files = is_known_to_have_cuts(subject.job, tree, options);
   how.expected = subject.link.content;
-  const Result<Scan> scanned = scan_path(options.path(), how);
+  const Result<Scan> scanned =
+      scan_with_either_cuts(how, std::bind_front(scan_path, options.path()));
   line.wipe();
   // A path with the link's id needs no peer.
   std::shared_ptr<const Manifest> expected = scanned ? scanned->manifest : nullptr;
@@ -180,7 +194,7 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
   const ChunkIndex count = expected->layout().chunk_count();
   Bitfield good(count, false), bad(count, true);
   P2P_ASSIGN(const auto files, FileSet::open(expected, options.path(), read_mode(tree)));
-  if (found.entries == expected->entries && found.chunk_bytes == expected->chunk_bytes) {
+  if (found.entries == expected->entries && found.layout() == expected->layout()) {
     for (ChunkIndex i = 0; i < count; ++i)
       if (found.chunk_hashes[i] == expected->chunk_hashes[i]) good.set(i);
   } else {

@@ -1,0 +1,32 @@
+#include "storage/moved_ranges.h"
+
+namespace p2p {
+
+void append_moved(std::vector<MovedRange>& ranges, const MovedRange& next) {
+  if (next.bytes == 0) return;
+  const bool continues = !ranges.empty() && ranges.back().end() == next.offset &&
+                         ranges.back().earlier_offset + ranges.back().bytes == next.earlier_offset;
+  if (continues)
+    ranges.back().bytes += next.bytes;
+  else
+    ranges.push_back(next);
+}
+
+std::vector<Digest> carried_hashes(const Layout& layout, const std::vector<MovedRange>& ranges,
+                                   const Layout& earlier,
+                                   const std::vector<Digest>& earlier_hashes) {
+  std::vector<Digest> hashes(layout.chunk_count());
+  if (earlier_hashes.size() != earlier.chunk_count()) return hashes;
+
+  for (const MovedRange& range : ranges)
+    for (auto [chunk, end] = layout.chunks_within(range.offset, range.end()); chunk < end;
+         ++chunk) {
+      const std::uint64_t from = layout.offset_of(chunk) - range.offset + range.earlier_offset;
+      const ChunkIndex then = earlier.chunk_at(from);
+      if (earlier.offset_of(then) == from && earlier.length_of(then) == layout.length_of(chunk))
+        hashes[chunk] = earlier_hashes[then];
+    }
+  return hashes;
+}
+
+}  // namespace p2p
