@@ -114,13 +114,30 @@ void fields_of(auto& fields, Is<Bye> auto& bye) {
 
 void fields_of(auto& fields, Is<OutlineRequest> auto& request) {
   fields.number(request.offset, kMaxOutlineBytes, "offset");
+  if (!fields.has_more(1, !request.ranges.empty())) return;
+
+  std::optional<std::uint64_t> end;
+  const auto range_fields = [&](auto& range) {
+    fields.number(range.offset, kMaxContentBytes, "ranges");
+    fields.number(range.bytes, kMaxContentBytes, "ranges");
+    fields.check(range.bytes > 0 && end < range.offset, "ranges",
+                 "empty, touching or out of order");
+    end = range.end();
+  };
+  fields.list(request.ranges, kMaxOutlineRanges, "ranges", range_fields, 2);
+  fields.check(!request.ranges.empty(), "ranges", "none");
 }
 
 void fields_of(auto& fields, Is<OutlinePart> auto& part) {
   part_fields(fields, part, kMaxOutlineBytes, kMaxOutlinePartBytes);
 }
 
-void fields_of(auto& fields, Is<DetailRequest> auto& request) { group_fields(fields, request); }
+void fields_of(auto& fields, Is<DetailRequest> auto& request) {
+  group_fields(fields, request);
+  if (!fields.has_more(1, request.scope != 0)) return;
+  fields.numbers("scope", request.scope);
+  fields.check(request.scope != 0, "scope", "zero");
+}
 
 void fields_of(auto& fields, Is<DetailPart> auto& part) {
   group_fields(fields, part);

@@ -13,6 +13,7 @@
 #include "base/result.h"
 #include "base/zone.h"
 #include "content/bitfield.h"
+#include "content/byte_runs.h"
 #include "content/chunk_proofs.h"
 #include "content/layout.h"
 #include "content/outline.h"
@@ -147,6 +148,7 @@ struct Bye {
 // version. Nobody need have one, and nothing in it is believed.
 struct OutlineRequest {
   std::uint32_t offset = 0;
+  ByteRuns ranges = {};  // none: the whole content, which the response may cover in any case
   bool operator==(const OutlineRequest&) const = default;
 };
 struct OutlinePart {
@@ -159,6 +161,7 @@ struct OutlinePart {
 struct DetailRequest {
   std::uint32_t first = 0;
   std::uint32_t count = 1;
+  std::uint64_t scope = 0;  // of the outline
   bool operator==(const DetailRequest&) const = default;
 };
 struct DetailPart {

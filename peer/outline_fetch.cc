@@ -19,13 +19,21 @@ Duration outline_time(std::uint64_t total_bytes) {
   return kOutlineTime + reading_time(total_bytes);
 }
 
-OutlineFetch::OutlineFetch(std::uint64_t total_bytes, Duration time, Time now)
+OutlineFetch::OutlineFetch(std::uint64_t total_bytes, Duration time, Time now, ByteRuns ranges)
     : total_bytes_(total_bytes),
+      ranges_(std::move(ranges)),
       time_(time),
       deadline_(now + time),
       hope_until_(now + kOutlinePatience) {}
 
-void OutlineFetch::on_connected(ConnectionId connection, Time now) {
+// An earlier version would count the groups of the whole content.
+bool OutlineFetch::can_answer(ConnectionId connection) const {
+  return !outline_ || outline_->scope == 0 || knowing_ranges_.contains(connection);
+}
+
+void OutlineFetch::on_connected(ConnectionId connection, Time now, bool knows_ranges) {
+  if (knows_ranges) knowing_ranges_.insert(connection);
+  if (!can_answer(connection)) return;
   waiting_.push_back({connection, now});
   ask_next(now);
 }
@@ -51,14 +59,16 @@ void OutlineFetch::request(Time now) {
   answer_by_ = now + kOutlinePartTimeout;
   if (wants_outline()) {
     if (collected_.empty()) answer_by_ += reading_time(total_bytes_);
-    actions_.push_back(
-        SendMessage{*asked_, OutlineRequest{static_cast<std::uint32_t>(collected_.size())}});
+    OutlineRequest message{static_cast<std::uint32_t>(collected_.size())};
+    if (knowing_ranges_.contains(*asked_)) message.ranges = ranges_;
+    actions_.push_back(SendMessage{*asked_, std::move(message)});
     return;
   }
   for (std::size_t i = 0; i < std::min(runs_.size(), kDetailWindow); ++i) {
     Run& run = runs_[i];
     if (!std::exchange(run.asked, true))
-      actions_.push_back(SendMessage{*asked_, DetailRequest{run.first, run.count}});
+      actions_.push_back(
+          SendMessage{*asked_, DetailRequest{run.first, run.count, outline_->scope}});
   }
 }
 
@@ -103,7 +113,7 @@ void OutlineFetch::on_part(ConnectionId connection, const OutlinePart& part, Tim
   outline_bytes_ = part.total_bytes;
   collected_.insert(collected_.end(), part.data.begin(), part.data.end());
   if (collected_.size() < outline_bytes_) return request(now);
-  auto outline = decode_outline(collected_, total_bytes_);
+  auto outline = decode_outline(collected_, total_bytes_, ranges_);
   collected_ = {};
   if (!outline) return disconnect(connection, "invalid segment index", now);
   outline_done_ = true;
@@ -128,8 +138,9 @@ void OutlineFetch::want_details(std::shared_ptr<const Outline> outline,
   }
   if (runs_.empty()) actions_.emplace_back(DetailsDone{});
   hope_until_ = now + kOutlinePatience;
-  std::erase_if(waiting_,
-                [](const Neighbour& neighbour) { return neighbour.not_before == kNever; });
+  std::erase_if(waiting_, [&](const Neighbour& neighbour) {
+    return neighbour.not_before == kNever || !can_answer(neighbour.connection);
+  });
   for (Neighbour& neighbour : waiting_) neighbour.not_before = now;
   if (now >= deadline_ && wants_details()) return give_up();
   ask_next(now);
@@ -146,13 +157,14 @@ void OutlineFetch::on_detail(ConnectionId connection, const DetailPart& part, Ti
   if (!segments) return disconnect(connection, "invalid segment list", now);
   runs_.erase(run);
   hope_until_ = now + kOutlinePatience;
-  actions_.push_back(DetailDone{part.first, part.count, *std::move(segments)});
+  actions_.push_back(DetailDone{part.first, part.count, *std::move(segments), outline_->scope});
   if (!runs_.empty()) return request(now);
   waiting_.insert(waiting_.begin(), {connection, now});  // first in line for further details
   give_up();
 }
 
 void OutlineFetch::on_disconnected(ConnectionId connection, Time now) {
+  knowing_ranges_.erase(connection);
   std::erase_if(waiting_,
                 [&](const Neighbour& neighbour) { return neighbour.connection == connection; });
   if (asked_ != connection) return;

@@ -7,6 +7,7 @@
 #include <deque>
 #include <memory>
 #include <optional>
+#include <set>
 #include <variant>
 #include <vector>
 
@@ -40,6 +41,7 @@ struct OutlineDone {
 struct DetailDone {
   std::uint32_t first, count;
   std::vector<Segment> segments;
+  std::uint64_t scope = 0;
 };
 // All that came has been told.
 struct DetailsDone {};
@@ -48,9 +50,10 @@ using OutlineAction = std::variant<SendMessage, Disconnect, OutlineDone, DetailD
 class OutlineFetch {
  public:
   // When `time` is over, what has not come by then is done without.
-  OutlineFetch(std::uint64_t total_bytes, Duration time, Time now);
+  // The outline covers at least `ranges`; none stands for the whole content.
+  OutlineFetch(std::uint64_t total_bytes, Duration time, Time now, ByteRuns ranges = {});
 
-  void on_connected(ConnectionId connection, Time now);
+  void on_connected(ConnectionId connection, Time now, bool knows_ranges = false);
   // What does not fit disconnects. What was not asked for, or comes late, is ignored: but a first
   // part that comes late is taken, where whoever was asked next has sent none.
   void on_part(ConnectionId connection, const OutlinePart& part, Time now);
@@ -76,6 +79,7 @@ class OutlineFetch {
   };
   bool wants_outline() const { return !outline_done_; }
   bool wants_details() const { return outline_ && !runs_.empty(); }
+  bool can_answer(ConnectionId connection) const;
   void ask_next(Time now);
   void request(Time now);
   bool take_late(ConnectionId connection, const OutlinePart& part, Time now);
@@ -84,6 +88,8 @@ class OutlineFetch {
   void give_up();
 
   std::uint64_t total_bytes_;
+  ByteRuns ranges_;
+  std::set<ConnectionId> knowing_ranges_;
   Duration time_;  // allowed at first, and again for each later round of details
   Time deadline_;
   std::vector<Neighbour> waiting_;

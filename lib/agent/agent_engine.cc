@@ -43,7 +43,7 @@ Result<OpenChannel> open_channel(const Client& client, const char* op, const std
 
 // A netrc file or SSL_CERT_FILE must not break a command that an older agent has served.
 FetchRequest request_for(const Client& client, const engine::Request& request,
-                         const std::vector<Layout>& older = {}) {
+                         const std::vector<OlderSize>& older = {}) {
   FetchRequest fetch = FetchRequest::of(request, older);
   // A command chooses an agent that ignores limits only if it has said so; see choose_agent().
   if (!client.knows("fetch", "limits")) fetch.options.limits = {};
@@ -161,7 +161,8 @@ class RemoteHandle final : public CachedHandle {
     }
     if (!request_.older) return send();
     run_job(loop_, request_.older, jobs_.guard(checked([this](auto sources) -> Status {
-      P2P_ASSIGN(older_, std::move(sources));
+      P2P_TRY(sources);
+      older_ = join_older(*std::move(sources));
       return send();
     })));
     return {};
@@ -169,9 +170,7 @@ class RemoteHandle final : public CachedHandle {
 
   Status send() {
     queue_timer_.arm(kNever);
-    std::vector<Layout> layouts(older_.size());
-    std::ranges::transform(older_, layouts.begin(), &OldSource::layout);
-    FetchRequest fetch = request_for(client_, request_, layouts);
+    FetchRequest fetch = request_for(client_, request_, older_.sizes);
     fetch.tell_waiting = fetch.tell_open = true;
     fetch.tell_queued = !client_.is_remote();
     fetch.store_only = !request_.target && !request_.reads && !request_.local_copy;
@@ -262,7 +261,7 @@ class RemoteHandle final : public CachedHandle {
           });
       return {};
     }
-    supply_.emplace(std::move(channel.socket), join_older(std::exchange(older_, {})));
+    supply_.emplace(std::move(channel.socket), std::exchange(older_, join_older({})).bytes);
     return {};
   }
 
@@ -342,7 +341,7 @@ class RemoteHandle final : public CachedHandle {
   const Time began_ = net::Loop::now();
   std::unique_ptr<Connection> connection_;
   std::string token_;
-  std::vector<OldSource> older_;
+  JoinedVersions older_ = join_older({});
   std::optional<ReadServer> supply_;
   std::shared_ptr<ReadClient> bytes_;
   std::filesystem::path stored_manifest_;

@@ -34,7 +34,7 @@ Result<engine::Source> source_of(const FetchRequest& fetch) {
 
 }  // namespace
 
-FetchRequest FetchRequest::of(const engine::Request& request, const std::vector<Layout>& older) {
+FetchRequest FetchRequest::of(const engine::Request& request, const std::vector<OlderSize>& older) {
   FetchRequest fetch{request};
   if (const auto* const given = std::get_if<Link>(&request.source)) {
     Link link = *given;
@@ -72,8 +72,9 @@ Result<engine::Request> FetchRequest::checked() const {
   request.demand = static_cast<engine::Demand>(known - kDemands.begin());
   if (request.local_copy && !request.local_copy->path.is_absolute())
     return usage_error("the path of a local copy must be absolute");
-  for (const Layout& layout : older.value_or(std::vector<Layout>()))
-    if (!is_valid_chunk_size(layout.chunk_bytes) || layout.total_bytes > kMaxContentBytes)
+  for (const OlderSize& size : older.value_or(std::vector<OlderSize>()))
+    if (!is_valid_chunk_size(size.chunk_bytes) || size.bytes > kMaxContentBytes ||
+        size.listing_bytes > kMaxManifestBytes)
       return limit_error("an older version has an invalid size or chunk size");
   return request;
 }

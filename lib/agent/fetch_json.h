@@ -12,15 +12,11 @@
 #pragma once
 
 #include "agent/caller_json.h"
+#include "agent/older_size.h"
 #include "engine/engine.h"
 #include "engine/options_json.h"
 
 namespace p2p {
-
-void json_fields(auto& f, Layout& r) {
-  f("bytes", r.total_bytes);
-  f("chunk_bytes", r.chunk_bytes);
-}
 
 void json_fields(auto& f, UpdateCounts& r) {
   P2P_KEYS(kRequired, added, replaced, metadata, deleted);
@@ -54,10 +50,15 @@ void json_fields(auto& f, FetchWait& r) {
 
 namespace agent {
 
+void json_fields(auto& f, OlderSize& r) {
+  P2P_KEYS(kRequired, bytes, chunk_bytes);
+  P2P_KEYS(kSparse, listing_bytes);
+}
+
 // The target stays with the command, and so do the older versions, of which `older` has the sizes.
 struct FetchRequest {
   static constexpr const char* kOp = "fetch";
-  static FetchRequest of(const engine::Request& request, const std::vector<Layout>& older = {});
+  static FetchRequest of(const engine::Request& request, const std::vector<OlderSize>& older = {});
   // Errors: kUsage, kLimit.
   Result<engine::Request> checked() const;
 
@@ -67,7 +68,7 @@ struct FetchRequest {
   std::optional<origin::Caller> caller;
   std::optional<origin::Credentials> aws;  // of any store; also in further lines
   bool gs_or_az = false;                   // the URL needs an agent that knows these stores
-  std::optional<std::vector<Layout>> older;
+  std::optional<std::vector<OlderSize>> older;
   bool compare = false, only_copy = false, is_retry = false;
   // With `compare`: the list may have weak checksums, which a command of 0.4.0 takes for hashes.
   bool weak_checksums = false;

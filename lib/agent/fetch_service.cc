@@ -83,7 +83,7 @@ class FetchSession : public Session {
     if (compares_ && !fetch.weak_checksums)
       withheld_ = engine::weak_checksum_of(std::get<engine::UrlSource>(request_.source));
     if (is_url && !admit_) request_.url()->only_copy_at = fetch.output;
-    if (fetch.older) older_layouts_ = *fetch.older;
+    if (fetch.older) older_sizes_ = *fetch.older;
     // A released command does not say whether it has a target.
     request_.accepts_only_copy = !fetch.store_only.value_or(!admit_ && !fetch.options.reads);
     if (!request_.detach && request_.accepts_only_copy)
@@ -134,14 +134,14 @@ class FetchSession : public Session {
       return on_supplied();
     }
     older_ = std::make_shared<ReadClient>(std::move(socket), kOlderReadTimeout);
-    request_.older = [sources = split_older(older_, older_layouts_)] { return sources; };
+    request_.older = std::bind_front(split_older, older_, older_sizes_);
     on_supplied();
   }
 
   void on_read_channel(Fd socket) {
     if (!handle_ || !handle_->manifest()) return;
     if (admit_ && !reads_) log_access();
-    reads_.emplace(std::move(socket), handle_->bytes() ? handle_->bytes() : join_older({}),
+    reads_.emplace(std::move(socket), handle_->bytes() ? handle_->bytes() : join_older({}).bytes,
                    [manifest = handle_->manifest()] { return encode_manifest(*manifest); });
   }
 
@@ -228,7 +228,7 @@ class FetchSession : public Session {
   bool tells_waiting_ = false, tells_open_ = false, compares_ = false;
   WeakChecksum withheld_ = WeakChecksum::kNone;  // from the command's comparison
   Time next_progress_, next_waiting_;
-  std::vector<Layout> older_layouts_;
+  std::vector<OlderSize> older_sizes_;
   std::shared_ptr<ReadClient> older_;
   std::shared_ptr<CommandTarget> target_;
   std::unique_ptr<engine::Handle> handle_;

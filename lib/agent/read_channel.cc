@@ -12,6 +12,7 @@
 
 #include "base/exit_code.h"
 #include "net/line_client.h"
+#include "os/resources.h"
 
 namespace p2p::agent {
 namespace {
@@ -38,27 +39,32 @@ void run_until_end(const std::shared_ptr<State>& state) {
 
 class JoinedOlder : public ByteSource {
  public:
-  explicit JoinedOlder(std::vector<OldSource> sources) : sources_(std::move(sources)) {}
+  JoinedOlder(std::vector<OldSource> sources, Bytes listings)
+      : sources_(std::move(sources)), listings_(std::move(listings)) {}
 
   void read(Read, std::uint64_t offset, std::size_t bytes, Done done) override {
-    for (const auto& [layout, reader] : sources_) {
+    const auto refuse = [&] { done(usage_error("read past the end of the older versions")); };
+    for (const OldSource& source : sources_) {
+      const Layout& layout = source.layout;
       if (offset >= layout.total_bytes) {
         offset -= layout.total_bytes;
         continue;
       }
-      if (bytes > layout.total_bytes - offset) break;
+      if (bytes > layout.total_bytes - offset) return refuse();
       thread_local Bytes block;
       block.resize(bytes);
-      const Status got = read_run(layout, *reader, offset, block);
+      const Status got = read_run(layout, *source.reader, offset, block);
       return got ? done(ByteView(block)) : done(got.error());
     }
-    done(usage_error("read past the end of the older versions"));
+    if (offset >= listings_.size() || bytes > listings_.size() - offset) return refuse();
+    done(ByteView(listings_).subspan(offset, bytes));
   }
 
   void cancel(Read) override {}
 
  private:
   const std::vector<OldSource> sources_;
+  const Bytes listings_;
 };
 
 class RemoteOlder : public ChunkReader {
@@ -78,6 +84,16 @@ class RemoteOlder : public ChunkReader {
   const std::uint64_t first_;
   const Layout layout_;
 };
+
+Result<Manifest> read_listing(ByteSource& joined, std::uint64_t first, std::uint64_t bytes) {
+  P2P_TRY(check_manifest_memory(0, bytes, own_resources().memory_bytes));
+  Bytes encoded;
+  P2P_TRY(read_range(joined, first, first + bytes, {first + bytes}, [&](ByteView block) {
+    encoded.insert(encoded.end(), block.begin(), block.end());
+    return Status();
+  }));
+  return decode_manifest(encoded);
+}
 
 }  // namespace
 
@@ -283,18 +299,31 @@ bool ReadClient::has_ended() const {
 
 void ReadClient::close() { shutdown(state_->socket.get(), SHUT_RDWR); }
 
-std::shared_ptr<ByteSource> join_older(std::vector<OldSource> sources) {
-  return std::make_shared<JoinedOlder>(std::move(sources));
+JoinedVersions join_older(std::vector<OldSource> sources) {
+  std::vector<OlderSize> sizes;
+  Bytes listings;
+  for (const OldSource& source : sources) {
+    const Bytes listing = source.listing ? encode_manifest(*source.listing) : Bytes();
+    sizes.push_back({source.layout.total_bytes, source.layout.chunk_bytes, listing.size()});
+    listings.insert(listings.end(), listing.begin(), listing.end());
+  }
+  return {std::make_shared<JoinedOlder>(std::move(sources), std::move(listings)), std::move(sizes)};
 }
 
 std::vector<OldSource> split_older(const std::shared_ptr<ByteSource>& joined,
-                                   const std::vector<Layout>& layouts) {
+                                   const std::vector<OlderSize>& sizes) {
   std::vector<OldSource> sources;
   std::uint64_t first = 0;
-  for (const Layout& layout : layouts) {
+  for (const OlderSize& size : sizes) {
+    const Layout layout{size.bytes, size.chunk_bytes};
     sources.push_back({layout, std::make_shared<RemoteOlder>(joined, first, layout)});
-    first += layout.total_bytes;
+    first += size.bytes;
   }
+
+  for (std::size_t i = 0; i < sizes.size(); first += sizes[i++].listing_bytes)
+    if (auto listing = read_listing(*joined, first, sizes[i].listing_bytes);
+        listing && listing->layout().total_bytes == sizes[i].bytes)
+      sources[i].listing = std::make_shared<const Manifest>(*std::move(listing));
   return sources;
 }
 

@@ -11,6 +11,7 @@
 #include <memory>
 #include <vector>
 
+#include "agent/older_size.h"
 #include "base/limits.h"
 #include "base/time.h"
 #include "content/byte_source.h"
@@ -66,9 +67,14 @@ class ReadClient : public ByteSource {
   std::shared_ptr<State> state_;
 };
 
-// No read may span two chunks.
-std::shared_ptr<ByteSource> join_older(std::vector<OldSource> sources);
+// The channel has the bytes of all versions, and then their encoded listings. No read may span two.
+struct JoinedVersions {
+  std::shared_ptr<ByteSource> bytes;
+  std::vector<OlderSize> sizes;
+};
+JoinedVersions join_older(std::vector<OldSource> sources);
+// Reads the listings, and so blocks. One that cannot be used is left out.
 std::vector<OldSource> split_older(const std::shared_ptr<ByteSource>& joined,
-                                   const std::vector<Layout>& layouts);
+                                   const std::vector<OlderSize>& sizes);
 
 }  // namespace p2p::agent

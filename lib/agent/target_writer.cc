@@ -217,10 +217,7 @@ class TargetWriter final : public engine::ProxyHandle {
             update != nullptr && !request_.older
                 ? update->older_version(bytes_of_chunks(manifest->layout(), missing), request_.pin)
                 : nullptr)
-      request_.older = [open]() -> Result<std::vector<OldSource>> {
-        auto older = open();
-        return older ? std::vector{*std::move(older)} : std::vector<OldSource>();
-      };
+      request_.older = [open]() -> Result<std::vector<OldSource>> { return open().value_or({}); };
     return fetch();
   }
 

@@ -34,6 +34,8 @@ enum class Ability : std::uint8_t {
   kExtraConnections = 10,
   // Accepts manifests above kMaxSmallManifestBytes and kMaxSmallEntries.
   kLargeManifests = 11,
+  // Understands OutlineRequest::ranges and DetailRequest::scope.
+  kOutlineRanges = 12,
 };
 
 // Also holds those that only a later version has a name for.
@@ -47,12 +49,12 @@ class Abilities {
   }
   // All of this version.
   static Abilities own() {
-    return {Ability::kSkipsUnknown,  Ability::kParallelConnections,
-            Ability::kUnpacks,       Ability::kHeedsWanted,
-            Ability::kSites,         Ability::kUnpacksRanges,
-            Ability::kReplicas,      Ability::kRepeats,
-            Ability::kConnectsBack,  Ability::kExtraConnections,
-            Ability::kLargeManifests};
+    return {Ability::kSkipsUnknown,   Ability::kParallelConnections,
+            Ability::kUnpacks,        Ability::kHeedsWanted,
+            Ability::kSites,          Ability::kUnpacksRanges,
+            Ability::kReplicas,       Ability::kRepeats,
+            Ability::kConnectsBack,   Ability::kExtraConnections,
+            Ability::kLargeManifests, Ability::kOutlineRanges};
   }
 
   // From 1 to kHighest; another is ignored.

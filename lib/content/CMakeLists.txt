@@ -3,6 +3,7 @@ add_library(p2p_content STATIC
   archive.cc
   bitfield.cc
   blob.cc
+  byte_runs.cc
   byte_source.cc
   check_chunks.cc
   checked_record.cc

@@ -58,71 +58,94 @@ Status walk_strip(const Layout& layout, const ChunkReader& reader, std::uint64_t
   return {};
 }
 
+ByteRuns strips_of(const Layout& layout, const ByteRuns& ranges) {
+  ByteRuns strips;
+  for (const ByteRun& range : ranges.empty() ? ByteRuns{{0, layout.total_bytes}} : ranges)
+    for (std::uint64_t at = range.offset; at < range.end(); at += kStripBytes)
+      strips.push_back({at, std::min(kStripBytes, range.end() - at)});
+  return strips;
+}
+
 }  // namespace
 
-Outline::Outline(std::vector<Segment> in_order) : groups(std::move(in_order)) {
+std::uint64_t outline_scope(const ByteRuns& ranges) {
+  if (ranges.empty()) return 0;
+  Hasher hasher;
+  for (const ByteRun& range : ranges) hasher.update_number(range.offset).update_number(range.bytes);
+  return get_u64(hasher.finish().bytes.data()) | 1;
+}
+
+Outline::Outline(std::vector<Segment> in_order, const ByteRuns& ranges)
+    : groups(std::move(in_order)), scope(outline_scope(ranges)) {
   starts.reserve(groups.size());
-  std::uint64_t start = 0;
-  for (const Segment& group : groups) {
+  std::uint64_t start = 0, end = 0;
+  for (auto next = ranges.begin(); const Segment& group : groups) {
+    if (start == end && next != ranges.end()) {
+      start = next->offset;
+      end = next++->end();
+    }
     starts.push_back(start);
     start += group.bytes;
   }
 }
 
 Status walk_groups(const Layout& layout, const ChunkReader& reader, const HashJob& job,
-                   const EachGroup& each, Unreadable unreadable) {
-  const std::uint64_t strips = (layout.total_bytes + kStripBytes - 1) / kStripBytes;
+                   const EachGroup& each, Unreadable unreadable, const ByteRuns& ranges) {
+  const ByteRuns strips = strips_of(layout, ranges);
+  const std::uint64_t total = bytes_of_runs(strips);
   std::mutex mutex;  // guards what follows, and the calls of progress
   std::uint64_t next = 0, done = 0;
   Status failed;
-  on_threads(job.threads, static_cast<std::size_t>(strips), [&] {
+  on_threads(job.threads, strips.size(), [&] {
     Bytes buffer(kBufferBytes);
     for (;;) {
-      std::uint64_t start;
+      ByteRun strip;
       {
         const std::lock_guard lock(mutex);
-        if (next == strips || !failed) return;
-        start = next++ * kStripBytes;
+        if (next == strips.size() || !failed) return;
+        strip = strips[next++];
       }
-      const std::uint64_t end = std::min(start + kStripBytes, layout.total_bytes);
-      Status walked = walk_strip(layout, reader, start, end, job, buffer, each);
+      Status walked = walk_strip(layout, reader, strip.offset, strip.end(), job, buffer, each);
       const std::lock_guard lock(mutex);
       const bool passed_over = !walked && unreadable == Unreadable::kPassedOver &&
                                walked.error().code != ErrorCode::kInterrupted;
       if (!walked && failed && !passed_over) failed = std::move(walked);
-      done += end - start;
-      if (job.progress) job.progress(done, layout.total_bytes);
+      done += strip.bytes;
+      if (job.progress) job.progress(done, total);
     }
   });
   return failed;
 }
 
-Result<Outline> make_outline(const Layout& layout, const ChunkReader& reader, const HashJob& job) {
+Result<Outline> make_outline(const Layout& layout, const ChunkReader& reader, const HashJob& job,
+                             const ByteRuns& ranges) {
   const auto too_long = [] {
     return limit_error("the content is too large: its segment index would exceed ",
                        kMaxOutlineBytes, " bytes");
   };
   // What cannot fit is not read: groups have kMaxGroupBytes at most.
-  if (layout.total_bytes / kMaxGroupBytes * kGroupRecordBytes > kMaxOutlineBytes) return too_long();
+  const ByteRuns places = strips_of(layout, ranges);
+  if (bytes_of_runs(places) / kMaxGroupBytes * kGroupRecordBytes > kMaxOutlineBytes)
+    return too_long();
   // Each strip has its place: threads share nothing.
-  std::vector<std::vector<Segment>> strips(
-      static_cast<std::size_t>((layout.total_bytes + kStripBytes - 1) / kStripBytes));
-  P2P_TRY(walk_groups(layout, reader, job, [&](std::uint64_t offset, ByteView group) {
-    strips[static_cast<std::size_t>(offset / kStripBytes)].push_back(
+  std::vector<std::vector<Segment>> strips(places.size());
+  const auto add = [&](std::uint64_t offset, ByteView group) {
+    strips[runs_touching(places, {offset, 1}).data() - places.data()].push_back(
         {static_cast<std::uint32_t>(group.size()), segment_hash(group)});
-  }));
+  };
+  P2P_TRY(walk_groups(layout, reader, job, add, Unreadable::kFails, ranges));
   std::vector<Segment> all;
   for (const std::vector<Segment>& strip : strips)
     all.insert(all.end(), strip.begin(), strip.end());
   if (all.size() * kGroupRecordBytes > kMaxOutlineBytes) return too_long();
-  return Outline(std::move(all));
+  return Outline(std::move(all), ranges);
 }
 
 Bytes encode_outline(const Outline& outline) {
   return encode_records(outline.groups, kGroupRecordBytes);
 }
 
-Result<Outline> decode_outline(ByteView bytes, std::uint64_t total_bytes) {
+Result<Outline> decode_outline(ByteView bytes, std::uint64_t total_bytes, const ByteRuns& ranges) {
   if (bytes.size() > kMaxOutlineBytes) return malformed("too long");
   if (bytes.size() % kGroupRecordBytes != 0) return malformed("not a whole number of groups");
   std::vector<Segment> groups;
@@ -135,8 +158,15 @@ Result<Outline> decode_outline(ByteView bytes, std::uint64_t total_bytes) {
     left -= group.bytes;
     groups.push_back(group);
   }
-  if (left != 0) return malformed("does not cover the whole content");
-  return Outline(std::move(groups));
+  if (left == 0) return Outline(std::move(groups));
+  if (ranges.empty() || total_bytes - left != bytes_of_runs(ranges))
+    return malformed("does not cover the whole content");
+
+  // After a group that crosses the end of a range, all others stay behind their ranges.
+  Outline outline(std::move(groups), ranges);
+  if (outline.end_of(outline.groups.size() - 1) != ranges.back().end())
+    return malformed("a group crosses the end of a range");
+  return outline;
 }
 
 Result<Bytes> make_detail(const Outline& outline, std::size_t first, std::size_t count,

@@ -60,7 +60,8 @@ struct Round {
   unsigned number = 0;
   Kind kind = Kind::kWhole;
   EntryRanges skipped = {};
-  std::optional<ContentId> resumes = std::nullopt;  // the content that this one is a revision of
+  // For hosts of version 3: the content that this one is a revision of.
+  std::optional<ContentId> resumes = std::nullopt;
   std::string failure = {};   // in the last round: names the files that could not be copied
   FileSizes half_saved = {};  // possibly so; they must not replace copies above these sizes
   FileSizes open_text = {};   // these replace longer copies, with a warning

@@ -211,7 +211,6 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.updates |= job.has_written;
   placement.skipped = round.skipped;
   placement.spared_extensions = round.spared_extensions;
-  placement.resumes = round.resumes;
   placement.records_hashes = true;
 
   const bool patterns_start_inside = (job.has_slash && job.is_copy_itself) || job.is_one_of_several;

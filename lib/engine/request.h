@@ -132,7 +132,7 @@ struct LocalCopy {
 };
 
 // Opens older versions of a content. Called on a worker thread.
-using OlderVersions = std::function<Result<std::vector<OldSource>>()>;
+using OlderVersions = OpenOldSources;
 // Null if there are no paths.
 OlderVersions older_at(std::vector<std::filesystem::path> paths);
 

@@ -92,6 +92,21 @@ Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options)
   return Scanned{std::move(scan), std::move(encoded)};
 }
 
+// The entry's record is about to describe the store's files instead.
+void keep_hashes_of_path(const Catalog& catalog, const EntryRecord& record) {
+  const auto key = HashCache::key_of(record.source(), 0);
+  const auto hashes = catalog.load_hashes(record.content);
+  if (key && hashes) (void)catalog.copied_paths().save(*key, *hashes);
+}
+
+std::optional<HashRecord> known_hashes(const Catalog& catalog, const std::filesystem::path& path,
+                                       const std::vector<CacheEntry>& earlier) {
+  if (!earlier.empty())
+    if (auto known = catalog.load_hashes(earlier.back().record.content)) return *std::move(known);
+  const auto key = HashCache::key_of(path, 0);
+  return key ? catalog.copied_paths().load(*key) : std::nullopt;
+}
+
 Status copy_into(const Catalog& catalog, EntryRecord record,
                  const std::shared_ptr<const Manifest>& manifest,
                  const std::vector<FileSource>& sources, const std::stop_token& stop) {
@@ -100,6 +115,7 @@ Status copy_into(const Catalog& catalog, EntryRecord record,
   options.salvage = record.source();
   options.salvage_dereferences = record.tree().dereference;
   options.salvage_parts = record.parts();
+  const EntryRecord seeded = record;
   record.kind = StoredContent();
   options.keeps_links = true;
   options.shared =
@@ -111,6 +127,7 @@ Status copy_into(const Catalog& catalog, EntryRecord record,
     return corrupt_error(options.salvage.string() + " has changed since it was seeded");
   }
   P2P_TRY(store->commit());
+  keep_hashes_of_path(catalog, seeded);
   P2P_TRY(catalog.seal(record, manifest));
   return {};
 }
@@ -196,8 +213,8 @@ void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& eve
           events.on_hashing(hashed, total);
         };
         options.rehashes = request.rehash;
-        if (!earlier.empty() && catalog)
-          if (auto known = catalog->load_hashes(earlier.back().record.content))
+        if (catalog)
+          if (auto known = known_hashes(*catalog, request.paths.front(), earlier))
             options.known = std::make_shared<HashRecord>(*std::move(known));
         P2P_ASSIGN(Scanned scanned, scan_for(request, options));
         on_suspects(scanned.scan.suspects);

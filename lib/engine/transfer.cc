@@ -558,6 +558,7 @@ void Transfer::on_downloaded(bool is_part) {
   if (const BlobFetch* const blob = download_->blob()) unverified_ = blob->warning();
   if (download_->blob() && context_.cache)
     blob_attempts_.on_complete(*download_->blob(), edit_, *context_.cache);
+  inherited_verification_ = download_->inherited_verification();
   edit_.on_downloaded(download_->keeper() ? done.path : "");
   seal();
 }
@@ -658,7 +659,8 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
     fail(Problem::of(why), why);
     return next == Recovery::kLook ? look() : void();
   }
-  edit_.seal(context_.store_time().value_or(0));
+  edit_.seal(
+      std::exchange(inherited_verification_, {}).value_or(context_.store_time().value_or(0)));
   if (context_.on_sealed) context_.on_sealed(entry_.record);
   if (context_.cache) context_.cache->remove_damaged(edit_);
   if (context_.cache)

@@ -152,6 +152,7 @@ class Transfer final : private Steps {
   std::weak_ptr<const FileSet> seeded_files_;    // of these chunks
   unsigned repairs_ = 0;                         // of the running download
   std::uint64_t older_bytes_ = 0;
+  std::optional<std::int64_t> inherited_verification_;  // from a download, until it is sealed
   ListTimer list_timer_;
   BlobAttempts blob_attempts_;
   std::string unverified_;  // the download's warning, for later requests

@@ -17,7 +17,7 @@
 namespace p2p::release {
 namespace {
 
-// Each reused release is read in full. Two cover the fix for a bad release.
+// Two cover the fix for a bad release.
 constexpr std::size_t kReusedReleases = 2;
 
 // Returns zeros for what cannot be read, such as a file of mode 0000. That is safe, since all
@@ -47,7 +47,8 @@ engine::OlderVersions older_versions(std::vector<std::filesystem::path> named,
     if (!sources) return sources;
     for (const std::filesystem::path& path : releases) {
       if (const auto source = OldContents::source_at(path))
-        sources->push_back({source->layout, std::make_shared<TolerantReader>(source->reader)});
+        sources->push_back(
+            {source->layout, std::make_shared<TolerantReader>(source->reader), source->listing});
       else
         net::log_warn(source.error().message);
     }

@@ -5,6 +5,9 @@ add_library(p2p_storage STATIC
   fetch_turn.cc
   file_catcher.cc
   file_index.cc
+  earlier_version.cc
+  file_pairs.cc
+  planner.cc
   file_set.cc
   file_source.cc
   hash_cache.cc

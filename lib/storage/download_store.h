@@ -9,6 +9,7 @@
 
 #include "content/bitfield.h"
 #include "content/chunk_reader.h"
+#include "storage/old_contents.h"
 #include "storage/update_counts.h"
 
 namespace p2p {
@@ -28,6 +29,7 @@ class DownloadStore : public ChunkReader, public ChunkWriter {
 
   virtual bool contradicts_shared() const { return false; }
   virtual const UpdatePlan* update() const { return nullptr; }
+  virtual OpenOldSources earlier_version() const { return nullptr; }
   virtual std::optional<UpdateCounts> updated() const { return std::nullopt; }
   virtual std::vector<std::string> notes() const { return {}; }
   virtual const Part* part() const { return nullptr; }

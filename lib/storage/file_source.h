@@ -28,6 +28,11 @@ struct FileSource {
   std::function<std::shared_ptr<const Manifest>()> manifest_loader = nullptr;
   std::function<std::shared_ptr<const FileIndex>()> index_loader = nullptr;
 
+  // If set, returns the stamps that its files had when they were last hashed, at `verified_at`. A
+  // suspect's stamp matches no file. Blocks.
+  std::function<std::vector<FileStamp>()> verified_stamps = nullptr;
+  std::int64_t verified_at = 0;
+
   bool is_loaded() const { return !index_loader; }
   bool offers(const Digest& key) const {
     return key != Digest() && (FileId::is_of_version(key) ? by_version : by_digest);

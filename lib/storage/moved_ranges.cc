@@ -12,6 +12,15 @@ void append_moved(std::vector<MovedRange>& ranges, const MovedRange& next) {
     ranges.push_back(next);
 }
 
+std::optional<ChunkIndex> earlier_chunk(const Layout& layout, ChunkIndex chunk,
+                                        const MovedRange& range, const Layout& earlier) {
+  const std::uint64_t from = layout.offset_of(chunk) - range.offset + range.earlier_offset;
+  const ChunkIndex then = earlier.chunk_at(from);
+  const bool is_same =
+      earlier.offset_of(then) == from && earlier.length_of(then) == layout.length_of(chunk);
+  return is_same ? std::optional(then) : std::nullopt;
+}
+
 std::vector<Digest> carried_hashes(const Layout& layout, const std::vector<MovedRange>& ranges,
                                    const Layout& earlier,
                                    const std::vector<Digest>& earlier_hashes) {
@@ -19,13 +28,9 @@ std::vector<Digest> carried_hashes(const Layout& layout, const std::vector<Moved
   if (earlier_hashes.size() != earlier.chunk_count()) return hashes;
 
   for (const MovedRange& range : ranges)
-    for (auto [chunk, end] = layout.chunks_within(range.offset, range.end()); chunk < end;
-         ++chunk) {
-      const std::uint64_t from = layout.offset_of(chunk) - range.offset + range.earlier_offset;
-      const ChunkIndex then = earlier.chunk_at(from);
-      if (earlier.offset_of(then) == from && earlier.length_of(then) == layout.length_of(chunk))
-        hashes[chunk] = earlier_hashes[then];
-    }
+    for (auto [chunk, end] = layout.chunks_within(range.offset, range.end()); chunk < end; ++chunk)
+      if (const auto then = earlier_chunk(layout, chunk, range, earlier))
+        hashes[chunk] = earlier_hashes[*then];
   return hashes;
 }
 

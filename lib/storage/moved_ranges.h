@@ -17,6 +17,10 @@ struct MovedRange {
 // Joins `next` to the last range if it continues that in both versions.
 void append_moved(std::vector<MovedRange>& ranges, const MovedRange& next);
 
+// The chunk of the earlier version with exactly the bytes of `chunk`, which must lie in `range`.
+std::optional<ChunkIndex> earlier_chunk(const Layout& layout, ChunkIndex chunk,
+                                        const MovedRange& range, const Layout& earlier);
+
 // The hash of each chunk that lies in one range, and was a chunk of the earlier version too. The
 // other hashes are all zeros.
 std::vector<Digest> carried_hashes(const Layout& layout, const std::vector<MovedRange>& ranges,

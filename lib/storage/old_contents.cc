@@ -19,7 +19,7 @@ constexpr std::size_t kGroupsAtOnce = 64;
 
 OldContents::OldContents(std::vector<OldSource> sources) : sources_(std::move(sources)) {}
 
-Result<OldSource> OldContents::source_at(const std::filesystem::path& path) {
+Result<OldSource> OldContents::source_at(const std::filesystem::path& path, bool is_unfinished) {
   std::error_code failure;
   if (!std::filesystem::exists(path, failure))
     return Error{failure ? ErrorCode::kIo : ErrorCode::kUsage,
@@ -32,7 +32,8 @@ Result<OldSource> OldContents::source_at(const std::filesystem::path& path) {
                  absl::StrCat("cannot use ", path.string(),
                               " as an older version: ", listing.error().message),
                  listing.error().cause};
-  return OldSource{listing->manifest->layout(), std::move(listing->files)};
+  return OldSource{listing->manifest->layout(), std::move(listing->files), listing->manifest,
+                   is_unfinished};
 }
 
 void OldContents::sort(std::vector<Entry>& entries) {
@@ -49,16 +50,19 @@ std::vector<OldContents::Entry>::const_iterator OldContents::find(const std::vec
   return found != entries.end() && found->hash == segment.hash ? found : entries.end();
 }
 
-Status OldContents::index_groups(const HashJob& job, Unreadable unreadable) {
+Status OldContents::index_groups(const HashJob& job, Unreadable unreadable,
+                                 const std::vector<ByteRuns>& ranges) {
   std::mutex mutex;
   for (std::uint32_t source = 0; source < sources_.size(); ++source) {
+    if (!ranges.empty() && ranges[source].empty()) continue;
     const auto add = [&](std::uint64_t offset, ByteView group) {
       const Entry entry{segment_hash(group), static_cast<std::uint32_t>(group.size()), source,
                         false, offset};
       const std::lock_guard lock(mutex);
       groups_.push_back(entry);
     };
-    P2P_TRY(walk_groups(sources_[source].layout, *sources_[source].reader, job, add, unreadable));
+    P2P_TRY(walk_groups(sources_[source].layout, *sources_[source].reader, job, add, unreadable,
+                        ranges.empty() ? ByteRuns() : ranges[source]));
   }
   sort(groups_);
   return {};

@@ -21,7 +21,12 @@ inline constexpr std::size_t kMaxOldSegments = 8'000'000;
 struct OldSource {
   Layout layout;
   std::shared_ptr<const ChunkReader> reader;
+  std::shared_ptr<const Manifest> listing = nullptr;  // its files, if known; without hashes
+  bool is_unfinished = false;  // a download, which has zeros where it lacks data
 };
+
+// Opens some. Blocks.
+using OpenOldSources = std::function<Result<std::vector<OldSource>>()>;
 
 // A run of bytes in one of the old contents.
 struct OldPlace {
@@ -34,12 +39,16 @@ class OldContents {
   explicit OldContents(std::vector<OldSource> sources);
   // A file or folder as it lies there. Errors name the path: kUsage where there is none, kIo where
   // it cannot be read, or holds what no content can.
-  static Result<OldSource> source_at(const std::filesystem::path& path);
+  static Result<OldSource> source_at(const std::filesystem::path& path, bool is_unfinished = false);
 
-  // First: cuts all of it into groups. Blocking, and reads everything. Then what is not `found` in
+  const std::vector<OldSource>& sources() const { return sources_; }
+
+  // First: reads them, and cuts them into groups. Blocking. Then what is not `found` in
   // the new content by its groups is cut into segments; that again reads those parts alone. What
   // is passed over is not found.
-  Status index_groups(const HashJob& job, Unreadable unreadable = Unreadable::kFails);
+  // `ranges` has the bytes to search for each source, or is empty for all.
+  Status index_groups(const HashJob& job, Unreadable unreadable = Unreadable::kFails,
+                      const std::vector<ByteRuns>& ranges = {});
   Status index_segments(const HashJob& job, Unreadable unreadable = Unreadable::kFails);
 
   // Of a group, which counts as found from now on; of a segment that is in no found group. Nothing

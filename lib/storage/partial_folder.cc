@@ -152,13 +152,16 @@ Status PartialFolder::claim_edition(std::uint64_t edition) {
   return replace_small_file(folder_, kEdition, bytes_of(text), path_);
 }
 
-// If an earlier download is still there, the present one has ended before it got any data.
 Status PartialFolder::set_aside() const {
   const int folder = folder_.get();
   const std::string made = absl::StrCat(kEarlier, ".new");
-  if (faccessat(folder, kObjects, F_OK, 0) != 0 || faccessat(folder, kEarlier, F_OK, 0) == 0 ||
-      may_be_unsynced())
+  const auto has = [&](const std::string& name) {
+    return faccessat(folder, name.c_str(), F_OK, 0) == 0;
+  };
+  // If earlier objects are still there, the present download has ended before it got any data.
+  if (!has(kData) || has(absl::StrCat(kEarlier, "/", kObjects)) || may_be_unsynced())
     return clear();
+  P2P_TRY(remove_entry(kEarlier));
   P2P_TRY(remove_tree_at(folder, made, path_));
   P2P_ASSIGN(const auto owner, read_small_file(folder_, kOwner, kMaxNoteBytes, path_));
   mkdirat(folder, made.c_str(), 0700);

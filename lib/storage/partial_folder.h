@@ -41,6 +41,10 @@ class PartialFolder {
   // Is a folder of this name one?
   static bool is_name_of_one(std::string_view name);
   static std::string name_for(const std::string& target_name);
+  // The data of a new target, while it is being fetched.
+  static std::filesystem::path data_beside(const std::filesystem::path& target) {
+    return target.parent_path() / name_for(target.filename()) / kData;
+  }
   // The path of one as that of its target, for people.
   static std::string target_name_of(const std::string& path);
 
@@ -57,7 +61,7 @@ class PartialFolder {
   // False if the file system has no locks, so that another host may be writing here too.
   bool is_exclusive() const { return !lock_stand_in_; }
 
-  // Makes it the content's: what is of another is removed, or set aside if it lists its objects.
+  // Makes it the content's: what is of another is set aside.
   // `keeps_links`: in a store, a second name of the data is that of another entry.
   Status claim(const ContentId& content, bool keeps_links = false);
   // The same for the data of another edition of a blob; see engine::BlobSource.

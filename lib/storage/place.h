@@ -35,8 +35,6 @@ struct Placement {
   std::vector<std::string> spared = {};  // patterns of paths that an update does not delete
   std::vector<std::string> spared_extensions = {};  // see spare_extensions()
   EntryRanges skipped = {};                         // an update neither writes nor deletes these
-  // Another content with the same layout. Its unfinished download is verified and continued.
-  std::optional<ContentId> resumes = std::nullopt;
   bool records_hashes = false;  // also a new target gets a record, for its first update
 };
 

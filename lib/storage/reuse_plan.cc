@@ -188,10 +188,13 @@ Result<Bitfield> ReusePlan::compose(const Manifest& manifest, const Bitfield& ha
   return composed;
 }
 
-ReuseSearch::ReuseSearch(std::shared_ptr<const Outline> outline, std::shared_ptr<OldContents> old)
-    : outline_(std::move(outline)), old_(std::move(old)) {
+ReuseSearch::ReuseSearch(std::shared_ptr<const Outline> outline, std::shared_ptr<OldContents> old,
+                         ByteRuns wanted)
+    : outline_(std::move(outline)), old_(std::move(old)), wanted_(std::move(wanted)) {
   for (std::size_t i = 0; i < outline_->groups.size(); ++i) {
     const Segment& group = outline_->groups[i];
+    if (runs_touching(wanted_, {outline_->starts[i], group.bytes}).empty()) continue;
+    total_bytes_ += group.bytes;
     if (const auto place = old_->find_group(group))
       known_.push_back({outline_->starts[i], group.bytes, *place});
     else
@@ -205,21 +208,17 @@ std::uint64_t ReuseSearch::found_bytes() const {
   return found;
 }
 
-std::uint64_t ReuseSearch::total_bytes() const {
-  return outline_->groups.empty() ? 0 : outline_->end_of(outline_->groups.size() - 1);
-}
-
 bool ReuseSearch::is_worthwhile() const {
   const std::uint64_t found = found_bytes();
-  return found > 0 && found >= total_bytes() / kWorthwhileShare;
+  return found > 0 && found >= total_bytes_ / kWorthwhileShare;
 }
 
 bool ReuseSearch::may_find_more() const {
-  return old_->bytes_left() > (total_bytes() - found_bytes()) / kWorthwhileShare;
+  return old_->bytes_left() > (total_bytes_ - found_bytes()) / kWorthwhileShare;
 }
 
 std::vector<std::uint32_t> ReuseSearch::sample_groups() const {
-  if (found_bytes() >= total_bytes() / kAmpleShare) return {};
+  if (found_bytes() >= total_bytes_ / kAmpleShare) return {};
   const std::size_t missing = missing_groups_.size();
   std::vector<std::uint32_t> sample(std::min(
       missing / 2, std::clamp(missing / kSampleStride, kMinSampleGroups, kMaxSampleGroups)));
@@ -243,7 +242,8 @@ bool ReuseSearch::details_pay_off(const std::function<std::size_t(Bytes)>& wire_
 
 void ReuseSearch::add_detail(std::size_t first_group, const std::vector<Segment>& segments) {
   std::uint64_t offset = outline_->starts[first_group];
-  for (const Segment& segment : segments) {
+  for (std::size_t group = first_group; const Segment& segment : segments) {
+    if (offset == outline_->end_of(group)) offset = outline_->starts[++group];
     if (const auto place = old_->find_segment(segment))
       append(known_segments_, {offset, segment.bytes, *place});
     detail_bytes_ += kSegmentRecordBytes;
@@ -252,11 +252,18 @@ void ReuseSearch::add_detail(std::size_t first_group, const std::vector<Segment>
   }
 }
 
-std::shared_ptr<const ReusePlan> ReuseSearch::plan(const Layout& layout) {
+std::shared_ptr<const ReusePlan> ReuseSearch::plan(const Layout& layout,
+                                                   std::vector<ReusePlan::Known> others) {
   for (const ReusePlan::Known& known : std::exchange(known_segments_, {})) append(known_, known);
-  std::ranges::sort(known_, {}, &ReusePlan::Known::offset);
+  for (const auto& [offset, bytes, place] : known_)
+    for (const ByteRun& run : runs_touching(wanted_, {offset, bytes})) {
+      const std::uint64_t from = std::max(offset, run.offset),
+                          to = std::min(offset + bytes, run.end());
+      others.push_back({from, to - from, {place.source, place.offset + from - offset}});
+    }
+  std::ranges::sort(others, {}, &ReusePlan::Known::offset);
   std::vector<ReusePlan::Known> joined;
-  for (const ReusePlan::Known& known : known_) append(joined, known);
+  for (const ReusePlan::Known& known : others) append(joined, known);
   known_ = {};
   old_->forget_index();
   return std::make_shared<const ReusePlan>(layout, old_, std::move(joined));

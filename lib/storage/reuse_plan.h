@@ -108,7 +108,9 @@ class LateReusePlan {
 //   4. plan()
 class ReuseSearch {
  public:
-  ReuseSearch(std::shared_ptr<const Outline> outline, std::shared_ptr<OldContents> old);
+  // Only the `wanted` bytes of the outline are searched for.
+  ReuseSearch(std::shared_ptr<const Outline> outline, std::shared_ptr<OldContents> old,
+              ByteRuns wanted = {{0, kMaxContentBytes}});
 
   const std::vector<std::uint32_t>& missing_groups() const { return missing_groups_; }
   // See kWorthwhileShare.
@@ -124,15 +126,17 @@ class ReuseSearch {
   bool details_pay_off(const std::function<std::size_t(Bytes)>& wire_bytes) const;
   // Of consecutive groups, of which each is missing.
   void add_detail(std::size_t first_group, const std::vector<Segment>& segments);
-  // Once. The old contents forget what was searched in them.
-  std::shared_ptr<const ReusePlan> plan(const Layout& layout);
+  // Once. The old contents forget what was searched in them. `others` lie outside the wanted bytes.
+  std::shared_ptr<const ReusePlan> plan(const Layout& layout,
+                                        std::vector<ReusePlan::Known> others = {});
 
  private:
   std::uint64_t found_bytes() const;
-  std::uint64_t total_bytes() const;
 
   std::shared_ptr<const Outline> outline_;
   std::shared_ptr<OldContents> old_;
+  ByteRuns wanted_;
+  std::uint64_t total_bytes_ = 0;  // of the groups that have wanted bytes
   std::vector<std::uint32_t> missing_groups_;
   std::vector<ReusePlan::Known> known_;  // groups
   std::vector<ReusePlan::Known> known_segments_;

@@ -45,8 +45,9 @@ class FileSharer {
 
   Result<SharedFiles> run() {
     match_all();
-    if (opened_.empty()) return SharedFiles();
-    SharedFiles shared{{}, hash_chunks(), job_.ids != nullptr};
+    if (!has_match()) return SharedFiles();
+    SharedFiles shared{.is_exact = job_.ids != nullptr};
+    shared.hashes = hash_chunks(take_recorded(shared.verified_at));
     if (stop_.stop_requested() ||
         (!job_.ids &&
          std::ranges::all_of(shared.hashes, [](const Digest& hash) { return hash == Digest(); })))
@@ -78,7 +79,9 @@ class FileSharer {
 
   Result<std::vector<Digest>> take(const PartialFolder& partial) {
     match_all();
-    std::vector<Digest> hashes = opened_.empty() ? std::vector<Digest>() : hash_chunks();
+    std::vector<Digest> hashes = !has_match()
+                                     ? std::vector<Digest>()
+                                     : hash_chunks(std::vector<Digest>(layout_.chunk_count()));
     if (stop_.stop_requested()) return interrupted_error("interrupted");
     FolderCursor cursor(partial.fd().get());
     for (std::size_t i = 0; i < entries_.size(); ++i) {
@@ -115,6 +118,7 @@ class FileSharer {
   struct OpenSource {
     std::unique_ptr<FileSet> files;
     std::vector<std::uint64_t> starts;
+    Layout layout;
   };
   // A thread's last chunk of a source; no bytes if it is corrupt.
   struct SourceChunk {
@@ -170,17 +174,18 @@ class FileSharer {
     const std::uint64_t bytes =
         source.is_partial ? candidate.file().size_bytes : stamp_of(file.status).size_bytes;
     if (!file.fd || bytes != entries_[entry].size_bytes) return false;
+    if (!opened_.contains(&source)) {
+      auto files = FileSet::open(source.manifest, source.data, FileSet::Mode::kRead);
+      if (!files) return false;
+      opened_[&source] = {*std::move(files), entry_offsets(*source.manifest),
+                          source.manifest->layout()};
+    }
     // This host will sign the file's chunks, and any peer may have sent those of a public file.
     const Digest& key = candidate.indexed().key;
     const bool is_unproven = key == Digest() || (source.is_partial && !FileId::is_of_version(key));
     if (job_.ids ? is_unproven && !has_checksum(file, (*job_.ids)[entry], stop_)
-                 : !has_stored_mode(entry, file) || !has_sampled_chunks(entry, file))
+                 : !has_stored_mode(entry, file) || !may_have_chunks(entry, candidate, file))
       return false;
-    if (!opened_.contains(&source)) {
-      auto files = FileSet::open(source.manifest, source.data, FileSet::Mode::kRead);
-      if (!files) return false;
-      opened_[&source] = {*std::move(files), entry_offsets(*source.manifest)};
-    }
     matches_[entry].from = candidate;
     matches_[entry].stamp = stamp_of(file.status);
     matches_[entry].is_usable = true;
@@ -192,11 +197,31 @@ class FileSharer {
     return (file.status.st_mode & 07777) == stored_mode(entries_[entry], is_private_[entry]);
   }
 
-  bool has_sampled_chunks(std::size_t entry, const Opened& file) {
-    const auto [first, end] = inner_range(entry);
-    if (first == end) return true;
-    for (const std::uint64_t at : {(first + end) / 2, first, end - 1}) {
-      const auto chunk = layout_.chunk_at(at);
+  bool has_match() const {
+    return std::ranges::any_of(matches_, [](const Match& each) { return each.is_usable.load(); });
+  }
+
+  MovedRange range_of(std::size_t entry, const Candidate& from) const {
+    return {starts_[entry], opened_.at(from.source).starts[from.entry], entries_[entry].size_bytes};
+  }
+
+  // Compares the hashes of the file's own chunks, or reads samples if the source is cut elsewhere.
+  bool may_have_chunks(std::size_t entry, const Candidate& from, const Opened& file) {
+    const MovedRange range = range_of(entry, from);
+    const auto [first, end] = layout_.chunks_within(range.offset, range.end());
+    bool is_compared = first == end;
+    for (ChunkIndex chunk = first; chunk < end; ++chunk) {
+      const auto then = earlier_chunk(layout_, chunk, range, opened_.at(from.source).layout);
+      if (!then) break;
+      if (from.source->manifest->chunk_hashes[*then] != job_.manifest->chunk_hashes[chunk])
+        return false;
+      is_compared = true;
+    }
+    if (is_compared) return true;
+
+    std::vector<ChunkIndex> samples = {(first + end - 1) / 2};
+    if (from.file().path != entries_[entry].path) samples.insert(samples.end(), {first, end - 1});
+    for (const ChunkIndex chunk : samples) {
       if (missed_bytes_ > layout_.total_bytes + kMaxCandidates * chunk_bytes_) return false;
       if (chunk_digest(bytes_at(file, layout_.offset_of(chunk) - starts_[entry],
                                 layout_.length_of(chunk))) != job_.manifest->chunk_hashes[chunk]) {
@@ -212,7 +237,7 @@ class FileSharer {
     const Candidate& from = match.from;
     const OpenSource& source = opened_.at(from.source);
     const Manifest& manifest = *from.source->manifest;
-    const Layout layout{source.starts.back(), manifest.chunk_bytes, manifest.cuts};
+    const Layout& layout = source.layout;
     for (offset += source.starts[from.entry]; !out.empty();) {
       const auto chunk = layout.chunk_at(offset);
       if (last.source != from.source || last.chunk != chunk) {
@@ -257,8 +282,39 @@ class FileSharer {
     return {};
   }
 
-  std::vector<Digest> hash_chunks() {
+  // The files of this source that are as they were when it was last hashed.
+  std::vector<MovedRange> verified_ranges(const FileSource& source) const {
+    const std::vector<FileStamp> by_file = source.verified_stamps();
+    std::vector<FileStamp> stamps(source.manifest->entries.size());
+    for (std::size_t i = 0, file = 0; i < stamps.size() && file < by_file.size(); ++i)
+      if (source.manifest->entries[i].is_file()) stamps[i] = by_file[file++];
+
+    std::vector<MovedRange> ranges;
+    for (std::size_t i = 0; i < matches_.size(); ++i)
+      if (const Match& match = matches_[i];
+          match.from.source == &source && match.stamp == stamps[match.from.entry])
+        append_moved(ranges, range_of(i, match.from));
+    return ranges;
+  }
+
+  // The hashes of the chunks that need no read.
+  std::vector<Digest> take_recorded(std::optional<std::int64_t>& verified_at) const {
     std::vector<Digest> hashes(layout_.chunk_count());
+    for (const auto& [source, open] : opened_) {
+      if (!job_.trusts_records || !source->verified_stamps) continue;
+      const std::vector<Digest> carried = carried_hashes(
+          layout_, verified_ranges(*source), open.layout, source->manifest->chunk_hashes);
+      for (ChunkIndex i = 0; i < hashes.size(); ++i) {
+        if (carried[i] != job_.manifest->chunk_hashes[i]) continue;
+        hashes[i] = carried[i];
+        verified_at = std::min(verified_at.value_or(INT64_MAX), source->verified_at);
+      }
+    }
+    return hashes;
+  }
+
+  // Fills in the hashes that are all zeros.
+  std::vector<Digest> hash_chunks(std::vector<Digest> hashes) {
     std::atomic<ChunkIndex> next = 0;
     on_threads(0, hashes.size() / kSharedRunChunks + 1, [&] {
       Bytes bytes(chunk_bytes_);
@@ -266,7 +322,8 @@ class FileSharer {
       for (ChunkIndex run = 0; (run = next.fetch_add(kSharedRunChunks)) < hashes.size();)
         for (ChunkIndex i = run;
              i < run + kSharedRunChunks && i < hashes.size() && !stop_.stop_requested(); ++i)
-          hashes[i] = hash_chunk(i, MutableBytes(bytes).first(layout_.length_of(i)), last);
+          if (hashes[i] == Digest())
+            hashes[i] = hash_chunk(i, MutableBytes(bytes).first(layout_.length_of(i)), last);
     });
     return hashes;
   }

@@ -21,6 +21,7 @@ struct SharedFiles {
   FileIndex index;             // by entry; the stamp is 0 unless the file is shared
   std::vector<Digest> hashes;  // by chunk; all zeros unless the chunk is complete and verified
   bool is_exact = false;       // no file is a guess
+  std::optional<std::int64_t> verified_at = std::nullopt;  // the earliest, of files not read
 
   bool has_exactly(std::size_t entry) const { return is_exact && index[entry].stamp != 0; }
   // For the chunks that lie partly in shared files, which `store` reads.
@@ -38,10 +39,12 @@ struct SharingJob {
   std::function<Status(const std::stop_token&)> prepare = nullptr;
   bool links = true;  // false: the download has the files already, and needs only their hashes
   OnSuspects on_suspects = nullptr;  // gets the files of sources that fail their verification
+  bool trusts_records = false;       // see share_files()
 };
 
 // Null if nothing is shared; the download then reports any fault of the disk. Reads each shared
-// file once, and verifies it against the chunk hashes of its source. Blocks.
+// file once, and verifies it against the chunk hashes of its source. With `trusts_records`, it
+// skips the chunks that the source has too, in files with verified stamps. Blocks.
 std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop);
 
 // Hashes these files of a URL's target, so that share_files() finds them. Null unless each matches

@@ -94,10 +94,11 @@ Status StagedTree::reopen() {
   return {};
 }
 
+std::string staged_name(std::size_t entry) { return absl::StrCat(".", entry, ".p2p-staged"); }
+
 std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest) {
   auto staged = std::make_shared<Manifest>(manifest);
-  for (std::size_t i = 0; i < staged->entries.size(); ++i)
-    staged->entries[i].path = absl::StrCat(".", i, ".p2p-staged");
+  for (std::size_t i = 0; i < staged->entries.size(); ++i) staged->entries[i].path = staged_name(i);
   return staged;
 }
 

@@ -46,5 +46,6 @@ class StagedTree {
 
 // An update stages its files inside the target, where a glob for the real names must not find them.
 std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest);
+std::string staged_name(std::size_t entry);
 
 }  // namespace p2p

@@ -133,7 +133,7 @@ Status Store::Impl::prepare() {
     P2P_TRY(TargetFolders({{"", &manifest->archive->folders.front()}}, parent.get(), target,
                           restore_job)
                 .prepare(false));
-  P2P_TRY(partial.claim(options.placement.resumes.value_or(content), options.keeps_links));
+  P2P_TRY(partial.claim(content, options.keeps_links));
   if (options.edition != 0) P2P_TRY(partial.claim_edition(options.edition));
   P2P_TRY(check_names());
   P2P_TRY(probe_file_system(partial, *manifest,
@@ -150,12 +150,17 @@ Status Store::Impl::prepare() {
   P2P_ASSIGN(bool found, open_data());
   if (found && staged_manifest != manifest) rename_staged(*manifest, *staged_manifest, data);
   P2P_ASSIGN(const std::vector<Digest> carried, take_earlier_files());
-  found |= !carried.empty();
+  EarlierVersion earlier(partial, *manifest, *staged_manifest);
+  earlier.take_files();
+  found |= earlier.has_taken_files() || !carried.empty();
   if (found && options.keeps_links)
     P2P_TRY(files->keep_shared(absl::StrCat(is_folder() ? "../" : "", PartialFolder::kOld)));
   else if (found && manifest->archive)
     P2P_TRY(staged_tree().reopen());
-  P2P_TRY(found ? find_resumed(carried) : check_space(Bitfield(zeros.size())));
+  P2P_TRY(found ? find_resumed(carried, earlier) : check_space(Bitfield(zeros.size())));
+  earlier_version = EarlierVersion::opener(partial);
+  if (staged_manifest != manifest && resumes_by_hashes())
+    save_staged_paths(data, *manifest, Bitfield(zeros.size(), true) -= update->present());
   return access(options.salvage.c_str(), F_OK) == 0 ? salvage() : Status();
 }
 
@@ -166,7 +171,7 @@ Result<std::vector<Digest>> Store::Impl::take_earlier_files() {
   if (auto earlier = has_objects ? earlier_download(partial) : std::nullopt)
     P2P_SET(hashes, take_files({content, {}, staged_manifest, options.ids, {*std::move(earlier)}},
                                partial, options.resume_job.stop));
-  P2P_TRY(partial.remove_entry(PartialFolder::kEarlier));
+  if (!resumes_by_hashes()) P2P_TRY(partial.remove_entry(PartialFolder::kEarlier));
   // The list only saves downloads.
   if (has_objects)
     (void)save_objects(partial, content, {manifest, options.ids}, staged_manifest != manifest);
@@ -262,6 +267,9 @@ std::uint64_t Store::Impl::missing_bytes(Bitfield stored) const {
 Status Store::Impl::check_space(Bitfield stored) const {
   if (!options.checks_space) return {};
   const std::uint64_t missing = missing_bytes(std::move(stored));
+  // The rest of an earlier version only saves downloads, so it is the first to go.
+  if (const auto disk = disk_space_at(partial.path()); disk && missing > disk->free_bytes)
+    P2P_TRY(partial.remove_entry(PartialFolder::kEarlier));
   if (options.make_space) options.make_space(target, missing);
   struct statvfs space {};
   // Where the file system does not say, the writes will tell.
@@ -273,7 +281,8 @@ Status Store::Impl::check_space(Bitfield stored) const {
                          " is free; free some space and run the same command again");
 }
 
-Status Store::Impl::find_resumed(const std::vector<Digest>& carried) {
+Status Store::Impl::find_resumed(const std::vector<Digest>& carried,
+                                 const EarlierVersion& earlier) {
   const ChunkIndex count = manifest->layout().chunk_count();
   P2P_ASSIGN(const FileSet::OnDisk found, files->look_at_disk());
   P2P_TRY(check_space(found.any));
@@ -297,7 +306,9 @@ Status Store::Impl::find_resumed(const std::vector<Digest>& carried) {
   P2P_ASSIGN(const Bitfield good,
              check_readable_chunks(*manifest, *files, unsure, options.resume_job));
   resumed |= good;
-  return {};
+  if (!earlier.has_taken_files()) return {};
+  earlier.give_back(Bitfield(found.any) -= resumed);
+  return check_space(found.any);
 }
 
 Status Store::Impl::adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found) {
@@ -890,6 +901,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
 const Bitfield& Store::resumed() const { return impl_->resumed; }
 const Bitfield& Store::zeros() const { return impl_->zeros; }
 const UpdatePlan* Store::update() const { return impl_->update.get(); }
+OpenOldSources Store::earlier_version() const { return impl_->earlier_version; }
 const MountPoint& Store::mount() const { return impl_->mount; }
 Status Store::discard() { return impl_->parent ? impl_->partial.remove() : Status(); }
 

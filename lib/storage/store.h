@@ -104,6 +104,8 @@ class Store final : public DownloadStore {
   bool contradicts_shared() const override;
   // Null unless an existing target is updated. Not to be used while commit() runs.
   const UpdatePlan* update() const override;
+  // Null unless an unfinished download of another version has left data that resumed() lacks.
+  OpenOldSources earlier_version() const override;
   // After commit(): what an update has changed, and warnings for the user.
   std::optional<UpdateCounts> updated() const override;
   std::vector<std::string> notes() const override;

@@ -5,6 +5,7 @@
 #include <shared_mutex>
 
 #include "os/rooted.h"
+#include "storage/earlier_version.h"
 #include "storage/file_set.h"
 #include "storage/journal.h"
 #include "storage/part_record.h"
@@ -30,6 +31,7 @@ struct Store::Impl {
   Fd data;              // of a folder content: partial/data, and the target once it is in place
   bool placed = false;  // in its place; only tidying is left to do
   Bitfield resumed, zeros;
+  OpenOldSources earlier_version;
   Bitfield synced;                                  // by the checkpoints so far
   std::vector<std::atomic<std::size_t>> checksums;  // of written chunks; 1 if there is a hash_of()
   bool is_volume = false;  // a mounted folder, which is filled: `parent` is the target itself then
@@ -83,6 +85,7 @@ struct Store::Impl {
   std::optional<ProofJournal> proof_journal;  // with options.proofs, until the data is in place
 
   bool is_folder() const { return manifest->root == Manifest::Root::kFolder; }
+  bool resumes_by_hashes() const { return options.resumes && !options.proofs; }
   const Fd& staged_root() const { return is_folder() ? data : partial.fd(); }
   fs::path shown_staged_root() const { return is_folder() ? partial.data_path() : partial.path(); }
 
@@ -99,7 +102,7 @@ struct Store::Impl {
   Status remove_strays() const;
   Status unless_removed(Status outcome) const;
   Status check_space(Bitfield stored) const;
-  Status find_resumed(const std::vector<Digest>& carried);
+  Status find_resumed(const std::vector<Digest>& carried, const EarlierVersion& earlier);
   Status salvage();
   Status resume_blob(const FileSet::OnDisk& found);
   // With `chunks`, other data need not be synced.

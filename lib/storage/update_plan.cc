@@ -31,10 +31,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// For a search, a peer reads the whole content. That pays if at least this much is missing, and one
-// byte in kSearchedShare.
-constexpr std::uint64_t kMinMissingBytes = std::uint64_t{4} * 1024 * 1024;
-constexpr std::uint64_t kSearchedShare = 64;
+// The search for moved data lists the whole target again. That pays if this much is missing.
+constexpr std::uint64_t kMinRelistedBytes = std::uint64_t{4} * 1024 * 1024;
 
 bool has_size(const struct stat& status, const Entry& entry) {
   return S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == entry.size_bytes;
@@ -614,30 +612,28 @@ UpdateCounts UpdatePlan::counts() const {
   return counts;
 }
 
-std::function<Result<OldSource>()> UpdatePlan::older_version(std::uint64_t missing_bytes,
-                                                             bool with_kept) const {
-  if (!root_ ||
-      (!with_kept &&
-       missing_bytes < std::max(kMinMissingBytes, layout_.total_bytes / kSearchedShare)) ||
+OpenOldSources UpdatePlan::older_version(std::uint64_t missing_bytes, bool with_kept) const {
+  if (!root_ || (!with_kept && missing_bytes < kMinRelistedBytes) ||
       std::ranges::all_of(entries_, [](const Found& each) { return each.status.st_mode == 0; }))
     return nullptr;
   std::vector<std::string> kept;  // sorted
   for (std::size_t i = 0; !with_kept && i < entries_.size(); ++i)
     if (entries_[i].change == Change::kNone || entries_[i].change == Change::kMetadata)
       kept.push_back(manifest_->entries[i].path);
-  return [kept = std::move(kept), target = target_,
-          patterns = name_.empty() ? patterns_ : PartPatterns()]() -> Result<OldSource> {
-    P2P_ASSIGN(const Listing listing, list_path(target, {patterns.except}));
-    P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
-    auto others = std::make_shared<Manifest>(*listing.manifest);
-    std::erase_if(others->entries, [&](const Entry& entry) {
-      return std::ranges::binary_search(kept, entry.path) || !filter.selects(entry.path, false);
-    });
-    if (others->cuts) others->cuts = cut_at_files(others->entries, others->chunk_bytes);
-    others->chunk_hashes.resize(others->layout().chunk_count());
-    P2P_ASSIGN(auto files, FileSet::open(others, target, FileSet::Mode::kRead));
-    return OldSource{others->layout(), std::move(files)};
-  };
+  return
+      [kept = std::move(kept), target = target_,
+       patterns = name_.empty() ? patterns_ : PartPatterns()]() -> Result<std::vector<OldSource>> {
+        P2P_ASSIGN(const Listing listing, list_path(target, {patterns.except}));
+        P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
+        auto others = std::make_shared<Manifest>(*listing.manifest);
+        std::erase_if(others->entries, [&](const Entry& entry) {
+          return std::ranges::binary_search(kept, entry.path) || !filter.selects(entry.path, false);
+        });
+        if (others->cuts) others->cuts = cut_at_files(others->entries, others->chunk_bytes);
+        others->chunk_hashes.resize(others->layout().chunk_count());
+        P2P_ASSIGN(auto files, FileSet::open(others, target, FileSet::Mode::kRead));
+        return std::vector{OldSource{others->layout(), std::move(files), others}};
+      };
 }
 
 }  // namespace p2p

@@ -55,8 +55,7 @@ class UpdatePlan {
 
   // The files that the update may replace or leave behind, as a source of moved or shifted data.
   // Null if too little is missing to pay for a search. `with_kept` adds the files that stay.
-  std::function<Result<OldSource>()> older_version(std::uint64_t missing_bytes,
-                                                   bool with_kept = false) const;
+  OpenOldSources older_version(std::uint64_t missing_bytes, bool with_kept = false) const;
 
   // The entry must be a file or symlink; lines() has the changes of folders.
   Change change_of(std::size_t entry) const { return entries_[entry].change; }

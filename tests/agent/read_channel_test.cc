@@ -159,7 +159,7 @@ TEST_CASE("a read server answers garbled requests with well-formed responses") {
     REQUIRE(net::send_all(sockets.client_end, garbled(random, requests)));
     shutdown(sockets.client_end.get(), SHUT_WR);
     const ReadServer server(std::move(sockets.server_end),
-                            join_older({{content->layout(), content}}));
+                            join_older({{content->layout(), content}}).bytes);
     const std::string responses = read_until_closed(sockets.client_end);
     for (ByteView rest = bytes_of(responses); !rest.empty();) {
       REQUIRE(rest.size() >= 13);
@@ -210,10 +210,16 @@ TEST_CASE_METHOD(Sockets, "older versions are read across a channel") {
     local.push_back({content->layout(), content});
     layouts.push_back(content->layout());
   }
-  const ReadServer server(std::move(server_end), join_older(local));
+  Manifest listing{.name = "older", .entries = {{.size_bytes = layouts[0].total_bytes}}};
+  listing.chunk_hashes.resize(layouts[0].chunk_count());
+  local[0].listing = local[2].listing = std::make_shared<const Manifest>(listing);
+  const JoinedVersions joined = join_older(local);
+  const ReadServer server(std::move(server_end), joined.bytes);
   const auto client = std::make_shared<ReadClient>(std::move(client_end));
-  const std::vector<OldSource> remote = split_older(client, layouts);
+  const std::vector<OldSource> remote = split_older(client, joined.sizes);
   REQUIRE(remote.size() == contents.size());
+  CHECK((remote[0].listing && *remote[0].listing == listing));
+  CHECK_FALSE((remote[1].listing || remote[2].listing));  // absent, and of another size
   for (std::size_t i = 0; i < remote.size(); ++i)
     for (ChunkIndex chunk = 0; chunk < layouts[i].chunk_count(); ++chunk)
       for (const std::uint32_t offset : {0u, 3u}) {
@@ -222,9 +228,8 @@ TEST_CASE_METHOD(Sockets, "older versions are read across a channel") {
         CHECK((text_of(out) ==
                contents[i]->text().substr(layouts[i].offset_of(chunk) + offset, out.size())));
       }
-  // Across two chunks, across two versions, and past the end.
-  for (const std::uint32_t offset :
-       {kMinChunkBytes - 1, kMinChunkBytes + 6, 6 * kMinChunkBytes + 7})
+  // Across two versions, and past the end.
+  for (const std::uint32_t offset : {kMinChunkBytes + 6, 7 * kMinChunkBytes})
     CHECK(StartedRead(*client, offset, 2).error().code == ErrorCode::kUsage);
 
   Bytes out(1);

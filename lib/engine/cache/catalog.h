@@ -29,10 +29,13 @@
 #include "os/rooted.h"
 #include "storage/file_index.h"
 #include "storage/file_set.h"
+#include "storage/hash_cache.h"
 #include "storage/hash_record.h"
 #include "storage/suspects.h"
 
 namespace p2p::engine {
+
+inline constexpr std::size_t kMaxCopiedPaths = 64;
 
 // The data that is stored on disk beside an entry's record.
 struct Held {
@@ -100,6 +103,10 @@ class Catalog {
   // As seal(), with what a scan has found.
   Status save_hashes(const ContentId& content, const HashRecord& record) const;
   Result<HashRecord> load_hashes(const ContentId& content) const;
+  // The hashes of the latest paths that were copied into the store, for their next seed.
+  HashCache copied_paths() const {
+    return HashCache(folder_ / "hashes", {.records = kMaxCopiedPaths});
+  }
   // The content's saved stamps no longer vouch for these files. False if it has none of them.
   bool distrust(const ContentId& content, const Suspects& suspects) const;
   // Null if it is missing or corrupt.

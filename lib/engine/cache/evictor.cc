@@ -10,6 +10,7 @@
 #include "engine/contents.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
+#include "storage/partial_folder.h"
 
 namespace p2p::engine {
 namespace {
@@ -512,16 +513,24 @@ void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason
   }
 }
 
-void Evictor::borrow_older(EntryEditor& edit) {
+void Evictor::borrow_older(EntryEditor& edit, bool with_complete) {
   const CacheEntry& entry = edit.entry();
   if (entry.record.bytes < kMinOlderBytes) return;
-  std::vector<Version> complete;
-  for (const auto& [id, transfer] : contents_.all())
-    if (const CacheEntry& other = transfer->entry();
-        !other.record.is_seeded() && other.is_complete())
-      complete.emplace_back(version_of(other.record)).resembles =
-          !other.record.is_blob() && resembles_stored(*entry.manifest, other);
-  edit.set_borrowed(older_versions(version_of(entry.record), std::move(complete)));
+  std::vector<Version> complete, unfinished;
+  for (const auto& [id, transfer] : contents_.all()) {
+    const CacheEntry& other = transfer->entry();
+    const bool has_partial_data = other.partial_bytes > 0 && !other.record.is_blob();
+    if (other.record.is_seeded() || !(other.is_complete() ? with_complete : has_partial_data))
+      continue;
+    (other.is_complete() ? complete : unfinished).emplace_back(version_of(other.record)).resembles =
+        !other.record.is_blob() && resembles_stored(*entry.manifest, other);
+  }
+
+  std::vector<ContentId> ids = older_versions(version_of(entry.record), std::move(complete));
+  if (const auto latest = older_versions(version_of(entry.record), std::move(unfinished));
+      !latest.empty())
+    ids.push_back(latest.front());
+  edit.set_borrowed(std::move(ids));
 }
 
 std::vector<FileSource> Evictor::sources_for(const EntryRecord& record, bool with_targets) const {
@@ -529,25 +538,27 @@ std::vector<FileSource> Evictor::sources_for(const EntryRecord& record, bool wit
 }
 
 OlderVersions Evictor::older_versions_of(const CacheEntry& entry) const {
-  std::vector<std::filesystem::path> paths;
+  std::vector<std::pair<std::filesystem::path, bool>> paths;  // and whether each is unfinished
   for (const ContentId& id : entry.borrowed) {
     if (contents_.get(id) == nullptr) continue;
     const CacheEntry& older = contents_.get(id)->entry();
-    paths.push_back(cache_.data_of(older.record));
+    const std::filesystem::path data = cache_.data_of(older.record);
+    paths.emplace_back(older.is_complete() ? data : PartialFolder::data_beside(data),
+                       !older.is_complete());
     net::log_info("searching ", older.title(), " for data shared with ", entry.title());
   }
   if (paths.empty()) return nullptr;
   // They need not be intact: each chunk that is made of them is verified.
   return [paths]() -> Result<std::vector<OldSource>> {
     std::vector<OldSource> sources;
-    Error failure;
-    for (const std::filesystem::path& path : paths) {
-      if (auto source = OldContents::source_at(path))
+    Status opened;
+    for (const auto& [path, is_unfinished] : paths) {
+      if (auto source = OldContents::source_at(path, is_unfinished))
         sources.push_back(*std::move(source));
-      else
-        failure = source.error();
+      else if (!is_unfinished)  // it may just have been finished
+        opened = source.error();
     }
-    if (sources.empty()) return failure;
+    if (sources.empty()) P2P_TRY(opened);
     return sources;
   };
 }

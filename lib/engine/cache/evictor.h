@@ -65,7 +65,8 @@ class Evictor {
   void evict_unused();
 
   // Guesses older versions of the entry. They stay in the cache while space permits.
-  void borrow_older(EntryEditor& edit);
+  // It takes the latest unfinished version, and complete ones only `with_complete`.
+  void borrow_older(EntryEditor& edit, bool with_complete);
   // Opens these on a worker thread. Null if there are none.
   OlderVersions older_versions_of(const CacheEntry& entry) const;
   // The entries whose files this one may share.

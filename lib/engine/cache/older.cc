@@ -70,16 +70,16 @@ bool resembles(const Manifest& wanted, const Manifest& other) {
   return 2 * same_paths > kSamples;
 }
 
-std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version> complete) {
+std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version> others) {
   if (wanted.bytes < kMinOlderBytes) return {};
-  std::erase_if(complete, [&](const Version& one) {
+  std::erase_if(others, [&](const Version& one) {
     return one.content == wanted.content || !are_alike(wanted, one);
   });
-  std::sort(complete.begin(), complete.end(), [](const Version& a, const Version& b) {
+  std::sort(others.begin(), others.end(), [](const Version& a, const Version& b) {
     return a.added != b.added ? a.added > b.added : a.content < b.content;
   });
-  if (complete.size() > kMaxOlder) complete.resize(kMaxOlder);
-  return transformed(complete, &Version::content);
+  if (others.size() > kMaxOlder) others.resize(kMaxOlder);
+  return transformed(others, &Version::content);
 }
 
 }  // namespace p2p::engine

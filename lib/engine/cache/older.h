@@ -41,7 +41,7 @@ std::string_view part_of(std::string_view name);
 // Whether a sample finds an equal chunk, or mostly equal paths.
 bool resembles(const Manifest& wanted, const Manifest& other);
 
-// Among those that are complete; the youngest first.
-std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version> complete);
+// The youngest first.
+std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version> others);
 
 }  // namespace p2p::engine

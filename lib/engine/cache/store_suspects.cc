@@ -43,6 +43,7 @@ void StoreSuspects::apply(Suspects added, OnDone done) {
       [entries, added = std::move(added),
        save = file_.writer(std::string(text_of(all_.encode())))](const Catalog& catalog) {
         std::erase_if(*entries, [&](const ContentId& id) { return !catalog.distrust(id, added); });
+        catalog.copied_paths().distrust(added);
         return save();
       },
       lifetime_.guard([this, entries, done = std::move(done)](const Status& saved) {

@@ -169,14 +169,17 @@ node::SessionHandlers Download::session_handlers() {
 }
 
 void Download::search_older(OlderVersions older, OldSearch::Need need) {
-  older_ = std::make_shared<OldSearch>(
-      [this](std::function<void()> job, std::function<void()> done) {
-        disk_.run(
-            net::Loop::Job::kSearch, [search = older_, job = std::move(job)] { job(); },
-            std::move(done));
-      },
-      std::move(older), need);
-  older_->start([this](const Error& why) { end(why); });
+  const auto work = [this](std::function<void()> job, std::function<void()> done) {
+    disk_.run(
+        net::Loop::Job::kSearch, [search = older_, job = std::move(job)] { job(); },
+        std::move(done));
+  };
+  if (!older_) older_ = std::make_shared<OldSearch>(work, [this](const Error& why) { end(why); });
+  older_->add(std::move(older), need);
+}
+
+std::optional<std::int64_t> Download::inherited_verification() const {
+  return disk_.shared() ? disk_.shared()->verified_at : std::nullopt;
 }
 
 // ---- from the manifest to the transfer ----
@@ -213,13 +216,15 @@ void Download::on_decoded(Result<Manifest> decoded, Bytes encoded) {
       return catalog.save_manifest(id, encoded);
     });
   disk_.set_encoded_manifest(std::move(encoded));
-  // The search reads the older versions whole. That does not pay for a part, and would stall a
-  // mount.
-  const auto is_no_plain_fetch = [](const Consumer& each) {
-    return !each.is_guest() && (each.request.demand != Demand::kNow || !each.request.is_whole());
+  // Reuse would stall a mount. A part takes only what an interrupted fetch has left.
+  const auto is_reader = [](const Consumer& each) {
+    return !each.is_guest() && each.request.demand != Demand::kNow;
   };
-  if (context_.evictor != nullptr && !older_ && !blob_ && !consumers_.any(is_no_plain_fetch))
-    context_.evictor->borrow_older(edit_);
+  const auto is_no_plain_fetch = [&](const Consumer& each) {
+    return is_reader(each) || (!each.is_guest() && !each.request.is_whole());
+  };
+  if (context_.evictor != nullptr && !blob_ && !consumers_.any(is_reader))
+    context_.evictor->borrow_older(edit_, !older_ && !consumers_.any(is_no_plain_fetch));
   if (evictor_ != nullptr &&
       (blob_ ? has_unfinished_ && blob_->is_resumable() : !consumers_.any(is_no_plain_fetch)))
     share_files();
@@ -234,6 +239,7 @@ void Download::on_decoded(Result<Manifest> decoded, Bytes encoded) {
 void Download::share_files() {
   SharingJob job{entry_.record.content, disk_.path(), entry_.manifest,
                  blob_ ? blob_->ids() : nullptr, evictor_->sources_for(entry_.record)};
+  job.trusts_records = !blob_ && !entry_.is_repairing && !entry_.has_damaged;
   if (blob_ && !job.ids) job.manifest = blob_->claimed();
   if (blob_ && entry_.has_damaged && entry_.proofs && entry_.manifest->entries.size() > 1)
     job.sources.insert(job.sources.begin(),
@@ -265,11 +271,6 @@ void Download::hash_held_files() {
 }
 
 void Download::open_store() {
-  // The reservation may have evicted the borrowed versions.
-  if (context_.evictor != nullptr)
-    if (OlderVersions older = context_.evictor->older_versions_of(entry_))
-      search_older(std::move(older), OldSearch::Need::kOptional);
-  if (older_) older_->on_manifest(entry_.manifest, swarm_->session());
   const Selection& selection = reservation_.selection();
   const bool is_for_store = context_.cache && !keeper_;
   if (is_for_store && !selection.whole && !selection.on_read) {
@@ -301,30 +302,31 @@ void Download::on_store_open() {
   Bitfield settled = store.resumed();  // stored or not wanted
   for (ChunkIndex i = wanted.next_clear(0); i < wanted.size(); i = wanted.next_clear(i + 1))
     settled.set(i);
-  if (const UpdatePlan* const plan = store.update(); plan != nullptr && !older_ && !blob_) {
-    const Layout& layout = meter_.layout();
-    if (auto open = plan->older_version(layout.total_bytes - bytes_of_chunks(layout, settled))) {
-      search_older(
-          [open]() -> Result<std::vector<OldSource>> {
-            P2P_ASSIGN(OldSource source, open());
-            return std::vector{std::move(source)};
-          },
-          OldSearch::Need::kOptional);
-      older_->on_manifest(entry_.manifest, swarm_->session());
-    }
-  }
+  if (!blob_ && !settled.all()) add_own_older(settled);
   if (older_ && settled.all()) older_->stop();
   if (!older_ || settled.all()) {
     meter_.on_transfer(0, net::Loop::now());
     return start_transfer(store.resumed(), nullptr);
   }
-  older_->compose(disk_.store(), settled, [this](Result<OldSearch::Found> reused) {
-    if (!reused) return end(reused.error());
-    Bitfield have = disk_.store()->resumed();
-    have |= reused->composed;
-    meter_.on_transfer(reused->composed_bytes, net::Loop::now());
-    start_transfer(std::move(have), std::move(reused->plan));
-  });
+  older_->run(
+      entry_.manifest, swarm_->session(), disk_.store(), settled, [this](OldSearch::Found reused) {
+        meter_.on_transfer(bytes_of_chunks(meter_.layout(), reused.composed), net::Loop::now());
+        start_transfer(reused.composed |= disk_.store()->resumed(), std::move(reused.plan));
+      });
+}
+
+// Adds the versions that no request has offered: those in the cache, and those at the target.
+void Download::add_own_older(const Bitfield& settled) {
+  const auto add = [this](OlderVersions older) {
+    if (older) search_older(std::move(older), OldSearch::Need::kOptional);
+  };
+  const DownloadStore& store = *disk_.store();
+  const Layout& layout = meter_.layout();
+
+  if (const UpdatePlan* const plan = store.update(); plan != nullptr && !older_)
+    add(plan->older_version(layout.total_bytes - bytes_of_chunks(layout, settled)));
+  if (context_.evictor != nullptr) add(context_.evictor->older_versions_of(entry_));
+  add(store.earlier_version());
 }
 
 void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse) {

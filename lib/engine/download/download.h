@@ -47,8 +47,10 @@ class Download {
   // Drops the swarm. A running commit still puts the content in place.
   ~Download();
 
-  // Reuses the data of older versions. At most once, before the store is open.
+  // Reuses the data of older versions. Before the transfer begins.
   void search_older(OlderVersions older, OldSearch::Need need);
+  // Set if files were linked unread: when the oldest of them was last hashed.
+  std::optional<std::int64_t> inherited_verification() const;
   // Call it when the consumers have changed.
   void update();
   // Call it when the readers' needs have changed.
@@ -84,6 +86,7 @@ class Download {
   void hash_held_files();
   void open_store();
   void on_store_open();
+  void add_own_older(const Bitfield& settled);
   void start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse);
   void on_chunk(ChunkIndex chunk);
   void tick();

@@ -11,8 +11,8 @@
 
 namespace p2p::engine {
 
-OldSearch::OldSearch(Work work, OlderVersions open, Need need)
-    : work_(std::move(work)), open_(std::move(open)), need_(need) {}
+OldSearch::OldSearch(Work work, std::function<void(const Error&)> failed)
+    : work_(std::move(work)), failed_(std::move(failed)) {}
 
 OldSearch::~OldSearch() { stop(); }
 
@@ -26,51 +26,77 @@ void OldSearch::close() {
   search_.reset();
   old_.reset();
   outline_.reset();
-  plan_.reset();
+  planned_ = {};
   details_ = {};
-  open_ = nullptr;
-}
-
-void OldSearch::fail(const Error& why) {
-  if (need_ == Need::kRequired) return failed_(why);
-  net::log_warn(absl::StrCat("cannot reuse the older version, fetching everything: ", why.message));
-  planned_ = true;
-  finish();
+  sources_.clear();
 }
 
 Unreadable OldSearch::unreadable() const {
   return need_ == Need::kRequired ? Unreadable::kFails : Unreadable::kPassedOver;
 }
 
-void OldSearch::start(std::function<void(const Error&)> failed) {
-  failed_ = std::move(failed);
-  const auto index = [open = open_, unreadable = unreadable(),
-                      stop = stop_indexing_.get_token()]() -> Result<std::unique_ptr<OldContents>> {
-    P2P_ASSIGN(auto sources, open());
-    auto old = std::make_unique<OldContents>(std::move(sources));
-    P2P_TRY(old->index_groups({.stop = stop}, unreadable));
-    return old;
-  };
-  net::run_job_by(work_, index, [this](Result<std::unique_ptr<OldContents>> old) {
+void OldSearch::add(OlderVersions open, Need need) {
+  if (need == Need::kRequired) need_ = need;
+  ++opening_;
+  net::run_job_by(work_, std::move(open), [this, need](Result<std::vector<OldSource>> opened) {
     if (stop_.stop_requested()) return;
-    indexed_ = true;
-    if (old)
-      old_ = *std::move(old);
-    else if (old.error().code != ErrorCode::kInterrupted)
-      return fail(old.error());
-    search();
+    if (!opened && need == Need::kRequired) return failed_(opened.error());
+
+    if (opened)
+      sources_.insert(sources_.end(), opened->begin(), opened->end());
+    else
+      net::log_warn("cannot reuse the older version, fetching everything: ",
+                    opened.error().message);
+    if (--opening_ == 0 && done_) plan();
   });
 }
 
-void OldSearch::on_manifest(std::shared_ptr<const Manifest> manifest, node::SwarmSession& session) {
+void OldSearch::run(std::shared_ptr<const Manifest> manifest, node::SwarmSession& session,
+                    std::shared_ptr<ChunkWriter> writer, Bitfield settled,
+                    std::function<void(Found)> done) {
   manifest_ = std::move(manifest);
   session_ = &session;
-  const std::uint64_t bytes = manifest_->layout().total_bytes;
-  if (bytes < kMinSearchedBytes) {
-    outline_known_ = true;
-    stop_indexing_.request_stop();
-    return search();
-  }
+  writer_ = std::move(writer);
+  settled_ = std::move(settled);
+  done_ = std::move(done);
+  if (opening_ == 0) plan();
+}
+
+void OldSearch::plan() {
+  if (sources_.empty() || manifest_->layout().total_bytes < kMinSearchedBytes)
+    return done_({nullptr, Bitfield(settled_.size())});
+
+  old_ = std::make_shared<OldContents>(std::exchange(sources_, {}));
+  const auto job = [this, stop = stop_.get_token()] {
+    return plan_reuse({*manifest_, *old_, settled_, need_ == Need::kRequired, {.stop = stop}},
+                      *writer_);
+  };
+  net::run_job_by(work_, job, [this](Result<PlannedReuse> planned) {
+    if (stop_.stop_requested()) return;
+    if (!planned) return failed_(planned.error());
+    planned_ = *std::move(planned);
+    index();
+  });
+}
+
+// This host indexes the old bytes while a peer indexes the missing ones.
+void OldSearch::index() {
+  const std::uint64_t total = manifest_->layout().total_bytes,
+                      missing = bytes_of_runs(planned_.missing);
+  const bool costs_peers_too_much =
+      session_->lacks_ranged_outlines() && total > missing * kMaxSearchRatio;
+  if (missing == 0 || costs_peers_too_much) return finish_without_search();
+
+  const auto job = [this, stop = stop_indexing_.get_token()] {
+    return old_->index_groups({.stop = stop}, unreadable(), planned_.unkept);
+  };
+  net::run_job_by(work_, job, [this](const Status& indexed) {
+    if (stop_.stop_requested()) return;
+    if (!indexed && !stop_indexing_.stop_requested()) return failed_(indexed.error());
+    indexed_ = true;
+    search();
+  });
+
   node::OutlineHandlers handlers;
   handlers.on_outline = [this](std::optional<Outline> outline) { on_outline(std::move(outline)); };
   handlers.on_detail = [this](std::uint32_t first, std::vector<Segment> segments) {
@@ -81,7 +107,10 @@ void OldSearch::on_manifest(std::shared_ptr<const Manifest> manifest, node::Swar
     on_details();
   };
   const int times = need_ == Need::kRequired ? kRequiredOutlineTimes : 1;
-  session.fetch_outline(bytes, times * peer::outline_time(bytes), std::move(handlers));
+  ByteRuns ranges = limited_runs(planned_.missing, kMaxOutlineRanges, kMaxOutlinedBytes);
+  if (bytes_of_runs(ranges) == total) ranges.clear();
+  session_->fetch_outline(total, std::move(ranges), times * peer::outline_time(total),
+                          std::move(handlers));
 }
 
 void OldSearch::on_outline(std::optional<Outline> outline) {
@@ -90,7 +119,8 @@ void OldSearch::on_outline(std::optional<Outline> outline) {
     outline_ = std::make_shared<const Outline>(*std::move(outline));
   } else {
     const std::string text =
-        "cannot reuse the older version, fetching everything: no peer sent the segment index";
+        "cannot search the older version, fetching the changed chunks whole: no peer sent the "
+        "segment index";
     need_ == Need::kRequired ? net::log_warn(text) : net::log_info(text);
     stop_indexing_.request_stop();
   }
@@ -99,12 +129,9 @@ void OldSearch::on_outline(std::optional<Outline> outline) {
 
 // As soon as both are here: which groups are in the older contents.
 void OldSearch::search() {
-  if (!indexed_ || !outline_known_ || planned_ || stop_.stop_requested()) return;
-  if (!outline_) {
-    planned_ = true;
-    return finish();
-  }
-  work_([this] { search_.emplace(outline_, old_); },
+  if (!indexed_ || !outline_known_ || stop_.stop_requested()) return;
+  if (!outline_) return finish_without_search();
+  work_([this] { search_.emplace(outline_, old_, planned_.missing); },
         [this] {
           if (!stop_.stop_requested()) want_details();
         });
@@ -113,8 +140,8 @@ void OldSearch::search() {
 // Of the groups that are not. Meanwhile what the older contents have beside those that are is cut
 // up finer.
 void OldSearch::want_details() {
-  const bool worth =
-      (need_ == Need::kRequired || search_->is_worthwhile()) && search_->may_find_more();
+  const bool is_promising = need_ == Need::kRequired || planned_.is_related;
+  const bool worth = (is_promising || search_->is_worthwhile()) && search_->may_find_more();
   auto wanted = worth ? search_->missing_groups() : std::vector<std::uint32_t>();
   if (auto sample = search_->sample_groups(); worth && !sample.empty()) {
     std::ranges::set_difference(wanted, sample, std::back_inserter(unsampled_));
@@ -125,59 +152,53 @@ void OldSearch::want_details() {
     segments_ready_ = true;
     return on_details();
   }
-  const auto index = [old = old_, unreadable = unreadable(), stop = stop_indexing_.get_token()] {
+  const auto job = [old = old_, unreadable = unreadable(), stop = stop_indexing_.get_token()] {
     return old->index_segments({.stop = stop}, unreadable);
   };
-  net::run_job_by(work_, index, [this](const Status& indexed) {
+  net::run_job_by(work_, job, [this](const Status& indexed) {
     if (stop_.stop_requested()) return;
-    if (!indexed) return fail(indexed.error());
+    if (!indexed) return failed_(indexed.error());
     segments_ready_ = true;
     on_details();
   });
 }
 
 void OldSearch::on_details() {
-  if (!segments_ready_ || !details_ready_ || planned_ || stop_.stop_requested()) return;
+  if (!segments_ready_ || !details_ready_ || stop_.stop_requested()) return;
+  const auto plan = std::make_shared<std::shared_ptr<const ReusePlan>>();
   work_(
-      [this] {
+      [this, plan] {
         for (const auto& [first, segments] : details_) search_->add_detail(first, segments);
         if (unsampled_.empty() || !search_->details_pay_off(net::compressed_size))
-          plan_ = search_->plan(manifest_->layout());
+          *plan = search_->plan(manifest_->layout(), planned_.fragments);
       },
-      [this] {
+      [this, plan] {
         if (stop_.stop_requested()) return;
         details_ = {};
-        if (!plan_) {
-          details_ready_ = false;
-          return session_->want_details(outline_, std::exchange(unsampled_, {}));
-        }
-        planned_ = true;
-        net::log_info(absl::StrCat("reusing ", format_bytes(plan_->known_bytes()), " of ",
-                                   format_bytes(manifest_->layout().total_bytes),
-                                   " from the older version"));
-        finish();
+        details_ready_ = false;
+        *plan ? finish(*plan) : session_->want_details(outline_, std::exchange(unsampled_, {}));
       });
 }
 
-void OldSearch::compose(std::shared_ptr<ChunkWriter> writer, Bitfield have,
-                        std::function<void(Result<Found>)> done) {
-  writer_ = std::move(writer);
-  have_ = std::move(have);
-  done_ = std::move(done);
-  finish();
+void OldSearch::finish_without_search() {
+  finish(std::make_shared<ReusePlan>(manifest_->layout(), old_, planned_.fragments));
 }
 
-void OldSearch::finish() {
-  if (!planned_ || !done_) return;
-  const auto done = std::exchange(done_, nullptr);
-  if (!plan_ || plan_->known_bytes() == 0) return done(Found{nullptr, Bitfield(have_.size()), 0});
-  const auto job = [plan = plan_, manifest = manifest_, writer = writer_, have = have_,
-                    stop = stop_.get_token()]() -> Result<Found> {
-    P2P_ASSIGN(const Bitfield composed, plan->compose(*manifest, have, *writer, {.stop = stop}));
-    return Found{plan, composed, bytes_of_chunks(manifest->layout(), composed)};
+void OldSearch::finish(std::shared_ptr<const ReusePlan> plan) {
+  const Layout layout = manifest_->layout();
+  const std::uint64_t reused = bytes_of_chunks(layout, planned_.composed) + plan->known_bytes();
+  if (reused > 0 || outline_)
+    net::log_info("reusing ", format_bytes(reused), " of ",
+                  format_bytes(layout.total_bytes - bytes_of_chunks(layout, settled_)),
+                  " from the older version");
+  if (plan->known_bytes() == 0) return done_({nullptr, planned_.composed});
+
+  const auto job = [this, plan, stop = stop_.get_token()] {
+    return plan->compose(*manifest_, settled_, *writer_, {.stop = stop});
   };
-  net::run_job_by(work_, job, [this, done](Result<Found> found) {
-    if (!stop_.stop_requested()) done(std::move(found));
+  net::run_job_by(work_, job, [this, plan](Result<Bitfield> composed) {
+    if (stop_.stop_requested()) return;
+    composed ? done_({plan, *composed |= planned_.composed}) : failed_(composed.error());
   });
 }
 

@@ -22,7 +22,11 @@ inline constexpr std::size_t kMaxCachedIndexes = 65'536;
 
 class SegmentIndexCache {
  public:
-  using GroupRun = std::pair<std::uint32_t, std::uint32_t>;  // the first, and how many
+  struct GroupRun {
+    std::uint32_t first = 0, count = 0;
+    std::uint64_t scope = 0;  // of their segment index
+    auto operator<=>(const GroupRun&) const = default;
+  };
   struct Kept {
     std::shared_ptr<const Outline> outline;  // null with a detail
     std::shared_ptr<const Bytes> encoded;
@@ -32,7 +36,7 @@ class SegmentIndexCache {
       : max_bytes_(max_bytes) {}
   static SegmentIndexCache& of_process();
 
-  // All thread-safe. A run of no groups stands for the whole segment index of its owner.
+  // All thread-safe. A run of no groups stands for the segment index itself.
   std::uint64_t new_owner();
   void keep(std::uint64_t owner, const GroupRun& run, Kept kept);
   // Nulls where it is not there, or not any more.

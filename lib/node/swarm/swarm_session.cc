@@ -355,12 +355,22 @@ bool SwarmSession::drain_turn() {
   return any;
 }
 
-void SwarmSession::fetch_outline(std::uint64_t total_bytes, Duration time,
+bool SwarmSession::lacks_ranged_outlines() const {
+  return !neighbours_.empty() && std::ranges::none_of(neighbours_, [](const auto& each) {
+    return each.second.opened.abilities.has(Ability::kOutlineRanges);
+  });
+}
+
+void SwarmSession::fetch_outline(std::uint64_t total_bytes, ByteRuns ranges, Duration time,
                                  OutlineHandlers handlers) {
   outline_handlers_ = std::move(handlers);
-  outline_fetch_.emplace(total_bytes, time, net::Loop::now());
-  for (const auto& [id, neighbour] : neighbours_)
-    if (neighbour.joined && !neighbour.closing) outline_fetch_->on_connected(id, net::Loop::now());
+  outline_fetch_.emplace(total_bytes, time, net::Loop::now(), std::move(ranges));
+  // They are asked in this order.
+  for (const bool knows_ranges : {true, false})
+    for (const auto& [id, neighbour] : neighbours_)
+      if (neighbour.joined && !neighbour.closing &&
+          neighbour.opened.abilities.has(Ability::kOutlineRanges) == knows_ranges)
+        outline_fetch_->on_connected(id, net::Loop::now(), knows_ranges);
   drain();
 }
 
@@ -375,7 +385,7 @@ void SwarmSession::want_details(std::shared_ptr<const Outline> outline,
 bool SwarmSession::on_outline_message(net::ConnectionId id, const peer::Message& message) {
   const Time now = net::Loop::now();
   if (const auto* outline = std::get_if<peer::OutlineRequest>(&message)) {
-    outlines_.on_request(id, outline->offset);
+    outlines_.on_request(id, *outline);
   } else if (const auto* detail = std::get_if<peer::DetailRequest>(&message)) {
     if (!outlines_.on_request(id, *detail))
       say_bye(id, {peer::ByeReason::kViolation, "too many segment requests"});
@@ -563,7 +573,9 @@ void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const pee
   if (neighbour.dialled) failures_.erase(*neighbour.dialled);
   net::log_debug("connected to peer ", who(id), " (",
                  std::string(cipher_name(neighbour.opened.cipher)), ")");
-  if (outline_fetch_) outline_fetch_->on_connected(id, net::Loop::now());
+  if (outline_fetch_)
+    outline_fetch_->on_connected(id, net::Loop::now(),
+                                 neighbour.opened.abilities.has(Ability::kOutlineRanges));
   if (swarm_)
     enter_swarm(id, neighbour);
   else if (!neighbour.dialled)
@@ -897,7 +909,8 @@ void SwarmSession::act(peer::OutlineAction action) {
   } else if (auto* outline = std::get_if<peer::OutlineDone>(&action)) {
     outline_handlers_.on_outline(std::move(outline->outline));
   } else if (auto* detail = std::get_if<peer::DetailDone>(&action)) {
-    outlines_.keep_detail(detail->first, detail->count, encode_detail(detail->segments));
+    outlines_.keep_detail({detail->first, detail->count, detail->scope},
+                          encode_detail(detail->segments));
     outline_handlers_.on_detail(detail->first, std::move(detail->segments));
   } else if (std::holds_alternative<peer::DetailsDone>(action)) {
     outline_handlers_.on_details_done();

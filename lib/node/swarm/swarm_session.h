@@ -156,7 +156,10 @@ class SwarmSession {
   void end_ramp();
   // Before start(), once: asks the neighbours for the segment index of the content; after it has
   // come, for the segments of these groups of it.
-  void fetch_outline(std::uint64_t total_bytes, Duration time, OutlineHandlers handlers);
+  void fetch_outline(std::uint64_t total_bytes, ByteRuns ranges, Duration time,
+                     OutlineHandlers handlers);
+  // Whether there are neighbours, and each would read the whole content for an outline.
+  bool lacks_ranged_outlines() const;
   void want_details(std::shared_ptr<const Outline> outline,
                     const std::vector<std::uint32_t>& groups);
 

@@ -1,0 +1,14 @@
+// OlderSize: describes an older version that a command offers to its agent.
+#pragma once
+
+#include <cstdint>
+
+namespace p2p::agent {
+
+struct OlderSize {
+  std::uint64_t bytes = 0;
+  std::uint32_t chunk_bytes = 0;    // of the longest read
+  std::uint64_t listing_bytes = 0;  // earlier versions neither send nor read a listing
+};
+
+}  // namespace p2p::agent
