@@ -4,6 +4,7 @@ p2p_test(
   bitfield_test.cc
   chunk_proofs_test.cc
   excludes_test.cc
+  file_cuts_test.cc
   invite_test.cc
   layout_test.cc
   link_test.cc

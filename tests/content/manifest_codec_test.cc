@@ -5,6 +5,7 @@
 #include <set>
 
 #include "base/random.h"
+#include "content/file_cuts.h"
 #include "content/manifest.h"
 #include "tests/base/msgpack_writer.h"
 #include "tests/content/support.h"
@@ -120,18 +121,22 @@ Entry random_entry(Random& random, const std::string& path) {
 
 Manifest random_manifest(Random& random) {
   if (random.chance(0.2)) return single_file(random_name(random), random.below(5'000'000));
+  const bool has_cuts = random.chance(0.5);
   std::set<std::string> paths;
   for (auto count = random.below(40); count > 0; --count) {
     // Folders and leaves are named apart, so that nothing is below a leaf.
     std::string path = "leaf " + random_name(random);
     for (auto depth = random.below(4); depth > 0; --depth)
       path.insert(0, "folder " + random_name(random) + "/");
+    if (const auto byte = static_cast<char>(1 + random.below(255)); has_cuts && byte != '/')
+      path += byte;
     paths.insert(path);
   }
   std::vector<Entry> entries;
   for (const std::string& path : paths) entries.push_back(random_entry(random, path));
   Manifest manifest = folder_of(std::move(entries));
   manifest.chunk_bytes = kMinChunkBytes << random.below(7);
+  if (has_cuts) manifest.cuts = cut_at_files(manifest.entries, manifest.chunk_bytes);
   return with_hashes(std::move(manifest));
 }
 

@@ -12,7 +12,7 @@ using namespace std::chrono_literals;
 namespace {
 
 struct TestCopy {
-  explicit TestCopy(std::size_t hosts, bool has_jump_host = false)
+  explicit TestCopy(std::size_t hosts, bool has_jump_host = false, bool has_cuts = false)
       : core({std::vector<std::string>(hosts + 1, "h"),
               {{}},
               {},
@@ -26,7 +26,7 @@ struct TestCopy {
              now) {
     core.on_timeout(now);
     core.on_ready(0, now);
-    core.on_frame(0, frame_of(Seeding{{}, "name", false, 100}), now);
+    core.on_frame(0, frame_of(Seeding{.name = "name", .bytes = 100, .has_cuts = has_cuts}), now);
   }
   void run(Duration time, std::initializer_list<std::size_t> responding) {
     for (const Time until = now + time; now < until; core.on_timeout(now += kCoordinatorTick))
@@ -90,6 +90,29 @@ TEST_CASE("a host that cannot spare some files withholds all deletions") {
   };
   CHECK(kind_at(1) == Round::Kind::kDeletions);
   CHECK(kind_at(2) == Round::Kind::kWithheldDeletions);
+}
+
+TEST_CASE("a host that cannot read cuts gets fixed ones after the others") {
+  TestCopy test(2, false, true);
+  const auto has_cuts = [&] {
+    return parse_exact(test.last[0].payload).get<SeedJob>().tree.cuts_at_files;
+  };
+  CHECK(has_cuts());
+  test.core.on_ready(1, test.now);
+  test.core.on_ready(2, test.now, kCutsVersion - 1);
+  CHECK_FALSE(test.last.contains(2));
+  test.run(1s, {0, 1, 2});
+  CHECK(test.started == 3);
+
+  test.core.on_frame(1, frame_of(Done{}), test.now);
+  test.run(1s, {2});
+  CHECK((test.started == 4 && !test.core.is_finished()));
+  test.core.on_ready(0, test.now);
+  CHECK_FALSE(has_cuts());
+  test.core.on_frame(0, frame_of(Seeding{.name = "name"}), test.now);
+  CHECK(test.last[2].type == Frame::Type::kMessage);
+  test.core.on_frame(2, frame_of(Done{}), test.now);
+  CHECK((test.core.is_finished() && test.is_ok.at(1) && test.is_ok.at(2)));
 }
 
 TEST_CASE("the streams of a host that fails are closed at the source") {

@@ -15,6 +15,10 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const p2p::Layout layout = manifest->layout();
   P2P_CHECK(layout.total_bytes <= p2p::kMaxContentBytes);
   P2P_CHECK(layout.chunk_count() == manifest->chunk_hashes.size());
+  for (p2p::ChunkIndex i = 0; i < layout.chunk_count(); ++i) {
+    P2P_CHECK(layout.length_of(i) > 0 && layout.length_of(i) <= layout.chunk_bytes);
+    P2P_CHECK(layout.chunk_at(layout.end_of(i) - 1) == i);
+  }
   const auto [first, second] = p2p::first_colliding_paths(*manifest);
   P2P_CHECK(first.empty() == second.empty());
   return 0;

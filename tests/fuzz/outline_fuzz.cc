@@ -16,6 +16,10 @@ void try_outline(ByteView bytes) {
   std::uint64_t total = 0;
   for (std::size_t at = 0; at + kGroupRecordBytes <= bytes.size(); at += kGroupRecordBytes)
     total += std::uint32_t{bytes[at]} << 16 | get_u16(bytes.data() + at + 1);
+  if (const ByteRuns ranges = {{1, total / 2}, {total, total - total / 2}}; total > 2)
+    if (const auto some = decode_outline(bytes, 2 * total, ranges))
+      for (std::size_t i = 0; i < some->groups.size(); ++i)
+        P2P_CHECK(some->end_of(i) <= ranges[0].end() || some->starts[i] >= total);
   const auto outline = decode_outline(bytes, total);
   if (!outline) return;
   const Bytes again = encode_outline(*outline);

@@ -40,6 +40,8 @@ std::vector<Message> one_of_each() {
           Peers{},
           Bye{ByeReason::kViolation, "chunk 9 is out of range"},
           OutlineRequest{262144},
+          OutlineRequest{0, {{0, 5}, {kMaxContentBytes - 1, 1}}},
+          DetailRequest{1, 2, UINT64_MAX},
           OutlinePart{300000, 262144, Bytes(1000, 3)},
           OutlinePart{},
           DetailRequest{70000, kMaxGroupsInDetail},
@@ -207,6 +209,14 @@ TEST_CASE("ranges that are empty, touch, lead past a chunk or are too many are r
 
 TEST_CASE("details of no group, of too many, or that are too long are refused") {
   CHECK(refused(encode(DetailRequest{0, 0})));
+  CHECK(refused(encode(OutlineRequest{0, {{0, 0}}})));
+  CHECK(refused(encode(OutlineRequest{0, {{0, 5}, {5, 1}}})));
+  OutlineRequest ranged;
+  while (ranged.ranges.size() < kMaxOutlineRanges)
+    ranged.ranges.push_back({2 * ranged.ranges.size(), 1});
+  CHECK_FALSE(refused(encode(ranged)));
+  ranged.ranges.push_back({kMaxContentBytes - 1, 1});
+  CHECK(refused(encode(ranged)));
   CHECK(refused(encode(DetailRequest{0, kMaxGroupsInDetail + 1})));
   CHECK(refused(encode(DetailPart{0, 1, Bytes(kMaxDetailBytes + 1)})));
   CHECK(refused(encode(OutlinePart{10, 5, Bytes(6)})));

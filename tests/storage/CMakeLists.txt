@@ -12,6 +12,7 @@ p2p_test(
   live_scan_test.cc
   permissions_test.cc
   place_test.cc
+  planner_test.cc
   repeats_test.cc
   reuse_test.cc
   scan_test.cc

@@ -92,8 +92,8 @@ struct Sample {
   ChunkIndex count() const { return static_cast<ChunkIndex>(chunks.size()); }
 };
 
-inline Sample sample_of(const fs::path& source) {
-  auto scan = scan_path(source, {});
+inline Sample sample_of(const fs::path& source, const TreeOptions& tree = {}) {
+  auto scan = scan_path(source, {.tree = tree});
   INFO((scan ? "" : scan.error().message));
   REQUIRE(scan.has_value());
   Sample sample{scan->manifest, content_id_of(encode_manifest(*scan->manifest)), {}};
