@@ -216,6 +216,7 @@ struct ReplicateRequest {
   std::string signer = {};      // the seed of the key that signs in a cluster with operators
   bool is_seed = false;
   std::string own_signer = {};  // takes its place if only this one is an operator
+  bool has_cuts = false;        // the manifest of `link` has version 4
 
   friend void json_fields(auto& f, ReplicateRequest& r) {
     bool all = r.copies == UINT32_MAX;
@@ -226,7 +227,7 @@ struct ReplicateRequest {
     f("timeout", r.timeout_seconds, Presence::kOptional);
     f("operator", r.is_by_operator, Presence::kSparse);
     P2P_KEYS(kOptional, zone, purge, wait, trackers, bytes, name, text, image, resolved);
-    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed, own_signer);
+    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed, own_signer, has_cuts);
   }
 };
 

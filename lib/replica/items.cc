@@ -14,6 +14,17 @@
 #include "engine/sync/url_blob.h"
 
 namespace p2p::replica {
+namespace {
+
+// Only a request by id finds a folder idle, which is rare enough to read its list on the loop.
+Result<std::shared_ptr<const Manifest>> manifest_of(const engine::LocalEngine& engine,
+                                                    const engine::ContentReport& entry) {
+  if (!entry.has_unloaded_list) return entry.manifest;
+  P2P_ASSIGN(const engine::Held held, engine.cache().catalog()->load_manifest(entry.record));
+  return held.manifest;
+}
+
+}  // namespace
 
 Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content) {
   const auto found = engine.report(content);
@@ -23,11 +34,7 @@ Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content
   engine::ContentReport entry = *found;
   const engine::EntryRecord& record = entry.record;
   if (!record.is_blob() && entry.has_unloaded_list) return Item{content, record.bytes};
-  // Only a request by id finds a URL's folder idle, which is rare enough to read on the loop.
-  if (entry.has_unloaded_list && record.is_complete()) {
-    P2P_ASSIGN(const engine::Held held, engine.cache().catalog()->load_manifest(record));
-    entry.manifest = held.manifest;
-  }
+  if (record.is_complete()) P2P_SET(entry.manifest, manifest_of(engine, entry));
   if (!record.is_blob() && entry.manifest) return Item{content, record.bytes};
   if (!entry.record.is_complete() || !entry.manifest)
     return usage_error("this host has only a part of " + entry.record.title() +
@@ -42,6 +49,11 @@ Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content
   if (blob.kind == BlobKind::kUrl || blob.kind == BlobKind::kListing)
     blob.fingerprint = fingerprint_of(*entry.manifest);
   return Item{content, record.bytes, std::move(blob)};
+}
+
+Result<bool> has_cuts(const engine::LocalEngine& engine, const ContentId& content) {
+  P2P_ASSIGN(const auto manifest, manifest_of(engine, *engine.report(content)));
+  return manifest->cuts.has_value();
 }
 
 engine::Source source_of(const Request& request, const Item& item,

@@ -35,7 +35,7 @@ class HostNotes {
 
 // The hosts that could have a copy, but have no usable one.
 struct Obstacles {
-  std::size_t eligible = 0;  // all hosts that are up and offer space, in the request's zone
+  std::size_t eligible = 0;  // all hosts that are up and eligible for the request
   HostNotes down, restarting, failed, full;
 };
 
@@ -70,11 +70,26 @@ Obstacles find_obstacles(const Ledger& ledger, const Entry& entry, Time now) {
   return found;
 }
 
-std::string too_few_hosts(const Request& request, std::size_t eligible) {
+// Names the hosts that only their version keeps from holding a copy. Empty if there are none.
+std::string outdated_hosts(const Ledger& ledger, const Request& request) {
+  if (!request.has_cuts()) return "";
+  HostNotes outdated;
+  for (const auto& [number, host] : ledger.hosts)
+    if (host.is_up && host.offers_space_for(request) && !host.is_eligible_for(request))
+      outdated.add(host, "");
+  std::vector<std::string> names;
+  outdated.append_to(names);
+  if (names.empty()) return "";
+  return "it was seeded with --chunking files, which needs p2p 0.7.0; upgrade " + names.front();
+}
+
+std::string too_few_hosts(const Ledger& ledger, const Request& request, std::size_t eligible) {
+  const std::string outdated = outdated_hosts(ledger, request);
+  const std::string advice = outdated.empty() ? "; start agents with --replica-space SIZE"
+                                              : " and can read it: " + outdated;
   return absl::StrCat(eligible == 0 ? "no agent" : "only " + counted(eligible, "agent"),
                       request.zone.empty() ? "" : " in zone " + request.zone,
-                      eligible > 1 ? " offer" : " offers",
-                      " replica space; start agents with --replica-space SIZE");
+                      eligible > 1 ? " offer" : " offers", " replica space", advice);
 }
 
 // A host that is being retired must not be switched off while it has such a copy.
@@ -203,6 +218,8 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
   Tally tally = count_copies(ledger, entry);
   if (tally.complete >= tally.wanted) {
     if (!request.is_withdrawn()) tally.reason = unmoved_copies(ledger, entry);
+    if (request.is_for_all() && tally.reason.empty())
+      tally.reason = outdated_hosts(ledger, request);
     if (request.purges) tally.reason = hosts_with_purged_data(ledger, entry);
     if (request.is_withdrawn() && request.seal) note_refusing_hosts(ledger, entry, tally);
     return tally;
@@ -240,7 +257,7 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
                                  : expected + obstacles.restarting.count() >= tally.wanted;
     if (!may_improve) tally.shortage = Shortage::kNoSpace;
     if (obstacles.eligible + down < tally.wanted)
-      reasons.push_back(too_few_hosts(request, obstacles.eligible + down));
+      reasons.push_back(too_few_hosts(ledger, request, obstacles.eligible + down));
     if (!request.is_for_all()) obstacles.restarting.append_to(reasons);
     obstacles.full.append_to(reasons);
     obstacles.failed.append_to(reasons);
@@ -255,7 +272,8 @@ std::string explain_unmoved(const Ledger& ledger, const Entry& entry, Time now) 
   const Obstacles obstacles = find_obstacles(ledger, entry, now);
   std::vector<std::string> reasons;
   const std::size_t wanted = request.is_for_all() ? 1 : request.copies;
-  if (obstacles.eligible < wanted) reasons.push_back(too_few_hosts(request, obstacles.eligible));
+  if (obstacles.eligible < wanted)
+    reasons.push_back(too_few_hosts(ledger, request, obstacles.eligible));
   for (const HostNotes* notes : {&obstacles.down, &obstacles.full, &obstacles.failed})
     notes->append_to(reasons);
   return absl::StrCat(request.title(), " needs ", counted(wanted, "copy", "copies"), " elsewhere",

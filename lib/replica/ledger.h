@@ -35,8 +35,11 @@ struct Host {
   bool is_in_zone_of(const Request& request) const {
     return request.zone.empty() || request.zone == hello.label.zone;
   }
-  bool is_eligible_for(const Request& request) const {
+  bool offers_space_for(const Request& request) const {
     return hello.space > 0 && is_in_zone_of(request);
+  }
+  bool is_eligible_for(const Request& request) const {
+    return offers_space_for(request) && (!request.has_cuts() || reads_cuts(hello.version));
   }
 };
 

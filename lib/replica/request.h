@@ -89,6 +89,10 @@ struct Request {
   std::uint64_t bytes() const;
   // Set if the data is the content of a link, which may have a request of each owner.
   std::optional<ContentId> content() const;
+  // Whether that content is cut at file borders. The mark is kept in `resolved`, which a content
+  // has no other use for: earlier versions sign, store and forward it, unlike an appended element.
+  bool has_cuts() const { return resolved != 0 && content(); }
+  void mark_cuts() { resolved = 1; }
   std::string owner_text() const;
   // For the log: "build (5be1c07a)".
   std::string title() const { return name + " (" + id.short_hex() + ")"; }
@@ -107,6 +111,9 @@ struct Request {
   bool operator==(const Request& other) const;
 };
 using RequestPtr = std::shared_ptr<const Request>;
+
+// Whether an agent of this version, such as "0.6.0", can hold a content with cuts.
+bool reads_cuts(std::string_view agent_version);
 
 // A request inside a message or a file.
 void request_field(FieldWriter& fields, const RequestPtr& request);

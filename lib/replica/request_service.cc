@@ -33,6 +33,7 @@ Status read_data(const engine::LocalEngine& engine, const ReplicateOrder& order,
   if (order.link) {
     request.id = request_id(order.link->content);
     request.items = {{order.link->content, order.bytes}};
+    if (order.has_cuts) request.mark_cuts();
     if (!request.is_withdrawn()) request.link = link_for_holders(*order.link, engine);
   }
   for (const ContentId& content : order.stored) {
@@ -40,6 +41,8 @@ Status read_data(const engine::LocalEngine& engine, const ReplicateOrder& order,
     if (!item.blob) {
       P2P_ASSIGN(const Link link, engine.link_of(content));
       request.link = link_for_holders(link, engine);
+      P2P_ASSIGN(const bool is_cut, has_cuts(engine, content));
+      if (is_cut) request.mark_cuts();
     }
     if (order.key.empty()) {
       request.id = request_id(content);

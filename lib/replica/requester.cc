@@ -243,6 +243,9 @@ Result<Request> Requester::next_version(const Overview& overview) {
     if (!data->items.empty()) request.items = data->items;
     if (!request.is_withdrawn()) request.link = data->link;
   }
+  // A publisher that restores a withdrawn request has no manifest at hand.
+  if (previous_ && previous_->has_cuts() && previous_->content() == request.content())
+    request.mark_cuts();
   if (change_.is_by_operator && request.content() && request.id == request_id(*request.content()))
     request.owner = "operator";
   if (has_own_id && change_.is_by_operator) request.owner = "a user on " + change_.sender;

@@ -29,6 +29,7 @@ struct WantedCopies {
   std::string content;  // its id in hex
   std::uint64_t bytes = 0;
   std::uint32_t copies = 0;  // or kAllHosts
+  bool has_cuts = false;
 };
 
 // Returns the ids among `spare` whose withdrawal gives enough hosts the space for one copy each.

@@ -183,3 +183,18 @@ TEST_CASE("the replica file comes back, and any damage is noticed") {
     REQUIRE_FALSE(decode_holder_file(ByteView(file).first(i)));
   }
 }
+
+TEST_CASE("the mark of cuts adds no element that an earlier version would drop") {
+  const Request plain = content_request(1, 2);
+  Request marked = plain;
+  marked.mark_cuts();
+  CHECK(marked.encode().size() == plain.encode().size());
+  CHECK(Request::decode(marked.encode())->has_cuts());
+  CHECK_FALSE(Request::decode(plain.encode())->has_cuts());
+  CHECK_FALSE(Request::decode(image_request(1).encode())->has_cuts());
+}
+
+TEST_CASE("agents read cuts from version 0.7 on") {
+  for (const char* version : {"0.7.0", "0.10.1", "1.0.0"}) CHECK(reads_cuts(version));
+  for (const char* version : {"", "0.6.9", "7", "a.b"}) CHECK_FALSE(reads_cuts(version));
+}

@@ -67,6 +67,18 @@ struct TestPlanner {
   Sessions up, verifying;
 };
 
+Hello hello_of_version(std::uint64_t number, std::string version) {
+  Hello made = hello(number);
+  made.version = std::move(version);
+  return made;
+}
+
+RequestPtr request_with_cuts(std::uint32_t copies) {
+  Request request = content_request(1, copies);
+  request.mark_cuts();
+  return shared(request);
+}
+
 }  // namespace
 
 TEST_CASE(
@@ -275,4 +287,49 @@ TEST_CASE("a session that breaks the order of messages is closed") {
   CHECK(test.planner.overview().hosts == 0);
   test.send(3, Query());
   CHECK_FALSE(test.planner.on_message(3, Query(), test.clock));
+}
+
+TEST_CASE("a content with cuts reaches an earlier agent only after its upgrade") {
+  TestPlanner test;
+  test.join(1, hello_of_version(1, "0.7.0"));
+  test.join(2, hello_of_version(2, "0.6.0"));
+  CHECK(test.place(shared(content_request(2, 2))) == Sessions{1, 2});
+
+  const RequestPtr request = request_with_cuts(GENERATE(2u, kAllHosts));
+  CHECK(test.place(request) == Sessions{1});
+  const Tally tally = *test.tally(request->id);
+  CHECK(tally.shortage == (request->is_for_all() ? Shortage::kNone : Shortage::kNoSpace));
+  CHECK_THAT(tally.reason, Catch::EndsWith("needs p2p 0.7.0; upgrade host2 (10.0.0.1:7947)"));
+
+  test.leave(2);
+  test.join(2, hello_of_version(2, "0.7.0"));
+  test.run(1s);
+  CHECK(test.tally(request->id)->fetching == 1);
+}
+
+TEST_CASE("a restarted planner learns of cuts from a witness that cannot read them") {
+  TestPlanner test;
+  const RequestPtr request = request_with_cuts(GENERATE(1u, kAllHosts));
+  test.join(1, hello_of_version(1, "0.6.0"), {{request}});
+  CHECK(test.run(kDefaultGrace + 1s).empty());
+  CHECK(test.tally(request->id)->shortage == Shortage::kNoSpace);
+  CHECK_THAT(test.tally(request->id)->reason, Catch::Contains("upgrade host1"));
+}
+
+TEST_CASE("a draining host keeps a content with cuts that no other agent can read") {
+  TestPlanner test;
+  Hello holder = hello_of_version(1, "0.7.0");
+  test.join(1, holder);
+  test.join(2, hello_of_version(2, "0.6.0"));
+  test.place(request_with_cuts(1));
+
+  holder.role = Role::kDraining;
+  holder.space = 0;
+  test.send(1, holder);
+  CHECK(test.run(1min, Verdict::kRelease).empty());
+  test.send(1, Ping());
+  const Handover handover = std::get<Pong>(*test.planner.poll(1)).handover;
+  CHECK(handover.remaining == 1);
+  CHECK(handover.moving == 0);
+  CHECK_THAT(handover.reason, Catch::Contains("upgrade host2"));
 }

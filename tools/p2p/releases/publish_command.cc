@@ -204,7 +204,10 @@ Result<int> seed_and_publish(const PublishOptions& options,
                              release::Publisher& publisher, NameReferences& references,
                              PublishPlan plan) {
   SeedOptions seeding = options.seed;
-  references.claim(seeding.copies, plan.change);
+  std::error_code ignored;  // seed() reports an unreadable path
+  const bool has_cuts =
+      seeding.tree.cuts_at_files && std::filesystem::is_directory(seeding.paths.front(), ignored);
+  references.claim(seeding.copies, plan.change, has_cuts);
   seeding.is_pinned_by_caller = agent && agent::knows_owners(*agent);
   const bool is_piped = seeding.paths.front() == "-";
   // Keeps seed() from choosing, and logging the reason, a second time.

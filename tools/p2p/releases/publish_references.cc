@@ -42,7 +42,7 @@ Link NameReferences::link_of(const ContentId& content) const {
   return (listed != nullptr ? *listed : Release{.content = content}).link(link_);
 }
 
-void NameReferences::claim(CopiesOptions& copies, const ListChange& change) {
+void NameReferences::claim(CopiesOptions& copies, const ListChange& change, bool has_cuts) {
   copies.owner = rules_.owner_of(rules_.next_number());
   copies.owner_key = link_.key().swarm().hex();
   copies.on_replicated = [this](const nlohmann::json& done) {
@@ -50,7 +50,7 @@ void NameReferences::claim(CopiesOptions& copies, const ListChange& change) {
     has_unowned_request_ = has_unowned_request(done);
   };
   copies.before_request = std::bind_front(&NameReferences::remember_earlier_request, this);
-  copies.free_space = std::bind_front(&NameReferences::free_space, this, change);
+  copies.free_space = std::bind_front(&NameReferences::free_space, this, change, has_cuts);
   copies_ = copies;
   rules_.wants_copies = !copies.copies.empty();
 }
@@ -67,8 +67,8 @@ void NameReferences::remember_earlier_request(const ContentId& next) {
 // Succeeds if it has withdrawn enough for the copies to fit.
 // A replica that its host has also pinned frees no space. The publisher cannot tell which one that
 // is, so on a nearly full store it may refuse a release that would just fit.
-Status NameReferences::free_space(ListChange change, const ContentId& next, std::uint64_t bytes,
-                                  const Error& shortage) {
+Status NameReferences::free_space(ListChange change, bool has_cuts, const ContentId& next,
+                                  std::uint64_t bytes, const Error& shortage) {
   // The first dry run came before the files were hashed, which may have taken long.
   change.release.content = next;
   P2P_ASSIGN(const Published plan, publisher_.dry_run(std::move(change)));
@@ -93,8 +93,8 @@ Status NameReferences::free_space(ListChange change, const ContentId& next, std:
     std::vector<OwnRequest> spare = rules_.spare_requests(own, plan, next);
     std::erase_if(spare, [&](const OwnRequest& one) { return tried.contains(one.content); });
     const auto ids = transformed(spare, [](const OwnRequest& one) { return one.row.id; });
-    const auto chosen =
-        replica::plan_withdrawals(*listing, {next.hex(), bytes, copies_order(copies_).copies}, ids);
+    const auto chosen = replica::plan_withdrawals(
+        *listing, {next.hex(), bytes, copies_order(copies_).copies, has_cuts}, ids);
     if (!chosen || (chosen->empty() && given_up_.empty())) return shortage;
     std::erase_if(
         spare, [&](const OwnRequest& one) { return std::ranges::count(*chosen, one.row.id) == 0; });

@@ -19,7 +19,7 @@ class NameReferences {
                  std::optional<agent::Client> agent, Duration stall_timeout);
 
   // Makes a request for replicas that of the release which `change` is about to publish.
-  void claim(CopiesOptions& copies, const ListChange& change);
+  void claim(CopiesOptions& copies, const ListChange& change, bool has_cuts);
   // Call it once that release is seeded. Unless it has replicas, the agent keeps the path.
   Status keep_next(const ContentId& content, const std::string& path);
 
@@ -37,7 +37,7 @@ class NameReferences {
   void renumber(const ReleaseList& after) const;
   void update_pins(const ReleaseList& after) const;
   void remember_earlier_request(const ContentId& next);
-  Status free_space(ListChange change, const ContentId& next, std::uint64_t bytes,
+  Status free_space(ListChange change, bool has_cuts, const ContentId& next, std::uint64_t bytes,
                     const Error& shortage);
   Result<bool> give_up(const OwnRequest& request, const ReleaseList& releases);
   bool request_again(const OwnRequest& request) const;

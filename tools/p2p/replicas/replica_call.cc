@@ -219,8 +219,12 @@ void CopiesProgress::on_done(const nlohmann::json& event) {
   if (json_) return print_json_event(event);
   const auto result = event.get<agent::ReplicateResult>();
   if (result.state == "withdrawn") return log_withdrawal(result);
-  if (result.complete >= result.wanted) return net::log_info(copies_text(result));
-  net::log_info(copies_text(result) + " so far; replication continues, see `p2p replicas`");
+  if (result.complete < result.wanted)
+    return net::log_info(copies_text(result) +
+                         " so far; replication continues, see `p2p replicas`");
+  net::log_info(copies_text(result));
+  // The count alone would hide the agents that `all` leaves out.
+  if (result.all && !result.reason.empty()) net::log_warn(result.name, ": ", result.reason);
 }
 
 }  // namespace p2p::cli
