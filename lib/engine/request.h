@@ -155,6 +155,7 @@ struct Request {
   // lowest upload limit and the highest download limit apply, and the engine's own always do.
   net::BandwidthLimits limits = {};
   bool verifies = false;       // rehash stored data, and repair it from peers
+  bool follows_scan = false;   // of the seeded path, whose stamps then need no check
   bool pin = false;            // never evict it
   bool is_replica = false;     // for the cluster: a URL that cannot be shared is refused
   bool is_background = false;  // with Demand::kNow: other fetches get the bandwidth first

@@ -88,8 +88,9 @@ class LocalEngine::LocalSeed : public SeedHandle {
     const auto done = [&engine = engine_, is_transient = request_.is_transient, held,
                        then](const Result<Link>& link) {
       auto next = then;
+      if (!link || !is_transient) return next(link, nullptr);
       next(link,
-           link && is_transient ? engine.open({StoredSource{link->content.hex()}}, held) : nullptr);
+           engine.open({.source = StoredSource{link->content.hex()}, .follows_scan = true}, held));
     };
     engine_.seeder_->seed(
         request_, done,

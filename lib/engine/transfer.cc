@@ -424,6 +424,11 @@ void Transfer::check_stamps() {
   if (consumers_.any(verifies) ||
       (!entry_.record.is_seeded() && entry_.problem.kind == Problem::Kind::kDamaged))
     return check();
+  const auto needs_check = [](const Consumer& each) {
+    return each.is_waiting() && !each.request.follows_scan;
+  };
+  if (entry_.record.is_seeded() && !consumers_.any(needs_check))
+    return complete_consumers(consumers_.next_number());
   storage_->check_stamps(
       entry_, net::guarded(stage_.turn(), [this, until = consumers_.next_number()](bool unchanged) {
         unchanged ? complete_consumers(until) : check();
