@@ -50,6 +50,7 @@ FetchRequest request_for(const Client& client, const engine::Request& request,
   if (!client.knows("fetch", "compare")) fetch.compare = false;
   if (!client.knows("fetch", "default_login")) fetch.default_login.clear();
   if (!client.knows("fetch", "has_fallback")) fetch.options.has_fallback = false;
+  if (!client.knows("fetch", "proven")) fetch.options.proven.reset();
   fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
   if (std::error_code ignored; fetch.only_copy && fetch.compare && client.knows("fetch", "output"))
     fetch.output = std::filesystem::absolute(request.target->output.value_or("."), ignored);
@@ -181,6 +182,7 @@ class RemoteHandle final : public CachedHandle {
     if (dump_exact(fetch).size() > limit) {
       fetch.options.present.clear();
       fetch.options.chunk_ranges.clear();
+      fetch.options.proven.reset();
     }
     if (dump_exact(fetch).size() > limit)
       return limit_error(

@@ -18,6 +18,9 @@
 
 namespace p2p {
 
+void json_fields(auto& f, MovedRange& r) { P2P_KEYS(kRequired, offset, earlier_offset, bytes); }
+void json_fields(auto& f, ProvenRanges& r) { P2P_KEYS(kRequired, earlier, ranges); }
+
 void json_fields(auto& f, UpdateCounts& r) {
   P2P_KEYS(kRequired, added, replaced, metadata, deleted);
 }
@@ -92,6 +95,7 @@ struct FetchRequest {
     parts_field(f, "present", r.present);
     f("patience", r.timeout, Presence::kOptional);
     f("chunks", r.chunk_ranges, Presence::kSparse);
+    f("proven", r.proven, Presence::kSparse);
     f("replica", r.is_replica, Presence::kSparse);
   }
 };

@@ -213,6 +213,7 @@ class TargetWriter final : public engine::ProxyHandle {
          first = missing.next_set(request_.chunk_ranges.back().second))
       request_.chunk_ranges.emplace_back(first, missing.next_clear(first));
     const UpdatePlan* const update = store_->update();
+    if (update != nullptr && request_.pin) request_.proven = update->proven_ranges();
     if (const auto open =
             update != nullptr && !request_.older
                 ? update->older_version(bytes_of_chunks(manifest->layout(), missing), request_.pin)

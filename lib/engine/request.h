@@ -16,6 +16,7 @@
 #include "content/part.h"
 #include "net/bandwidth.h"
 #include "origin/client.h"
+#include "storage/moved_ranges.h"
 #include "storage/old_contents.h"
 #include "storage/shared_files.h"
 #include "storage/store.h"
@@ -167,6 +168,8 @@ struct Request {
   // With a cache: only these ascending ranges [first, end) of chunks are fetched, since a target
   // that is updated has the others.
   std::vector<std::pair<ChunkIndex, ChunkIndex>> chunk_ranges = {};
+  // With `pin`: what the update of a target has found. A wrong claim shows when a chunk is read.
+  std::optional<ProvenRanges> proven = std::nullopt;
   // The encoded manifest of a Link, if the caller has it. No peer is asked for it then.
   std::shared_ptr<const Bytes> known_manifest = nullptr;
 

@@ -1,6 +1,26 @@
 #include "storage/moved_ranges.h"
 
+#include "crypto/digest.h"
+
 namespace p2p {
+
+ContentId id_of_hashes(const std::vector<Digest>& hashes) {
+  Hasher hasher;
+  for (const Digest& hash : hashes) hasher.update(hash.view());
+  return {hasher.finish().bytes};
+}
+
+std::vector<MovedRange> common_ranges(const std::vector<MovedRange>& own,
+                                      const std::vector<MovedRange>& claimed) {
+  std::vector<MovedRange> common;
+  for (auto a = own.begin(), b = claimed.begin(); a != own.end() && b != claimed.end();
+       a->end() < b->end() ? ++a : ++b) {
+    const std::uint64_t from = std::max(a->offset, b->offset), to = std::min(a->end(), b->end());
+    if (from < to && a->offset - a->earlier_offset == b->offset - b->earlier_offset)
+      common.push_back(a->clipped(from, to));
+  }
+  return common;
+}
 
 void append_moved(std::vector<MovedRange>& ranges, const MovedRange& next) {
   if (next.bytes == 0) return;

@@ -100,9 +100,7 @@ class PairedSource {
   }
 
   MovedRange piece_of(const FilePair& pair, ChunkIndex chunk) const {
-    const std::uint64_t from = std::max(pair.offset, layout_.offset_of(chunk));
-    return {from, pair.earlier_offset + from - pair.offset,
-            std::min(pair.end(), layout_.end_of(chunk)) - from};
+    return pair.clipped(layout_.offset_of(chunk), layout_.end_of(chunk));
   }
 
   bool is_hole(const ByteRun& run) const {

@@ -119,6 +119,7 @@ class FileSharer {
     std::unique_ptr<FileSet> files;
     std::vector<std::uint64_t> starts;
     Layout layout;
+    std::vector<MovedRange> proven = {};
   };
   // A thread's last chunk of a source; no bytes if it is corrupt.
   struct SourceChunk {
@@ -179,6 +180,8 @@ class FileSharer {
       if (!files) return false;
       opened_[&source] = {*std::move(files), entry_offsets(*source.manifest),
                           source.manifest->layout()};
+      if (job_.proven && job_.proven->earlier == id_of_hashes(source.manifest->chunk_hashes))
+        opened_[&source].proven = job_.proven->ranges;
     }
     // This host will sign the file's chunks, and any peer may have sent those of a public file.
     const Digest& key = candidate.indexed().key;
@@ -217,7 +220,7 @@ class FileSharer {
         return false;
       is_compared = true;
     }
-    if (is_compared) return true;
+    if (is_compared || !common_ranges({range}, opened_.at(from.source).proven).empty()) return true;
 
     std::vector<ChunkIndex> samples = {(first + end - 1) / 2};
     if (from.file().path != entries_[entry].path) samples.insert(samples.end(), {first, end - 1});
@@ -302,8 +305,13 @@ class FileSharer {
     std::vector<Digest> hashes(layout_.chunk_count());
     for (const auto& [source, open] : opened_) {
       if (!job_.trusts_records || !source->verified_stamps) continue;
-      const std::vector<Digest> carried = carried_hashes(
-          layout_, verified_ranges(*source), open.layout, source->manifest->chunk_hashes);
+      const std::vector<MovedRange> verified = verified_ranges(*source);
+      std::vector<Digest> carried =
+          carried_hashes(layout_, verified, open.layout, source->manifest->chunk_hashes);
+      for (const MovedRange& range : common_ranges(verified, open.proven))
+        for (auto [i, end] = layout_.chunks_within(range.offset, range.end()); i < end; ++i)
+          carried[i] = job_.manifest->chunk_hashes[i];
+
       for (ChunkIndex i = 0; i < hashes.size(); ++i) {
         if (carried[i] != job_.manifest->chunk_hashes[i]) continue;
         hashes[i] = carried[i];

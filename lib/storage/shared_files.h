@@ -40,6 +40,7 @@ struct SharingJob {
   bool links = true;  // false: the download has the files already, and needs only their hashes
   OnSuspects on_suspects = nullptr;  // gets the files of sources that fail their verification
   bool trusts_records = false;       // see share_files()
+  std::optional<ProvenRanges> proven = std::nullopt;  // these count like recorded chunks
 };
 
 // Null if nothing is shared; the download then reports any fault of the disk. Reads each shared

@@ -399,7 +399,10 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   }
   if (const auto known =
           placement_.rehashes ? std::nullopt : load_target_hashes(target_, layout_)) {
-    record.chunk_hashes = recorded_hashes(*known, layout_, trusted_stamps(record.stamps, target_));
+    unchanged_ = {id_of_hashes(known->chunk_hashes),
+                  unchanged_files(*known, trusted_stamps(record.stamps, target_))};
+    record.chunk_hashes =
+        carried_hashes(layout_, unchanged_.ranges, known->layout(), known->chunk_hashes);
     for (ChunkIndex i = 0; i < count; ++i)
       if (record.chunk_hashes[i] != Digest()) unhashed.reset(i);
   }
@@ -610,6 +613,20 @@ UpdateCounts UpdatePlan::counts() const {
     counts.deleted += line.change == Change::kDelete ? 1 : 0;
   }
   return counts;
+}
+
+std::optional<ProvenRanges> UpdatePlan::proven_ranges() const {
+  const ByteRuns present = runs_of_chunks(layout_, present_);
+  std::vector<MovedRange> ranges;
+  for (const MovedRange& range : unchanged_.ranges)
+    for (const ByteRun& run : runs_touching(present, {range.offset, range.bytes}))
+      ranges.push_back(range.clipped(run.offset, run.end()));
+  if (ranges.empty()) return std::nullopt;
+
+  std::ranges::stable_sort(ranges, std::greater(), &MovedRange::bytes);
+  ranges.resize(std::min(ranges.size(), kMaxProvenRanges));
+  std::ranges::sort(ranges, {}, &MovedRange::offset);
+  return ProvenRanges{unchanged_.earlier, std::move(ranges)};
 }
 
 OpenOldSources UpdatePlan::older_version(std::uint64_t missing_bytes, bool with_kept) const {

@@ -14,6 +14,7 @@
 
 #include "content/part.h"
 #include "storage/file_set.h"
+#include "storage/hash_record.h"
 #include "storage/old_contents.h"
 #include "storage/permissions.h"
 #include "storage/store.h"
@@ -56,6 +57,10 @@ class UpdatePlan {
   // The files that the update may replace or leave behind, as a source of moved or shifted data.
   // Null if too little is missing to pay for a search. `with_kept` adds the files that stay.
   OpenOldSources older_version(std::uint64_t missing_bytes, bool with_kept = false) const;
+
+  // The present chunks in files that are unchanged since the target's record. A store with that
+  // version need not hash them again.
+  std::optional<ProvenRanges> proven_ranges() const;
 
   // The entry must be a file or symlink; lines() has the changes of folders.
   Change change_of(std::size_t entry) const { return entries_[entry].change; }
@@ -144,6 +149,7 @@ class UpdatePlan {
   Surplus surplus_;
   std::size_t deleted_ = 0;
   Bitfield hashed_, present_;
+  ProvenRanges unchanged_;  // since the record, whether present or not
   std::unique_ptr<FileSet> files_;
 };
 

@@ -158,3 +158,10 @@ TEST_CASE("a stored file is linked unread only by a verified stamp") {
   stamps[1].inode = kSuspectInode;
   CHECK(share("suspecting", true) == std::pair(false, 77L));
 }
+
+TEST_CASE("a claimed range counts only where its bytes come from the same place") {
+  const auto common = common_ranges({{10, 0, 100}, {200, 200, 50}},
+                                    {{0, 0, 20}, {30, 20, 200}, {240, 240, UINT64_MAX}});
+  REQUIRE(common.size() == 1);
+  CHECK((common[0].offset == 30 && common[0].earlier_offset == 20 && common[0].bytes == 80));
+}

@@ -240,6 +240,8 @@ void Download::share_files() {
   SharingJob job{entry_.record.content, disk_.path(), entry_.manifest,
                  blob_ ? blob_->ids() : nullptr, evictor_->sources_for(entry_.record)};
   job.trusts_records = !blob_ && !entry_.is_repairing && !entry_.has_damaged;
+  for (const auto& consumer : consumers_.all())
+    if (consumer->request.pin && consumer->request.proven) job.proven = consumer->request.proven;
   if (blob_ && !job.ids) job.manifest = blob_->claimed();
   if (blob_ && entry_.has_damaged && entry_.proofs && entry_.manifest->entries.size() > 1)
     job.sources.insert(job.sources.begin(),

@@ -184,6 +184,15 @@ class Reads(Folders):
         os.utime(self.large, ns=(before.st_atime_ns, before.st_mtime_ns))
         self.pin()
 
+    def test_with_fixed_cuts_only_the_target_is_hashed_again(self):
+        self.cut("fixed")
+        self.pin()
+        splice(self.config, 0, 0, 1)
+        splice(self.source / "parts/30", 0, 10, 10)
+        self.assertLess(self.cost_of(self.pin)[1], 0.2)
+        for entry in self.host.run("list", "--json").json_lines():
+            self.assertFalse(self.host.run("verify", entry["id"], "--json").json_lines()[-1]["repaired"])
+
     def test_damage_that_was_linked_unread_reaches_no_copy(self):
         self.pin()
         stored = next(self.host.store.glob("contents/*/data/large"))
