@@ -98,6 +98,25 @@ Status check_chunks_named(const Manifest& manifest) {
   return {};
 }
 
+// Spares most manifests the measuring of their encoding, which takes as long as the encoding.
+bool is_surely_short(const Manifest& manifest) {
+  constexpr std::uint64_t kItemBytes = 64;  // more than the numbers of an entry, chunk or attribute
+  std::uint64_t bytes = manifest.chunk_hashes.size() * kItemBytes;
+  for (const Entry& entry : manifest.entries)
+    bytes += kItemBytes + entry.path.size() + entry.target.size();
+
+  const auto add = [&](const Metadata& each) {
+    bytes += kItemBytes;
+    for (const Xattr& xattr : each.xattrs)
+      bytes += kItemBytes + xattr.name.size() + xattr.value.size();
+  };
+  if (manifest.archive) {
+    std::ranges::for_each(manifest.archive->entries, add);
+    std::ranges::for_each(manifest.archive->folders, add);
+  }
+  return bytes < kMaxManifestBytes / 2;
+}
+
 // A '/' comes before all else, so that whatever is in a folder follows it at once.
 bool comes_before(std::string_view a, std::string_view b) {
   const auto [at_a, at_b] = std::mismatch(a.begin(), a.end(), b.begin(), b.end());
@@ -154,6 +173,7 @@ Status validate_manifest(const Manifest& manifest) {
   P2P_TRY(check_entries(manifest));
   P2P_TRY(check_chunks_named(manifest));
   if (manifest.archive) P2P_TRY(validate_archive(manifest));
+  if (is_surely_short(manifest)) return {};
   const std::uint64_t bytes = encoded_manifest_bytes(manifest);
   if (bytes > kMaxManifestBytes) return over_limit("bytes", bytes, kMaxManifestBytes);
   return {};

@@ -4,6 +4,7 @@
 #include <functional>
 
 #include "absl/strings/str_join.h"
+#include "content/byte_runs.h"
 
 namespace p2p {
 namespace {
@@ -54,6 +55,9 @@ void Part::add(const Manifest& manifest, const Part& more) {
 
 Bitfield Part::chunks(const Manifest& manifest) const {
   const Layout layout = manifest.layout();
+  if (std::ranges::find(chosen, false) == chosen.end() && !chosen.empty())
+    return Bitfield(layout.chunk_count(), true);
+
   Bitfield found(layout.chunk_count());
   std::uint64_t start = 0;
   for (std::size_t i = 0; i < chosen.size(); ++i) {
@@ -63,6 +67,15 @@ Bitfield Part::chunks(const Manifest& manifest) const {
         found.set(chunk);
     start += size;
   }
+  return found;
+}
+
+std::vector<bool> entries_in(const Manifest& manifest, const Bitfield& chunks) {
+  const ByteRuns runs = runs_of_chunks(manifest.layout(), chunks);
+  std::vector<bool> found(manifest.entries.size());
+  for (std::uint64_t i = 0, at = 0; i < found.size(); at += manifest.entries[i++].size_bytes)
+    if (const std::uint64_t size = manifest.entries[i].size_bytes; size > 0)
+      found[i] = !runs_touching(runs, {at, size}).empty();
   return found;
 }
 

@@ -39,6 +39,9 @@ struct Part {
   Bitfield chunks(const Manifest& manifest) const;
 };
 
+// For each entry: whether it has bytes in these chunks.
+std::vector<bool> entries_in(const Manifest& manifest, const Bitfield& chunks);
+
 // Everything, or nothing.
 Part whole_part(const Manifest& manifest);
 Part empty_part(const Manifest& manifest);

@@ -94,7 +94,7 @@ Result<LiveSource::Offer> LiveSource::first() {
 
   P2P_SET(selection_, PartFilter::parse(job_.part));
   const auto scan_live = [&](const auto&, const ScanOptions& options) -> Result<Scan> {
-    P2P_ASSIGN(Walked walked, walk_live(path, {how.name, true, how.tree, how.on_refused}));
+    P2P_ASSIGN(Walked walked, walk_live(path, options.walk()));
     P2P_TRY(add_vanished(walked.vanished));
     std::vector<std::string> notes = std::move(walked.notes);
 

@@ -187,7 +187,8 @@ void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& eve
       !usable)
     return later(usable.error());
   if (request.scan) {
-    Bytes encoded = encode_manifest(*request.scan->manifest);
+    Bytes encoded = std::move(request.scan->encoded);
+    if (encoded.empty()) encoded = encode_manifest(*request.scan->manifest);
     const Status served =
         serve(request, {std::move(*request.scan), std::move(encoded)}, events, later);
     return served ? void() : later(served.error());

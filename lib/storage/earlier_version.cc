@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "content/part.h"
 #include "content/path_rules.h"
 #include "content/repeats.h"
 #include "os/private_file.h"
@@ -130,12 +131,10 @@ OpenOldSources EarlierVersion::opener(const PartialFolder& partial) {
 }
 
 void save_staged_paths(const Fd& data, const Manifest& manifest, const Bitfield& chunks) {
-  const ByteRuns runs = runs_of_chunks(manifest.layout(), chunks);
+  const std::vector<bool> staged = entries_in(manifest, chunks);
   std::string text;
-  for (std::uint64_t i = 0, at = 0; i < manifest.entries.size();
-       at += manifest.entries[i++].size_bytes)
-    if (!runs_touching(runs, {at, manifest.entries[i].size_bytes}).empty())
-      text += absl::StrCat(i, "/", manifest.entries[i].path) + '\0';
+  for (std::size_t i = 0; i < staged.size(); ++i)
+    if (staged[i]) text += absl::StrCat(i, "/", manifest.entries[i].path) + '\0';
 
   unlinkat(data.get(), kStagedPaths, 0);
   const Opened file = try_open_beneath(data.get(), kStagedPaths, O_WRONLY | O_CREAT | O_EXCL, 0600);

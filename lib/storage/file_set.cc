@@ -845,12 +845,13 @@ Result<std::vector<FileStamp>> FileSet::take_stamps(const std::vector<bool>* ent
   return stamps;
 }
 
-Result<std::vector<FileStamp>> FileSet::present_stamps() const {
+Result<std::vector<FileStamp>> FileSet::present_stamps(const std::vector<bool>* entries) const {
   std::vector<FileStamp> stamps(impl_->files.size());
   P2P_ASSIGN(const auto folder, impl_->folder());
   const auto take = [&](std::size_t first, std::size_t end) -> Status {
     Looker looker = impl_->looker(*folder);
     for (std::size_t i = first; i < end; ++i) {
+      if (entries != nullptr && !(*entries)[impl_->files[i].entry]) continue;
       const auto status = impl_->stat_file(folder->get(), looker, i);
       if (!status && status.error().cause != Cause::kNotFound) return status.error();
       if (status && S_ISREG(status->st_mode)) stamps[i] = stamp_of(*status);

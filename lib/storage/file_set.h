@@ -119,7 +119,8 @@ class FileSet : public ChunkReader {
   Result<std::vector<FileStamp>> take_stamps(const std::vector<bool>* entries = nullptr) const;
 
   // The stamps of all files, with an empty one for a path that is missing or no regular file.
-  Result<std::vector<FileStamp>> present_stamps() const;
+  // `entries` is as above.
+  Result<std::vector<FileStamp>> present_stamps(const std::vector<bool>* entries = nullptr) const;
   // Opens the file that has the name now. There is no descriptor for such a path.
   Result<Opened> open_file(std::size_t file) const;
 

@@ -83,10 +83,19 @@ std::vector<Digest> recorded_hashes(const HashRecord& record, const Layout& layo
                         record.chunk_hashes);
 }
 
+FilesWithoutXattrs::FilesWithoutXattrs(const HashRecord* record) {
+  if (record == nullptr || record->no_xattrs_before_ns == 0) return;
+  files_.reserve(record->stamps.size());
+  for (const FileStamp& file : record->stamps)
+    if (file.inode != 0 && file.ctime_ns < record->no_xattrs_before_ns)
+      files_.emplace(file.inode, file.ctime_ns);
+}
+
 Bytes encode_hash_record(const HashRecord& record, const Digest& key) {
   const auto lengths = record.cuts ? record.cuts->lengths() : std::vector<std::uint32_t>();
   const std::size_t bytes = kStampsAt + record.stamps.size() * kStampBytes +
-                            record.chunk_hashes.size() * Digest::kSize + lengths.size() * 4;
+                            record.chunk_hashes.size() * Digest::kSize +
+                            (record.cuts ? lengths.size() * 4 + 8 : 0);
   const RecordKind& kind = record.cuts ? kCutHashRecord : kHashRecord;
   return wrap_record(kind, key.view(), bytes, [&](MutableBytes body) {
     put_u32(body.data() + kChunkBytesAt, record.chunk_bytes);
@@ -103,6 +112,7 @@ Bytes encode_hash_record(const HashRecord& record, const Digest& key) {
     for (const Digest& digest : record.chunk_hashes)
       at = std::copy(digest.bytes.begin(), digest.bytes.end(), at);
     for (const std::uint32_t length : lengths) put_u32(std::exchange(at, at + 4), length);
+    if (record.cuts) put_u64(at, static_cast<std::uint64_t>(record.no_xattrs_before_ns));
   });
 }
 
@@ -114,8 +124,8 @@ Result<HashRecord> decode_hash_record(ByteView bytes, const Digest& key) {
   const std::uint64_t files = get_u32(body.data() + kFilesAt);
   const std::uint64_t chunks = get_u32(body.data() + kChunksAt);
   if (files > kMaxEntries || chunks > kMaxChunks ||
-      body.size() !=
-          kStampsAt + files * kStampBytes + chunks * (Digest::kSize + (has_cuts ? 4 : 0)))
+      body.size() != kStampsAt + files * kStampBytes + chunks * Digest::kSize +
+                         (has_cuts ? chunks * 4 + 8 : 0))
     return malformed("wrong length");
   HashRecord record;
   record.chunk_bytes = get_u32(body.data() + kChunkBytesAt);
@@ -139,6 +149,7 @@ Result<HashRecord> decode_hash_record(ByteView bytes, const Digest& key) {
     std::vector<std::uint32_t> lengths(chunks);
     for (std::uint32_t& length : lengths) length = get_u32(std::exchange(at, at + 4));
     record.cuts.emplace(lengths);
+    record.no_xattrs_before_ns = static_cast<std::int64_t>(get_u64(at));
   }
   const Layout layout = record.layout();
   if (!is_valid_chunk_size(layout.chunk_bytes) || !layout.has_valid_cuts() ||

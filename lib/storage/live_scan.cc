@@ -182,19 +182,10 @@ Bitfield LiveScan::chunks_of(const std::vector<std::size_t>& files) const {
 }
 
 std::vector<std::size_t> LiveScan::in_place_within(const Bitfield& chunks) const {
+  const std::vector<bool> entries = entries_in(*manifest_, chunks);
   std::vector<std::size_t> found;
-  const Layout layout = manifest_->layout();
-  std::uint64_t end = 0;
-  ChunkIndex next = chunks.next_set(0);
-  for (std::size_t i = 0; i < files_.size() && next < chunks.size(); ++i) {
-    const std::uint64_t size = files_[i].stamp.size_bytes;
-    if (size == 0) continue;
-
-    const auto first = layout.chunk_at(end);
-    end += size;
-    if (next < first) next = chunks.next_set(first);
-    if (layout.offset_of(next) < end && files_[i].state == State::kInPlace) found.push_back(i);
-  }
+  for (std::size_t i = 0; i < files_.size(); ++i)
+    if (entries[files_[i].entry] && files_[i].state == State::kInPlace) found.push_back(i);
   return found;
 }
 
@@ -217,9 +208,13 @@ Bitfield LiveScan::drop(const std::vector<std::size_t>& files) {
 Result<std::vector<std::size_t>> LiveScan::find_changed(const Bitfield& chunks,
                                                         const HashJob& job) {
   P2P_ASSIGN(const auto reader, open_files());
-  P2P_ASSIGN(const std::vector<FileStamp> now, reader->present_stamps());
+  const std::vector<std::size_t> examined = in_place_within(chunks);
+  std::vector<bool> entries(manifest_->entries.size());
+  for (const std::size_t i : examined) entries[files_[i].entry] = true;
+  P2P_ASSIGN(const std::vector<FileStamp> now, reader->present_stamps(&entries));
+
   std::vector<std::size_t> changed, doubtful;
-  for (const std::size_t i : in_place_within(chunks)) {
+  for (const std::size_t i : examined) {
     const FileStamp& then = files_[i].stamp;
     if (!may_have_same_start(now[i], then))
       changed.push_back(i);
@@ -269,7 +264,7 @@ Result<Scan> LiveScan::hash(const ScanOptions& options, SnapshotSpace& space) {
 
   P2P_ASSIGN(Scan scan, content());
   const std::vector<FileStamp> stamps = reliable_stamps();
-  scan.record = record_of(*manifest_, stamps, stamps, walked_ns_);
+  scan.record = record_of(*manifest_, stamps, stamps, walked_ns_, devices_);
   scan.hashed_bytes = bytes_of_chunks(manifest_->layout(), unknown);
   if (options.known && options.rehashes)
     scan.suspects =

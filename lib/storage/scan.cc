@@ -10,6 +10,7 @@
 #include "content/file_cuts.h"
 #include "content/hash_chunks.h"
 #include "content/name_pattern.h"
+#include "content/part.h"
 #include "crypto/digest.h"
 #include "os/state_file.h"
 #include "storage/file_system_trust.h"
@@ -64,6 +65,17 @@ ChangedPaths compare_stamps(const Manifest& manifest, const std::vector<FileStam
     ++file;
   }
   return changed;
+}
+
+// Takes the stamps of the files in these chunks again.
+Result<std::vector<FileStamp>> restamp(const FileSet& files, const Manifest& manifest,
+                                       const Bitfield& chunks,
+                                       const std::vector<FileStamp>& before) {
+  const std::vector<bool> entries = entries_in(manifest, chunks);
+  P2P_ASSIGN(std::vector<FileStamp> now, files.present_stamps(&entries));
+  for (std::size_t i = 0, file = 0; i < entries.size(); file += manifest.entries[i++].is_file())
+    if (!entries[i] && manifest.entries[i].is_file()) now[file] = before[file];
+  return now;
 }
 
 Result<Walked> walk_as_archive(const std::vector<fs::path>& paths, const ScanOptions& options) {
@@ -165,14 +177,25 @@ Status prepare_for_hashing(Manifest& manifest, const std::string& given,
 }
 
 HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
-                     const std::vector<FileStamp>& after, std::int64_t first_look_ns) {
+                     const std::vector<FileStamp>& after, std::int64_t first_look_ns,
+                     const std::map<dev_t, fs::path>& devices) {
   for (std::size_t i = 0; i < before.size(); ++i) {
     FileStamp& stamp = before[i];
     if (stamp != after[i] || stamp.ctime_ns != after[i].ctime_ns ||
         std::max(stamp.mtime_ns, stamp.ctime_ns) > first_look_ns - kUnsettledNs)
       stamp.inode = 0;
   }
-  return {manifest.chunk_bytes, std::move(before), manifest.chunk_hashes, manifest.cuts};
+  HashRecord record{manifest.chunk_bytes, std::move(before), manifest.chunk_hashes, manifest.cuts};
+  if (!manifest.archive || !manifest.cuts) return record;
+
+  const auto has_xattrs = [](const Metadata& each) { return !each.xattrs.empty(); };
+  const auto may_lack_ctimes = [](const auto& each) {
+    return is_on_unknown_file_system(each.second);
+  };
+  if (std::ranges::none_of(manifest.archive->entries, has_xattrs) &&
+      std::ranges::none_of(devices, may_lack_ctimes))
+    record.no_xattrs_before_ns = first_look_ns - kUnsettledNs;
+  return record;
 }
 
 Bitfield take_known(Manifest& manifest, const ScanOptions& options,
@@ -202,8 +225,8 @@ Result<Scan> scan_path(const fs::path& path, const ScanOptions& options) {
 }
 
 Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& options) {
-  P2P_ASSIGN(Walked walked,
-             walk_paths(paths, {options.name, true, options.tree, options.on_refused}));
+  P2P_ASSIGN(Walked walked, walk_paths(paths, options.walk()));
+  const std::int64_t walked_ns = file_clock_ns();
   P2P_TRY(prepare_for_hashing(
       walked.manifest, paths.size() == 1 ? paths.front().string() : walked.manifest.name, options));
   auto manifest = std::make_shared<Manifest>(std::move(walked.manifest));
@@ -223,9 +246,13 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   const Status hashed = hash_readable_chunks(layout, *files, unknown, options.job, keep);
   if (!hashed && hashed.error().code != ErrorCode::kCorrupt) return hashed.error();
 
-  P2P_ASSIGN(const auto stamps_after, unknown.none() ? stamps : files->present_stamps());
+  const bool is_recent =
+      unknown.none() ||
+      (!unknown.all() && is_look_recent(stamps.size(), walked.began_ns, walked_ns));
+  P2P_ASSIGN(const auto stamps_after,
+             is_recent ? restamp(*files, *manifest, unknown, stamps) : files->present_stamps());
   ChangedPaths changed = compare_stamps(*manifest, stamps, stamps_after);
-  if (manifest->archive && unknown.count() > 0) {
+  if (manifest->archive && !is_recent) {
     const Result<Walked> again = walk_as_archive(paths, options);
     if (again) compare_archives(*manifest, again->manifest, changed);
     if (!again && changed.empty()) return again.error();
@@ -241,7 +268,7 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
       is_large_manifest(manifest->entries.size(), encoded_manifest_bytes(*manifest)))
     walked.notes.emplace_back("versions of p2p before 0.6 cannot fetch this many files");
   files->expect_stamps(stamps);  // now there are hashes to check it by
-  HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns);
+  HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns, walked.devices);
   std::vector<FileStamp> suspects;
   if (options.known && options.rehashes)
     suspects = files->suspects_in(contradicted_chunks(*options.known, *manifest, stamps));

@@ -32,6 +32,10 @@ struct ScanOptions {
   std::optional<ContentId> expected = std::nullopt;
   // Hashes all files in spite of `known`, and reports in `suspects` those that contradict it.
   bool rehashes = false;
+
+  WalkOptions walk() const {
+    return {name, true, tree, on_refused, nullptr, rehashes ? nullptr : known.get()};
+  }
 };
 
 struct Scan {
@@ -43,6 +47,7 @@ struct Scan {
   std::filesystem::path root = {};  // these two as in Walked
   FileSet::Parts parts = {};
   std::vector<FileStamp> suspects = {};  // see storage/suspects.h
+  Bytes encoded = {};                    // the manifest, if a caller has encoded it
 };
 
 // Walks (storage/walk.h) and hashes `path`, a file or a folder. Errors beside those of the walk:

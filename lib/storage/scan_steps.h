@@ -17,7 +17,8 @@ Bitfield take_known(Manifest& manifest, const ScanOptions& options,
 // The next scan may rely on the files that were the same before and after, and had been so for a
 // while at the first look.
 HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
-                     const std::vector<FileStamp>& after, std::int64_t first_look_ns);
+                     const std::vector<FileStamp>& after, std::int64_t first_look_ns,
+                     const std::map<dev_t, std::filesystem::path>& devices);
 
 // The chunks whose files look as they did for `known`, and yet have other hashes.
 Bitfield contradicted_chunks(const HashRecord& known, const Manifest& hashed,

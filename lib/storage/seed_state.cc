@@ -74,7 +74,8 @@ void save_target_hashes(const std::filesystem::path& target, const Layout& layou
 }
 
 void save_placed_hashes(const std::filesystem::path& target, const Manifest& manifest,
-                        const std::vector<FileStamp>& verified, std::vector<FileStamp> now) {
+                        const std::vector<FileStamp>& verified, std::vector<FileStamp> now,
+                        std::int64_t no_xattrs_before_ns) {
   std::size_t file = 0;
   for (const Entry& entry : manifest.entries) {
     if (!entry.is_file()) continue;
@@ -82,7 +83,8 @@ void save_placed_hashes(const std::filesystem::path& target, const Manifest& man
     ++file;
   }
   save_target_hashes(target, manifest.layout(),
-                     {manifest.chunk_bytes, std::move(now), manifest.chunk_hashes, manifest.cuts});
+                     {manifest.chunk_bytes, std::move(now), manifest.chunk_hashes, manifest.cuts,
+                      no_xattrs_before_ns});
 }
 
 }  // namespace p2p

@@ -39,6 +39,7 @@ void save_target_hashes(const std::filesystem::path& target, const Layout& layou
 // For a target that has just been given the content. A file counts if it still looks as `verified`
 // has it, where inode 0 stands for a file that must not count.
 void save_placed_hashes(const std::filesystem::path& target, const Manifest& manifest,
-                        const std::vector<FileStamp>& verified, std::vector<FileStamp> now);
+                        const std::vector<FileStamp>& verified, std::vector<FileStamp> now,
+                        std::int64_t no_xattrs_before_ns);
 
 }  // namespace p2p

@@ -97,8 +97,17 @@ Status StagedTree::reopen() {
 std::string staged_name(std::size_t entry) { return absl::StrCat(".", entry, ".p2p-staged"); }
 
 std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest) {
-  auto staged = std::make_shared<Manifest>(manifest);
-  for (std::size_t i = 0; i < staged->entries.size(); ++i) staged->entries[i].path = staged_name(i);
+  auto staged = std::make_shared<Manifest>(Manifest{manifest.root,
+                                                    manifest.name,
+                                                    manifest.chunk_bytes,
+                                                    {},
+                                                    manifest.chunk_hashes,
+                                                    manifest.archive,
+                                                    manifest.cuts});
+  staged->entries.reserve(manifest.entries.size());
+  for (const Entry& entry : manifest.entries)
+    staged->entries.push_back(
+        {entry.kind, staged_name(staged->entries.size()), entry.size_bytes, entry.target});
   return staged;
 }
 

@@ -588,7 +588,7 @@ Status Store::Impl::record_placed(const std::vector<FileStamp>& verified,
     std::this_thread::sleep_for(
         std::chrono::nanoseconds(std::min(last->ctime_ns + kStep - file_clock_ns(), kStep)));
   if (const auto& copy = options.placement.url_copy) return copy->record(*manifest, verified, now);
-  save_placed_hashes(target, *manifest, verified, now);
+  save_placed_hashes(target, *manifest, verified, now, update ? update->no_xattrs_before_ns() : 0);
   return {};
 }
 
@@ -605,7 +605,7 @@ Status Store::Impl::place_update() {
   // libfuse deletes an open file even if the rename that was to replace it fails.
   present_files->keep_no_descriptors();
   P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job));
-  P2P_ASSIGN(auto stamps, present_files->take_stamps(&update->part().chosen));
+  P2P_ASSIGN(auto stamps, placed_stamps(*update, *present_files));
   P2P_ASSIGN(verified, check_kept_files(*update, std::move(verified), stamps));
   if (has_outdated_part_record()) {
     const bool is_inside = is_mount_point(AT_FDCWD, target);

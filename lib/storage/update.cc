@@ -240,6 +240,21 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
   return changed.sync(plan.root().get(), plan.shown_root());
 }
 
+Result<std::vector<FileStamp>> placed_stamps(const UpdatePlan& plan, const FileSet& target) {
+  if (!plan.is_recent()) return target.take_stamps(&plan.part().chosen);
+
+  const std::vector<Entry>& entries = plan.manifest().entries;
+  std::vector<bool> examined = plan.part().chosen;
+  for (std::size_t i = 0; i < entries.size(); ++i)
+    if (plan.change_of(i) == Change::kNone && plan.is_settled(i)) examined[i] = false;
+
+  P2P_ASSIGN(std::vector<FileStamp> stamps, target.take_stamps(&examined));
+  for (std::size_t i = 0, file = 0; i < entries.size(); file += entries[i++].is_file())
+    if (entries[i].is_file() && examined[i] != plan.part().chosen[i])
+      stamps[file] = stamp_of(plan.found(i));
+  return stamps;
+}
+
 Result<std::vector<FileStamp>> check_kept_files(const UpdatePlan& plan,
                                                 std::vector<FileStamp> staged,
                                                 const std::vector<FileStamp>& placed) {

@@ -31,6 +31,9 @@ Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan);
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
                     RestoreJob& job);
 
+// The stamps of the updated `target`. While the plan is recent, kept files are not examined again.
+Result<std::vector<FileStamp>> placed_stamps(const UpdatePlan& plan, const FileSet& target);
+
 // Takes the stamps of the staged files and those of the updated target, as FileSet::take_stamps()
 // gives them, and returns the `verified` of save_placed_hashes(). kCorrupt if a file that the plan
 // keeps is not the one that was hashed.

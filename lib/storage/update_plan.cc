@@ -104,10 +104,23 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   plan->starts_ = entry_offsets(content);
   plan->began_ns_ = file_clock_ns();
   P2P_TRY(plan->open_root(target));
-  P2P_TRY(plan->look_at_entries());
+  const auto record =
+      options.placement.rehashes ? std::nullopt : load_target_hashes(target, plan->layout_);
+  const HashRecord* const known = record ? &*record : nullptr;
+
+  // The search for the surplus cannot use several threads, so it runs beside the other.
+  const bool deletes =
+      options.placement.deletes && content.root == Manifest::Root::kFolder && plan->root_;
+  Status looked;
+  Result<Surplus> surplus = Surplus();
+  for_each_index(0, deletes ? 2 : 1, [&](std::size_t job) {
+    if (job == 0) looked = plan->look_at_entries(known);
+    if (job == 1) surplus = plan->search_surplus();
+    return true;
+  });
+  P2P_TRY(looked);
   P2P_TRY(plan->look_at_folders());
-  if (options.placement.deletes && content.root == Manifest::Root::kFolder && plan->root_)
-    P2P_SET(plan->surplus_, plan->search_surplus());
+  P2P_SET(plan->surplus_, std::move(surplus));
   const std::uint64_t limit = options.placement.max_deletes;
   const std::size_t gone = copy != nullptr && limit != UINT64_MAX ? copy->deleted() : 0;
   if (const auto& all = plan->surplus_.all; !all.empty() && gone + all.size() > limit)
@@ -116,7 +129,7 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
                        ", but --max-delete is ", limit, gone == 0 ? "; nothing was changed" : "",
                        ". --dry-run lists them");
   P2P_TRY(plan->check_obstacles());
-  P2P_TRY(plan->hash_files(options.resume_job));
+  P2P_TRY(plan->hash_files(known, options.resume_job));
   plan->mark_missing_chunks();
   if (plan->undecided_chunks().none()) plan->settle_links();
   P2P_TRY(plan->check_obstacles());
@@ -243,25 +256,34 @@ bool UpdatePlan::is_mounted_over(std::string_view path) const {
   });
 }
 
-Status UpdatePlan::look_at_entries() {
+Status UpdatePlan::look_at_entries(const HashRecord* known) {
+  const FilesWithoutXattrs plain(known);
   entries_.resize(manifest_->entries.size());
-  return in_batches(entries_.size(), [this](std::size_t first, std::size_t end) -> Status {
+  const auto look = [&](std::size_t first, std::size_t end) -> Status {
     FolderCursor cursor(root_.get());
     for (std::size_t i = first; i < end; ++i) {
       if (manifest_->entries[i].kind == Entry::Kind::kEmptyFolder) continue;
       // The other files count only for the chunks that they share with chosen ones.
-      const Status looked = look_at_entry(cursor, i);
+      const Status looked = look_at_entry(cursor, i, plain);
       if (part_.chosen[i])
         P2P_TRY(looked);
       else
         entries_[i].change = Change::kNone;
     }
     return {};
-  });
+  };
+  P2P_TRY(in_batches(entries_.size(), look));
+
+  looked_ns_ = file_clock_ns();
+  const bool has_ctimes = mounts_.empty() && !is_on_unknown_file_system(target_);
+  if (restores_ && has_ctimes && std::ranges::none_of(entries_, &Found::has_xattrs))
+    no_xattrs_before_ns_ = began_ns_ - kUnsettledNs;
+  return {};
 }
 
 // Leaves kNone for a file whose bytes may be right.
-Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
+Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index,
+                                 const FilesWithoutXattrs& plain) {
   const Entry& entry = manifest_->entries[index];
   const std::string& path = path_of(index);
   const std::string name = name_part(path);
@@ -273,17 +295,18 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
     return is_missing_or_other(errno) ? Status() : system_error("stat", shown_root_ / path, errno);
   found.change = Change::kReplace;
   const bool keeps_acl = keeps_groups(placement_) && (restores_ || rules_.policy.inherits);
-  const bool has_xattrs =
-      (restores_ || keeps_acl) && S_ISREG(found.status.st_mode) &&
+  const bool needs_xattrs = (restores_ || keeps_acl) && S_ISREG(found.status.st_mode);
+  found.has_xattrs =
+      needs_xattrs && !plain.contains(stamp_of(found.status)) &&
       !lacks_xattrs(shown_root_.empty() ? path : absl::StrCat(shown_root_.native(), "/", path));
-  if (keeps_acl && has_xattrs) {
+  if (keeps_acl && found.has_xattrs) {
     P2P_ASSIGN(const std::string acl, read_acl(folder, name, shown_root_ / path));
     found.has_acl = !acl.empty();
   }
   if (entry.is_file() ? !has_size(found.status, entry) : !links_to(folder, name, entry.target))
     return {};
   if (restores_) {
-    const bool opens = entry.is_file() && (has_xattrs || !is_own_and_readable(found.status));
+    const bool opens = entry.is_file() && (found.has_xattrs || !is_own_and_readable(found.status));
     const Opened file = opens ? try_open_beneath(folder, name, O_RDONLY, 0) : Opened();
     if (opens && !file.fd) return {};
     P2P_ASSIGN(const Metadata metadata,
@@ -366,14 +389,15 @@ void UpdatePlan::for_files_in(ChunkIndex chunk, Each each) const {
   }
 }
 
-Status UpdatePlan::hash_files(const HashJob& job) {
+Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
   const ChunkIndex count = layout_.chunk_count();
   present_ = Bitfield(count);
   if (!root_) return {};
   P2P_ASSIGN(Fd root, duplicate(root_, shown_root_));
   files_ = FileSet::open_at(manifest_, std::move(root), name_, target_, FileSet::Mode::kRead);
   // `record` has the content's sizes, and inode 0 for a file that it says nothing about.
-  HashRecord record{layout_.chunk_bytes, {}, std::vector<Digest>(count), layout_.cuts};
+  HashRecord record{
+      layout_.chunk_bytes, {}, std::vector<Digest>(count), layout_.cuts, no_xattrs_before_ns_};
   std::vector<FileStamp> stamps;
   stamps.reserve(entries_.size());
   record.stamps.reserve(entries_.size());
@@ -397,8 +421,7 @@ Status UpdatePlan::hash_files(const HashJob& job) {
         unhashed.reset(i);
     });
   }
-  if (const auto known =
-          placement_.rehashes ? std::nullopt : load_target_hashes(target_, layout_)) {
+  if (known != nullptr) {
     unchanged_ = {id_of_hashes(known->chunk_hashes),
                   unchanged_files(*known, trusted_stamps(record.stamps, target_))};
     record.chunk_hashes =
@@ -431,7 +454,11 @@ Status UpdatePlan::hash_files(const HashJob& job) {
       });
     report_suspects(files_->suspects_in(differing));
   }
-  if (!unhashed.none()) save_target_hashes(target_, layout_, record);
+  // The commit saves a record too, so a little hashing is not worth one of many files.
+  const bool is_worth_saving =
+      present_.all() || entries_.size() < kMinEntriesForOneLook ||
+      bytes_of_chunks(layout_, unhashed) > entries_.size() * sizeof(FileStamp);
+  if (!unhashed.none() && is_worth_saving) save_target_hashes(target_, layout_, record);
   return {};
 }
 

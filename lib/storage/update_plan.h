@@ -70,6 +70,10 @@ class UpdatePlan {
   const struct stat& found(std::size_t entry) const { return entries_[entry].status; }
   // Whether any write to the file since then has changed its stamp.
   bool is_settled(std::size_t entry) const;
+  // See is_look_recent().
+  bool is_recent() const { return is_look_recent(entries_.size(), began_ns_, looked_ns_); }
+  // For the HashRecord of the updated target.
+  std::int64_t no_xattrs_before_ns() const { return no_xattrs_before_ns_; }
   // Without those that other file systems are mounted on.
   const std::vector<ContentFolder>& folders() const { return folders_; }
   const Surplus& surplus() const { return surplus_; }
@@ -104,17 +108,18 @@ class UpdatePlan {
     std::string difference;  // in its metadata
     Change change = Change::kNone;
     bool has_acl = false;  // only set if groups are kept
+    bool has_xattrs = false;
   };
 
   UpdatePlan() = default;
   Status open_root(const std::filesystem::path& target);
-  Status look_at_entries();
-  Status look_at_entry(FolderCursor& cursor, std::size_t entry);
+  Status look_at_entries(const HashRecord* known);
+  Status look_at_entry(FolderCursor& cursor, std::size_t entry, const FilesWithoutXattrs& plain);
   Status look_at_folders();
   Status plan_metadata(ContentFolder& folder, int fd, const struct stat& status,
                        const std::string& shown);
   Permissions permissions_of(std::size_t entry) const;
-  Status hash_files(const HashJob& job);
+  Status hash_files(const HashRecord* known, const HashJob& job);
   void mark_missing_chunks();
   bool has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const;
   bool opens(std::size_t entry) const;
@@ -134,8 +139,8 @@ class UpdatePlan {
   std::filesystem::path target_, shown_root_;
   std::string name_;  // of a single file
   Fd root_;
-  std::int64_t began_ns_ = 0;                  // since 1970
-  std::vector<std::filesystem::path> mounts_;  // relative to root_
+  std::int64_t began_ns_ = 0, looked_ns_ = 0, no_xattrs_before_ns_ = 0;  // since 1970
+  std::vector<std::filesystem::path> mounts_;                            // relative to root_
   Part part_;
   std::vector<Found> entries_;
   std::vector<std::uint64_t> starts_;  // of each entry within the content

@@ -207,7 +207,14 @@ void reorder(std::vector<Item>& items, const std::vector<std::uint32_t>& order) 
 class Walk {
  public:
   Walk(const WalkOptions& options, NamePatterns excludes)
-      : options_(options), excludes_(std::move(excludes)), report_(options.on_refused) {}
+      : options_(options), excludes_(std::move(excludes)), report_(options.on_refused) {
+    // Some to spare, since growing copies them all.
+    const std::size_t expected =
+        options.known != nullptr ? options.known->stamps.size() * 9 / 8 : 0;
+    entries_.reserve(expected);
+    stamps_.reserve(expected);
+    if (options.tree.archive) metadata_.reserve(expected);
+  }
 
   // The one file or folder of a content.
   Status add_root(const fs::path& root, Manifest& manifest) {
@@ -307,7 +314,7 @@ class Walk {
       child.usable = io_error(child.shown, " has data but no size; save it with cat first");
 
     if (!options_.tree.archive) return;
-    if (lacks_xattrs(child.shown))
+    if (without_xattrs_.contains(stamp_of(child.status)) || lacks_xattrs(child.shown))
       child.metadata = read_metadata(-1, child.status, {});
     else if (const Fd file = open())
       child.metadata = read_metadata(file.get(), child.status, child.shown);
@@ -527,6 +534,7 @@ class Walk {
   std::size_t found() const { return entries_.size() + report_.refused(); }
 
   const WalkOptions& options_;
+  const FilesWithoutXattrs without_xattrs_{options_.known};
   NamePatterns excludes_;
   WalkReport report_;
   std::vector<Entry> entries_;

@@ -10,6 +10,7 @@
 #include "content/excludes.h"
 #include "content/manifest.h"
 #include "storage/file_set.h"
+#include "storage/hash_record.h"
 
 namespace p2p {
 
@@ -24,6 +25,7 @@ struct WalkOptions {
   OnRefused on_refused = nullptr;
   // The content that the path should hold. Its files are never skipped as placeholders.
   const Manifest* expected = nullptr;
+  const HashRecord* known = nullptr;  // see FilesWithoutXattrs
 };
 
 struct Walked {

@@ -165,3 +165,10 @@ TEST_CASE("a claimed range counts only where its bytes come from the same place"
   REQUIRE(common.size() == 1);
   CHECK((common[0].offset == 30 && common[0].earlier_offset == 20 && common[0].bytes == 80));
 }
+
+TEST_CASE("only brief work on many files goes without a second look") {
+  const std::int64_t now = file_clock_ns(), earlier = now - 2 * kUnsettledNs;
+  CHECK(is_look_recent(kMinEntriesForOneLook, 0, earlier));
+  CHECK_FALSE(is_look_recent(kMinEntriesForOneLook, earlier, earlier));
+  CHECK_FALSE(is_look_recent(kMinEntriesForOneLook - 1, 0, now));
+}

@@ -153,6 +153,33 @@ class Names(Hosts, Copies):
         self.assert_harmless(verify)
 
 
+class ManyFiles(Copies):
+    def test_the_shortcuts_for_unchanged_files_hide_no_change(self):
+        self.env["XDG_STATE_HOME"] = str(self.folder / "state")
+        for number in range(10_000):
+            (self.source / f"sub/{number}").write_text("first")
+        copy = self.hosts / "a/model"
+        for _ in range(2):
+            splice(self.source / "sub/token", 0, 0, 1)
+            self.cp("model", "a:", "--update")
+            time.sleep(SETTLE_SECONDS)
+
+        try:
+            os.setxattr(self.source / "sub/1", "user.note", b"new")
+        except OSError as why:
+            self.skipTest(f"no extended attributes: {why}")
+        os.setxattr(copy / "sub/2", "user.note", b"stray")
+        for path in (self.source / "sub/3", copy / "sub/4"):
+            before = path.stat()
+            path.write_text("other")
+            os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+        time.sleep(SETTLE_SECONDS)
+        for _ in range(2):
+            self.cp("model", "a:", "--update")
+            self.assert_same(self.source, copy)
+            self.assertEqual((os.getxattr(copy / "sub/1", "user.note"), os.listxattr(copy / "sub/2")), (b"new", []))
+
+
 class Reads(Folders):
     def setUp(self):
         super().setUp()

@@ -129,7 +129,8 @@ void CopySources::serve(Source& source, Result<Offer> offer) {
   engine::SeedRequest request{.paths = {copy::expand_home(source.job.path)},
                               .name = manifest->name,
                               .tree = source.job.tree};
-  request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, secret_};
+  offer->scan.encoded = encode_manifest(*manifest);
+  request.link = Link{content_id_of(offer->scan.encoded), {}, {}, secret_};
   request.scan = std::make_shared<Scan>(std::move(offer->scan));
 
   engine::SeedEvents events;

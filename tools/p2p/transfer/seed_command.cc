@@ -114,7 +114,8 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
     if (options.paths.size() > 1)
       net::log_info("these ", options.paths.size(), " paths are seeded as one folder, ",
                     manifest.name);
-    request.link.emplace().content = content_id_of(encode_manifest(manifest));
+    request.scan->encoded = encode_manifest(manifest);
+    request.link.emplace().content = content_id_of(request.scan->encoded);
     P2P_ASSIGN(state, load_seed_state(request.link->content));
     if (network.cluster_keys.empty()) request.link->secret = state->secret;
     if (any_port) network.preferred_port = state->port;
