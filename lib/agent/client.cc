@@ -19,7 +19,7 @@
 #include "net/stepped_loop.h"
 #include "os/descriptor_passing.h"
 #include "os/state_folder.h"
-#include "storage/suspects.h"
+#include "storage/records/suspects.h"
 
 namespace p2p::agent {
 namespace {

@@ -65,8 +65,8 @@ inline constexpr std::string_view kGrantPortScheme = "tcp://";
 // Cheap to copy; holds no connection.
 class Client {
  public:
-  // Asks the agent at `socket` for its status, and exchanges suspect files (storage/suspects.h)
-  // with it. Blocks. kUnreachable if none answers there.
+  // Asks the agent at `socket` for its status, and exchanges suspect files
+  // (storage/records/suspects.h) with it. Blocks. kUnreachable if none answers there.
   static Result<Client> at(const std::filesystem::path& socket);
 
   // The same for an agent's grant port (agent/grant_service.h). Retries for `timeout`, or for ever

@@ -9,9 +9,9 @@
 #include "absl/strings/str_cat.h"
 #include "content/chunk_proofs.h"
 #include "content/zeros.h"
-#include "storage/file_set.h"
-#include "storage/journal.h"
-#include "storage/shared_files.h"
+#include "storage/download/journal.h"
+#include "storage/files/file_set.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::agent {
 namespace {

@@ -22,9 +22,9 @@
 #include "os/on_threads.h"
 #include "os/private_file.h"
 #include "os/resources.h"
-#include "storage/file_set.h"
-#include "storage/part_record.h"
-#include "storage/place.h"
+#include "storage/download/part_record.h"
+#include "storage/download/place.h"
+#include "storage/files/file_set.h"
 
 namespace p2p::agent {
 namespace {

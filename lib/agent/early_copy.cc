@@ -11,8 +11,8 @@
 #include "engine/storage.h"
 #include "os/disk_space.h"
 #include "os/reflink.h"
-#include "storage/journal.h"
-#include "storage/url_copy.h"
+#include "storage/download/journal.h"
+#include "storage/records/url_copy.h"
 
 namespace p2p::agent {
 namespace {

@@ -12,7 +12,7 @@
 #include "net/log.h"
 #include "os/private_file.h"
 #include "os/remove_tree.h"
-#include "storage/partial_folder.h"
+#include "storage/download/partial_folder.h"
 
 namespace p2p::agent {
 namespace {

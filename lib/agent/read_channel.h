@@ -17,7 +17,7 @@
 #include "content/byte_source.h"
 #include "engine/request.h"
 #include "os/rooted.h"
-#include "storage/old_contents.h"
+#include "storage/reuse/old_contents.h"
 
 namespace p2p::agent {
 

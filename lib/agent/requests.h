@@ -102,8 +102,8 @@ struct VerifyRequest {
   friend void json_fields(auto& f, VerifyRequest& r) { P2P_KEYS(kRequired, id, timeout); }
 };
 
-// Merges the command's suspect files (storage/suspects.h) with the agent's. The response has the
-// agent's under the same key.
+// Merges the command's suspect files (storage/records/suspects.h) with the agent's. The response
+// has the agent's under the same key.
 struct SuspectsRequest {
   static constexpr const char* kOp = "suspects";
   std::string list;  // encoded, in hexadecimal

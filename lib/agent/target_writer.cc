@@ -11,8 +11,8 @@
 #include "net/log.h"
 #include "os/disk_space.h"
 #include "os/state_file.h"
-#include "storage/place.h"
-#include "storage/update_plan.h"
+#include "storage/download/place.h"
+#include "storage/update/update_plan.h"
 
 namespace p2p::agent {
 namespace {

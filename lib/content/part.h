@@ -51,7 +51,7 @@ Result<Part> choose_part(const Manifest& manifest, const PartPatterns& patterns)
 
 // These functions verify a part in place. A chunk that the part has whole is checked by its
 // hash. One that also holds files that were not fetched cannot be: the record of a part
-// (storage/part_record.h) has a hash of what each fetch has in such chunks, its ends.
+// (storage/download/part_record.h) has a hash of what each fetch has in such chunks, its ends.
 
 // The chunks that hold anything else.
 Bitfield chunks_of_others(const Manifest& manifest, const Part& part);

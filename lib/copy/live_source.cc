@@ -10,7 +10,7 @@
 #include "net/log.h"
 #include "os/state_file.h"
 #include "os/temp_folder.h"
-#include "storage/folders.h"
+#include "storage/files/folders.h"
 
 namespace p2p::copy {
 namespace {

@@ -7,7 +7,7 @@
 #include <set>
 
 #include "copy/messages.h"
-#include "storage/live_scan.h"
+#include "storage/scan/live_scan.h"
 
 namespace p2p::copy {
 

@@ -11,9 +11,9 @@
 #include "os/disk_space.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
-#include "storage/file_system_trust.h"
-#include "storage/folders.h"
-#include "storage/partial_folder.h"
+#include "storage/download/partial_folder.h"
+#include "storage/files/file_system_trust.h"
+#include "storage/files/folders.h"
 
 namespace p2p::copy {
 namespace {

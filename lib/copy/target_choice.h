@@ -2,7 +2,7 @@
 #pragma once
 
 #include "copy/messages.h"
-#include "storage/update_plan.h"
+#include "storage/update/update_plan.h"
 
 namespace p2p::copy {
 

@@ -12,7 +12,7 @@
 #include "engine/cache/entry_record.h"
 #include "engine/network_config.h"
 #include "engine/request.h"
-#include "storage/shared_files.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::engine {
 

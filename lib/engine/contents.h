@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "engine/transfer.h"
-#include "storage/shared_files.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::engine {
 

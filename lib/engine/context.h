@@ -11,7 +11,7 @@
 #include "engine/seed.h"
 #include "net/loop.h"
 #include "origin/client.h"
-#include "storage/suspects.h"
+#include "storage/records/suspects.h"
 
 namespace p2p::engine {
 

@@ -8,7 +8,7 @@
 
 #include "base/time.h"
 #include "crypto/sha256.h"
-#include "storage/update_counts.h"
+#include "storage/update/update_counts.h"
 
 namespace p2p::engine {
 

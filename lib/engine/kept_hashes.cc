@@ -3,8 +3,8 @@
 #include "base/units.h"
 #include "crypto/digest.h"
 #include "net/log.h"
-#include "storage/seed_state.h"
-#include "storage/suspects.h"
+#include "storage/records/seed_state.h"
+#include "storage/records/suspects.h"
 
 namespace p2p::engine {
 namespace {

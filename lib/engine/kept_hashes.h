@@ -1,7 +1,7 @@
 // Scans that hash only what has changed, by the hashes in the user's state folder.
 #pragma once
 
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 
 namespace p2p::engine {
 

@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "storage/store.h"
+#include "storage/download/store.h"
 
 namespace p2p::engine {
 

@@ -5,7 +5,7 @@
 #include "net/log.h"
 #include "origin/url.h"
 #include "origin/web.h"
-#include "storage/url_copy.h"
+#include "storage/records/url_copy.h"
 
 namespace p2p::engine {
 

@@ -16,10 +16,10 @@
 #include "content/part.h"
 #include "net/bandwidth.h"
 #include "origin/client.h"
-#include "storage/moved_ranges.h"
-#include "storage/old_contents.h"
-#include "storage/shared_files.h"
-#include "storage/store.h"
+#include "storage/download/store.h"
+#include "storage/records/moved_ranges.h"
+#include "storage/reuse/old_contents.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::origin {
 struct Caller;

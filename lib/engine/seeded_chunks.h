@@ -2,14 +2,14 @@
 //
 // Peers verify what they receive, and a seeded path is never repaired, so uploads are not hashed at
 // first. That changes once a peer or another part of p2p has reported corrupt data. A report may be
-// false, so only this host's own hash makes a file a suspect (storage/suspects.h).
+// false, so only this host's own hash makes a file a suspect (storage/records/suspects.h).
 #pragma once
 
 #include <atomic>
 #include <memory>
 
 #include "content/verified_chunks.h"
-#include "storage/suspects.h"
+#include "storage/records/suspects.h"
 
 namespace p2p::engine {
 

@@ -15,7 +15,7 @@
 #include "net/log.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 
 namespace p2p::engine {
 

@@ -2,8 +2,8 @@
 
 #include "net/log.h"
 #include "os/temp_folder.h"
-#include "storage/place.h"
-#include "storage/update_plan.h"
+#include "storage/download/place.h"
+#include "storage/update/update_plan.h"
 
 namespace p2p::engine {
 namespace {

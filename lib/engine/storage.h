@@ -14,7 +14,7 @@
 #include "engine/cache_entry.h"
 #include "engine/engine.h"
 #include "net/loop.h"
-#include "storage/store.h"
+#include "storage/download/store.h"
 
 namespace p2p::engine {
 

@@ -6,7 +6,7 @@
 
 #include "engine/cache/catalog.h"
 #include "engine/cache_entry.h"
-#include "storage/file_source.h"
+#include "storage/reuse/file_source.h"
 
 namespace p2p::engine {
 

@@ -17,7 +17,7 @@
 #include "net/jobs.h"
 #include "net/log.h"
 #include "os/state_file.h"
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 
 namespace p2p::engine {
 namespace {

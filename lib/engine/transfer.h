@@ -87,7 +87,7 @@ class Transfer final : private Steps {
   void check_files();
   // Rehashes a served content, and repairs it from peers.
   void verify();
-  // The saved stamps no longer vouch for one of its files; see storage/suspects.h.
+  // The saved stamps no longer vouch for one of its files; see storage/records/suspects.h.
   void on_suspected();
   // Stops serving a `--copy none` target if the error proves that it is gone or has changed.
   void on_target_failed(const Error& why);

@@ -6,7 +6,7 @@
 #include <algorithm>
 
 #include "os/rooted.h"
-#include "storage/open_files.h"
+#include "storage/files/open_files.h"
 
 namespace p2p::net {
 namespace {

@@ -20,7 +20,7 @@
 #include "content/manifest.h"
 #include "crypto/channel.h"
 #include "net/wire_message.h"
-#include "storage/reuse_plan.h"
+#include "storage/reuse/reuse_plan.h"
 
 namespace p2p::net {
 

@@ -12,7 +12,7 @@
 #include "net/log.h"
 #include "os/remove_tree.h"
 #include "os/state_file.h"
-#include "storage/part_record.h"
+#include "storage/download/part_record.h"
 
 namespace p2p::release {
 namespace {

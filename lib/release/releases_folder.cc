@@ -21,10 +21,10 @@
 #include "os/mounts.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
-#include "storage/file_set.h"
-#include "storage/hash_record.h"
-#include "storage/part_record.h"
-#include "storage/suspects.h"
+#include "storage/download/part_record.h"
+#include "storage/files/file_set.h"
+#include "storage/records/hash_record.h"
+#include "storage/records/suspects.h"
 
 namespace p2p::release {
 namespace {

@@ -90,7 +90,7 @@ void record_installation(const ReleasesFolder& folder, const ContentId& id,
 void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
                            const Manifest& manifest);
 
-// Whether one of its installed files was reported as corrupt; see storage/suspects.h.
+// Whether one of its installed files was reported as corrupt; see storage/records/suspects.h.
 bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id);
 
 // Whether a file is missing, or has another size, time or inode than at its installation. Reads no

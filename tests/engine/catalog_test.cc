@@ -7,7 +7,7 @@
 
 #include "crypto/digest.h"
 #include "engine/cache/cache.h"
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;

@@ -16,7 +16,7 @@
 #include "engine/network.h"
 #include "engine/seeder.h"
 #include "net/log.h"
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 #include "tests/engine/reads.h"
 #include "tests/support/temp_folder.h"
 

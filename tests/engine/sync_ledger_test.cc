@@ -2,7 +2,7 @@
 
 #include <catch2/catch.hpp>
 
-#include "storage/sync_rule.h"
+#include "storage/update/sync_rule.h"
 
 namespace p2p::engine::sync_ledger_test {
 namespace {

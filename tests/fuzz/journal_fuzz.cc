@@ -8,7 +8,7 @@
 
 #include "base/check.h"
 #include "crypto/digest.h"
-#include "storage/journal.h"
+#include "storage/download/journal.h"
 
 namespace {
 

@@ -7,7 +7,7 @@
 #include "content/checked_record.h"
 #include "content/object_table.h"
 #include "origin/object_checksums.h"
-#include "storage/file_index.h"
+#include "storage/records/file_index.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const p2p::Bytes bytes(data, data + size), subject(32);

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "content/name_pattern.h"
-#include "storage/part_record.h"
+#include "storage/download/part_record.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view given = p2p::text_of(p2p::ByteView(data, size));

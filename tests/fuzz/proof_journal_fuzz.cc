@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "content/checked_record.h"
-#include "storage/journal.h"
+#include "storage/download/journal.h"
 
 namespace {
 

@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "content/checked_record.h"
 #include "crypto/digest.h"
-#include "storage/suspects.h"
+#include "storage/records/suspects.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   constexpr p2p::RecordKind kKind{"list", {'p', '2', 'p', 'u'}, 1, "something else"};

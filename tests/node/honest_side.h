@@ -10,7 +10,7 @@
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
 #include "net/log.h"
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 #include "tests/support/file_text.h"
 #include "tests/support/temp_folder.h"
 

@@ -3,7 +3,7 @@
 #include <future>
 
 #include "net/transport.h"
-#include "storage/open_files.h"
+#include "storage/files/open_files.h"
 #include "tests/net/content_io.h"
 #include "tests/node/honest_side.h"
 

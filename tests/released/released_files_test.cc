@@ -12,8 +12,8 @@
 #include "crypto/digest.h"
 #include "crypto/keyring.h"
 #include "engine/cache/catalog.h"
-#include "storage/hash_cache.h"
-#include "storage/journal.h"
+#include "storage/download/journal.h"
+#include "storage/records/hash_cache.h"
 #include "tests/support/temp_folder.h"
 #include "tracker/store_record.h"
 

@@ -1,9 +1,9 @@
-#include "storage/changing_file.h"
+#include "storage/scan/changing_file.h"
 
 #include <catch2/catch.hpp>
 
-#include "storage/surplus.h"
-#include "storage/write_watch.h"
+#include "storage/scan/write_watch.h"
+#include "storage/update/surplus.h"
 
 using namespace p2p;
 

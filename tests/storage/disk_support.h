@@ -13,8 +13,8 @@
 
 #include "base/random.h"
 #include "crypto/digest.h"
-#include "storage/scan.h"
-#include "storage/store.h"
+#include "storage/download/store.h"
+#include "storage/scan/scan.h"
 #include "tests/support/file_text.h"
 #include "tests/support/temp_folder.h"
 

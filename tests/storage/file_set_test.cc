@@ -1,5 +1,5 @@
 // Sources that are read while somebody changes them, and how chunks lie over files.
-#include "storage/file_set.h"
+#include "storage/files/file_set.h"
 
 #include <malloc.h>
 #include <sys/resource.h>
@@ -8,7 +8,7 @@
 #include <catch2/catch.hpp>
 
 #include "os/mounts.h"
-#include "storage/open_files.h"
+#include "storage/files/open_files.h"
 #include "tests/storage/disk_support.h"
 #include "tests/support/child.h"
 #include "tests/support/failing_stats.h"

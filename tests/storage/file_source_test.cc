@@ -1,4 +1,4 @@
-#include "storage/file_source.h"
+#include "storage/reuse/file_source.h"
 
 #include <catch2/catch.hpp>
 

@@ -1,5 +1,5 @@
 // What a second scan hashes again, and what becomes of records on disk.
-#include "storage/hash_cache.h"
+#include "storage/records/hash_cache.h"
 
 #include <sys/stat.h>
 #include <sys/wait.h>

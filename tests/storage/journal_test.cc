@@ -1,4 +1,4 @@
-#include "storage/journal.h"
+#include "storage/download/journal.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>

@@ -1,4 +1,4 @@
-#include "storage/live_scan.h"
+#include "storage/scan/live_scan.h"
 
 #include <catch2/catch.hpp>
 #include <fstream>

@@ -1,4 +1,4 @@
-#include "storage/permissions.h"
+#include "storage/update/permissions.h"
 
 #include <catch2/catch.hpp>
 

@@ -1,5 +1,5 @@
 // Where a fetched content goes, and volumes, which are filled and not replaced.
-#include "storage/place.h"
+#include "storage/download/place.h"
 
 #include <catch2/catch.hpp>
 

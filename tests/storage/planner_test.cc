@@ -1,8 +1,8 @@
-#include "storage/planner.h"
+#include "storage/reuse/planner.h"
 
 #include <catch2/catch.hpp>
 
-#include "storage/shared_files.h"
+#include "storage/reuse/shared_files.h"
 #include "tests/storage/update_support.h"
 
 using namespace p2p;

@@ -4,7 +4,7 @@
 #include <set>
 
 #include "base/random.h"
-#include "storage/repeat_plan.h"
+#include "storage/reuse/repeat_plan.h"
 #include "tests/content/memory_content.h"
 
 using namespace p2p;

@@ -1,7 +1,7 @@
 // What is found of a new content in older ones, and what is made of it.
 #include <catch2/catch.hpp>
 
-#include "storage/reuse_plan.h"
+#include "storage/reuse/reuse_plan.h"
 #include "tests/content/memory_content.h"
 #include "tests/storage/disk_support.h"
 

@@ -1,5 +1,5 @@
 // What a path becomes, and what is refused.
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 
 #include <sys/socket.h>
 #include <sys/sysmacros.h>

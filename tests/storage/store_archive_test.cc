@@ -5,7 +5,7 @@
 #include <catch2/catch.hpp>
 
 #include "content/zeros.h"
-#include "storage/holes.h"
+#include "storage/files/holes.h"
 #include "tests/storage/update_support.h"
 #include "tests/storage/volume.h"
 #include "tests/support/child.h"

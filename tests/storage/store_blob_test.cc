@@ -2,7 +2,7 @@
 #include <catch2/catch.hpp>
 
 #include "content/blob.h"
-#include "storage/journal.h"
+#include "storage/download/journal.h"
 #include "tests/storage/disk_support.h"
 #include "tests/support/failing_syncs.h"
 

@@ -8,7 +8,7 @@
 #include <catch2/catch.hpp>
 #include <csignal>
 
-#include "storage/journal.h"
+#include "storage/download/journal.h"
 #include "tests/storage/disk_support.h"
 #include "tests/storage/volume.h"
 #include "tests/support/skip.h"

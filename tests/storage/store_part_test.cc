@@ -2,8 +2,8 @@
 #include <catch2/catch.hpp>
 
 #include "content/part.h"
-#include "storage/part_record.h"
-#include "storage/store.h"
+#include "storage/download/part_record.h"
+#include "storage/download/store.h"
 #include "tests/storage/disk_support.h"
 #include "tests/storage/volume.h"
 #include "tests/support/failing_stats.h"

@@ -1,13 +1,13 @@
 // A download from its first chunk to its place. Crashes are store_crash_test.cc's, hostile and full
 // disks store_hostile_test.cc's.
-#include "storage/store.h"
+#include "storage/download/store.h"
 
 #include <sys/resource.h>
 
 #include <catch2/catch.hpp>
 #include <thread>
 
-#include "storage/open_files.h"
+#include "storage/files/open_files.h"
 #include "tests/storage/disk_support.h"
 #include "tests/support/child.h"
 #include "tests/support/failing_syncs.h"

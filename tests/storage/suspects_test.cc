@@ -1,8 +1,8 @@
-#include "storage/suspects.h"
+#include "storage/records/suspects.h"
 
 #include <catch2/catch.hpp>
 
-#include "storage/shared_files.h"
+#include "storage/reuse/shared_files.h"
 #include "tests/storage/disk_support.h"
 
 using namespace p2p;

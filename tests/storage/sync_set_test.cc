@@ -1,8 +1,8 @@
-#include "storage/sync_set.h"
+#include "storage/files/sync_set.h"
 
 #include <catch2/catch.hpp>
 
-#include "storage/folders.h"
+#include "storage/files/folders.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;

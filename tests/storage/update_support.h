@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "storage/update_plan.h"
+#include "storage/update/update_plan.h"
 #include "tests/storage/disk_support.h"
 
 namespace p2p::test {

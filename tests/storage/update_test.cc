@@ -4,7 +4,7 @@
 
 #include <catch2/catch.hpp>
 
-#include "storage/part_record.h"
+#include "storage/download/part_record.h"
 #include "tests/storage/update_support.h"
 #include "tests/storage/volume.h"
 #include "tests/support/child.h"

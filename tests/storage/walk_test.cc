@@ -1,12 +1,12 @@
 // Tests of the tree options, the notes of a walk, and the comparison of copies.
-#include "storage/walk.h"
+#include "storage/scan/walk.h"
 
 #include <sys/xattr.h>
 #include <unistd.h>
 
 #include <catch2/catch.hpp>
 
-#include "storage/differences.h"
+#include "storage/scan/differences.h"
 #include "tests/storage/disk_support.h"
 #include "tests/support/child.h"
 #include "tests/support/skip.h"

@@ -7,7 +7,7 @@
 
 #include "agent/client.h"
 #include "engine/network_config.h"
-#include "storage/store.h"
+#include "storage/download/store.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/limit_options.h"
 

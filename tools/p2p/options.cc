@@ -22,7 +22,7 @@
 #include "os/private_file.h"
 #include "os/resources.h"
 #include "release/name_link.h"
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"

@@ -6,7 +6,7 @@
 #include "engine/stored_list.h"
 #include "net/jobs.h"
 #include "net/log.h"
-#include "storage/walk.h"
+#include "storage/scan/walk.h"
 
 namespace p2p::engine {
 

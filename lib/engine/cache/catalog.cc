@@ -19,9 +19,9 @@
 #include "os/on_threads.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
-#include "storage/partial_folder.h"
-#include "storage/shared_files.h"
-#include "storage/walk.h"
+#include "storage/download/partial_folder.h"
+#include "storage/reuse/shared_files.h"
+#include "storage/scan/walk.h"
 
 namespace p2p::engine {
 namespace {
@@ -37,7 +37,7 @@ constexpr const char* kIndex = "index";
 constexpr const char* kProofs = "proofs";
 constexpr const char* kData = "data";
 constexpr const char* kDamaged = "damaged";
-constexpr const char* kPartial = ".data.p2p-partial";          // storage/partial_folder.h
+constexpr const char* kPartial = ".data.p2p-partial";          // storage/download/partial_folder.h
 constexpr std::uint64_t kMaxRecordBytes = 2 * 1024 * 1024;     // has the escaped exclude patterns
 constexpr std::uint64_t kMaxHashesBytes = 1024 * 1024 * 1024;  // kMaxEntries, and all chunks
 

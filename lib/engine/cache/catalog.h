@@ -8,9 +8,10 @@
 //     holding         engine/cache/entry_record.h
 //     manifest        encoded, as its peers have it
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
-//     files           what its files looked like when they were verified (storage/hash_record.h):
+//     files           what its files looked like when they were verified
+//     (storage/records/hash_record.h):
 //                     as long as they look so, nothing is hashed again
-//     index           identifies its files, for sharing them (storage/file_index.h)
+//     index           identifies its files, for sharing them (storage/records/file_index.h)
 //     damaged         hard-linked data that failed a check; the repair copies its intact chunks
 //     data            the file or folder; while it is fetched, the partial folder beside it
 //   removed/          what is being removed: out of contents/ by one rename, then tree by tree
@@ -27,11 +28,11 @@
 #include "content/manifest.h"
 #include "engine/cache/entry_record.h"
 #include "os/rooted.h"
-#include "storage/file_index.h"
-#include "storage/file_set.h"
-#include "storage/hash_cache.h"
-#include "storage/hash_record.h"
-#include "storage/suspects.h"
+#include "storage/files/file_set.h"
+#include "storage/records/file_index.h"
+#include "storage/records/hash_cache.h"
+#include "storage/records/hash_record.h"
+#include "storage/records/suspects.h"
 
 namespace p2p::engine {
 
@@ -59,7 +60,7 @@ struct Found {
   std::unique_ptr<FileSet> files;  // where all of it was verified, and looks as it did then
   bool has_data = false;           // something is where its data belongs
   bool has_damaged = false;
-  bool has_suspects = false;        // among `files`; see storage/suspects.h
+  bool has_suspects = false;        // among `files`; see storage/records/suspects.h
   std::uint64_t partial_bytes = 0;  // of a fetch that is not at its end
   Error problem;                    // why there are no files
 };

@@ -18,7 +18,7 @@
 #include "content/part.h"
 #include "crypto/keys.h"
 #include "net/bandwidth.h"
-#include "storage/file_set.h"
+#include "storage/files/file_set.h"
 
 namespace p2p::engine {
 

@@ -10,7 +10,7 @@
 #include "engine/contents.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
-#include "storage/partial_folder.h"
+#include "storage/download/partial_folder.h"
 
 namespace p2p::engine {
 namespace {

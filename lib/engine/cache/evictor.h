@@ -19,7 +19,7 @@
 #include "net/jobs.h"
 #include "net/lifetime.h"
 #include "os/disk_space.h"
-#include "storage/shared_files.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::engine {
 

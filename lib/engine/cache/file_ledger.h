@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "engine/cache/retention.h"
-#include "storage/file_index.h"
+#include "storage/records/file_index.h"
 
 namespace p2p::engine {
 

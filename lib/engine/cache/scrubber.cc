@@ -9,7 +9,7 @@
 #include "engine/stored_list.h"
 #include "net/log.h"
 #include "origin/retry.h"
-#include "storage/scan.h"
+#include "storage/scan/scan.h"
 
 namespace p2p::engine {
 namespace {

@@ -1,6 +1,6 @@
-// StoreSuspects: the suspect files (storage/suspects.h) of an engine with a store. Each entry that
-// has a new suspect among its files, by any hard link, is verified again. They take turns, so that
-// the later ones can link the repaired file. A request verifies its entry at once.
+// StoreSuspects: the suspect files (storage/records/suspects.h) of an engine with a store. Each
+// entry that has a new suspect among its files, by any hard link, is verified again. They take
+// turns, so that the later ones can link the repaired file. A request verifies its entry at once.
 #pragma once
 
 #include <deque>
@@ -9,7 +9,7 @@
 #include "engine/contents.h"
 #include "net/inbox.h"
 #include "net/saved_state.h"
-#include "storage/suspects.h"
+#include "storage/records/suspects.h"
 
 namespace p2p::engine {
 

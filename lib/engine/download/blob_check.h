@@ -22,7 +22,7 @@
 #include "net/loop.h"
 #include "origin/client.h"
 #include "origin/listing.h"
-#include "storage/shared_files.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::engine {
 

@@ -13,7 +13,7 @@
 #include "net/jobs.h"
 #include "node/swarm/swarm_session.h"
 #include "peer/origin_fallback.h"
-#include "storage/store.h"
+#include "storage/download/store.h"
 
 namespace p2p::engine {
 

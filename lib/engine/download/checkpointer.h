@@ -12,7 +12,7 @@
 #include "engine/entry_editor.h"
 #include "net/events.h"
 #include "net/lifetime.h"
-#include "storage/shared_files.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::engine {
 

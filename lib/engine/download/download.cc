@@ -9,7 +9,7 @@
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
 #include "net/log.h"
-#include "storage/update_plan.h"
+#include "storage/update/update_plan.h"
 
 namespace p2p::engine {
 namespace {

@@ -11,7 +11,7 @@
 #include "crypto/sha256.h"
 #include "net/bandwidth.h"
 #include "origin/object_checksums.h"
-#include "storage/file_index.h"
+#include "storage/records/file_index.h"
 
 namespace p2p::engine {
 

@@ -1,4 +1,4 @@
-// OldSearch: runs the steps of storage/planner.h that read older versions, for one download.
+// OldSearch: runs the steps of storage/reuse/planner.h that read older versions, for one download.
 //
 //   1. add() the older versions.
 //   2. run() once the store is open. It confirms chunks by the files' paths, and then searches for
@@ -13,7 +13,7 @@
 
 #include "engine/request.h"
 #include "node/swarm/swarm_session.h"
-#include "storage/planner.h"
+#include "storage/reuse/planner.h"
 
 namespace p2p::engine {
 

@@ -21,7 +21,7 @@
 #include "net/loop.h"
 #include "origin/listing.h"
 #include "os/resources.h"
-#include "storage/reuse_plan.h"
+#include "storage/reuse/reuse_plan.h"
 
 namespace p2p::engine {
 

@@ -5,8 +5,8 @@
 #include "engine/download/rate_history.h"
 #include "engine/fetch_progress.h"
 #include "node/swarm/swarm_session.h"
-#include "storage/shared_files.h"
-#include "storage/store.h"
+#include "storage/download/store.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::engine {
 

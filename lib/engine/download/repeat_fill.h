@@ -13,7 +13,7 @@
 
 #include "engine/download/checkpointer.h"
 #include "node/swarm/swarm_session.h"
-#include "storage/repeat_plan.h"
+#include "storage/reuse/repeat_plan.h"
 
 namespace p2p::engine {
 

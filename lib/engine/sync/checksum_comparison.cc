@@ -12,7 +12,7 @@
 #include "origin/object_checksums.h"
 #include "origin/url.h"
 #include "os/on_threads.h"
-#include "storage/file_index.h"
+#include "storage/records/file_index.h"
 
 namespace p2p::engine {
 namespace {

@@ -3,8 +3,8 @@
 
 #include "engine/request.h"
 #include "origin/listing.h"
-#include "storage/update_plan.h"
-#include "storage/url_copy.h"
+#include "storage/records/url_copy.h"
+#include "storage/update/update_plan.h"
 
 namespace p2p::engine {
 

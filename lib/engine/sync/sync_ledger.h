@@ -15,7 +15,7 @@
 //
 // After Commit, the download runs. The rule for --delete: it is suspended while an object is listed
 // but not found, unless all such objects are new, small, and still appear after
-// kMaxObjectAttempts attempts. storage/sync_rule.h applies that to the kinds of targets.
+// kMaxObjectAttempts attempts. storage/update/sync_rule.h applies that to the kinds of targets.
 #pragma once
 
 #include <cstdint>

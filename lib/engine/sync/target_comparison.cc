@@ -7,8 +7,8 @@
 #include "engine/contents.h"
 #include "engine/sync/checksum_comparison.h"
 #include "os/disk_space.h"
-#include "storage/place.h"
-#include "storage/shared_files.h"
+#include "storage/download/place.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p::engine {
 namespace {

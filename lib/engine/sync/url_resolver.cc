@@ -13,7 +13,7 @@
 #include "engine/sync/url_blob.h"
 #include "engine/sync/url_lookup.h"
 #include "net/log.h"
-#include "storage/url_copy.h"
+#include "storage/records/url_copy.h"
 
 namespace p2p::engine {
 namespace {

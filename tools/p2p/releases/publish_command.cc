@@ -14,7 +14,7 @@
 #include "base/units.h"
 #include "os/state_folder.h"
 #include "release/publisher.h"
-#include "storage/walk.h"
+#include "storage/scan/walk.h"
 #include "tools/p2p/diagnostics/doctor_source.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"

@@ -15,7 +15,7 @@
 #include "os/atomic_file.h"
 #include "os/state_file.h"
 #include "os/state_folder.h"
-#include "storage/folders.h"
+#include "storage/files/folders.h"
 
 namespace p2p::cli {
 namespace {

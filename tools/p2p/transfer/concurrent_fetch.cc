@@ -5,8 +5,8 @@
 #include "net/stepped_loop.h"
 #include "origin/caller.h"
 #include "os/state_file.h"
-#include "storage/part_record.h"
-#include "storage/place.h"
+#include "storage/download/part_record.h"
+#include "storage/download/place.h"
 #include "tools/p2p/transfer/update_preview.h"
 
 namespace p2p::cli {

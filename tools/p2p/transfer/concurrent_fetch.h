@@ -7,7 +7,7 @@
 #include <memory>
 #include <optional>
 
-#include "storage/fetch_turn.h"
+#include "storage/download/fetch_turn.h"
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {

@@ -8,7 +8,7 @@
 #include "crypto/digest.h"
 #include "net/jobs.h"
 #include "net/log.h"
-#include "storage/file_system_trust.h"
+#include "storage/files/file_system_trust.h"
 #include "tools/p2p/transfer/update_preview.h"
 
 namespace p2p::cli {

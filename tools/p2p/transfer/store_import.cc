@@ -12,8 +12,8 @@
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "os/state_folder.h"
-#include "storage/hash_cache.h"
-#include "storage/scan.h"
+#include "storage/records/hash_cache.h"
+#include "storage/scan/scan.h"
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {

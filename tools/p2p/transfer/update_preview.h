@@ -1,7 +1,7 @@
 // p2p fetch --update --dry-run: lists what an update would change.
 #pragma once
 
-#include "storage/update_plan.h"
+#include "storage/update/update_plan.h"
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {

@@ -1,0 +1,69 @@
+// Where a fetched content goes, and what must stay that stands there.
+#pragma once
+
+#include <filesystem>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/result.h"
+#include "content/manifest.h"
+#include "os/rooted.h"
+#include "storage/files/access_policy.h"
+
+namespace p2p {
+
+class UrlCopy;
+
+// Ranges [first, end) of a manifest's entries.
+using EntryRanges = std::vector<std::pair<std::size_t, std::size_t>>;
+
+// How a content is put at its target.
+struct Placement {
+  Restore restore = Restore::kNothing;
+  bool allocates = false;  // runs of zeros take disk space, instead of being holes
+  bool updates = false;    // an existing target is brought up to date; see storage/update/update.h
+  bool deletes = false;    // an update removes what the content does not have
+  bool rehashes =
+      false;  // an update reads the files that look as they did when it last hashed them
+  std::uint64_t max_deletes = UINT64_MAX;       // an update that would delete more changes nothing
+  std::shared_ptr<UrlCopy> url_copy = nullptr;  // set if the source is a URL
+  bool is_exact = false;   // the command has one rule for the path; see check_unambiguous()
+  bool only_adds = false;  // an update adds missing entries, and fails if an existing one differs
+  AccessPolicy access = kMirrorSource;
+  std::vector<std::string> spared = {};  // patterns of paths that an update does not delete
+  std::vector<std::string> spared_extensions = {};  // see spare_extensions()
+  EntryRanges skipped = {};                         // an update neither writes nor deletes these
+  bool records_hashes = false;  // also a new target gets a record, for its first update
+};
+
+// What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends
+// in '/' (and is made, where there is none), "." or ".."; a single file also where OUTPUT is a
+// folder that is there. Else it becomes OUTPUT itself. Without an output: its own name.
+Result<std::filesystem::path> place_of(const std::optional<std::filesystem::path>& output,
+                                       const Manifest& manifest);
+// The same without making a folder.
+std::filesystem::path intended_place(const std::optional<std::filesystem::path>& output,
+                                     const Manifest& manifest);
+
+// Users mistake `-o DIR` and `-o DIR/` for each other. kUsage if an update would delete in one of
+// the two places, while the content's files are at the other.
+Status check_unambiguous(const std::optional<std::filesystem::path>& output,
+                         const Manifest& manifest, const Placement& placement);
+
+enum class Standing {
+  kFree,    // nothing is there, or what may be replaced
+  kVolume,  // a mounted folder: it cannot be replaced, but filled
+};
+// What stands at `name` in the folder `parent`, where a content of this kind is to go. No file
+// takes a folder's place, and a folder that contains a mount point is not replaced. Errors, which
+// tell what to do: kExists for what must stay, kIo.
+Result<Standing> look_at_target(int parent, const std::string& name,
+                                const std::filesystem::path& target, Manifest::Root root,
+                                bool overwrite);
+// kExists where a volume has anything in it, but what every new one has and the folder `partial`.
+Status check_empty(const Fd& volume, const std::string& partial,
+                   const std::filesystem::path& target);
+
+}  // namespace p2p

@@ -1,0 +1,165 @@
+// Fills a Store with clones of, or hard links to, the files of a complete copy.
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+
+#include "absl/strings/str_cat.h"
+#include "base/check.h"
+#include "content/hash_chunks.h"
+#include "os/reflink.h"
+#include "storage/download/store_impl.h"
+
+namespace p2p {
+namespace {
+
+// The file system has no such thing, or not between these two places or for this user; another way
+// may do.
+bool is_unsupported(int error_number) {
+  constexpr std::array kErrors = {EOPNOTSUPP, ENOSYS, ENOTTY, EINVAL, EXDEV, EPERM, EACCES, EMLINK};
+  return std::ranges::count(kErrors, error_number) > 0;
+}
+
+}  // namespace
+
+class Store::Impl::Copier {
+ public:
+  Copier(Impl& impl, const fs::path& source, CopyMode mode,
+         const std::function<bool(std::uint64_t)>& progress)
+      : impl_(impl), source_(source), mode_(mode), progress_(progress) {}
+
+  Result<CopyMode> run() {
+    P2P_TRY(clear());
+    if (const Status shared = share_all(); !shared) {
+      P2P_TRY(clear());
+      return shared.error();
+    }
+    impl_.is_shared = true;
+    impl_.linked = mode_ == CopyMode::kLink;
+    return mode_;
+  }
+
+ private:
+  static Error interrupted() { return interrupted_error("interrupted"); }
+  static Error damaged(const fs::path& path) {
+    return corrupt_error(path.string() + " is corrupt or unreadable");
+  }
+
+  Status clear() {
+    impl_.is_shared = impl_.linked = false;
+    P2P_TRY(remove_tree_at(impl_.partial.fd().get(), PartialFolder::kData, impl_.partial.path()));
+    P2P_TRY(impl_.open_data());
+    return {};
+  }
+
+  // A part also takes the other files in its chunks, which the hashes cover. commit() removes them.
+  Status share_all() {
+    const fs::path folder = impl_.is_folder() ? source_ : source_.parent_path();
+    from_ = open_folder(folder);
+    if (!from_) return damaged(folder);
+    const Manifest& manifest = *impl_.manifest;
+    const Bitfield chunks = Part{impl_.chosen_entries()}.chunks(manifest);
+    const Layout layout = manifest.layout();
+    const auto is_hashed = [&](std::uint64_t offset) {
+      return chunks.test(layout.chunk_at(offset));
+    };
+    std::uint64_t end = 0;
+    for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
+      const Entry& entry = manifest.entries[i];
+      if (!entry.is_file()) continue;
+      const std::uint64_t start = end;
+      end += entry.size_bytes;
+      if (!impl_.chosen(i) && !(end > start && (is_hashed(start) || is_hashed(end - 1)))) continue;
+      P2P_TRY(share(entry));
+      done_ += entry.size_bytes;
+      if (!progress_(done_)) return interrupted();
+    }
+    return verify(chunks);
+  }
+
+  // Hashes the new files and not the source, which a repair may have replaced by now.
+  Status verify(const Bitfield& chunks) const {
+    const Manifest& manifest = *impl_.manifest;
+    P2P_ASSIGN(Fd root, duplicate(impl_.staged_root(), impl_.partial.path()));
+    const auto files = FileSet::open_at(impl_.manifest, std::move(root), PartialFolder::kData,
+                                        source_, FileSet::Mode::kRead);
+    Status outcome;
+    const auto check = [&](ChunkIndex chunk, const Result<Digest>& hash) {
+      if (!hash || *hash != manifest.chunk_hashes[chunk])
+        outcome = damaged(files->path_of(chunk));
+      else if (!progress_(done_))
+        outcome = interrupted();
+      return outcome.has_value();
+    };
+    P2P_TRY(hash_chunks(manifest.layout(), *files, chunks, {}, check));
+    return outcome;
+  }
+
+  Status share(const Entry& entry) const {
+    const bool folder = impl_.is_folder();
+    const std::string name = folder ? entry.path : source_.filename().string();
+    const std::string target = folder ? entry.path : PartialFolder::kData;
+    const int root = impl_.staged_root().get();
+    const fs::path shown = impl_.shown_staged_root();
+    const Opened file = try_open_beneath(from_.get(), name, O_RDONLY, 0);
+    if (file.error_number == EACCES)
+      return usage_error(Cause::kPermissionDenied,
+                         "permission denied: cannot open " + (source_ / name).string());
+    if (!file.fd || static_cast<std::uint64_t>(file.status.st_size) != entry.size_bytes)
+      return damaged(folder ? source_ / name : source_);
+    if (folder) P2P_TRY(make_folders_beneath(root, entry.path, false, shown));
+    const int failure =
+        mode_ == CopyMode::kLink ? link(file.fd, root, target) : clone(file.fd, root, target);
+    if (failure == 0) return {};
+    if (!is_unsupported(failure)) return system_error("copy to", shown / target, failure);
+    return usage_error(
+        Cause::kUnsupported, mode_ == CopyMode::kLink ? "cannot hard-link " : "cannot clone ",
+        source_.string(), " to ", impl_.target.string(),
+        ": both must be on one file system that supports it, and this user needs permission");
+  }
+
+  // These two return 0 or an error number.
+  static int link(const Fd& file, int root, const std::string& target) {
+    FolderCursor cursor(root);
+    const int folder = cursor.open(folder_part(target));
+    if (folder < 0) return EIO;
+    const std::string opened = absl::StrCat("/proc/self/fd/", file.get()), name = name_part(target);
+    return linkat(AT_FDCWD, opened.c_str(), folder, name.c_str(), AT_SYMLINK_FOLLOW) == 0 ? 0
+                                                                                          : errno;
+  }
+
+  static int clone(const Fd& file, int root, const std::string& target) {
+    const Opened made = try_open_beneath(root, target, O_WRONLY | O_CREAT | O_TRUNC, 0666);
+    if (!made.fd) return made.error_number;
+    if (reflink(file.get(), made.fd.get())) return 0;
+    // Where there are no clones some file systems say that the descriptor is none
+    // (ioctl_ficlone(2)).
+    return errno == EBADF ? EOPNOTSUPP : errno;
+  }
+
+  Impl& impl_;
+  const fs::path source_;
+  const CopyMode mode_;
+  const std::function<bool(std::uint64_t)>& progress_;
+  Fd from_;
+  std::uint64_t done_ = 0;
+};
+
+const char* Store::why_not_shared(CopyMode mode) const {
+  if (impl_->update) return "an update copies the files that change";
+  if (mode != CopyMode::kLink) return nullptr;
+  if (impl_->restores()) return "a hard link cannot have the archive's metadata";
+  return impl_->options.placement.allocates ? "--allocate needs files of its own" : nullptr;
+}
+
+Result<CopyMode> Store::copy_from(const fs::path& source, CopyMode mode,
+                                  const std::function<bool(std::uint64_t)>& progress) {
+  P2P_CHECK(mode == CopyMode::kClone || mode == CopyMode::kLink);
+  if (const char* const why = why_not_shared(mode)) return usage_error(why);
+  return Impl::Copier(*impl_, source, mode, progress).run();
+}
+
+}  // namespace p2p

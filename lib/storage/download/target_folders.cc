@@ -1,0 +1,135 @@
+#include "storage/download/target_folders.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <utility>
+
+#include "content/path_rules.h"
+
+namespace p2p {
+
+std::vector<ContentFolder> folders_of(const Manifest& manifest, const std::vector<bool>& chosen,
+                                      Restore restore) {
+  const Archive* const archive =
+      manifest.archive && restore != Restore::kNothing ? &*manifest.archive : nullptr;
+  const std::vector<std::string_view> parents = parent_folders(manifest, true);
+  if (parents.empty()) return {};
+  std::vector<ContentFolder> folders{{"", archive != nullptr ? &archive->folders[0] : nullptr}};
+  std::vector<std::size_t> waiting;  // the folders above the current entry that are not listed yet
+  for (std::size_t i = 0, next = 1; i < manifest.entries.size(); ++i) {
+    const Entry& entry = manifest.entries[i];
+    while (!waiting.empty() && !is_below(entry.path, parents[waiting.back()])) waiting.pop_back();
+    while (next < parents.size() && is_below(entry.path, parents[next])) waiting.push_back(next++);
+    if (!chosen[i]) continue;
+    for (const std::size_t parent : waiting)
+      folders.push_back(
+          {parents[parent], archive != nullptr ? &archive->folders[parent] : nullptr});
+    waiting.clear();
+    if (entry.kind == Entry::Kind::kEmptyFolder)
+      folders.push_back({entry.path, archive != nullptr ? &archive->entries[i] : nullptr});
+  }
+  return folders;
+}
+
+bool is_left_to_its_owner(std::string_view path, const struct stat& status) {
+  return (path.empty() || path == kLostAndFound) && geteuid() != 0 && status.st_uid != geteuid();
+}
+
+TargetFolders::TargetFolders(std::vector<ContentFolder> folders, int root,
+                             std::filesystem::path shown, RestoreJob& job)
+    : folders_(std::move(folders)), shown_(std::move(shown)), job_(job), cursor_(root) {}
+
+Result<int> TargetFolders::open(std::string_view folder) {
+  const int fd = cursor_.open(folder);
+  if (fd < 0) return system_error("open the folder", shown_ / folder, errno);
+  return fd;
+}
+
+Result<int> TargetFolders::open_for_change(std::string_view folder) {
+  P2P_ASSIGN(const int fd, open(folder));
+  struct stat status {};
+  if (fstat(fd, &status) == 0 && (status.st_mode & S_IRWXU) != S_IRWXU &&
+      status.st_uid == geteuid() && fchmod(fd, status.st_mode | S_IRWXU) == 0)
+    read_only_modes_.emplace(folder, status.st_mode & 07777);
+  return fd;
+}
+
+Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
+  P2P_ASSIGN(const int parent, open_for_change(folder_part(folder.path)));
+  const std::string name = name_part(folder.path);
+  if (replaces && unlinkat(parent, name.c_str(), 0) != 0 && errno != ENOENT)
+    return system_error("replace", shown_ / folder.path, errno);
+  if (mkdirat(parent, name.c_str(), folder.metadata != nullptr ? 0700 : 0777) != 0)
+    return system_error("create the folder", shown_ / folder.path, errno);
+  if (folder.metadata == nullptr) return {};
+  P2P_ASSIGN(const int fd, open(folder.path));
+  if (!job_.policy.inherits) remove_acls(fd);
+  job_.keeps_access = true;
+  return restore_metadata(fd, *folder.metadata, job_, shown_ / folder.path);
+}
+
+Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
+  struct stat status {};
+  if (fstat(fd, &status) != 0) return system_error("stat", shown_ / folder.path, errno);
+  const mode_t surplus = status.st_mode & ~folder.metadata->mode & (S_IRWXG | S_IRWXO);
+  if (job_.restore == Restore::kAll && !is_left_to_its_owner(folder.path, status)) {
+    // While the owner or the ACL changes, neither the old group nor the new one may enter.
+    P2P_ASSIGN(const Metadata found, read_metadata(fd, status, shown_ / folder.path));
+    Metadata closed = *folder.metadata;
+    closed.mode &= ~mode_t{S_IRWXG | S_IRWXO};
+    const auto acl_of = [](const Metadata& metadata) {
+      const auto acl = std::ranges::find(metadata.xattrs, "system.posix_acl_access", &Xattr::name);
+      return acl == metadata.xattrs.end() ? "" : acl->value;
+    };
+    job_.keeps_access = true;
+    if (found.uid != closed.uid || found.gid != closed.gid || acl_of(found) != acl_of(closed))
+      return restore_metadata(fd, closed, job_, shown_ / folder.path);
+  }
+  if (!is_left_to_its_owner(folder.path, status))
+    return surplus == 0 || fchmod(fd, status.st_mode & ~surplus) == 0
+               ? Status()
+               : unless_foreign(system_error("set the mode of", shown_ / folder.path, errno),
+                                status, folder.metadata->mode, job_);
+  if ((surplus & S_IXOTH) == 0) return {};
+  return exists_error(
+      "the content is private, but ", shown_.string(),
+      " is accessible to all users and owned by another user; fetch into a subfolder with -o ",
+      shown_.string(), "/");
+}
+
+Status TargetFolders::prepare(bool replaces) {
+  for (const ContentFolder& folder : folders_) {
+    const int fd = cursor_.open(folder.path);
+    if (fd >= 0) {
+      if (folder.metadata != nullptr) P2P_TRY(restrict(fd, folder));
+    } else if (is_missing_or_other(errno)) {
+      P2P_TRY(create(folder, replaces));
+    } else if (folder.path != kLostAndFound) {
+      return system_error("open the folder", shown_ / folder.path, errno);
+    }
+  }
+  return {};
+}
+
+Status TargetFolders::finish(bool keeps_access) {
+  for (const auto& [path, mode] : std::exchange(read_only_modes_, {}))
+    if (const int fd = cursor_.open(path); fd >= 0 && fchmod(fd, mode) != 0)
+      return system_error("set the mode of", shown_ / path, errno);
+  job_.keeps_access = keeps_access;
+  for (auto folder = folders_.rbegin(); folder != folders_.rend(); ++folder) {
+    if (folder->metadata == nullptr) continue;
+    const auto fd = open(folder->path);
+    if (!fd && folder->path == kLostAndFound) continue;
+    if (!fd) return fd.error();
+    struct stat status {};
+    if (fstat(*fd, &status) == 0 && is_left_to_its_owner(folder->path, status)) continue;
+    P2P_TRY(unless_foreign(restore_metadata(*fd, *folder->metadata, job_, shown_ / folder->path),
+                           status, folder->metadata->mode, job_));
+  }
+  return {};
+}
+
+}  // namespace p2p

@@ -1,0 +1,149 @@
+#include "storage/records/hash_cache.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "base/hex_id.h"
+#include "crypto/digest.h"
+#include "os/atomic_file.h"
+#include "os/private_file.h"
+#include "os/rooted.h"
+#include "storage/files/folders.h"
+#include "storage/records/suspects.h"
+
+namespace p2p {
+namespace {
+
+namespace fs = std::filesystem;
+
+struct Kept {
+  fs::path path;
+  std::uint64_t bytes;
+  fs::file_time_type used;
+};
+
+std::vector<Kept> all_in(const fs::path& folder) {
+  std::vector<Kept> all;
+  std::error_code failure;
+  for (fs::directory_iterator at(folder, failure), end; !failure && at != end;
+       at.increment(failure)) {
+    // One that goes meanwhile needs no room.
+    std::error_code gone;
+    if (!fs::is_regular_file(at->symlink_status(gone))) continue;
+    const std::uint64_t bytes = at->file_size(gone);
+    const fs::file_time_type used = gone ? fs::file_time_type() : at->last_write_time(gone);
+    if (!gone) all.push_back({at->path(), bytes, used});
+  }
+  return all;
+}
+
+}  // namespace
+
+HashCache::HashCache(fs::path folder, HashCacheLimits limits)
+    : folder_(std::move(folder)), limits_(limits) {}
+
+Result<Digest> HashCache::key_of(const fs::path& path, std::uint32_t chunk_bytes) {
+  P2P_ASSIGN(const fs::path real, real_path(path));
+  return chunk_digest(bytes_of(absl::StrCat(chunk_bytes, " ", real.string())));
+}
+
+fs::path HashCache::file_of(const Digest& key) const { return folder_ / (key.hex() + ".hashes"); }
+
+std::optional<Bytes> HashCache::read(const fs::path& path) const {
+  const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
+  struct stat status {};
+  if (!file || fstat(file.get(), &status) != 0) return std::nullopt;
+  if (!S_ISREG(status.st_mode) || status.st_uid != geteuid() ||
+      static_cast<std::uint64_t>(status.st_size) > limits_.record_bytes)
+    return std::nullopt;
+  Bytes bytes(static_cast<std::size_t>(status.st_size));
+  if (!read_all(file.get(), bytes.data(), bytes.size(), 0, path)) return std::nullopt;
+  return bytes;
+}
+
+std::optional<HashRecord> HashCache::load(const Digest& key) const {
+  const auto bytes = read(file_of(key));
+  if (!bytes) return std::nullopt;
+  auto record = decode_hash_record(*bytes, key);
+  return record ? std::optional(*std::move(record)) : std::nullopt;
+}
+
+Status HashCache::save(const Digest& key, const HashRecord& record) const {
+  return write(file_of(key), encode_hash_record(record, key));
+}
+
+std::optional<Bytes> HashCache::load_manifest(const ContentId& content) const {
+  const fs::path path = folder_ / (content.hex() + ".manifest");
+  auto bytes = read(path);
+  if (!bytes || content_id_of(*bytes) != content) return std::nullopt;
+  utimensat(AT_FDCWD, path.c_str(), nullptr, AT_SYMLINK_NOFOLLOW);
+  return bytes;
+}
+
+Status HashCache::save_manifest(const ContentId& content, ByteView encoded) const {
+  return write(folder_ / (content.hex() + ".manifest"), encoded);
+}
+
+FileIndex HashCache::load_index(const fs::path& target) const {
+  const auto key = key_of(target, 0);
+  const auto bytes = key ? read(folder_ / (key->hex() + ".index")) : std::nullopt;
+  if (!bytes) return {};
+  return decode_file_index(*bytes, key->view()).value_or({});
+}
+
+void HashCache::save_index(const fs::path& target, const FileIndex& index) const {
+  if (const auto key = key_of(target, 0))
+    (void)write(folder_ / (key->hex() + ".index"), encode_file_index(index, key->view()));
+}
+
+void HashCache::distrust(const Suspects& suspects) const {
+  for (const Kept& each : all_in(folder_)) {
+    const auto key = id_of_hex<Digest>(each.path.stem().string());
+    const fs::path kind = each.path.extension();
+    if (!key || (kind != ".hashes" && kind != ".index")) continue;
+    const Bytes bytes = read(each.path).value_or(Bytes());
+    Bytes corrected;
+    if (auto record = decode_hash_record(bytes, *key)) {
+      if (!suspects.mark_in(*record)) continue;
+      corrected = encode_hash_record(*record, *key);
+    } else if (auto index = decode_file_index(bytes, key->view())) {
+      if (!suspects.erase_from(*index)) continue;
+      corrected = encode_file_index(*index, key->view());
+    }
+    // A record that cannot be read or corrected now must not be believed later.
+    if (corrected.empty() || !write_file_atomically(each.path, text_of(corrected)))
+      unlink(each.path.c_str());
+  }
+}
+
+Status HashCache::write(const fs::path& path, ByteView bytes) const {
+  if (bytes.size() > limits_.record_bytes) return {};
+  P2P_TRY(make_folder(folder_, 0700));
+  // Not synced: the checksum reveals a file that a crash has damaged.
+  Status written = write_file_atomically(path, text_of(bytes), {.sync = false});
+  make_room();
+  return written;
+}
+
+void HashCache::touch(const Digest& key) const {
+  utimensat(AT_FDCWD, file_of(key).c_str(), nullptr, AT_SYMLINK_NOFOLLOW);
+}
+
+// What crashed writers left counts as well, and goes the same way.
+void HashCache::make_room() const {
+  std::vector<Kept> all = all_in(folder_);
+  std::sort(all.begin(), all.end(), [](const Kept& a, const Kept& b) { return a.used > b.used; });
+  std::uint64_t bytes = 0;
+  for (std::size_t i = 0; i < all.size(); ++i) {
+    bytes += all[i].bytes;
+    if (i >= limits_.records || (bytes > limits_.bytes && i >= limits_.recent_records))
+      unlink(all[i].path.c_str());
+  }
+}
+
+}  // namespace p2p

@@ -1,0 +1,65 @@
+// HashCache: hash records in a folder of the user's own, one file for each path that was scanned.
+// It only ever saves time: what is missing, harmed or not ours is as if it were not there.
+#pragma once
+
+#include <cstdint>
+#include <filesystem>
+#include <optional>
+
+#include "base/id.h"
+#include "base/result.h"
+#include "storage/records/file_index.h"
+#include "storage/records/hash_record.h"
+
+namespace p2p {
+
+class Suspects;
+
+struct HashCacheLimits {
+  // Past either, the records that were used longest ago go.
+  std::uint64_t bytes = 256 * 1024 * 1024;
+  std::size_t records = 1000;
+  // A content of millions of files has several records, which must not evict each other. So the
+  // most recent ones stay even beyond `bytes`.
+  std::size_t recent_records = 4;
+  std::uint64_t record_bytes = kMaxManifestBytes;  // a larger one is not kept
+};
+
+class HashCache {
+ public:
+  // The folder is made when something is first kept; its parent must exist by then.
+  explicit HashCache(std::filesystem::path folder, HashCacheLimits limits = {});
+
+  // What a record is of: the path, with its symlinks resolved, and the chunk size that was asked
+  // for (0: none).
+  static Result<Digest> key_of(const std::filesystem::path& path, std::uint32_t chunk_bytes);
+
+  std::optional<HashRecord> load(const Digest& key) const;
+  // Whole or not at all, whoever else keeps one at the same time; then makes room. Readable by the
+  // user alone.
+  Status save(const Digest& key, const HashRecord& record) const;
+  // It was of use: it goes later than others.
+  void touch(const Digest& key) const;
+
+  // Encoded manifests share the folder and its limits. A damaged one is not returned.
+  std::optional<Bytes> load_manifest(const ContentId& content) const;
+  Status save_manifest(const ContentId& content, ByteView encoded) const;
+
+  // So do the indexes of copies of URLs. A missing one is empty.
+  FileIndex load_index(const std::filesystem::path& target) const;
+  void save_index(const std::filesystem::path& target, const FileIndex& index) const;
+
+  // No record or index vouches for these files any more. Reads the whole cache.
+  void distrust(const Suspects& suspects) const;
+
+ private:
+  std::optional<Bytes> read(const std::filesystem::path& path) const;
+  Status write(const std::filesystem::path& path, ByteView bytes) const;
+  std::filesystem::path file_of(const Digest& key) const;
+  void make_room() const;
+
+  std::filesystem::path folder_;
+  HashCacheLimits limits_;
+};
+
+}  // namespace p2p

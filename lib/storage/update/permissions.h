@@ -1,0 +1,35 @@
+// The permissions that an update gives to a file or folder that already exists. No I/O.
+#pragma once
+
+#include <cstdint>
+
+#include "content/archive.h"
+#include "storage/files/access_policy.h"
+
+namespace p2p {
+
+struct ExistingEntry {
+  enum class Kind { kFile, kFolder, kTopFolder };
+  Kind kind = Kind::kFile;
+  Metadata metadata;  // only a top folder needs its extended attributes
+  bool has_acl = false;
+};
+
+struct PermissionRules {
+  AccessPolicy policy;
+  Restore restore = Restore::kUnprivileged;
+  std::uint32_t own_group = 0;  // of the user who runs the update
+};
+
+// Why an entry grants less access than its source.
+enum class Withheld { kNothing, kForeignGroupOrAcl, kClosedTop };
+
+struct Permissions {
+  Metadata metadata;  // to be restored in place of the source's
+  Withheld withheld = Withheld::kNothing;
+};
+
+Permissions permissions_for(const Metadata& source, const ExistingEntry& existing,
+                            const PermissionRules& rules);
+
+}  // namespace p2p

@@ -1,0 +1,272 @@
+#include "storage/update/update.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <optional>
+#include <utility>
+
+#include "storage/files/metadata.h"
+#include "storage/files/placeholders.h"
+#include "storage/files/sync_set.h"
+
+namespace p2p {
+namespace {
+
+bool is_staged(Change change) { return change == Change::kAdd || change == Change::kReplace; }
+
+int try_unlink(int folder, const std::string& name) {
+  return unlinkat(folder, name.c_str(), 0) == 0 ? 0 : errno;
+}
+
+// Moves staged entries into the target.
+class Mover {
+ public:
+  Mover(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders, RestoreJob& job)
+      : plan_(plan), staged_(staged), folders_(folders), job_(job) {}
+
+  Status move(std::size_t entry) {
+    const std::string &path = plan_.path_of(entry), name = name_part(path);
+    const std::string from = staged_.path_of(entry);
+    const bool is_folder = S_ISDIR(plan_.found(entry).st_mode);
+    if (is_folder) P2P_TRY(delete_surplus(plan_, folders_, path + "/"));
+    P2P_ASSIGN(const int folder, folders_.open_for_change(folder_part(path)));
+    const int source = staging_.open(folder_part(from));
+    if (source < 0) return system_error("move into place", plan_.shown_root() / path, errno);
+    const bool keeps =
+        restores_ && job_.restore != Restore::kAll && plan_.first_name(entry) == entry;
+    if (keeps || !restores_) set_group(entry, folder, source, name_part(from));
+    if (keeps) P2P_TRY(keep_acl(entry, folder, source, name_part(from)));
+    if (!restores_ && plan_.manifest().entries[entry].is_file())
+      P2P_TRY(
+          set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
+    // The rename fails if this does.
+    if (is_folder) remove_empty_folder(folder, name, plan_.root().get());
+    const bool replaces = !plan_.placement().only_adds;
+    const auto rename = replaces ? renameat : rename_without_replacing;
+    if (rename(source, name_part(from).c_str(), folder, name.c_str()) == 0) return {};
+    if (errno == EEXIST && !replaces) return created_during_fetch(plan_.shown_root() / path);
+    return system_error("move into place", plan_.shown_root() / path, errno);
+  }
+
+ private:
+  // The staged file `name` has the group that `source` gives, but needs that of the file which it
+  // replaces, or else the one that `folder` gives. A user outside a group cannot set it.
+  void set_group(std::size_t index, int folder, int source, const std::string& name) const {
+    const bool is_file = plan_.manifest().entries[index].is_file();
+    if (!is_file && (!restores_ || job_.follows_symlinks)) return;
+    const auto set = [&](gid_t group) {
+      return fchownat(source, name.c_str(), uid_t(-1), group, AT_SYMLINK_NOFOLLOW) == 0;
+    };
+    struct stat at = plan_.found(index);
+    if (is_file && S_ISREG(at.st_mode) && set(at.st_gid)) return;
+    const bool inherits = fstat(folder, &at) == 0 && (at.st_mode & S_ISGID) != 0;
+    if (inherits && set(at.st_gid)) return;
+    if (struct stat staged{}; fstat(source, &staged) == 0 && (staged.st_mode & S_ISGID) != 0 &&
+                              !(inherits && staged.st_gid == at.st_gid))
+      set(getegid());
+  }
+
+  // A lost ACL would change who may read the staged file.
+  Status keep_acl(std::size_t index, int folder, int source, const std::string& name) const {
+    if (!plan_.manifest().entries[index].is_file()) return {};
+    const auto shown = plan_.shown_root() / plan_.path_of(index);
+    std::string acl;
+    if (S_ISREG(plan_.found(index).st_mode))
+      P2P_SET(acl, read_acl(folder, shown.filename(), shown));
+    else if (job_.policy.inherits)
+      P2P_SET(std::tie(std::ignore, acl), inheritance_of(folder, shown.parent_path()));
+    Metadata wanted = plan_.metadata_of(index);
+    if (acl.empty() && wanted.mode == plan_.manifest().archive->entries[index].mode) return {};
+    const Opened file = try_open_beneath(source, name, O_RDONLY, 0);
+    if (!file.fd) return open_error(shown, file.error_number);
+    if (!acl.empty() && fsetxattr(file.fd.get(), kAccessAcl, acl.data(), acl.size(), 0) != 0) {
+      if (errno != EINVAL) return system_error("keep the ACL of", shown, errno);
+      // A user namespace can read an ACL with ids that it does not map, but cannot write it.
+      wanted.xattrs = {{kAccessAcl, acl}};
+      wanted.mode &= restorable(wanted, false, Restore::kUnprivileged).mode;
+      job_.lacks_acls = true;
+    }
+    if (fchmod(file.fd.get(), file.status.st_mode & wanted.mode) == 0) return {};
+    return system_error("keep the permissions of", shown, errno);
+  }
+
+  Status set_permissions(std::size_t index, int folder, const Opened& file) {
+    const Entry& entry = plan_.manifest().entries[index];
+    const std::string& path = plan_.path_of(index);
+    const auto shown = plan_.shown_root() / path;
+    if (!file.fd) return open_error(shown, file.error_number);
+    if (struct stat status = plan_.found(index); S_ISREG(status.st_mode)) {
+      const Opened old = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
+      if (!old.fd) status.st_mode &= ~mode_t{S_IRWXG};  // it may be the mask of an ACL
+      P2P_ASSIGN(const Metadata model, read_metadata(old.fd.get(), status, shown));
+      return copy_permissions(model, entry, file, shown);
+    }
+    if (std::exchange(probed_folder_, folder_part(path)) != folder_part(path))
+      new_file_ = metadata_of_new_file(folder);
+    return new_file_ ? copy_permissions(*new_file_, entry, file, shown) : Status();
+  }
+
+  const UpdatePlan& plan_;
+  const StagedTree& staged_;
+  TargetFolders& folders_;
+  RestoreJob& job_;
+  const bool restores_ = plan_.manifest().archive && job_.restore != Restore::kNothing;
+  FolderCursor staging_{staged_.root()};
+  std::string_view probed_folder_ = "/";  // no folder has this path
+  std::optional<Metadata> new_file_;      // in that folder
+};
+
+Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t index,
+                       RestoreJob& job) {
+  const Entry& entry = plan.manifest().entries[index];
+  const auto& archive = plan.manifest().archive;
+  const std::string& path = plan.path_of(index);
+  const auto shown = plan.shown_root() / path;
+  const int folder = cursor.open(folder_part(path));
+  if (folder < 0) return open_error(shown, errno);
+  if (!entry.is_file())
+    return unless_foreign(
+        restore_symlink_metadata(folder, name_part(path), archive->entries[index], job, shown),
+        plan.found(index), ACCESSPERMS, job);
+  const Opened file = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
+  if (!file.fd) return open_error(shown, file.error_number);
+  // Somebody who can write to the target may have put another file there, to have it chowned.
+  if (stamp_of(file.status) != stamp_of(plan.found(index))) return changed_during_update(shown);
+  job.keeps_access = false;
+  if (archive && job.restore != Restore::kNothing)
+    return unless_foreign(restore_metadata(file.fd.get(), plan.metadata_of(index), job, shown),
+                          file.status, plan.metadata_of(index).mode, job);
+  return finish_mode(file, entry, job, shown);
+}
+
+}  // namespace
+
+Error changed_during_update(const std::filesystem::path& path) {
+  return corrupt_error(path.string() + " changed during the update; run the same command again");
+}
+
+Error created_during_fetch(const std::filesystem::path& path) {
+  return exists_error(
+      path.string(), " was created during the fetch; move it away, and run the same command again");
+}
+
+std::vector<bool> entries_to_stage(const UpdatePlan& plan) {
+  std::vector<bool> staged(plan.manifest().entries.size());
+  for (std::size_t i = 0; i < staged.size(); ++i) staged[i] = is_staged(plan.change_of(i));
+  return staged;
+}
+
+Status finish_staged(const UpdatePlan& plan, StagedTree& staged) {
+  P2P_TRY(staged.restore_all(
+      [&](std::size_t i) { return is_staged(plan.change_of(i)) && plan.first_name(i) == i; }));
+
+  for (std::size_t i = 0; i < plan.manifest().entries.size(); ++i) {
+    const std::size_t first = plan.first_name(i);
+    if (!is_staged(plan.change_of(i)) || first == i) continue;
+    if (is_staged(plan.change_of(first)))
+      P2P_TRY(staged.link(i, staged.root(), staged.path_of(first)));
+    else
+      P2P_TRY(staged.link(i, plan.root().get(), plan.path_of(first)));
+  }
+  return {};
+}
+
+Status sync_staged(const UpdatePlan& plan, const StagedTree& staged) {
+  SyncSet files;
+  for (std::size_t i = 0; i < plan.manifest().entries.size(); ++i)
+    if (is_staged(plan.change_of(i)) && plan.manifest().entries[i].is_file())
+      files.add(staged.path_of(i));
+  return files.sync(staged.root(), plan.shown_root());
+}
+
+Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::string_view prefix) {
+  SyncSet changed;
+  FolderCursor cursor(plan.root().get());
+  for (std::string_view path : plan.surplus().all) {
+    if (!path.starts_with(prefix)) continue;
+    const bool is_folder = path.ends_with('/');
+    path.remove_suffix(is_folder ? 1 : 0);
+    if (cursor.open(folder_part(path)) < 0 && is_missing_or_other(errno)) continue;
+    P2P_ASSIGN(const int folder, folders.open_for_change(folder_part(path)));
+    const int failure = is_folder ? remove_empty_folder(folder, name_part(path), plan.root().get())
+                                  : try_unlink(folder, name_part(path));
+    const bool has_new_entries = failure == ENOTEMPTY || failure == EEXIST;
+    if (failure != 0 && !is_missing_or_other(failure) && !has_new_entries)
+      return system_error("remove", plan.shown_root() / path, failure);
+    changed.add(folder_part(path));
+  }
+  return changed.sync(plan.root().get(), plan.shown_root());
+}
+
+Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan) {
+  Looker looker(plan.root().get(), plan.shown_root());
+  std::uint64_t bytes = 0;
+  for (const std::string& path : plan.surplus().all) {
+    if (path.ends_with('/')) continue;
+    P2P_ASSIGN(const FileStatus status, looker.look(path));
+    if (status && status->st_nlink == 1)
+      bytes += static_cast<std::uint64_t>(status->st_blocks) * S_BLKSIZE;
+  }
+  return bytes;
+}
+
+Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
+                    RestoreJob& job) {
+  const std::vector<Entry>& entries = plan.manifest().entries;
+  SyncSet changed;
+  changed.add("");
+  P2P_TRY(folders.prepare(!plan.placement().only_adds));
+  Mover mover(plan, staged, folders, job);
+  FolderCursor target(plan.root().get());
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    const Change change = plan.change_of(i);
+    if (change == Change::kNone) continue;
+    if (change != Change::kMetadata)
+      P2P_TRY(mover.move(i));
+    else if (plan.first_name(i) == i)
+      P2P_TRY(change_in_place(plan, target, i, job));
+    const bool is_in_inode = change == Change::kMetadata && entries[i].is_file();
+    changed.add(is_in_inode ? plan.path_of(i) : folder_part(plan.path_of(i)));
+  }
+  // Those of a client that has crashed do not go by themselves.
+  for (const std::string& path : plan.surplus().placeholders)
+    (void)unlink_beneath(plan.root().get(), path, plan.shown_root());
+  P2P_TRY(delete_surplus(plan, folders));
+  return changed.sync(plan.root().get(), plan.shown_root());
+}
+
+Result<std::vector<FileStamp>> placed_stamps(const UpdatePlan& plan, const FileSet& target) {
+  if (!plan.is_recent()) return target.take_stamps(&plan.part().chosen);
+
+  const std::vector<Entry>& entries = plan.manifest().entries;
+  std::vector<bool> examined = plan.part().chosen;
+  for (std::size_t i = 0; i < entries.size(); ++i)
+    if (plan.change_of(i) == Change::kNone && plan.is_settled(i)) examined[i] = false;
+
+  P2P_ASSIGN(std::vector<FileStamp> stamps, target.take_stamps(&examined));
+  for (std::size_t i = 0, file = 0; i < entries.size(); file += entries[i++].is_file())
+    if (entries[i].is_file() && examined[i] != plan.part().chosen[i])
+      stamps[file] = stamp_of(plan.found(i));
+  return stamps;
+}
+
+Result<std::vector<FileStamp>> check_kept_files(const UpdatePlan& plan,
+                                                std::vector<FileStamp> staged,
+                                                const std::vector<FileStamp>& placed) {
+  for (std::size_t i = 0, next = 0; i < plan.manifest().entries.size(); ++i) {
+    if (!plan.manifest().entries[i].is_file()) continue;
+    const std::size_t file = next++;
+    if (!plan.part().chosen[i] || plan.change_of(i) != Change::kNone) continue;
+    const FileStamp hashed = stamp_of(plan.found(i));
+    if (placed[file] != hashed) return changed_during_update(plan.shown_root() / plan.path_of(i));
+    if (plan.is_settled(i) && placed[file].ctime_ns == hashed.ctime_ns) staged[file] = hashed;
+  }
+  return staged;
+}
+
+}  // namespace p2p

@@ -1,0 +1,683 @@
+#include "storage/update/update_plan.h"
+
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <map>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "content/file_cuts.h"
+#include "content/hash_chunks.h"
+#include "content/path_rules.h"
+#include "content/repeats.h"
+#include "os/mounts.h"
+#include "os/on_threads.h"
+#include "storage/download/place.h"
+#include "storage/download/staged_tree.h"
+#include "storage/files/file_system_trust.h"
+#include "storage/files/metadata.h"
+#include "storage/files/placeholders.h"
+#include "storage/records/seed_state.h"
+#include "storage/records/suspects.h"
+#include "storage/records/url_copy.h"
+#include "storage/scan/scan.h"
+
+namespace p2p {
+namespace {
+
+namespace fs = std::filesystem;
+
+// The search for moved data lists the whole target again. That pays if this much is missing.
+constexpr std::uint64_t kMinRelistedBytes = std::uint64_t{4} * 1024 * 1024;
+
+bool has_size(const struct stat& status, const Entry& entry) {
+  return S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == entry.size_bytes;
+}
+
+bool links_to(int folder, const std::string& name, const std::string& target) {
+  std::string text(target.size() + 1, '\0');
+  const ssize_t length = readlinkat(folder, name.c_str(), text.data(), text.size());
+  return length == static_cast<ssize_t>(target.size()) && text.starts_with(target);
+}
+
+bool leads_to_itself(const fs::path& link, const fs::path& target) {
+  std::error_code ignored;
+  const fs::path end = link.parent_path() / (target.has_filename() ? target : target.parent_path());
+  return end.filename() == link.filename() &&
+         fs::equivalent(end.parent_path(), link.parent_path(), ignored);
+}
+
+Error differs(const fs::path& path) {
+  return exists_error(path.string() + " already exists, and differs; pass --update to replace it");
+}
+
+// Whether existing files and folders keep their groups and ACLs, which then gain no access.
+bool keeps_groups(const Placement& how) { return how.restore == Restore::kUnprivileged; }
+
+void leave_out(const EntryRanges& ranges, const Manifest& manifest, Part& part) {
+  for (const auto& [first, end] : ranges)
+    for (std::size_t i = first; i < std::min(end, part.chosen.size()); ++i) {
+      if (!part.chosen[i]) continue;
+      part.chosen[i] = false;
+      --part.entries;
+      part.bytes -= manifest.entries[i].size_bytes;
+    }
+}
+
+std::pair<dev_t, ino_t> inode_of(const struct stat& status) {
+  return {status.st_dev, status.st_ino};
+}
+
+// Whether the archive's mode lets all users enter a subfolder that they could not enter before.
+bool opens_subfolder(const std::filesystem::path& target, const ContentFolder& folder) {
+  if (folder.metadata == nullptr || folder.path.empty()) return false;
+
+  struct stat status {};
+  if (lstat((target / folder.path).c_str(), &status) != 0 || !S_ISDIR(status.st_mode)) return false;
+  return (folder.metadata->mode & ~status.st_mode & S_IXOTH) != 0;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manifest> manifest,
+                                                     const fs::path& target,
+                                                     const StoreOptions& options) {
+  std::unique_ptr<UpdatePlan> plan(new UpdatePlan);
+  plan->manifest_ = std::move(manifest);
+  const Manifest& content = *plan->manifest_;
+  plan->layout_ = content.layout();
+  plan->placement_ = options.placement;
+  plan->rules_ = {options.placement.access, options.placement.restore, getegid()};
+  plan->restores_ = content.archive && options.placement.restore != Restore::kNothing;
+  const UrlCopy* const copy = options.placement.url_copy.get();
+  const PartPatterns& patterns = plan->patterns_ =
+      copy != nullptr ? copy->patterns() : options.part.value_or(PartPatterns());
+  P2P_ASSIGN(plan->part_, copy != nullptr    ? copy->missing_in(content)
+                          : patterns.empty() ? whole_part(content)
+                                             : choose_part(content, patterns));
+  leave_out(options.placement.skipped, content, plan->part_);
+  plan->first_names_ = first_chosen_names(content, plan->part_.chosen);
+  plan->starts_ = entry_offsets(content);
+  plan->began_ns_ = file_clock_ns();
+  P2P_TRY(plan->open_root(target));
+  const auto record =
+      options.placement.rehashes ? std::nullopt : load_target_hashes(target, plan->layout_);
+  const HashRecord* const known = record ? &*record : nullptr;
+
+  // The search for the surplus cannot use several threads, so it runs beside the other.
+  const bool deletes =
+      options.placement.deletes && content.root == Manifest::Root::kFolder && plan->root_;
+  Status looked;
+  Result<Surplus> surplus = Surplus();
+  for_each_index(0, deletes ? 2 : 1, [&](std::size_t job) {
+    if (job == 0) looked = plan->look_at_entries(known);
+    if (job == 1) surplus = plan->search_surplus();
+    return true;
+  });
+  P2P_TRY(looked);
+  P2P_TRY(plan->look_at_folders());
+  P2P_SET(plan->surplus_, std::move(surplus));
+  const std::uint64_t limit = options.placement.max_deletes;
+  const std::size_t gone = copy != nullptr && limit != UINT64_MAX ? copy->deleted() : 0;
+  if (const auto& all = plan->surplus_.all; !all.empty() && gone + all.size() > limit)
+    return limit_error("the update would delete ", gone + all.size(),
+                       " of the files and folders in ", target.string(), ", such as ", all.front(),
+                       ", but --max-delete is ", limit, gone == 0 ? "; nothing was changed" : "",
+                       ". --dry-run lists them");
+  P2P_TRY(plan->check_obstacles());
+  P2P_TRY(plan->hash_files(known, options.resume_job));
+  plan->mark_missing_chunks();
+  if (plan->undecided_chunks().none()) plan->settle_links();
+  P2P_TRY(plan->check_obstacles());
+  return plan;
+}
+
+Result<Surplus> UpdatePlan::search_surplus() const {
+  if (!placement_.url_copy) {
+    P2P_ASSIGN(Surplus surplus, find_surplus(*manifest_, patterns_, patterns_.except, root_,
+                                             target_, placement_.spared));
+    spare_extensions(surplus, *manifest_, placement_.spared_extensions);
+    return surplus;
+  }
+  const ObjectList& objects = placement_.url_copy->objects();
+  P2P_ASSIGN(Surplus surplus, find_surplus(objects.manifest ? *objects.manifest : *manifest_,
+                                           patterns_, objects.unmatched, root_, target_));
+  if (const auto& earlier = placement_.url_copy->deletable()) spare_new_paths(surplus, *earlier);
+  if (!placement_.url_copy->may_delete()) spare_new_paths(surplus, {});
+  return surplus;
+}
+
+Status UpdatePlan::review_surplus() {
+  if (surplus_.all.empty()) return {};
+  P2P_ASSIGN(Surplus now, search_surplus());
+  std::ranges::sort(surplus_.all);
+  spare_new_paths(now, surplus_.all);
+  surplus_.all = std::move(now.all);
+  return check_obstacles();
+}
+
+Permissions UpdatePlan::permissions_of(std::size_t entry) const {
+  const Metadata& archived = manifest_->archive->entries[entry];
+  const struct stat& status = found(entry);
+  if (!S_ISREG(status.st_mode)) return {archived};
+
+  const Metadata metadata{status.st_mode & 07777, status.st_uid, status.st_gid};
+  return permissions_for(archived, {ExistingEntry::Kind::kFile, metadata, entries_[entry].has_acl},
+                         rules_);
+}
+
+Metadata UpdatePlan::metadata_of(std::size_t entry) const { return permissions_of(entry).metadata; }
+
+bool UpdatePlan::has_own_permissions() const {
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    if (!S_ISREG(found(i).st_mode)) continue;
+    if (found(i).st_gid != getegid() || entries_[i].has_acl) return true;
+
+    const bool has_own_mode =
+        restores_ ? opens(i) : (found(i).st_mode & (S_IROTH | S_IXUSR)) != S_IROTH;
+    if (has_own_mode) return true;
+  }
+  return has_own_folder_;
+}
+
+// Whether the archive's mode lets all users read a file that they could not read before.
+bool UpdatePlan::opens(std::size_t entry) const {
+  const bool restores_mode = restores_ && !placement_.only_adds && part_.chosen[entry];
+  if (!restores_mode) return false;
+  if (!S_ISREG(found(entry).st_mode) || !manifest_->entries[entry].is_file()) return false;
+  return (manifest_->archive->entries[entry].mode & ~found(entry).st_mode & S_IROTH) != 0;
+}
+
+std::vector<std::string> UpdatePlan::notes() const {
+  std::vector<std::string> all = surplus_.notes, opened, withheld = withheld_, disabled;
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    if (opens(i)) opened.push_back(shown_root_ / path_of(i));
+    if (!keeps_groups(placement_) || !part_.chosen[i] || !S_ISREG(found(i).st_mode)) continue;
+    if (restores_ && !placement_.only_adds && permissions_of(i).withheld != Withheld::kNothing)
+      withheld.push_back(shown_root_ / path_of(i));
+    if (!restores_ && rules_.policy.guards_files &&
+        manifest_->entries[i].kind == Entry::Kind::kFile && (found(i).st_mode & S_IXUSR) != 0)
+      disabled.push_back(shown_root_ / path_of(i));
+  }
+  // A folder's mode also protects the files that only the target has.
+  const bool restores_folders = placement_.restore != Restore::kNothing && !placement_.only_adds;
+  for (const ContentFolder& folder : folders_)
+    if (restores_folders && opens_subfolder(target_, folder))
+      opened.push_back(shown_root_ / folder.path);
+  const auto note = [&](const std::vector<std::string>& paths, const char* text) {
+    const std::string more =
+        paths.size() > 1 ? absl::StrCat(" and ", paths.size() - 1, " more") : "";
+    if (!paths.empty()) all.push_back(paths.front() + more + text);
+  };
+  note(opened, " will be readable by all users, as in the source");
+  note(withheld,
+       " will not get the source's group permissions, because of another group or an ACL");
+  note(disabled, " will no longer be executable, since the source is not");
+  if (closed_top_note_) all.push_back(*closed_top_note_);
+  return all;
+}
+
+const std::string& UpdatePlan::path_of(std::size_t entry) const {
+  return manifest_->root == Manifest::Root::kFile ? name_ : manifest_->entries[entry].path;
+}
+
+// The user has named the target, so a symlink to a folder is followed here, and nowhere below.
+Status UpdatePlan::open_root(const fs::path& target) {
+  target_ = shown_root_ = target;
+  if (manifest_->root == Manifest::Root::kFile) {
+    shown_root_ = target.parent_path();
+    name_ = target.filename().string();
+    if (is_mount_point(AT_FDCWD, target))
+      mounts_.emplace_back(name_);
+    else
+      P2P_TRY(look_at_target(AT_FDCWD, target.string(), target, manifest_->root, true));
+  }
+  root_ = open_folder(shown_root_.empty() ? "." : shown_root_);
+  if (!root_ && errno == ENOTDIR)
+    return exists_error(target.string() +
+                        " is not a folder, but the content is; choose another target with -o, or "
+                        "replace it with --overwrite instead of --update");
+  if (!root_) return errno == ENOENT ? Status() : system_error("open", shown_root_, errno);
+  if (name_.empty()) mounts_ = list_mounts_beneath(root_.get()).value_or(mounts_);
+  return {};
+}
+
+bool UpdatePlan::is_settled(std::size_t entry) const {
+  return stamp_of(entries_[entry].status).ctime_ns < began_ns_ - kUnsettledNs;
+}
+
+bool UpdatePlan::is_mounted_over(std::string_view path) const {
+  return std::ranges::any_of(mounts_, [&](const fs::path& mount) {
+    return path == mount.native() || is_below(path, mount.native());
+  });
+}
+
+Status UpdatePlan::look_at_entries(const HashRecord* known) {
+  const FilesWithoutXattrs plain(known);
+  entries_.resize(manifest_->entries.size());
+  const auto look = [&](std::size_t first, std::size_t end) -> Status {
+    FolderCursor cursor(root_.get());
+    for (std::size_t i = first; i < end; ++i) {
+      if (manifest_->entries[i].kind == Entry::Kind::kEmptyFolder) continue;
+      // The other files count only for the chunks that they share with chosen ones.
+      const Status looked = look_at_entry(cursor, i, plain);
+      if (part_.chosen[i])
+        P2P_TRY(looked);
+      else
+        entries_[i].change = Change::kNone;
+    }
+    return {};
+  };
+  P2P_TRY(in_batches(entries_.size(), look));
+
+  looked_ns_ = file_clock_ns();
+  const bool has_ctimes = mounts_.empty() && !is_on_unknown_file_system(target_);
+  if (restores_ && has_ctimes && std::ranges::none_of(entries_, &Found::has_xattrs))
+    no_xattrs_before_ns_ = began_ns_ - kUnsettledNs;
+  return {};
+}
+
+// Leaves kNone for a file whose bytes may be right.
+Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index,
+                                 const FilesWithoutXattrs& plain) {
+  const Entry& entry = manifest_->entries[index];
+  const std::string& path = path_of(index);
+  const std::string name = name_part(path);
+  Found& found = entries_[index];
+  found.change = Change::kAdd;
+  if (!root_) return {};
+  const int folder = cursor.open(folder_part(path));
+  if (folder < 0 || fstatat(folder, name.c_str(), &found.status, AT_SYMLINK_NOFOLLOW) != 0)
+    return is_missing_or_other(errno) ? Status() : system_error("stat", shown_root_ / path, errno);
+  found.change = Change::kReplace;
+  const bool keeps_acl = keeps_groups(placement_) && (restores_ || rules_.policy.inherits);
+  const bool needs_xattrs = (restores_ || keeps_acl) && S_ISREG(found.status.st_mode);
+  found.has_xattrs =
+      needs_xattrs && !plain.contains(stamp_of(found.status)) &&
+      !lacks_xattrs(shown_root_.empty() ? path : absl::StrCat(shown_root_.native(), "/", path));
+  if (keeps_acl && found.has_xattrs) {
+    P2P_ASSIGN(const std::string acl, read_acl(folder, name, shown_root_ / path));
+    found.has_acl = !acl.empty();
+  }
+  if (entry.is_file() ? !has_size(found.status, entry) : !links_to(folder, name, entry.target))
+    return {};
+  if (restores_) {
+    const bool opens = entry.is_file() && (found.has_xattrs || !is_own_and_readable(found.status));
+    const Opened file = opens ? try_open_beneath(folder, name, O_RDONLY, 0) : Opened();
+    if (opens && !file.fd) return {};
+    P2P_ASSIGN(const Metadata metadata,
+               read_metadata(file.fd.get(), found.status, opens ? fs::path(path) : fs::path()));
+    found.difference = metadata_difference(metadata_of(index), metadata, false, placement_.restore);
+  } else if (entry.is_file() &&
+             (entry.kind == Entry::Kind::kExecutable) != ((found.status.st_mode & S_IXUSR) != 0)) {
+    found.difference = "mode";
+  }
+  if (placement_.only_adds) found.difference.clear();
+  found.change = Change::kNone;
+  return {};
+}
+
+Status UpdatePlan::look_at_folders() {
+  FolderCursor cursor(root_.get());
+  for (const ContentFolder& folder : folders_of(*manifest_, part_.chosen, placement_.restore)) {
+    if (is_mounted_over(folder.path)) continue;
+    folders_.push_back(folder);
+    const std::string shown = folder.path.empty() ? "./" : std::string(folder.path) + "/";
+    const int fd = root_ ? cursor.open(folder.path) : -1;
+    struct stat status {};
+    if (fd < 0 && (!root_ || is_missing_or_other(errno))) {
+      P2P_ASSIGN(
+          const FileStatus other,
+          root_ ? Looker(root_.get(), target_).look(std::string(folder.path)) : FileStatus());
+      if (other && placement_.only_adds) return differs(target_ / folder.path);
+      folder_lines_.push_back({other ? Change::kReplace : Change::kAdd, shown, ""});
+      continue;
+    }
+    if (fd < 0 && folder.path == kLostAndFound) continue;
+    if (fd < 0 || fstat(fd, &status) != 0) return system_error("stat", target_ / shown, errno);
+    has_own_folder_ |=
+        status.st_gid != getegid() || (!restores_ && (status.st_mode & S_IXOTH) == 0);
+    if (placement_.only_adds) folders_.back().metadata = nullptr;
+    if (folders_.back().metadata != nullptr)
+      P2P_TRY(plan_metadata(folders_.back(), fd, status, shown));
+  }
+  return {};
+}
+
+// Replaces the archive's metadata of an existing folder by the metadata that it is to get.
+Status UpdatePlan::plan_metadata(ContentFolder& folder, int fd, const struct stat& status,
+                                 const std::string& shown) {
+  using Kind = ExistingEntry::Kind;
+  const bool is_left = is_left_to_its_owner(folder.path, status);
+  ExistingEntry existing{folder.path.empty() ? Kind::kTopFolder : Kind::kFolder};
+  P2P_SET(existing.metadata, read_metadata(is_left ? -1 : fd, status, target_ / shown));
+  existing.has_acl = std::ranges::count(existing.metadata.xattrs, kAccessAcl, &Xattr::name) > 0;
+
+  auto [wanted, withheld] = permissions_for(*folder.metadata, existing, rules_);
+  if (withheld == Withheld::kClosedTop)
+    closed_top_note_ = absl::StrFormat(
+        "%s stays more closed than its source (mode %o, not %o), since an existing top folder "
+        "gains no permissions; run chmod on it to open it",
+        target_.string(), wanted.mode, folder.metadata->mode);
+  if (is_left) return {};
+
+  if (withheld == Withheld::kForeignGroupOrAcl) withheld_.push_back(target_ / folder.path);
+  has_own_folder_ |= existing.has_acl || fgetxattr(fd, "system.posix_acl_default", nullptr, 0) > 0;
+  if (wanted != *folder.metadata) folder.metadata = &kept_.emplace_back(std::move(wanted));
+
+  std::string difference =
+      metadata_difference(*folder.metadata, existing.metadata, true, placement_.restore);
+  if (!difference.empty())
+    folder_lines_.push_back({Change::kMetadata, shown, std::move(difference)});
+  return {};
+}
+
+// Calls each(entry, offset in its file, offset in the chunk, bytes).
+template <typename Each>
+void UpdatePlan::for_files_in(ChunkIndex chunk, Each each) const {
+  const std::uint64_t from = layout_.offset_of(chunk), to = from + layout_.length_of(chunk);
+  auto entry =
+      static_cast<std::size_t>(std::ranges::upper_bound(starts_, from) - starts_.begin()) - 1;
+  for (std::uint64_t at = from; at < to; ++entry) {
+    const std::uint64_t end = std::min(to, starts_[entry + 1]);
+    if (end > at) each(entry, at - starts_[entry], at - from, end - at);
+    at = end;
+  }
+}
+
+Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
+  const ChunkIndex count = layout_.chunk_count();
+  present_ = Bitfield(count);
+  if (!root_) return {};
+  P2P_ASSIGN(Fd root, duplicate(root_, shown_root_));
+  files_ = FileSet::open_at(manifest_, std::move(root), name_, target_, FileSet::Mode::kRead);
+  // `record` has the content's sizes, and inode 0 for a file that it says nothing about.
+  HashRecord record{
+      layout_.chunk_bytes, {}, std::vector<Digest>(count), layout_.cuts, no_xattrs_before_ns_};
+  std::vector<FileStamp> stamps;
+  stamps.reserve(entries_.size());
+  record.stamps.reserve(entries_.size());
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    const Entry& entry = manifest_->entries[i];
+    if (!entry.is_file()) continue;
+    const FileStamp stamp = stamps.emplace_back(stamp_of(entries_[i].status));
+    const bool is_reliable =
+        has_size(entries_[i].status, entry) && is_settled(i) &&
+        (!is_mounted_over(path_of(i)) || !is_on_unknown_file_system(shown_root_ / path_of(i)));
+    record.stamps.push_back(is_reliable ? stamp : FileStamp{entry.size_bytes});
+  }
+  // The hashes of a new blob are not known yet.
+  Bitfield unhashed = part_.chunks(*manifest_);
+  for (ChunkIndex i = unhashed.next_set(0); i < count; i = unhashed.next_set(i + 1)) {
+    if (manifest_->chunk_hashes[i] == Digest()) unhashed.reset(i);
+    for_files_in(i, [&](std::size_t entry, std::uint64_t offset, std::uint64_t,
+                        std::uint64_t bytes) {
+      const struct stat& status = entries_[entry].status;
+      if (!S_ISREG(status.st_mode) || static_cast<std::uint64_t>(status.st_size) < offset + bytes)
+        unhashed.reset(i);
+    });
+  }
+  if (known != nullptr) {
+    unchanged_ = {id_of_hashes(known->chunk_hashes),
+                  unchanged_files(*known, trusted_stamps(record.stamps, target_))};
+    record.chunk_hashes =
+        carried_hashes(layout_, unchanged_.ranges, known->layout(), known->chunk_hashes);
+    for (ChunkIndex i = 0; i < count; ++i)
+      if (record.chunk_hashes[i] != Digest()) unhashed.reset(i);
+  }
+  P2P_TRY(
+      hash_chunks(layout_, *files_, unhashed, job, [&](ChunkIndex i, const Result<Digest>& hash) {
+        if (hash) record.chunk_hashes[i] = *hash;
+        return true;
+      }));
+  hashed_ = Bitfield(count);
+  for (ChunkIndex i = 0; i < count; ++i) {
+    if (record.chunk_hashes[i] == Digest()) continue;
+    hashed_.set(i);
+    if (record.chunk_hashes[i] == manifest_->chunk_hashes[i]) present_.set(i);
+  }
+  files_->expect_stamps(std::move(stamps));
+  // Before the new hashes are saved, since those are right.
+  if (placement_.rehashes) {
+    Bitfield differing = hashed_;
+    differing -= present_;
+    // An object that is a suspect loses its record, and may have to be downloaded again. So
+    // decide() finds out which file of a shared chunk differs.
+    for (ChunkIndex i = differing.next_set(0); placement_.url_copy && i < count;
+         i = differing.next_set(i + 1))
+      for_files_in(i, [&](std::size_t, std::uint64_t, std::uint64_t, std::uint64_t bytes) {
+        if (bytes < layout_.length_of(i)) differing.reset(i);
+      });
+    report_suspects(files_->suspects_in(differing));
+  }
+  // The commit saves a record too, so a little hashing is not worth one of many files.
+  const bool is_worth_saving =
+      present_.all() || entries_.size() < kMinEntriesForOneLook ||
+      bytes_of_chunks(layout_, unhashed) > entries_.size() * sizeof(FileStamp);
+  if (!unhashed.none() && is_worth_saving) save_target_hashes(target_, layout_, record);
+  return {};
+}
+
+// With --only or --except, a chunk that spans a selected file and an omitted one cannot be hashed
+// here, so each run downloads it.
+void UpdatePlan::mark_missing_chunks() {
+  for (ChunkIndex i = present_.next_clear(0); i < present_.size(); i = present_.next_clear(i + 1))
+    for_files_in(i, [&](std::size_t entry, std::uint64_t, std::uint64_t, std::uint64_t bytes) {
+      Change& change = entries_[entry].change;
+      if (!part_.chosen[entry] || change == Change::kAdd || change == Change::kReplace) return;
+      change =
+          hashed_.test(i) && bytes == layout_.length_of(i) ? Change::kReplace : Change::kUndecided;
+    });
+}
+
+Bitfield UpdatePlan::undecided_chunks() const {
+  Bitfield chunks(present_.size());
+  for (ChunkIndex i = present_.next_clear(0); i < present_.size(); i = present_.next_clear(i + 1))
+    for_files_in(i, [&](std::size_t entry, std::uint64_t, std::uint64_t, std::uint64_t) {
+      if (entries_[entry].change == Change::kUndecided) chunks.set(i);
+    });
+  return chunks;
+}
+
+// A file that cannot be read is replaced.
+bool UpdatePlan::has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const {
+  const Opened file = try_open_beneath(root_.get(), path_of(entry), O_RDONLY, 0);
+  Bytes there(bytes.size());
+  return file.fd &&
+         try_read_all(file.fd.get(), there.data(), there.size(), static_cast<off_t>(offset)) == 0 &&
+         std::equal(there.begin(), there.end(), bytes.begin());
+}
+
+Status UpdatePlan::decide(const ChunkReader& content, const Bitfield& at_hand) {
+  Bitfield chunks = undecided_chunks();
+  if (!at_hand.none()) chunks |= at_hand;
+  if (chunks.none()) return {};
+  Bytes chunk;
+  Status read, kept;
+  std::vector<FileStamp> suspects;
+  const FileIds ids =
+      placement_.url_copy && !at_hand.none() ? placement_.url_copy->ids_in(*manifest_) : nullptr;
+  std::size_t proven = SIZE_MAX;  // the last entry that has matched the origin's checksum
+  for (ChunkIndex i = chunks.next_set(0); read && i < chunks.size(); i = chunks.next_set(i + 1)) {
+    chunk.clear();
+    for_files_in(
+        i, [&](std::size_t entry, std::uint64_t offset, std::uint64_t at, std::uint64_t bytes) {
+          const bool is_kept =
+              entries_[entry].change == Change::kNone && !at_hand.none() && at_hand.test(i);
+          if (entries_[entry].change != Change::kUndecided && !is_kept) return;
+          if (chunk.empty()) {
+            chunk.resize(layout_.length_of(i));
+            read = content.read(i, 0, chunk);
+          }
+          if (!read || has_bytes(entry, offset, ByteView(chunk).subspan(at, bytes))) return;
+          const Opened file = try_open_beneath(root_.get(), path_of(entry), O_RDONLY, 0);
+          // The damage may be in an unverified copy of the agent.
+          if (is_kept && ids && (entry == proven || has_checksum(file, (*ids)[entry], {}))) {
+            proven = entry;
+            return;
+          }
+          entries_[entry].change = Change::kReplace;
+          if (is_kept)
+            kept = corrupt_error((shown_root() / path_of(entry)).string(),
+                                 " is corrupt; run the same command again to repair it");
+          const bool is_reported = hashed_.test(i) && !placement_.url_copy;
+          if (is_kept || (placement_.rehashes && !is_reported))
+            suspects.push_back(stamp_of(file.status));
+        });
+  }
+  report_suspects(suspects);
+  P2P_TRY(read ? kept : read);
+  for (Found& found : entries_)
+    if (found.change == Change::kUndecided) found.change = Change::kNone;
+  return end_decisions();
+}
+
+void UpdatePlan::decide_file(std::size_t entry, bool is_equal) {
+  entries_[entry].change = is_equal ? Change::kNone : Change::kReplace;
+}
+
+Status UpdatePlan::end_decisions() {
+  settle_links();
+  return check_obstacles();
+}
+
+// Once the bytes of all files are known to be right or wrong.
+void UpdatePlan::settle_links() {
+  struct Inode {
+    std::size_t first_name;
+    nlink_t names = 0;  // that stay with it
+  };
+  std::map<std::pair<dev_t, ino_t>, Inode> shared;
+  // sshfs gives each name its own inode, and even a folder only one link.
+  std::error_code ignored;
+  const bool is_best_effort = restores_ && rules_.policy.is_best_effort,
+             is_unknown = is_best_effort && is_on_unknown_file_system(target_),
+             hides_links = is_unknown && fs::hard_link_count(target_, ignored) == 1;
+  for (std::size_t i = 0; restores_ && i < entries_.size(); ++i) {
+    Found& found = entries_[i];
+    if (!part_.chosen[i] || !manifest_->entries[i].is_file() || found.change != Change::kNone)
+      continue;
+    const Found& first = entries_[first_names_[i]];
+    const bool may_be_linked =
+        inode_of(first.status) == inode_of(found.status) ||
+        (hides_links && (found.status.st_mode & 07777) == metadata_of(i).mode);
+    if (first.change != Change::kNone || !may_be_linked) {
+      found.change = Change::kReplace;
+    } else if (found.status.st_nlink > 1) {
+      Inode& inode = shared.try_emplace(inode_of(found.status), Inode{i}).first->second;
+      if (inode.first_name == first_names_[i])
+        ++inode.names;
+      else
+        found.change = Change::kReplace;
+    }
+  }
+  // A change of metadata in place would also reach the file's other names, as in a snapshot.
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    Found& found = entries_[i];
+    if (!part_.chosen[i] || found.change != Change::kNone || found.difference.empty()) continue;
+    const auto inode = shared.find(inode_of(found.status));
+    const nlink_t names = inode == shared.end() ? 1 : inode->second.names;
+    // Only its owner can change a file's mode, but a colleague may replace the file.
+    const bool may_replace = is_best_effort && !is_unknown && placement_.deletes;
+    const bool replaces = may_replace && is_left_to_its_owner("", found.status) &&
+                          !is_tolerable_mode(found.status.st_mode, metadata_of(i).mode);
+    found.change = found.status.st_nlink > names || replaces ? Change::kReplace : Change::kMetadata;
+  }
+}
+
+Status UpdatePlan::check_obstacles() const {
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    const Found& found = entries_[i];
+    if (found.change == Change::kNone || found.change == Change::kUndecided) continue;
+    const std::string& path = path_of(i);
+    if (placement_.only_adds && found.change != Change::kAdd) return differs(shown_root_ / path);
+    if (is_mounted_over(path))
+      return exists_error((shown_root_ / path).string(),
+                          " must change, but another file system is mounted there; unmount it",
+                          name_.empty() ? ", or exclude it with --except" : "");
+    if (rules_.policy.guards_files && found.change == Change::kReplace &&
+        leads_to_itself(shown_root_ / path, manifest_->entries[i].target))
+      return usage_error((shown_root_ / path).string(),
+                         " would be replaced by a symlink to itself; exclude it, or pass -L");
+    if (!S_ISDIR(found.status.st_mode)) continue;
+    if (std::error_code failure; fs::is_empty(shown_root_ / path, failure) ||
+                                 failure == std::errc::no_such_file_or_directory)
+      continue;
+    if (std::ranges::count(surplus_.all, path + "/") == 0 &&
+        !is_empty_but_for_placeholders(root_.get(), path))
+      return exists_error(
+          (shown_root_ / path).string(),
+          " is a non-empty folder where the content has a file or symlink; move it away",
+          placement_.deletes ? "" : ", or pass --delete");
+  }
+  return {};
+}
+
+std::vector<UpdatePlan::Line> UpdatePlan::lines() const {
+  std::vector<Line> lines = folder_lines_;
+  for (std::size_t i = 0; i < entries_.size(); ++i)
+    if (const Found& found = entries_[i]; found.change != Change::kNone)
+      lines.push_back({found.change, path_of(i),
+                       found.change == Change::kMetadata    ? found.difference
+                       : found.change == Change::kUndecided ? "same size, not compared"
+                                                            : ""});
+  for (const std::string& path : surplus_.all) lines.push_back({Change::kDelete, path, ""});
+  std::ranges::sort(lines, {}, &Line::path);
+  return lines;
+}
+
+UpdateCounts UpdatePlan::counts() const {
+  UpdateCounts counts{.deleted = deleted_};
+  for (const Line& line : lines()) {
+    counts.added += line.change == Change::kAdd ? 1 : 0;
+    counts.replaced += line.change == Change::kReplace ? 1 : 0;
+    counts.metadata += line.change == Change::kMetadata ? 1 : 0;
+    counts.unverified += line.change == Change::kUndecided ? 1 : 0;
+    counts.deleted += line.change == Change::kDelete ? 1 : 0;
+  }
+  return counts;
+}
+
+std::optional<ProvenRanges> UpdatePlan::proven_ranges() const {
+  const ByteRuns present = runs_of_chunks(layout_, present_);
+  std::vector<MovedRange> ranges;
+  for (const MovedRange& range : unchanged_.ranges)
+    for (const ByteRun& run : runs_touching(present, {range.offset, range.bytes}))
+      ranges.push_back(range.clipped(run.offset, run.end()));
+  if (ranges.empty()) return std::nullopt;
+
+  std::ranges::stable_sort(ranges, std::greater(), &MovedRange::bytes);
+  ranges.resize(std::min(ranges.size(), kMaxProvenRanges));
+  std::ranges::sort(ranges, {}, &MovedRange::offset);
+  return ProvenRanges{unchanged_.earlier, std::move(ranges)};
+}
+
+OpenOldSources UpdatePlan::older_version(std::uint64_t missing_bytes, bool with_kept) const {
+  if (!root_ || (!with_kept && missing_bytes < kMinRelistedBytes) ||
+      std::ranges::all_of(entries_, [](const Found& each) { return each.status.st_mode == 0; }))
+    return nullptr;
+  std::vector<std::string> kept;  // sorted
+  for (std::size_t i = 0; !with_kept && i < entries_.size(); ++i)
+    if (entries_[i].change == Change::kNone || entries_[i].change == Change::kMetadata)
+      kept.push_back(manifest_->entries[i].path);
+  return
+      [kept = std::move(kept), target = target_,
+       patterns = name_.empty() ? patterns_ : PartPatterns()]() -> Result<std::vector<OldSource>> {
+        P2P_ASSIGN(const Listing listing, list_path(target, {patterns.except}));
+        P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
+        auto others = std::make_shared<Manifest>(*listing.manifest);
+        std::erase_if(others->entries, [&](const Entry& entry) {
+          return std::ranges::binary_search(kept, entry.path) || !filter.selects(entry.path, false);
+        });
+        if (others->cuts) others->cuts = cut_at_files(others->entries, others->chunk_bytes);
+        others->chunk_hashes.resize(others->layout().chunk_count());
+        P2P_ASSIGN(auto files, FileSet::open(others, target, FileSet::Mode::kRead));
+        return std::vector{OldSource{others->layout(), std::move(files), others}};
+      };
+}
+
+}  // namespace p2p
