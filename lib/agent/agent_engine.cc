@@ -229,6 +229,10 @@ class RemoteHandle final : public CachedHandle {
     if (name == "target") emit(on_needs_target);
     if (name == "open") {
       swarm_ = event.swarm;
+      if (known_manifest && !request_.reads && !client_.is_remote()) {
+        channel_timer_.arm(net::Loop::now() + kChannelCheck);
+        return on_decoded(known_manifest);
+      }
       if (!event.manifest_hex.empty() && !request_.reads) {
         channel_timer_.arm(net::Loop::now() + kChannelCheck);
         return on_manifest(bytes_of(absl::HexStringToBytes(event.manifest_hex)));
@@ -292,7 +296,11 @@ class RemoteHandle final : public CachedHandle {
     auto manifest = decode_manifest(encoded);
     if (!manifest)
       return corrupt_error("the agent's manifest is corrupt: " + manifest.error().message);
-    manifest_ = std::make_shared<const Manifest>(*std::move(manifest));
+    return on_decoded(std::make_shared<const Manifest>(*std::move(manifest)));
+  }
+
+  Status on_decoded(std::shared_ptr<const Manifest> manifest) {
+    manifest_ = std::move(manifest);
     P2P_ASSIGN(part_, selected_part(*manifest_, request_));
     emit(events_.on_open);
     if (is_ready_) finish();

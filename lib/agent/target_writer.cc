@@ -219,10 +219,10 @@ class TargetWriter final : public engine::ProxyHandle {
                 ? update->older_version(bytes_of_chunks(manifest->layout(), missing), request_.pin)
                 : nullptr)
       request_.older = [open]() -> Result<std::vector<OldSource>> { return open().value_or({}); };
-    return fetch();
+    return fetch(manifest);
   }
 
-  Status fetch() {
+  Status fetch(std::shared_ptr<const Manifest> known = nullptr) {
     engine::Events events = events_;
     events.on_open = [this] {
       describe_as(*inner_);
@@ -248,6 +248,7 @@ class TargetWriter final : public engine::ProxyHandle {
     };
     fetched_.reset();
     inner_ = source_.open(request_, std::move(events));
+    inner_->known_manifest = std::move(known);
     inner_->on_needs_target = [this] {
       checks_target_ = false;
       if (const ConnectTarget connect = inner_->target_channel(); connect && is_only_copy())

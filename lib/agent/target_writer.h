@@ -23,6 +23,8 @@ class CachedHandle : public engine::ProxyHandle {
 
   // For CopyMode::kNone: the download begins once a target channel is open.
   std::function<void()> on_needs_target;
+  // If set before it opens, the link's manifest is not passed and decoded a second time.
+  std::shared_ptr<const Manifest> known_manifest;
 };
 
 // The cache that a TargetWriter copies from.
