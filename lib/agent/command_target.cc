@@ -7,6 +7,10 @@
 #include <shared_mutex>
 
 #include "absl/strings/str_cat.h"
+#include "agent/fetch_json.h"
+#include "agent/read_channel.h"
+#include "base/json.h"
+#include "base/text.h"
 #include "content/chunk_proofs.h"
 #include "content/zeros.h"
 #include "storage/download/journal.h"
@@ -62,6 +66,30 @@ class StagedChunks {
   std::unique_ptr<FileSet> files_;
 };
 
+// The unfinished download of another version, which only the command's user may read.
+class EarlierBytes final : public ByteSource {
+ public:
+  explicit EarlierBytes(std::weak_ptr<TargetCaller> caller) : caller_(std::move(caller)) {}
+
+  void read(Read, std::uint64_t offset, std::size_t bytes, Done done) override {
+    const TargetCall call{TargetCall::Op::kReadEarlier, static_cast<std::uint32_t>(offset >> 32),
+                          static_cast<std::uint32_t>(offset), static_cast<std::uint32_t>(bytes)};
+    Bytes data;
+    const auto take = [&](ByteView result) -> Status {
+      if (result.size() != bytes) return invalid_target_result();
+      data.assign(result.begin(), result.end());
+      return {};
+    };
+    const auto caller = caller_.lock();
+    const Status read = caller ? caller->call(call, {}, {}, take) : command_has_ended();
+    read ? done(ByteView(data)) : done(read.error());
+  }
+  void cancel(Read) override {}
+
+ private:
+  const std::weak_ptr<TargetCaller> caller_;
+};
+
 // The command's Store. The engine verifies all that it reads from it.
 class CommandStore final : public DownloadStore {
  public:
@@ -85,17 +113,21 @@ class CommandStore final : public DownloadStore {
                        at, std::min<std::size_t>(kMaxChunkBytes, encoded.size() - at))));
     const TargetOpening opening{content_.bytes, options.edition, options.resumes,
                                 proofs_ != nullptr};
-    P2P_TRY(call(
-        {Op::kOpen}, ByteView(reinterpret_cast<const std::uint8_t*>(&opening), sizeof opening), {},
-        [&](ByteView shared) -> Status {
-          const Bytes result(shared.begin(), shared.end());
-          const std::size_t bytes = std::min(result.size(), Bitfield::wire_bytes(zeros_.size()));
-          auto resumed = Bitfield::from_wire(ByteView(result).first(bytes), zeros_.size());
-          target_ = text_of(result).substr(bytes, PATH_MAX);
-          if (!resumed || !target_.is_absolute()) return invalid_target_result();
-          resumed_ = *std::move(resumed);
-          return {};
-        }));
+    P2P_TRY(call({Op::kOpen, TargetCall::kWantsEarlier},
+                 ByteView(reinterpret_cast<const std::uint8_t*>(&opening), sizeof opening), {},
+                 [&](ByteView shared) -> Status {
+                   const Bytes result(shared.begin(), shared.end());
+                   const std::size_t bytes =
+                       std::min(result.size(), Bitfield::wire_bytes(zeros_.size()));
+                   auto resumed = Bitfield::from_wire(ByteView(result).first(bytes), zeros_.size());
+                   std::string_view rest = text_of(result).substr(bytes);
+                   target_ = take_until(rest, '\0').substr(0, PATH_MAX);
+                   if (!rest.empty())
+                     P2P_SET(earlier_, decode_json<OlderSize>(parse_untrusted_json(rest)));
+                   if (!resumed || !target_.is_absolute()) return invalid_target_result();
+                   resumed_ = *std::move(resumed);
+                   return {};
+                 }));
     // A blob's manifest has no hashes, so each of its chunks needs a proof.
     for (ChunkIndex i = resumed_.next_set(0); i < resumed_.size(); i = resumed_.next_set(i + 1))
       if (manifest_->chunk_hashes[i] == Digest() && !(proofs_ && restore_proof(i)))
@@ -112,6 +144,14 @@ class CommandStore final : public DownloadStore {
   const Bitfield& zeros() const override { return zeros_; }
   const std::filesystem::path& target() const override { return target_; }
   const Part* part() const override { return part_ ? &*part_ : nullptr; }
+  OpenOldSources earlier_version() const override {
+    if (!earlier_.is_valid()) return nullptr;
+    return [bytes = std::make_shared<EarlierBytes>(caller_), size = earlier_] {
+      std::vector<OldSource> sources = split_older(bytes, {size});
+      sources.front().is_unfinished = true;
+      return sources;
+    };
+  }
   Bitfield dropped() const override {
     return part_ ? chunks_of_others(*manifest_, *part_) : Bitfield();
   }
@@ -232,6 +272,7 @@ class CommandStore final : public DownloadStore {
   const MountPoint mount_;
   Bitfield resumed_, held_{zeros_.size()};
   std::optional<Part> part_;
+  OlderSize earlier_;
   std::unique_ptr<FileSet> held_files_;
   std::atomic<bool> has_written_ = false;
   std::atomic<ChunkIndex> missing_ = 0;

@@ -6,7 +6,10 @@
 #include <cstring>
 #include <shared_mutex>
 
+#include "agent/fetch_json.h"
+#include "agent/read_channel.h"
 #include "agent/target_channel.h"
+#include "base/json.h"
 #include "content/chunk_proofs.h"
 #include "engine/storage.h"
 #include "os/disk_space.h"
@@ -64,7 +67,9 @@ class OnlyCopy {
   Result<std::size_t> handle(const TargetCall& call, MutableBytes slot) {
     Result<std::size_t> length =
         call.op == Op::kManifest || call.op == Op::kOpen ? set_up(call, slot) : use(call, slot);
-    if (!length && call.op != Op::kRead && call.op != Op::kProof) {
+    const bool only_reads =
+        call.op == Op::kRead || call.op == Op::kProof || call.op == Op::kReadEarlier;
+    if (!length && !only_reads) {
       const std::unique_lock lock(mutex_);
       failure_ = length.error();
     }
@@ -117,11 +122,17 @@ class OnlyCopy {
                engine::open_target(target_, std::make_shared<const Manifest>(std::move(manifest)),
                                    content_, options));
     std::error_code ignored;
+    std::string rest = std::filesystem::weakly_canonical(
+        std::filesystem::absolute(store_->target(), ignored), ignored);
+    if (call.chunk == TargetCall::kWantsEarlier) rest += offer_earlier();
     const std::size_t bytes = put(store_->resumed().to_wire(), slot);
-    return bytes + put(bytes_of(std::filesystem::weakly_canonical(
-                                    std::filesystem::absolute(store_->target(), ignored), ignored)
-                                    .string()),
-                       slot.subspan(bytes));
+    return bytes + put(bytes_of(rest), slot.subspan(bytes));
+  }
+
+  std::string offer_earlier() {
+    const OpenOldSources open = store_->earlier_version();
+    earlier_ = join_older(open ? open().value_or({}) : std::vector<OldSource>());
+    return earlier_.sizes.empty() ? "" : '\0' + json_line(earlier_.sizes.front());
   }
 
   Result<std::size_t> use(const TargetCall& call, MutableBytes slot) {
@@ -132,6 +143,10 @@ class OnlyCopy {
     const MutableBytes data = slot.first(call.bytes);
     if (call.op == Op::kRead && length > 0 && call.offset + data.size() <= length) {
       P2P_TRY(store_->read(call.chunk, call.offset, data));
+      return data.size();
+    }
+    if (call.op == Op::kReadEarlier && earlier_.bytes) {
+      P2P_TRY(read_blocking(*earlier_.bytes, std::uint64_t{call.chunk} << 32 | call.offset, data));
       return data.size();
     }
     if (call.op == Op::kPart) return put(encode_part(store_->part()), slot);
@@ -173,6 +188,7 @@ class OnlyCopy {
   ContentId content_;
   std::shared_ptr<ChunkProofs> proofs_;
   std::shared_ptr<Store> store_;
+  JoinedVersions earlier_;
   Status failure_;
 };
 

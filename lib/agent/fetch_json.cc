@@ -73,9 +73,7 @@ Result<engine::Request> FetchRequest::checked() const {
   if (request.local_copy && !request.local_copy->path.is_absolute())
     return usage_error("the path of a local copy must be absolute");
   for (const OlderSize& size : older.value_or(std::vector<OlderSize>()))
-    if (!is_valid_chunk_size(size.chunk_bytes) || size.bytes > kMaxContentBytes ||
-        size.listing_bytes > kMaxManifestBytes)
-      return limit_error("an older version has an invalid size or chunk size");
+    if (!size.is_valid()) return limit_error("an older version has an invalid size or chunk size");
   return request;
 }
 

@@ -36,7 +36,11 @@ struct TargetCall {
     kCommit,
     kDiscard,  // may take the only chunks to forget; commands up to 0.4.0 discard all
     kPart,  // only for some files of a link: returns the entries of Store::part(), if there is one
+    kReadEarlier,  // reads from join_older(), at the offset whose upper half is `chunk`
   };
+  // As the chunk of kOpen: if there is a Store::earlier_version(), a NUL and its OlderSize in JSON
+  // follow the path. Commands before 0.7.0 ignore it.
+  static constexpr std::uint32_t kWantsEarlier = 1;
   // As the offset of kWrite: its return brings the descriptor of Store::open_staged(), if there is
   // one. Commands of version 0.3 ignore it.
   static constexpr std::uint32_t kWantsStaged = 1;

@@ -78,9 +78,11 @@ class PairedSource {
   ByteRuns unkept(const Bitfield& present) const {
     std::vector<ByteRun> kept = holes_;
     for (ChunkIndex i = 0; i < present.size(); ++i)
-      for (const FilePair& pair : pairs_in(i))
-        if (composed_.test(i) || used_.test(i) || (present.test(i) && pair.has_same_size))
+      for (const FilePair& pair : pairs_in(i)) {
+        const bool is_in_place = present.test(i) && (pair.has_same_size || source_.is_unfinished);
+        if (composed_.test(i) || used_.test(i) || is_in_place)
           kept.push_back(old_run(piece_of(pair, i)));
+      }
     return runs_outside(std::move(kept), source_.layout.total_bytes);
   }
 
@@ -168,11 +170,12 @@ class PairedSource {
         written += run.bytes;
       }
     }
-    if (written == 0) return;
 
     const std::lock_guard lock(mutex_);
     Findings& findings = unconfirmed_[pairs_in(chunk).front().offset];
-    if (written == bytes.size())
+    if (written == 0)
+      used_.set(chunk);  // a hole that the source could not report
+    else if (written == bytes.size())
       ++findings.mismatches;
     else
       findings.fragments[chunk] = std::move(fragments);
@@ -184,10 +187,10 @@ class PairedSource {
   const Layout layout_ = job_.manifest.layout();
   std::vector<FilePair> pairs_;
   ByteRuns holes_;
-  Bitfield used_{layout_.chunk_count()};  // its fragments were taken
 
   std::mutex mutex_;  // guards the rest during compose()
   Bitfield composed_{layout_.chunk_count()};
+  Bitfield used_{layout_.chunk_count()};           // it has no more of these chunks to give
   std::map<std::uint64_t, Findings> unconfirmed_;  // by the offset of a chunk's first file
 };
 

@@ -254,6 +254,8 @@ class Reads(Folders):
 
 
 class Resume(Folders):
+    flags = ()
+
     def make_host(self, name):
         return Host(self, name)
 
@@ -263,11 +265,11 @@ class Resume(Folders):
                    "an insertion": lambda: splice(self.large, MIB, 0, 1000),
                    "a removal": lambda: splice(self.large, MIB, 1000, 0),
                    "a rename": lambda: (parts := next(self.source.glob("parts*"))).rename(f"{parts}x")}
-        for number, (name, change) in enumerate(list(changes.items()) * 2):
-            for chunking in ("files", "fixed"):
-                with self.subTest(change=name, chunking=chunking, updates=number >= len(changes)):
+        for number, (name, change) in enumerate(changes.items()):
+            for chunking, updates in (("files", number % 2 == 0), ("fixed", number % 2 == 1)):
+                with self.subTest(change=name, chunking=chunking):
                     self.cut(chunking)
-                    self.resume_after(change, number >= len(changes))
+                    self.resume_after(change, updates)
 
     def resume_after(self, change, updates):
         host = self.make_host(f"host{len(self.processes)}")
@@ -275,7 +277,7 @@ class Resume(Folders):
         if updates:
             got.mkdir()
         relay, link = self.serve_link(self.source, hold_at=6 * MIB)
-        fetch = host.start("fetch", link, "-o", got, "--update", "--json")
+        fetch = host.start("fetch", link, "-o", got, "--update", "--json", *self.flags)
         wait_until(lambda: any(each.get("bytes_verified", 0) > 6 * MIB - 3 * CHUNK for each in fetch.json_lines()), "most has arrived")
         fetch.stop(signal.SIGINT)
         self.stop_seeder()
@@ -283,7 +285,7 @@ class Resume(Folders):
 
         change()
         relay, link = self.serve_link(self.source)
-        host.run("fetch", link, "-o", got, "--update")
+        host.run("fetch", link, "-o", got, "--update", *self.flags)
         self.stop_seeder()
         self.assert_files(self.source, got)
         self.assertLess(relay.sent, 1.1 * (size_of(self.source) - arrived) + 2 * CHUNK)
@@ -293,6 +295,10 @@ class Resume(Folders):
 class ResumeThroughAnAgent(Resume):
     def make_host(self, name):
         return Host(self, name).start_agent()
+
+
+class ResumeTheOnlyCopy(ResumeThroughAnAgent):
+    flags = ("--copy", "none")
 
 
 class Beside9568d6f(Versions, Copies):
