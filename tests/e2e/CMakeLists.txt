@@ -48,6 +48,7 @@ set(topics
   reference/json
   reference/man
   reference/settings
+  replicas/cuts
   reference/terminal
   reference/typed
   transfer/address
