@@ -34,6 +34,28 @@ Report simulate(const Scenario& scenario) {
   return make_report(world, 1.0);
 }
 
+TEST_CASE("chunks that are cut at file borders spread as fast as equal ones") {
+  Scenario equal;
+  equal.peers = 8;
+  equal.size_bytes = 32'000'000;
+  equal.up = equal.down = 6e6;
+  std::string files = "1KB:300KB";
+  SECTION("in a swarm") {}
+  SECTION("where the cap of the window limits the rate") {
+    equal.peers = 1;
+    equal.size_bytes = 5'000'000'000;
+    equal.up = equal.down = 2e9;
+    equal.latency = std::chrono::milliseconds(50);
+    files = "100KB:1MB";
+  }
+  Scenario cut = equal;
+  REQUIRE(parse_files(files, cut));
+
+  CHECK(cut.layout(0).has_valid_cuts());
+  CHECK(cut.layout(0).chunk_count() > 1.3 * equal.layout(0).chunk_count());
+  CHECK(simulate(cut).last_s < 1.05 * simulate(equal).last_s);
+}
+
 TEST_CASE("contents split the size evenly or form a geometric series") {
   Scenario scenario = four_contents();
   scenario.size_bytes = 4003;

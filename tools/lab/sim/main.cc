@@ -95,6 +95,8 @@ void add_options(CLI::App& app, Options& options) {
   add_parsed(app, "--late", "size and start of one more content: 4MiB@3s", with(parse_late));
   add_parsed(app, "--jitter", "maximum random delay of each fetch: 100ms", time(s.jitter));
   add_parsed(app, "--chunk", "chunk size; the product's rule by default", size(s.chunk_bytes));
+  add_parsed(app, "--files", "cut chunks at the borders of files of these sizes: 4KB:3MB",
+             with(parse_files));
   add_parsed(app, "--up", "uplink of a peer: 300MB/s, 25Mbit/s", rate(s.up));
   add_parsed(app, "--down", "downlink of a peer", rate(s.down));
   app.add_option("--seeders", s.seeders, "how many");

@@ -200,8 +200,8 @@ std::string to_text(const Scenario& scenario, const Report& report) {
                     contents_table(scenario, report));
   } else {
     const Layout layout = scenario.layout(0);
-    absl::StrAppend(&text, layout.chunk_count(), " chunks of ", format_bytes(layout.chunk_bytes),
-                    "\n");
+    absl::StrAppend(&text, layout.chunk_count(), " chunks of ", layout.cuts ? "at most " : "",
+                    format_bytes(layout.chunk_bytes), "\n");
   }
   absl::StrAppend(&text, "completed    ", report.completed, " of ", scenario.peers, "\n",
                   "time         ", times(report.all), "\n");

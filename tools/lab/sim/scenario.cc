@@ -36,6 +36,16 @@ Result<double> parse_share(const std::string& text) {
   return bad("a share between 0 and 1", text, "0.05 or 5%");
 }
 
+Status parse_size_range(const std::string& text, std::uint64_t& smallest, std::uint64_t& largest) {
+  const std::size_t colon = text.find(':');
+  if (colon == std::string::npos) return bad("two sizes", text, "1MB:1GB");
+  P2P_ASSIGN(smallest, parse_size(text.substr(0, colon)));
+  P2P_ASSIGN(largest, parse_size(text.substr(colon + 1)));
+  if (smallest == 0 || smallest > largest)
+    return bad("two ascending sizes above 0", text, "1MB:1GB");
+  return {};
+}
+
 std::string rate_text(double rate) { return absl::StrCat(std::llround(rate), "B/s"); }
 std::string time_text(Duration time) { return absl::StrCat(time.count() / 1000, "us"); }
 
@@ -161,14 +171,12 @@ Status parse_racks(const std::string& text, Scenario& scenario) {
   return {};
 }
 
+Status parse_files(const std::string& text, Scenario& scenario) {
+  return parse_size_range(text, scenario.smallest_file, scenario.largest_file);
+}
+
 Status parse_sizes(const std::string& text, Scenario& scenario) {
-  const std::size_t colon = text.find(':');
-  if (colon == std::string::npos) return bad("two sizes", text, "1MB:1GB");
-  P2P_ASSIGN(scenario.smallest_bytes, parse_size(text.substr(0, colon)));
-  P2P_ASSIGN(scenario.largest_bytes, parse_size(text.substr(colon + 1)));
-  if (scenario.smallest_bytes == 0 || scenario.smallest_bytes > scenario.largest_bytes)
-    return bad("two ascending sizes above 0", text, "1MB:1GB");
-  return {};
+  return parse_size_range(text, scenario.smallest_bytes, scenario.largest_bytes);
 }
 
 Status parse_late(const std::string& text, Scenario& scenario) {
@@ -236,6 +244,8 @@ std::string to_flags(const Scenario& s) {
     absl::StrAppend(&flags, " --size ", s.size_bytes);
   if (s.chunk_bytes != 0 || s.content_count() == 1)
     absl::StrAppend(&flags, " --chunk ", s.layout(0).chunk_bytes);
+  if (s.largest_file > 0)
+    absl::StrAppend(&flags, " --files ", s.smallest_file, ":", s.largest_file);
   if (s.contents > 1) absl::StrAppend(&flags, " --contents ", s.contents);
   if (s.gather) absl::StrAppend(&flags, " --gather");
   if (s.late_bytes > 0)
@@ -277,6 +287,7 @@ void make_origin(Scenario& scenario) {
   scenario.origin = true;
   scenario.gather = false;
   scenario.parts = 0;
+  scenario.smallest_file = scenario.largest_file = 0;  // a blob has chunks of equal size
   scenario.seeders = 1;
   scenario.tracker = true;
   scenario.direct = false;
@@ -340,6 +351,10 @@ Scenario random_scenario(std::uint64_t seed) {
     s.part_share = short_share(0.01 + 0.9 * parts.unit());
   }
   if (Random contents = random.fork("contents"); contents.chance(0.3)) draw_contents(s, contents);
+  if (Random files = random.fork("files"); files.chance(0.5)) {
+    s.smallest_file = std::uint64_t{1} << files.below(17);
+    s.largest_file = std::uint64_t{kMinChunkBytes} << files.below(7);
+  }
   return s;
 }
 

@@ -55,6 +55,9 @@ struct Scenario {
   std::uint32_t contents = 1;  // that every peer fetches when it arrives
   // If set, these replace size_bytes: the sizes form a geometric series between them.
   std::uint64_t smallest_bytes = 0, largest_bytes = 0;
+  // If set, each content is a folder that is cut at file borders. The logarithms of its files'
+  // sizes are spread evenly between these.
+  std::uint64_t smallest_file = 0, largest_file = 0;
   // If set, every peer starts to fetch one more content late_after its arrival.
   std::uint64_t late_bytes = 0;
   Duration late_after{};
@@ -145,6 +148,7 @@ Status parse_slow(const std::string& text, Scenario& scenario);          // "0.1
 Status parse_parts(const std::string& text, Scenario& scenario);         // "0.5:0.1"
 Status parse_tracker_down(const std::string& text, Scenario& scenario);  // "20%:80%"
 Status parse_racks(const std::string& text, Scenario& scenario);         // "4:1GB/s"
+Status parse_files(const std::string& text, Scenario& scenario);         // "4KB:3MB"
 Status parse_sizes(const std::string& text, Scenario& scenario);         // "1MB:1GB"
 Status parse_late(const std::string& text, Scenario& scenario);          // "4MiB@3s"
 // A list in TOML, as the lab's: [{ at = "50%", do = "kill", host = "fetcher-7" }].

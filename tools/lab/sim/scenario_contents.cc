@@ -8,6 +8,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "base/random.h"
+#include "content/file_cuts.h"
 #include "tools/lab/sim/scenario.h"
 
 namespace p2p::sim {
@@ -21,6 +23,21 @@ std::uint64_t content_bytes(const Scenario& s, ContentIndex content) {
   const double ratio = static_cast<double>(s.largest_bytes) / smallest;
   return static_cast<std::uint64_t>(
       std::llround(smallest * std::pow(ratio, content / (s.contents - 1.0))));
+}
+
+std::vector<Entry> draw_files(const Scenario& s, ContentIndex content) {
+  Random random = Random(s.seed).fork(absl::StrCat("files ", content));
+  const auto smallest = static_cast<double>(s.smallest_file);
+  const double ratio = static_cast<double>(s.largest_file) / smallest;
+
+  std::vector<Entry> files;
+  for (std::uint64_t left = content_bytes(s, content); left > 0; left -= files.back().size_bytes) {
+    const auto drawn = static_cast<std::uint64_t>(smallest * std::pow(ratio, random.unit()));
+    const bool is_last = files.size() + 1 == kMaxEntries;
+    files.push_back(
+        {.path = absl::StrCat(files.size()), .size_bytes = is_last ? left : std::min(drawn, left)});
+  }
+  return files;
 }
 
 double peer_uplinks(const Scenario& s) {
@@ -64,7 +81,9 @@ double simultaneous_bound(const Scenario& s) {
 
 Layout Scenario::layout(ContentIndex content) const {
   const std::uint64_t bytes = content_bytes(*this, content);
-  return {bytes, chunk_bytes != 0 ? chunk_bytes : pick_chunk_bytes(bytes)};
+  Layout made{bytes, chunk_bytes != 0 ? chunk_bytes : pick_chunk_bytes(bytes)};
+  if (largest_file > 0) made.cuts = cut_at_files(draw_files(*this, content), made.chunk_bytes);
+  return made;
 }
 
 std::uint64_t Scenario::total_bytes() const {

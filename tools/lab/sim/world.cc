@@ -26,12 +26,26 @@ IpAddress address_of(HostIndex host, std::uint32_t rack) {
   return *IpAddress::from_bytes(bytes);
 }
 
+// A request may leave the choice of the chunk to the giver, so a window can count only mean
+// lengths.
+std::uint32_t mean_missing_length(const Layout& layout, const Bitfield& have) {
+  if (!layout.cuts || have.all()) return layout.chunk_bytes;
+  const std::uint64_t missing = layout.total_bytes - bytes_of_chunks(layout, have);
+  return static_cast<std::uint32_t>(missing / (have.size() - have.count()));
+}
+
 Manifest make_manifest(const Layout& layout, Random random) {
   Manifest manifest;
   manifest.name = "content";
   manifest.chunk_bytes = layout.chunk_bytes;
   Entry file;
   file.size_bytes = layout.total_bytes;
+  // Only a folder may have cuts. Peers never look at its files, so one stands for all.
+  if (layout.cuts) {
+    manifest.root = Manifest::Root::kFolder;
+    manifest.cuts = layout.cuts;
+    file.path = "files";
+  }
   manifest.entries.push_back(file);
   manifest.chunk_hashes.resize(layout.chunk_count());
   for (Digest& digest : manifest.chunk_hashes)
@@ -259,6 +273,7 @@ void World::start_swarm(SessionIndex index, Bitfield have) {
   Random random = random_.fork(absl::StrCat("swarm ", index, " life ", core.life));
   peer::SwarmConfig config = scenario_.schedule;
   config.prefers_order = scenario_.origin;
+  core.window_unit = mean_missing_length(content_of(index).layout, have);
   const auto make = [config, layout = content_of(index).layout, have = std::move(have), random,
                      now = now_, wanted = wanted_by(index), index](peer::Scheduler& scheduler) {
     return std::make_unique<peer::Swarm>(scheduler, index, config, layout, have, random, now,

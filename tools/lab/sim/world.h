@@ -126,7 +126,8 @@ class World {
     std::unique_ptr<peer::PeerBook> book;
     std::unique_ptr<tracker::Announcer> announcer;
     std::uint32_t life = 0;
-    std::uint32_t on_way = 0;  // chunks asked for and not here, of the giver's choice too
+    std::uint32_t on_way = 0;       // chunks asked for and not here, of the giver's choice too
+    std::uint32_t window_unit = 1;  // the bytes that one of them counts for
     peer::Hunger hunger = peer::Hunger::kFed;
     bool book_dirty = true;       // it may have actions,
     bool announcer_dirty = true;  // and so may it; outer_wake is to be computed again

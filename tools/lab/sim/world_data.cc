@@ -301,7 +301,7 @@ void World::forget_asked(EndIndex index) {
 
 void World::check_window(SessionIndex session) const {
   const std::size_t most = std::max<std::size_t>(
-      scenario_.schedule.max_window_bytes / content_of(session).layout.chunk_bytes, 1);
+      scenario_.schedule.max_window_bytes / sessions_[session].core->window_unit, 1);
   // One that is overdue counts in the window no longer, and may be asked of one more.
   check_cap(session, "chunks on their way", sessions_[session].core->on_way, 2 * most);
 }
