@@ -33,7 +33,7 @@ class Host:
         self.store, self.socket = self.disk / "store", self.folder / "sock"
         self.listen, self.gossip, self.http, self.mirror, self.grants = (world.new_address() for _ in range(5))
         self.env = {"HOME": str(self.folder), "TMPDIR": str(self.folder), "XDG_RUNTIME_DIR": str(self.folder),
-                    "XDG_CACHE_HOME": str(self.disk / "cache"), "P2P_AGENT": str(self.socket)}
+                    "XDG_CACHE_HOME": str(self.disk / "cache"), "P2P_AGENT": str(self.socket), "P2P_CHUNKING": world.setup["cuts"]}
         self.origin, self.agent_options = world.origin, {}
         self.agent = Daemon(self, self._agent_arguments, "an agent with")
         self.full = False

@@ -19,6 +19,8 @@ class World:
         self.binaries, self.has_fuse, self.has_tmpfs = job["binaries"], job["fuse"], job["tmpfs"]
         self.faketime = job["faketime"]
         self.setup = setup if setup["released"] in self.binaries else {**setup, "released": "none"}
+        if self.setup["released"] != "none":
+            self.setup = {**self.setup, "cuts": "fixed"}
         self.members = setup["discovery"] == "members"
         self.processes = Processes(self.folder / "output", job.get("trace"))
         self.model = Model(self)

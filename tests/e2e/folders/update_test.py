@@ -4,12 +4,13 @@ P2P_TREE_SEEDS=N tries N trees in each set-up instead of one.
 """
 
 import os
+import random
 import stat
 import subprocess
 import unittest
 
 from tests.e2e.folders.archives import USER, Archives, HostOf, needs_root
-from tests.e2e.support.random_tree import HOLE, RandomTree, rsync_differences, snapshot, write_tree
+from tests.e2e.support.random_tree import HOLE, ODD_NAMES, RandomTree, rsync_differences, snapshot, write_tree
 from tests.kit.harness import BINARY
 from tools.lab.bench import update_kills
 
@@ -32,14 +33,18 @@ class RandomTrees(Archives):
                 self.check_tree(seed)
 
     def check_tree(self, seed):
-        tree, target = RandomTree(seed, self.has_owners), self.host.folder / f"copy-{seed}"
-        source, link = self.serve(tree, f"{seed}-first")
+        dice = random.Random(f"chunking {seed}")
+        odd_names = dice.choice(((), ODD_NAMES))
+        # Each version draws its cuts, so that updates also go from one kind to the other.
+        cuts = ("files",) if odd_names else ("fixed", "files")
+        tree, target = RandomTree(seed, self.has_owners, odd_names=odd_names), self.host.folder / f"copy-{seed}"
+        source, link = self.serve(tree, f"{seed}-first", dice.choice(cuts))
         self.host.run("fetch", link, "-o", target, *self.flags)
         self.assert_copy(source, target, has_extras=False)
         self.stop_seeder()
         for deletes in (False, True):
             tree.mutate(replaces_folders=deletes)
-            source, link = self.serve(tree, f"{seed}-{deletes}")
+            source, link = self.serve(tree, f"{seed}-{deletes}", dice.choice(cuts))
             update = ("fetch", link, "-o", target, *self.flags, "--update", *(("--delete",) if deletes else ()))
             before = snapshot(target)
             self.host.run(*update, "--dry-run")
@@ -58,7 +63,8 @@ class RandomTrees(Archives):
             self.assertEqual(identities(snapshot(target)), identities(after), "a second update has changed something")
             self.stop_seeder()
 
-    def serve(self, tree, version):
+    def serve(self, tree, version, cuts):
+        self.publisher.env["P2P_CHUNKING"] = cuts
         source = write_tree(tree.nodes, self.folder / version / "tree")
         return source, (self.serve_archive if self.is_archive else self.serve_link)(source)[1]
 

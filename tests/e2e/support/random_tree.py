@@ -15,6 +15,9 @@ HOLE = 256 * 1024
 SECOND = 10**9
 # "a-", "a/" and "a0" are neighbours in a manifest's order.
 NAMES = ("a", "a-", "a0", ".hidden", "with space", "é", "-dash", "x" * 200)
+# For manifests with cuts. The last two look like escapes of the first.
+ODD_NAMES = tuple(map(os.fsdecode, (b"caf\xe9", b"Icon\r", b"two\nlines", b"\x1b[31m", b"\xff" * 200, b"caf\\xe9", b"caf%E9")))
+TARGETS = (b"a", b"..", b"../a0", b"/nonexistent/target", b"a/./b")
 
 
 def acl(user, permissions):
@@ -62,7 +65,8 @@ def write_tree(nodes, root):
 class RandomTree:
     """`is_privileged` adds the metadata that only `--same-owner` restores, and modes that only root can read."""
 
-    def __init__(self, seed, is_privileged, size=40):
+    def __init__(self, seed, is_privileged, size=40, odd_names=()):
+        self._names, self._targets = NAMES + odd_names, TARGETS + tuple(map(os.fsencode, odd_names))
         self.dice, self.is_privileged = random.Random(seed), is_privileged
         self.nodes = {"": self._node(FOLDER)}
         self._count = 0
@@ -85,7 +89,7 @@ class RandomTree:
     def _new_path(self):
         folder = self._pick(FOLDER, but=[path for path in self.nodes if len(path) > 1000])
         self._count += 1
-        path = os.path.join(folder, self.dice.choice(NAMES))
+        path = os.path.join(folder, self.dice.choice(self._names))
         # Only the first version uses bare names, so that no later entry takes the path of a removed one.
         return path if self._count <= 20 and path not in self.nodes else f"{path}.{self._count}"
 
@@ -102,7 +106,7 @@ class RandomTree:
         if self.is_privileged:
             node.owner = (dice.choice((0, 1, 1234, 65534)), dice.choice((0, 5, 4321)))
         if kind == SYMLINK:
-            node.data = dice.choice((b"a", b"..", b"../a0", b"/nonexistent/target", b"a/./b"))
+            node.data = dice.choice(self._targets)
             return node
         node.xattrs = {f"user.{dice.choice('abc')}": dice.randbytes(dice.choice((0, 3, 200))) for _ in range(dice.choice((0, 0, 2)))}
         if kind == FOLDER:
@@ -203,6 +207,6 @@ def snapshot(root):
 def rsync_differences(source, target, *flags):
     """What rsync would change in `target`, comparing all bytes, and times to the nanosecond."""
     done = subprocess.run(["rsync", "-aHAXnci", "--numeric-ids", "--modify-window=-1", *flags, f"{source}/", f"{target}/"],
-                          capture_output=True, text=True)
+                          capture_output=True, text=True, errors="backslashreplace")
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()
