@@ -22,6 +22,7 @@ LABS = {
     "swarm": SWARM,
     "gossip": [*SWARM, "--gossip"],
     "busy": ["busy.py", "--hosts=2", "--contents=2", "--mib=1", "--rounds=1", "--random=1", "--libtorrent", "all"],
+    "change": ["change.py", "rsync", "files/config", "--mib=4", "--large-mib=8", "--files=200", "--rounds=1"],
     "cp": ["cp.py", "--hosts=2", "--mib=2", "--files=200", "--rounds=1"],
     "disk": ["disk.py", "--hosts=2", "--mib=64", "--files=200", "--rounds=1"],
     "images": ["images.py", "--hosts=2", "--layers=2", "--layer-mib=8"],

@@ -4,6 +4,7 @@
   one               one content
   many-20, many-60  the same bytes as 20 or 60 contents at once
   many-200          200 contents of 128 KiB
+  folder            one folder with files of mixed sizes
   holders           three replicas with a fifth of the rate feed ten hosts, 32 MiB
   exchange          each host seeds one content and fetches all the others
   small             4 MiB
@@ -38,6 +39,7 @@ from tools.lab.cluster.testbed import executable, positive, run_lab
 COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "median_by_bound": "median/bound", "seeder_copies": "seeder",
            "received_copies": "received", "bytes_by_plain": "bytes/plain", "cpu_s_per_gib": "CPU s/GiB",
            "switches_per_chunk": "switches/chunk", "cpu_idle": "CPU idle"}
+FILE_CUTS = ("--chunking", "files")
 
 
 def trials(load: Load, options: argparse.Namespace) -> dict[str, Trial]:
@@ -47,6 +49,10 @@ def trials(load: Load, options: argparse.Namespace) -> dict[str, Trial]:
 
     this, other = options.binary, options.beside
     clusters = {THIS: Binaries(this, [this])}
+    if options.chunking == "files":
+        clusters[THIS] = Binaries(this, [this], FILE_CUTS)
+    if options.chunking == "both" and load.workload in busy_workloads.SEED_FOLDERS:
+        clusters[f"{THIS}-files"] = Binaries(this, [this], FILE_CUTS)
     if other:
         clusters[OTHER] = Binaries(other, [other])
     if options.mixed:
@@ -90,6 +96,8 @@ def main() -> int:
     parser.add_argument("rows", nargs="*", metavar="ROW")
     parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
     parser.add_argument("--beside", type=executable, metavar="BINARY", help="another p2p to compare with")
+    parser.add_argument("--chunking", choices=("fixed", "files", "both"), default="fixed",
+                        help="the cuts of --binary, which matter in the rows folder and mount; --beside and --mixed keep fixed ones")
     parser.add_argument("--mixed", action="store_true", help="also run half of the agents on each binary, with a seeder of either")
     parser.add_argument("--libtorrent", action="store_true", help="also run libtorrent, in rows that are plain fetches without NAT")
     parser.add_argument("--http", action="store_true", help="in the same rows, also fetch the bytes as one file from nginx")
@@ -103,7 +111,7 @@ def main() -> int:
     parser.add_argument("--json", action="store_true", help="one JSON line for each row and contender")
     group = parser.add_argument_group("overrides for every row")
     flags = [group.add_argument("--hosts", type=positive(int), help="without the seeder; all sites together"),
-             group.add_argument("--contents", type=positive(int), help="or readers of the mount; no effect on exchange and older"),
+             group.add_argument("--contents", type=positive(int), help="or readers of the mount; no effect on exchange, folder and older"),
              group.add_argument("--mib", type=positive(float), help="total that each host fetches"),
              group.add_argument("--mbit", type=positive(float), help="rate of each host or site"),
              group.add_argument("--queue-ms", type=positive(float), help="length of each link's queue")]

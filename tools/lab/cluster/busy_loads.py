@@ -49,7 +49,7 @@ class Load:
     @property
     def count(self) -> int:
         """The number of contents, or files of a mount, that a host fetches."""
-        return {"exchange": self.hosts - 1, "older": 1}.get(self.workload, self.contents)
+        return {"exchange": self.hosts - 1, "older": 1, "folder": 1}.get(self.workload, self.contents)
 
     def sizes(self) -> list[int]:
         rng = random.Random(f"sizes {self.seed}")
@@ -80,6 +80,7 @@ ROWS = {
     "many-20": Load(contents=20),
     "many-60": Load(contents=60),
     "many-200": Load(contents=200, mib=25),
+    "folder": Load("folder"),
     "holders": Load("holders", hosts=12, mib=32, holders=3, holder_share=0.2),
     "exchange": Load("exchange"),
     "small": Load(mib=4),

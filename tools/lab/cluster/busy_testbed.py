@@ -84,5 +84,8 @@ class BusyTestbed(Testbed):
 
 
 def verify(copy: pathlib.Path, source: pathlib.Path) -> None:
-    if not copy.is_file() or not filecmp.cmp(copy, source, shallow=False):
+    if source.is_dir():
+        for each in source.iterdir():
+            verify(copy / each.name, each)
+    elif not copy.is_file() or not filecmp.cmp(copy, source, shallow=False):
         raise Failed(f"{copy} is missing or differs from {source}")

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from tools.lab.cluster.busy_testbed import SEEDER, TRACKER, BusyTestbed, verify
+from tools.lab.cluster.change_folder import Folder, mixed_sizes
 from tools.lab.cluster.comparison import Figures
 from tools.lab.cluster.lab import TRACKER_PORT
 from tools.lab.cluster.testbed import Command, Failed
@@ -22,6 +23,7 @@ CHANGED_WEIGHTS = 0.01
 class Binaries(NamedTuple):
     seeder: str  # also runs the tracker
     hosts: Sequence[str]  # assigned in rotation
+    seed_flags: Sequence[str] = ()
 
 
 class Content(NamedTuple):
@@ -34,7 +36,7 @@ class Agents:
     """Starts an agent on each host, and the tracker, all with one cluster key."""
 
     def __init__(self, bed: BusyTestbed, binaries: Binaries, agent_flags: Sequence[str] = ()) -> None:
-        self.bed = bed
+        self.bed, self._seed_flags = bed, binaries.seed_flags
         self._key = bed.folder / "cluster.key"
         self._binary = {SEEDER: binaries.seeder} | {host: binaries.hosts[number % len(binaries.hosts)] for number, host in enumerate(bed.hosts)}
         bed.output_of(self.command(SEEDER, "keygen", "-o", self._key))
@@ -60,7 +62,7 @@ class Agents:
         return Command(host, [*command.words, "--cluster-key", self._key], {"P2P_NO_AGENT": "true"})
 
     def seed(self, source: pathlib.Path, host: str = SEEDER) -> Content:
-        return Content(source, self.bed.output_of(self.command(host, "seed", source)).strip(), host)
+        return Content(source, self.bed.output_of(self.command(host, "seed", source, *self._seed_flags)).strip(), host)
 
     def stored(self, host: str, content: Content) -> pathlib.Path:
         """Verification reads the store directly, because `fetch -o` would repair wrong bytes."""
@@ -87,6 +89,10 @@ def without(figures: Figures, *keys: str) -> Figures:
 
 def fetch(bed: BusyTestbed, agents: Agents) -> Figures:
     return agents.fetch_everywhere([agents.seed(bed.new_source(size)) for size in bed.load.sizes()])
+
+
+def folder(bed: BusyTestbed, agents: Agents) -> Figures:
+    return agents.fetch_everywhere([agents.seed(Folder(bed.sources / "folder", mixed_sizes(bed.load.size)).root)])
 
 
 def holders(bed: BusyTestbed, agents: Agents) -> Figures:
@@ -162,7 +168,8 @@ def older(bed: BusyTestbed, agents: Agents) -> Figures:
     return without(figures, "cpu_s_per_gib", "switches_per_chunk") | {"bytes_by_plain": figures["received_copies"] / plain["received_copies"]}
 
 
-WORKLOADS = {"fetch": fetch, "holders": holders, "exchange": exchange, "hotfix": hotfix, "mount": mount, "older": older}
+WORKLOADS = {"fetch": fetch, "folder": folder, "holders": holders, "exchange": exchange, "hotfix": hotfix, "mount": mount, "older": older}
+SEED_FOLDERS = ("folder", "mount")  # a single file has the same chunks with either cut
 
 
 def run(binaries: Binaries, bed: BusyTestbed) -> Figures:

@@ -60,6 +60,7 @@ class Comparison:
         print("".ljust(NAME_WIDTH), *columns.values(), "last of each round, s", sep="  ")
         for name, each in runs.items():
             print(f"  {name}".ljust(NAME_WIDTH), *cells(medians(each)), " ".join(f"{run['last_s']:.2f}" for run in each), sep="  ")
-        if THIS in runs and OTHER in runs:
-            print(f"  {THIS} / {OTHER}".ljust(NAME_WIDTH), *cells(ratios(runs[THIS], runs[OTHER])), sep="  ")
+        for name, each in runs.items():
+            if name.startswith(THIS) and OTHER in runs:
+                print(f"  {name} / {OTHER}".ljust(NAME_WIDTH), *cells(ratios(each, runs[OTHER])), sep="  ")
         print(flush=True)
