@@ -286,16 +286,15 @@ Result<Scan> scan_with_either_cuts(ScanOptions options,
   };
 
   // A name that the first cuts refuse may be right for the others.
-  OnRefused on_refused = std::exchange(options.on_refused, nullptr);
+  options.on_refused = nullptr;
   Result<Scan> first = scan(options);
   const bool is_final = first ? first->manifest->root == Manifest::Root::kFile
                               : first.error().code == ErrorCode::kInterrupted;
   if (is_final || is_expected(first)) return first;
 
   options.tree.cuts_at_files = !options.tree.cuts_at_files;
-  if (!first) options.on_refused = std::move(on_refused);
   Result<Scan> second = scan(options);
-  return !first || is_expected(second) ? std::move(second) : std::move(first);
+  return is_expected(second) ? std::move(second) : std::move(first);
 }
 
 Result<Listing> list_path(const fs::path& path, const TreeOptions& tree, const Manifest* expected) {

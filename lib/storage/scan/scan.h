@@ -59,7 +59,7 @@ Result<Scan> scan_paths(const std::vector<std::filesystem::path>& paths,
                         const ScanOptions& options);
 
 // An id does not show its cuts. So this tries the other cuts too, unless those of `options` give
-// ScanOptions::expected. If neither do, it returns the first scan that has succeeded.
+// ScanOptions::expected. If neither do, it returns the result of the first.
 Result<Scan> scan_with_either_cuts(ScanOptions options,
                                    const std::function<Result<Scan>(const ScanOptions&)>& scan);
 

@@ -170,8 +170,7 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
   how.tree = tree;
   how.tree.cuts_at_files = is_known_to_have_cuts(subject.job, tree, options);
   how.expected = subject.link.content;
-  const Result<Scan> scanned =
-      scan_with_either_cuts(how, std::bind_front(scan_path, options.path()));
+  Result<Scan> scanned = scan_with_either_cuts(how, std::bind_front(scan_path, options.path()));
   line.wipe();
   // A path with the link's id needs no peer.
   std::shared_ptr<const Manifest> expected = scanned ? scanned->manifest : nullptr;
@@ -179,6 +178,9 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
     P2P_ASSIGN(const FoundManifest fetched, fetch_manifest(subject.job, options));
     expected = fetched.manifest;
   }
+  // The link's own cuts decide which names are allowed.
+  if (!scanned && expected->cuts && !std::exchange(how.tree.cuts_at_files, true))
+    scanned = scan_path(options.path(), how);
   if (!scanned) return scanned.error();
   const Manifest& found = *scanned->manifest;
   if (found.root != expected->root) {
