@@ -11,8 +11,8 @@ namespace p2p {
 // With H as half of `chunk_bytes`, it cuts:
 //
 //   - before and after each file of at least H bytes;
-//   - after a smaller file if its path's hash modulo H is below its size, so on average every H
-//   bytes;
+//   - after a smaller file if its path's hash modulo H is below its size, so on average
+//     every H bytes;
 //   - whenever a chunk is full.
 //
 // H doubles until there are at most `max_chunks`, so all fits that fits with chunks of equal size.

@@ -69,7 +69,9 @@ VerifiedChunks::VerifiedChunks(Config config)
 
 // Blocks begin at the start of their chunk, so each cut may add one.
 std::uint64_t VerifiedChunks::blocks_before(ChunkIndex chunk) const {
-  return config_.layout.offset_of(chunk) / block_bytes_ + (config_.layout.cuts ? chunk : 0);
+  const Layout& layout = config_.layout;
+  return std::min(layout.offset_of(chunk), layout.total_bytes) / block_bytes_ +
+         (layout.cuts ? chunk : 0);
 }
 
 std::uint64_t VerifiedChunks::block_at(ChunkIndex chunk, std::uint32_t offset) const {

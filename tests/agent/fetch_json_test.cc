@@ -137,11 +137,14 @@ TEST_CASE("the layouts of older versions are passed on and checked") {
   const json sent =
       FetchRequest::of(request, {{0, kMinChunkBytes}, {kMaxContentBytes, kMaxChunkBytes}});
   check_keys(sent, own_requests());
-  const std::vector<Layout> layouts = sent.get<FetchRequest>().older.value();
+  const std::vector<OlderSize> layouts = sent.get<FetchRequest>().older.value();
   REQUIRE(layouts.size() == 2);
-  CHECK(layouts[1].total_bytes == kMaxContentBytes);
+  CHECK(layouts[1].bytes == kMaxContentBytes);
   CHECK(layouts[1].chunk_bytes == kMaxChunkBytes);
-  for (const Layout& wrong :
-       {Layout{1, 0}, Layout{1, kMinChunkBytes + 1}, Layout{kMaxContentBytes + 1, kMaxChunkBytes}})
+  for (const OlderSize& wrong :
+       std::vector<OlderSize>{{1, 0},
+                              {1, kMinChunkBytes + 1},
+                              {kMaxContentBytes + 1, kMaxChunkBytes},
+                              {1, kMinChunkBytes, std::uint64_t{kMaxManifestBytes} + 1}})
     CHECK(request_of(FetchRequest::of(request, {wrong})).error().code == ErrorCode::kLimit);
 }

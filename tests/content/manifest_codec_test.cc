@@ -301,7 +301,7 @@ TEST_CASE("a value of the wrong type is refused, and its field named") {
 }
 
 TEST_CASE("a later version is refused, and the refusal says what to do") {
-  CHECK(says(with(kVersion, number(4)), "version 4 (this p2p reads up to version 3)"));
+  CHECK(says(with(kVersion, number(5)), "version 5 (this p2p reads up to version 4)"));
   CHECK_FALSE(is_read(with(kVersion, number(0))));
   CHECK_FALSE(is_read(with(kVersion, number(UINT64_MAX))));
 }

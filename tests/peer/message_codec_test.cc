@@ -296,6 +296,8 @@ TEST_CASE("elements that a later version puts behind those of a message are pass
   };
   for (Message message : one_of_each()) {
     if (auto* join = std::get_if<Join>(&message)) join->extra = true;  // its last element
+    if (auto* outline = std::get_if<OutlineRequest>(&message)) outline->ranges = {{1, 2}};
+    if (auto* detail = std::get_if<DetailRequest>(&message)) detail->scope = 1;
     Bytes longer = encode(message);
     for (const Bytes& value : wrong) CHECK(refused(added(longer, value)));
     for (const Bytes& value : values) {

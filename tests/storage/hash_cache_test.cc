@@ -163,9 +163,9 @@ TEST_CASE("of a folder, the chunks that a changed file is in are hashed, and tho
     write_file(tree / "i", random_text(2 * kChunk + 1, 99));
     CHECK(hashed_again(tree, before) == 4 * kChunk + 1);
   }
-  SECTION("one gone") {
+  SECTION("one gone, which moves the others by whole chunks") {
     fs::remove(tree / "i");
-    CHECK(hashed_again(tree, before) == 2 * kChunk);
+    CHECK(hashed_again(tree, before) == 0);
   }
   SECTION("one more at the end, and one that is empty in the middle") {
     write_file(tree / "z", "new");

@@ -9,8 +9,8 @@
 //     manifest        encoded, as its peers have it
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
 //     files           what its files looked like when they were verified
-//     (storage/records/hash_record.h):
-//                     as long as they look so, nothing is hashed again
+//                     (storage/records/hash_record.h): as long as they look so, nothing is hashed
+//                     again
 //     index           identifies its files, for sharing them (storage/records/file_index.h)
 //     damaged         hard-linked data that failed a check; the repair copies its intact chunks
 //     data            the file or folder; while it is fetched, the partial folder beside it

@@ -81,7 +81,7 @@ class PairedSource {
       for (const FilePair& pair : pairs_in(i)) {
         const bool is_in_place = present.test(i) && (pair.has_same_size || source_.is_unfinished);
         if (composed_.test(i) || used_.test(i) || is_in_place)
-          kept.push_back(old_run(piece_of(pair, i)));
+          kept.push_back(old_run(slice_of(pair, i)));
       }
     return runs_outside(std::move(kept), source_.layout.total_bytes);
   }
@@ -92,7 +92,7 @@ class PairedSource {
     std::map<ChunkIndex, std::vector<ReusePlan::Known>> fragments;
   };
 
-  static ByteRun old_run(const MovedRange& piece) { return {piece.earlier_offset, piece.bytes}; }
+  static ByteRun old_run(const MovedRange& slice) { return {slice.earlier_offset, slice.bytes}; }
 
   std::span<const FilePair> pairs_in(ChunkIndex chunk) const {
     const auto first =
@@ -101,7 +101,7 @@ class PairedSource {
                                             &FilePair::offset)};
   }
 
-  MovedRange piece_of(const FilePair& pair, ChunkIndex chunk) const {
+  MovedRange slice_of(const FilePair& pair, ChunkIndex chunk) const {
     return pair.clipped(layout_.offset_of(chunk), layout_.end_of(chunk));
   }
 
@@ -112,21 +112,21 @@ class PairedSource {
 
   // False if the source has too little of the chunk to be of use.
   bool read_chunk(ChunkIndex chunk, Bytes& bytes) const {
-    std::vector<MovedRange> pieces;
+    std::vector<MovedRange> slices;
     std::uint64_t paired = 0;
     for (const FilePair& pair : pairs_in(chunk))
-      if (const MovedRange piece = piece_of(pair, chunk); !is_hole(old_run(piece))) {
-        append_moved(pieces, piece);
-        paired += piece.bytes;
+      if (const MovedRange slice = slice_of(pair, chunk); !is_hole(old_run(slice))) {
+        append_moved(slices, slice);
+        paired += slice.bytes;
       }
     if (paired < (source_.is_unfinished ? 1 : layout_.length_of(chunk))) return false;
 
     bytes.resize(layout_.length_of(chunk));
     if (paired < bytes.size()) std::ranges::fill(bytes, 0);
-    return std::ranges::all_of(pieces, [&](const MovedRange& piece) {
+    return std::ranges::all_of(slices, [&](const MovedRange& slice) {
       const auto out =
-          MutableBytes(bytes).subspan(piece.offset - layout_.offset_of(chunk), piece.bytes);
-      return job_.old.read({number_, piece.earlier_offset}, out).has_value();
+          MutableBytes(bytes).subspan(slice.offset - layout_.offset_of(chunk), slice.bytes);
+      return job_.old.read({number_, slice.earlier_offset}, out).has_value();
     });
   }
 
@@ -162,11 +162,11 @@ class PairedSource {
     std::vector<ReusePlan::Known> fragments;
     std::uint64_t written = 0;
     for (const FilePair& pair : pairs_in(chunk)) {
-      const MovedRange piece = piece_of(pair, chunk);
+      const MovedRange slice = slice_of(pair, chunk);
       for (const ByteRun& run :
-           written_runs(bytes.subspan(piece.offset - layout_.offset_of(chunk), piece.bytes))) {
+           written_runs(bytes.subspan(slice.offset - layout_.offset_of(chunk), slice.bytes))) {
         fragments.push_back(
-            {piece.offset + run.offset, run.bytes, {number_, piece.earlier_offset + run.offset}});
+            {slice.offset + run.offset, run.bytes, {number_, slice.earlier_offset + run.offset}});
         written += run.bytes;
       }
     }

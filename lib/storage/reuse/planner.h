@@ -2,8 +2,7 @@
 // the chunks that are still missing, and each chunk that is read must match its hash.
 //
 //   1. Chunks whose hashes are recorded for files with unchanged stamps. They are not read, and
-//   stay
-//      in the target (UpdatePlan) or are linked in the store (share_files()).
+//      stay in the target (UpdatePlan) or are linked in the store (share_files()).
 //   2. Chunks of an unfinished download of any version at this target (EarlierVersion).
 //   3. Chunks that hashing the files at the same paths confirms.
 //   4. Segments of the old bytes that were not kept, if the missing bytes are worth the search.

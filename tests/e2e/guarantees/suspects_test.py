@@ -136,11 +136,11 @@ class Links(Hosts):
         self.verify_fails((self.folder / "app/current").resolve())
         self.assert_refused(self.host.start(*deploy), (EXISTS, "has changed since it was fetched"))
 
-    def two_versions(self):
+    def two_versions(self, changed="deep/c.bin"):
         """The store has this version, and a seeder has another with the same b.bin."""
         start_agent(self.host, *self.network_flags).run("fetch", self.link, "--store-only", "--pin")
         second = shutil.copytree(self.source, self.folder / "second")
-        self.random_file("second/deep/c.bin", 1000)
+        self.random_file(f"second/{changed}", 1000)
         return next(self.host.store.glob("contents/*/data")), second, self.serve_link(second)[1]
 
     def test_an_entry_that_shares_a_corrupt_file_is_repaired_too(self):
@@ -153,9 +153,19 @@ class Links(Hosts):
         self.assert_files(self.source, first)
 
     def test_an_entry_is_repaired_when_a_download_cannot_reuse_its_file(self):
-        first, second, link = self.two_versions()
+        first, second, link = self.two_versions("a.bin")  # this moves the chunks of b.bin, so they are hashed
         corrupt(self, first / "b.bin", 2 * CHUNK + 9)  # not in a chunk by which the file is recognised
         self.host.run("fetch", link, "--store-only")
+        self.host.run("fetch", self.link, "--store-only")
+        self.assert_files(self.source, first)
+
+    def test_a_corrupt_file_that_was_linked_unread_reaches_no_target(self):
+        first, second, link = self.two_versions()
+        corrupt(self, first / "b.bin", 2 * CHUNK + 9)
+        self.host.run("fetch", link, "--store-only")
+        self.assertEqual((first / "b.bin").stat().st_nlink, 2)
+        self.host.run("fetch", link, "-o", self.got)
+        self.assert_files(second, self.got)
         self.host.run("fetch", self.link, "--store-only")
         self.assert_files(self.source, first)
 

@@ -25,12 +25,12 @@ std::uint64_t content_bytes(const Scenario& s, ContentIndex content) {
       std::llround(smallest * std::pow(ratio, content / (s.contents - 1.0))));
 }
 
-std::vector<Entry> draw_files(const Scenario& s, ContentIndex content) {
+std::vector<p2p::Entry> draw_files(const Scenario& s, ContentIndex content) {
   Random random = Random(s.seed).fork(absl::StrCat("files ", content));
   const auto smallest = static_cast<double>(s.smallest_file);
   const double ratio = static_cast<double>(s.largest_file) / smallest;
 
-  std::vector<Entry> files;
+  std::vector<p2p::Entry> files;
   for (std::uint64_t left = content_bytes(s, content); left > 0; left -= files.back().size_bytes) {
     const auto drawn = static_cast<std::uint64_t>(smallest * std::pow(ratio, random.unit()));
     const bool is_last = files.size() + 1 == kMaxEntries;
