@@ -140,7 +140,7 @@ class Links(Hosts):
         """The store has this version, and a seeder has another with the same b.bin."""
         start_agent(self.host, *self.network_flags).run("fetch", self.link, "--store-only", "--pin")
         second = shutil.copytree(self.source, self.folder / "second")
-        self.random_file(f"second/{changed}", 1000)
+        self.random_file(f"second/{changed}", 2000)
         return next(self.host.store.glob("contents/*/data")), second, self.serve_link(second)[1]
 
     def test_an_entry_that_shares_a_corrupt_file_is_repaired_too(self):
