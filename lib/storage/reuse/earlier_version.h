@@ -5,8 +5,8 @@
 //   2. The store hashes them, as after a crash.
 //   3. give_back() copies the data that this has not confirmed, before it is overwritten.
 //
-// What stays aside is then an older version for storage/reuse/planner.h. A failure here only costs
-// downloads, so none is reported. All of these block.
+// The remaining files are then an older version for storage/reuse/planner.h. A failure here only
+// costs downloads, so none is reported. All of these block.
 #pragma once
 
 #include "storage/download/partial_folder.h"
