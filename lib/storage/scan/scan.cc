@@ -286,15 +286,21 @@ Result<Scan> scan_with_either_cuts(ScanOptions options,
   };
 
   // A name that the first cuts refuse may be right for the others.
-  options.on_refused = nullptr;
+  std::vector<std::string> refused;
+  const OnRefused on_refused = options.on_refused;
+  if (on_refused) options.on_refused = [&](const std::string& line) { refused.push_back(line); };
   Result<Scan> first = scan(options);
   const bool is_final = first ? first->manifest->root == Manifest::Root::kFile
                               : first.error().code == ErrorCode::kInterrupted;
   if (is_final || is_expected(first)) return first;
 
   options.tree.cuts_at_files = !options.tree.cuts_at_files;
+  options.on_refused = nullptr;
   Result<Scan> second = scan(options);
-  return is_expected(second) ? std::move(second) : std::move(first);
+  if (is_expected(second)) return second;
+
+  for (const std::string& line : refused) on_refused(line);
+  return first;
 }
 
 Result<Listing> list_path(const fs::path& path, const TreeOptions& tree, const Manifest* expected) {
