@@ -42,7 +42,7 @@ endif()
 # Two labels choose what runs. `./dev test quick` leaves out `slow`, and `./dev test` leaves out `extended`.
 # `./dev test` has seven slots for each core, since most entries wait. An entry that computes takes four.
 set(P2P_CORE 4)
-set(P2P_WAITING_TESTS agent doctor engine http images net node origin os redis)
+set(P2P_WAITING_TESTS agent client doctor engine http images net node origin os redis)
 
 # p2p_discover_tests(NAME): one entry for each test case of the target NAME_tests.
 function(p2p_discover_tests name)
@@ -92,6 +92,7 @@ add_subdirectory(mount)
 add_subdirectory(node)
 add_subdirectory(engine)
 add_subdirectory(agent)
+add_subdirectory(client)
 add_subdirectory(release)
 add_subdirectory(replica)
 add_subdirectory(images)
@@ -110,5 +111,5 @@ add_subdirectory(differential)
 add_subdirectory(upgrade)
 p2p_common_headers(base_tests crypto_tests os_tests content_tests storage_tests release_tests replica_tests
                    tracker_tests gossip_tests peer_tests net_tests http_tests
-                   redis_tests origin_tests mount_tests node_tests engine_tests agent_tests images_tests tools_tests sim_tests
+                   redis_tests origin_tests mount_tests node_tests engine_tests agent_tests client_tests images_tests tools_tests sim_tests
                    images_setup_tests doctor_tests copy_tests kube_tests ALSO <catch2/catch.hpp>)

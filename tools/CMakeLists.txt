@@ -101,7 +101,7 @@ const char* const p2p::cli::kTrackerUnit = R"unit(@tracker_unit@)unit";
 ]])
 # What strangers' bytes reach has no table of functions that can be written to.
 target_link_options(p2p PRIVATE -Wl,-z,relro,-z,now)
-target_link_libraries(p2p PRIVATE p2p_agent p2p_commit p2p_copy p2p_doctor p2p_kube p2p_release p2p_replica p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
+target_link_libraries(p2p PRIVATE p2p_client p2p_commit p2p_copy p2p_doctor p2p_kube p2p_release p2p_replica p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
 add_subdirectory(lab/sim)
 add_subdirectory(lab/bench)
 add_subdirectory(deploy)

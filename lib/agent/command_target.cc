@@ -113,21 +113,21 @@ class CommandStore final : public DownloadStore {
                        at, std::min<std::size_t>(kMaxChunkBytes, encoded.size() - at))));
     const TargetOpening opening{content_.bytes, options.edition, options.resumes,
                                 proofs_ != nullptr};
-    P2P_TRY(call({Op::kOpen, TargetCall::kWantsEarlier},
-                 ByteView(reinterpret_cast<const std::uint8_t*>(&opening), sizeof opening), {},
-                 [&](ByteView shared) -> Status {
-                   const Bytes result(shared.begin(), shared.end());
-                   const std::size_t bytes =
-                       std::min(result.size(), Bitfield::wire_bytes(zeros_.size()));
-                   auto resumed = Bitfield::from_wire(ByteView(result).first(bytes), zeros_.size());
-                   std::string_view rest = text_of(result).substr(bytes);
-                   target_ = take_until(rest, '\0').substr(0, PATH_MAX);
-                   if (!rest.empty())
-                     P2P_SET(earlier_, decode_json<OlderSize>(parse_untrusted_json(rest)));
-                   if (!resumed || !target_.is_absolute()) return invalid_target_result();
-                   resumed_ = *std::move(resumed);
-                   return {};
-                 }));
+    P2P_TRY(call(
+        {Op::kOpen, TargetCall::kWantsEarlier},
+        ByteView(reinterpret_cast<const std::uint8_t*>(&opening), sizeof opening), {},
+        [&](ByteView shared) -> Status {
+          const Bytes result(shared.begin(), shared.end());
+          const std::size_t bytes = std::min(result.size(), Bitfield::wire_bytes(zeros_.size()));
+          auto resumed = Bitfield::from_wire(ByteView(result).first(bytes), zeros_.size());
+          std::string_view rest = text_of(result).substr(bytes);
+          target_ = take_until(rest, '\0').substr(0, PATH_MAX);
+          if (!rest.empty())
+            P2P_SET(earlier_, decode_json<std::vector<OlderSize>>(parse_untrusted_json(rest)));
+          if (!resumed || !target_.is_absolute()) return invalid_target_result();
+          resumed_ = *std::move(resumed);
+          return {};
+        }));
     // A blob's manifest has no hashes, so each of its chunks needs a proof.
     for (ChunkIndex i = resumed_.next_set(0); i < resumed_.size(); i = resumed_.next_set(i + 1))
       if (manifest_->chunk_hashes[i] == Digest() && !(proofs_ && restore_proof(i)))
@@ -145,12 +145,8 @@ class CommandStore final : public DownloadStore {
   const std::filesystem::path& target() const override { return target_; }
   const Part* part() const override { return part_ ? &*part_ : nullptr; }
   OpenOldSources earlier_version() const override {
-    if (!earlier_.is_valid()) return nullptr;
-    return [bytes = std::make_shared<EarlierBytes>(caller_), size = earlier_] {
-      std::vector<OldSource> sources = split_older(bytes, {size});
-      sources.front().is_unfinished = true;
-      return sources;
-    };
+    if (earlier_.empty() || !std::ranges::all_of(earlier_, &OlderSize::is_valid)) return nullptr;
+    return std::bind_front(split_older, std::make_shared<EarlierBytes>(caller_), earlier_);
   }
   Bitfield dropped() const override {
     return part_ ? chunks_of_others(*manifest_, *part_) : Bitfield();
@@ -272,7 +268,7 @@ class CommandStore final : public DownloadStore {
   const MountPoint mount_;
   Bitfield resumed_, held_{zeros_.size()};
   std::optional<Part> part_;
-  OlderSize earlier_;
+  std::vector<OlderSize> earlier_;
   std::unique_ptr<FileSet> held_files_;
   std::atomic<bool> has_written_ = false;
   std::atomic<ChunkIndex> missing_ = 0;

@@ -4,12 +4,13 @@
 
 #include <nlohmann/json.hpp>
 
-#include "agent/client.h"
 #include "agent/read_channel.h"
+#include "agent/requests.h"
 #include "base/exit_code.h"
 #include "base/json.h"
 #include "base/redact.h"
 #include "net/jobs.h"
+#include "net/line_client.h"
 #include "os/descriptor_passing.h"
 
 namespace p2p::agent {
@@ -125,6 +126,7 @@ void Control::send(net::LineClientId id, Result<nlohmann::json> event) {
             : nlohmann::json{{"event", "error"},
                              {"exit_code", static_cast<int>(exit_code_of(event.error().code))},
                              {"cause", cause_name(event.error().cause)},
+                             {"side", side_name(event.error().side)},
                              {"message", redact_secrets(event.error().message)}};
   line.emplace("event", "done");
   server_->send(id, dump_exact(line));

@@ -5,8 +5,8 @@
 #include "absl/strings/str_split.h"
 #include "agent/fetch_json.h"
 #include "base/json.h"
+#include "engine/attempts/driver.h"
 #include "engine/cache/cache.h"
-#include "engine/sync/relisting_handle.h"
 #include "net/log.h"
 
 namespace p2p::agent {
@@ -62,7 +62,9 @@ void DetachedUrls::open(const std::string& line) {
     fetches_.erase(line);
     save();
   };
-  fetches_.at(line).handle = open_relisting(engine_, *std::move(request), std::move(events));
+  engine::Routes routes{.own = [this] { return Result<engine::Engine*>(&engine_); }};
+  fetches_.at(line).handle = std::make_unique<engine::AttemptDriver>(
+      engine_.loop(), std::move(routes), *std::move(request), std::move(events));
 }
 
 void DetachedUrls::on_open(const std::string& line) {

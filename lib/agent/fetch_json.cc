@@ -15,7 +15,8 @@ constexpr std::array<std::string_view, 4> kDemands = {"now", "background", "on_r
 Result<engine::Source> source_of(const FetchRequest& fetch) {
   if (fetch.id) return engine::Source(engine::StoredSource{*fetch.id});
   if (!fetch.url) {
-    P2P_ASSIGN(Link link, parse_pasted_link(fetch.link.value_or("")));
+    P2P_ASSIGN(engine::LinkSource link, parse_pasted_link(fetch.link.value_or("")));
+    link.local_copy = fetch.local_copy;
     return engine::Source(std::move(link));
   }
   const auto sha256 = parse_sha256(fetch.sha256);
@@ -28,28 +29,32 @@ Result<engine::Source> source_of(const FetchRequest& fetch) {
     credentials->set(*fetch.aws);
     caller->credentials = credentials;
   }
-  return engine::Source(engine::UrlSource{origin::without_sas(*fetch.url), sha256, caller,
-                                          fetch.is_retry, fetch.retry_key});
+  engine::UrlSource url{origin::without_sas(*fetch.url), sha256, caller, fetch.is_retry,
+                        fetch.retry_key};
+  url.mounted = fetch.mounted;
+  return engine::Source(std::move(url));
 }
 
 }  // namespace
 
 FetchRequest FetchRequest::of(const engine::Request& request, const std::vector<OlderSize>& older) {
   FetchRequest fetch{request};
-  if (const auto* const given = std::get_if<Link>(&request.source)) {
+  if (const auto* const given = request.link()) {
     Link link = *given;
     add_addresses(link.trackers, std::exchange(fetch.options.trackers, {}));
     fetch.link = link.to_string();
+    fetch.local_copy = given->local_copy;
   } else if (const auto* const url = std::get_if<engine::UrlSource>(&request.source)) {
     fetch.url = url->url;
     if (url->sha256) fetch.sha256 = url->sha256->hex();
     // An agent that knows this key also knows the schemes other than HTTP.
     const origin::Caller caller = url->caller ? *url->caller : origin::Caller();
-    if (!nlohmann::json(caller).empty() || origin::scheme_of(url->url) != origin::Scheme::kWeb)
+    if (!nlohmann::json(caller).empty() || origin::scheme_traits(url->url).lists_files)
       fetch.caller = caller;
     const auto bucket = origin::parse_bucket_url(url->url);
     fetch.is_retry = url->is_retry;
     fetch.retry_key = url->retry_key;
+    fetch.mounted = url->mounted;
     fetch.gs_or_az = bucket && bucket->store != origin::Store::kS3;
     // A detached request is written to disk.
     if (!request.detach) fetch.default_login = caller.default_login;
@@ -70,7 +75,7 @@ Result<engine::Request> FetchRequest::checked() const {
   if (known == kDemands.end())
     return usage_error(Cause::kUnsupported, "the agent does not support the requested fetch mode");
   request.demand = static_cast<engine::Demand>(known - kDemands.begin());
-  if (request.local_copy && !request.local_copy->path.is_absolute())
+  if (local_copy && !local_copy->path.is_absolute())
     return usage_error("the path of a local copy must be absolute");
   for (const OlderSize& size : older.value_or(std::vector<OlderSize>()))
     if (!size.is_valid()) return limit_error("an older version has an invalid size or chunk size");

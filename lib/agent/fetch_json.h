@@ -32,6 +32,8 @@ void json_fields(auto& f, LocalCopy& r) {
   P2P_KEYS(kOptional, manifest);
 }
 
+void json_fields(auto& f, PlannedCopy& r) { P2P_KEYS(kRequired, device, may_link); }
+
 void json_fields(auto& f, FetchProgress::PartSize& r) { P2P_KEYS(kRequired, entries, of, bytes); }
 
 void json_fields(auto& f, FetchProgress& r) {
@@ -55,7 +57,7 @@ namespace agent {
 
 void json_fields(auto& f, OlderSize& r) {
   P2P_KEYS(kRequired, bytes, chunk_bytes);
-  P2P_KEYS(kSparse, listing_bytes);
+  P2P_KEYS(kSparse, listing_bytes, is_unfinished);
 }
 
 // The target stays with the command, and so do the older versions, of which `older` has the sizes.
@@ -76,6 +78,8 @@ struct FetchRequest {
   // With `compare`: the list may have weak checksums, which a command of 0.4.0 takes for hashes.
   bool weak_checksums = false;
   std::uint64_t retry_key = 0;
+  std::optional<engine::LocalCopy> local_copy;
+  std::optional<ContentId> mounted;
   std::string output;  // absolute; of an only copy that is compared
   // Released commands take any event that they do not know for the last one.
   bool tell_waiting = false, tell_open = false, tell_queued = false;
@@ -85,12 +89,13 @@ struct FetchRequest {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
              compare, only_copy, tell_waiting, tell_open);
     P2P_KEYS(kHint, tell_queued, store_only, weak_checksums);
-    P2P_KEYS(kSparse, is_retry, retry_key, output);
+    P2P_KEYS(kSparse, is_retry, retry_key, output, local_copy, mounted);
     option_fields(f, r.options);
   }
   static void option_fields(auto& f, engine::Request& r) {
     P2P_KEYS(kOptional, pin, detach);
-    P2P_KEYS(kSparse, trackers, limits, reads, local_copy, has_fallback);
+    P2P_KEYS(kSparse, trackers, limits, reads, planned_copy);
+    f("has_fallback", r.expects_full_store, Presence::kSparse);
     json_fields(f, r.part);
     parts_field(f, "present", r.present);
     f("patience", r.timeout, Presence::kOptional);

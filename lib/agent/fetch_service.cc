@@ -62,7 +62,7 @@ class FetchSession : public Session {
     P2P_ASSIGN(const auto fetch, decode_json<FetchRequest>(json));
     P2P_ASSIGN(request_, fetch.checked());
     // On the agent's own socket, a grant stands for the closed link.
-    if (auto* const link = std::get_if<Link>(&request_.source);
+    if (auto* const link = request_.link();
         link != nullptr && is_grant(*link, engine_.network().config().cluster_keys))
       link->secret.reset();
     tells_waiting_ = fetch.tell_waiting;
@@ -202,7 +202,7 @@ class FetchSession : public Session {
       }
       tell_(event_of("ready", ready));
     };
-    events.on_failed = tell_;
+    events.on_failed = [tell = tell_](const Error& why) { tell(engine::with_side(why)); };
     if (tells_open_)
       events.on_warning = [this](const std::string& text) { send("warning", {.message = text}); };
     handle_ = engine_.open(request_, std::move(events));

@@ -105,7 +105,7 @@ Status on_revocations(engine::LocalEngine& engine, Revocations& revocations,
 }
 
 template <typename Request, auto kHandler>
-Service own_revocation_service(engine::LocalEngine& engine) {
+Service with_own_revocations(engine::LocalEngine& engine) {
   return typed_service<Request>([&engine, revocations = std::make_shared<Revocations>(engine)](
                                     const Request& request, const Tell& tell) {
     return kHandler(engine, *revocations, request, tell);
@@ -179,25 +179,12 @@ void serve_grant_requests(Control& control, engine::LocalEngine& engine, GrantPo
   control.serve<RevocationsRequest>(std::bind_front(on_revocations, std::ref(engine), revocations));
 }
 
-Status check_op(const Client& agent, const char* op) { return agent.understands({{"op", op}}); }
-
-std::unique_ptr<Call> start_revocation(const Callee& callee, const GrantId& id,
-                                       const std::optional<Link>& grant, CallHandlers handlers) {
-  return std::make_unique<Call>(callee, RevokeRequest{id.hex(), grant ? grant->to_string() : ""},
-                                std::move(handlers),
-                                own_revocation_service<RevokeRequest, on_revoke>);
+Service own_revoke_service(engine::LocalEngine& engine) {
+  return with_own_revocations<RevokeRequest, on_revoke>(engine);
 }
 
-std::unique_ptr<Call> read_revocations(const Callee& callee, const std::optional<GrantId>& renewed,
-                                       CallHandlers handlers) {
-  return std::make_unique<Call>(callee, RevocationsRequest{renewed ? renewed->hex() : ""},
-                                std::move(handlers),
-                                own_revocation_service<RevocationsRequest, on_revocations>);
-}
-
-Result<Link> request_grant(const Client& agent, const Link& link,
-                           std::optional<std::int64_t> expiry) {
-  return agent.ask_for<Link>(GrantRequest{link, expiry}, "grant");
+Service own_revocations_service(engine::LocalEngine& engine) {
+  return with_own_revocations<RevocationsRequest, on_revocations>(engine);
 }
 
 }  // namespace p2p::agent

@@ -11,8 +11,6 @@
 
 #include <memory>
 
-#include "agent/call.h"
-#include "agent/client.h"
 #include "agent/control.h"
 #include "agent/revocations.h"
 #include "engine/local_engine.h"
@@ -38,16 +36,8 @@ void serve_grant_requests(Control& control, engine::LocalEngine& engine, GrantPo
 // Fails if the grant port would not accept this grant of a current key.
 Status check_grant(const GrantId& id, const GrantPolicy& policy);
 
-// kUsage if the agent is too old for the op.
-Status check_op(const Client& agent, const char* op);
-// Blocks.
-Result<Link> request_grant(const Client& agent, const Link& link,
-                           std::optional<std::int64_t> expiry);
-// With `grant`, the callee checks that it is one.
-std::unique_ptr<Call> start_revocation(const Callee& callee, const GrantId& id,
-                                       const std::optional<Link>& grant, CallHandlers handlers);
-// The result has the ids under "revoked". With `renewed`, it fails unless that may be renewed.
-std::unique_ptr<Call> read_revocations(const Callee& callee, const std::optional<GrantId>& renewed,
-                                       CallHandlers handlers);
+// The ops "revoke" and "revocations" for a command without an agent.
+Service own_revoke_service(engine::LocalEngine& engine);
+Service own_revocations_service(engine::LocalEngine& engine);
 
 }  // namespace p2p::agent

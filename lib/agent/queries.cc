@@ -154,6 +154,8 @@ Result<QueryResult> answer_query(net::SteppedLoop& loop, const QueryRequest& req
                                  : query_reachability(loop, config);
 }
 
+}  // namespace
+
 QueryRequest query_request(const ClusterQuery& query) {
   QueryRequest request{.op = kQueryOps[static_cast<std::size_t>(query.kind)],
                        .timeout = query.timeout_seconds,
@@ -169,34 +171,9 @@ QueryRequest query_request(const ClusterQuery& query) {
   return request;
 }
 
-QueryRequest with_agent_network(QueryRequest request, const AgentStatus& status) {
-  // A link may name another cluster, whose members must not be mixed with the agent's.
-  if (request.join.empty()) {
-    request.join = status.join;
-    if (status.gossip) request.join.push_back(*status.gossip);
-  }
-  if (request.op == "lookup") request.host_trackers = status.trackers;
-  if (!request.host_trackers.empty() || !request.join.empty()) request.known.clear();
-  return request;
-}
-
-}  // namespace
-
 Result<QueryResult> run_query(const ClusterQuery& query, const Keyring& keys) {
   net::SteppedLoop loop;
   return answer_query(loop, query_request(query), keys);
-}
-
-Result<QueryResult> run_query(const Client& agent, const ClusterQuery& query) {
-  nlohmann::json rows = nlohmann::json::array();
-  const auto on_event = [&](const nlohmann::json& event, Connection& connection) {
-    if (name_of_event(event) != "rows") return;
-    for (const nlohmann::json& row : event.at("rows")) rows.push_back(row);
-    connection.send(nlohmann::json::object());
-  };
-  auto result = agent.ask(with_agent_network(query_request(query), agent.status()), on_event);
-  if (result) (*result)["rows"] = std::move(rows);
-  return decode_response<QueryResult>(result);
 }
 
 Service query_service(net::Loop& loop, std::function<Keyring()> keys) {

@@ -9,7 +9,7 @@
 #include <cstddef>
 #include <functional>
 
-#include "agent/client.h"
+#include "agent/responses.h"
 #include "agent/service.h"
 #include "content/link.h"
 #include "crypto/keyring.h"
@@ -71,10 +71,10 @@ struct QueryResult {
   }
 };
 
-// Both block. Without any address, the members that this host has known are queried.
+// Without any address, the members that this host has known are queried.
+QueryRequest query_request(const ClusterQuery& query);
+// Runs it in this process. Blocks.
 Result<QueryResult> run_query(const ClusterQuery& query, const Keyring& keys);
-// Adds the agent's trackers and members. Cause::kUnsupported if the agent is too old.
-Result<QueryResult> run_query(const Client& agent, const ClusterQuery& query);
 
 // Runs on a thread of its own, and must return soon after `stop`. Its result has the key "rows".
 using Query = std::function<Result<nlohmann::json>(net::SteppedLoop&, const std::stop_token& stop)>;

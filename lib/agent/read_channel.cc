@@ -304,7 +304,8 @@ JoinedVersions join_older(std::vector<OldSource> sources) {
   Bytes listings;
   for (const OldSource& source : sources) {
     const Bytes listing = source.listing ? encode_manifest(*source.listing) : Bytes();
-    sizes.push_back({source.layout.total_bytes, source.layout.chunk_bytes, listing.size()});
+    sizes.push_back({source.layout.total_bytes, source.layout.chunk_bytes, listing.size(),
+                     source.is_unfinished});
     listings.insert(listings.end(), listing.begin(), listing.end());
   }
   return {std::make_shared<JoinedOlder>(std::move(sources), std::move(listings)), std::move(sizes)};
@@ -317,6 +318,7 @@ std::vector<OldSource> split_older(const std::shared_ptr<ByteSource>& joined,
   for (const OlderSize& size : sizes) {
     const Layout layout{size.bytes, size.chunk_bytes};
     sources.push_back({layout, std::make_shared<RemoteOlder>(joined, first, layout)});
+    sources.back().is_unfinished = size.is_unfinished;
     first += size.bytes;
   }
 

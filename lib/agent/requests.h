@@ -15,6 +15,9 @@
 
 namespace p2p::agent {
 
+// An agent or a command that is silent for this long counts as hanging.
+inline constexpr Duration kResponseTimeout = std::chrono::seconds(10);
+
 template <std::size_t kSize>
 struct OpName {
   constexpr OpName(const char (&name)[kSize]) { std::copy_n(name, kSize, text); }

@@ -49,7 +49,8 @@ Status outcome_of(const SharedMemory& memory, const TargetCall& returned) {
   if (returned.exit_code == 0) return {};
   const ByteView message = slot_in(memory, returned).first(returned.bytes);
   return Error{error_code_of(static_cast<int>(returned.exit_code)),
-               std::string(text_of(message).substr(0, kMaxTargetErrorBytes))};
+               std::string(text_of(message).substr(0, kMaxTargetErrorBytes)), Cause::kUnknown,
+               Side::kTarget};
 }
 
 }  // namespace

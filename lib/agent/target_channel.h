@@ -38,7 +38,7 @@ struct TargetCall {
     kPart,  // only for some files of a link: returns the entries of Store::part(), if there is one
     kReadEarlier,  // reads from join_older(), at the offset whose upper half is `chunk`
   };
-  // As the chunk of kOpen: if there is a Store::earlier_version(), a NUL and its OlderSize in JSON
+  // As the chunk of kOpen: if the target has older versions, a NUL and their OlderSizes in JSON
   // follow the path. Commands before 0.7.0 ignore it.
   static constexpr std::uint32_t kWantsEarlier = 1;
   // As the offset of kWrite: its return brings the descriptor of Store::open_staged(), if there is

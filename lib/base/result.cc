@@ -24,18 +24,36 @@ constexpr std::pair<Cause, std::string_view> kCauseNames[] = {
     {Cause::kListingOutdated, "listing_outdated"},
 };
 
-}  // namespace
+constexpr std::pair<Side, std::string_view> kSideNames[] = {
+    {Side::kSource, "source"},
+    {Side::kStore, "store"},
+    {Side::kTarget, "target"},
+    {Side::kAgent, "agent"},
+};
 
-std::string_view cause_name(Cause cause) {
-  for (const auto& [known, name] : kCauseNames)
-    if (known == cause) return name;
+std::string_view name_in_table(const auto& table, auto value) {
+  for (const auto& [known, name] : table)
+    if (known == value) return name;
   return {};
 }
 
-Cause parse_cause(std::string_view name) {
-  for (const auto& [cause, known] : kCauseNames)
-    if (known == name) return cause;
-  return Cause::kUnknown;
+template <typename Enum>
+Enum value_in_table(const auto& table, std::string_view name) {
+  for (const auto& [value, known] : table)
+    if (known == name) return value;
+  return Enum::kUnknown;
+}
+
+}  // namespace
+
+std::string_view cause_name(Cause cause) { return name_in_table(kCauseNames, cause); }
+Cause parse_cause(std::string_view name) { return value_in_table<Cause>(kCauseNames, name); }
+
+std::string_view side_name(Side side) { return name_in_table(kSideNames, side); }
+Side parse_side(std::string_view name) { return value_in_table<Side>(kSideNames, name); }
+
+Error Error::on(Side where) const {
+  return {code, message, cause, side == Side::kUnknown ? where : side};
 }
 
 Cause cause_of_errno(int number) {

@@ -56,14 +56,30 @@ Cause parse_cause(std::string_view name);
 // A libuv status is a negated errno.
 Cause cause_of_errno(int number);
 
+// Where a request has failed, which decides whether another route can succeed.
+enum class Side {
+  kUnknown,  // also of every error from an agent of 0.6.0 or earlier
+  kSource,   // the peers, the origin, or the content itself
+  kStore,    // the agent's store
+  kTarget,   // the path that the user has named
+  kAgent,    // the agent's process, or the connection to it
+};
+
+// The name in the agent's responses, with the rules of a cause's name.
+std::string_view side_name(Side side);
+Side parse_side(std::string_view name);
+
 struct [[nodiscard]] Error {
   ErrorCode code = ErrorCode::kIo;
   std::string message;  // for people; code never branches on it
   Cause cause = Cause::kUnknown;
+  Side side = Side::kUnknown;
 
   // The same failure with another message, or with `context` before its message.
-  Error reworded(const auto&... parts) const { return {code, absl::StrCat(parts...), cause}; }
+  Error reworded(const auto&... parts) const { return {code, absl::StrCat(parts...), cause, side}; }
   Error prefixed(const std::string& context) const { return reworded(context, message); }
+  // The same failure on this side, unless it names a side already.
+  Error on(Side where) const;
 };
 
 // The parts of the message are joined as by absl::StrCat(). A Cause may precede them.

@@ -9,4 +9,4 @@ add_library(p2p_doctor STATIC
   replica_verdicts.cc
   rollout_verdicts.cc
 )
-target_link_libraries(p2p_doctor PUBLIC p2p_agent p2p_mount p2p_release_core)
+target_link_libraries(p2p_doctor PUBLIC p2p_client p2p_mount p2p_release_core)

@@ -6,9 +6,9 @@
 #include <nlohmann/json.hpp>
 #include <vector>
 
-#include "agent/call.h"
 #include "agent/grant.h"
 #include "agent/queries.h"
+#include "client/call.h"
 #include "doctor/fetch_verdicts.h"
 #include "doctor/host_probes.h"
 #include "doctor/network_probes.h"
@@ -330,7 +330,7 @@ void serve_doctor(agent::Control& control, engine::LocalEngine& engine, AgentInf
       &DoctorService::start, std::make_shared<DoctorService>(engine, std::move(info))));
 }
 
-Result<AgentInfo> agent_info(const agent::Client& agent) {
+Result<AgentInfo> agent_info(const client::Client& agent) {
   return agent.ask_for<AgentInfo>(DoctorRequest{"about"});
 }
 

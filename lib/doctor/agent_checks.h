@@ -15,8 +15,8 @@
 
 #include <string>
 
-#include "agent/client.h"
 #include "agent/control.h"
+#include "client/client.h"
 #include "doctor/host_verdicts.h"
 #include "engine/local_engine.h"
 
@@ -56,6 +56,6 @@ struct CheckResult {
 
 // Blocks, and fails with Cause::kUnsupported if the agent is too old.
 // Leaves `mirror` and `grants` empty.
-Result<AgentInfo> agent_info(const agent::Client& agent);
+Result<AgentInfo> agent_info(const client::Client& agent);
 
 }  // namespace p2p::doctor

@@ -1,6 +1,9 @@
 find_package(nlohmann_json REQUIRED)
 add_library(p2p_engine STATIC
   access.cc
+  attempts/driver.cc
+  attempts/next_attempt.cc
+  attempts/replayed_reads.cc
   cache/cache.cc
   cache/catalog.cc
   cache/entry_record.cc
@@ -30,7 +33,6 @@ add_library(p2p_engine STATIC
   download/reservation.cc
   download/sibling_search.cc
   download/stall_detector.cc
-  durable_handle.cc
   entry_editor.cc
   fetch_progress.cc
   http_body.cc
@@ -60,7 +62,7 @@ add_library(p2p_engine STATIC
   sync/checksum_comparison.cc
   sync/direct_reads.cc
   sync/object_spool.cc
-  sync/relisting_handle.cc
+  sync/saved_listing.cc
   sync/stored_trees.cc
   sync/sync_attempts.cc
   sync/sync_ledger.cc

@@ -110,10 +110,10 @@ std::string why_not_shared(const BlobSource& blob, const NetworkConfig& network)
   if (blob.is_closed && network.cluster_keys.empty())
     return "the server requires credentials. Such files are shared only under a "
            "cluster key";
-  if (!blob.resumes)
+  if (!blob.has_version())
     return "the server sends no strong ETag, so other hosts may have another version. Pass "
            "--sha256 to share it";
-  if (blob.is_url && !accepts_claims(network))
+  if (blob.blob_kind() == BlobKind::kUrl && !accepts_claims(network))
     return "data from peers cannot be verified. Pass --sha256, use a cluster key, or set "
            "--trust-peers on a trusted network";
   return "";
@@ -121,7 +121,7 @@ std::string why_not_shared(const BlobSource& blob, const NetworkConfig& network)
 
 void isolate(BlobSource& blob) {
   blob.is_alone = true;
-  if (blob.is_url) blob.digest = sha256_of(blob.digest.view());
+  if (blob.blob_kind() == BlobKind::kUrl) blob.digest = sha256_of(blob.digest.view());
 }
 
 }  // namespace p2p::engine

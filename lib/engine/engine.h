@@ -1,5 +1,5 @@
 // Engine: fetches and serves contents for every command. LocalEngine does the work in this process,
-// and agent::AgentEngine forwards it to the host's agent.
+// and client::AgentEngine forwards it to the host's agent.
 //
 // The events of a handle come in this order:
 //
@@ -47,8 +47,6 @@ class Handle {
 
   // Before it is destroyed: the user has failed by itself, which an agent logs and counts.
   virtual void abandon(const Error&) {}
-  // After on_failed: the error is of this process's target, so no other engine would do better.
-  virtual bool has_failed_at_target() const { return false; }
 };
 
 // Each may be null.

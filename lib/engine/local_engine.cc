@@ -17,6 +17,7 @@
 #include "engine/seeder.h"
 #include "engine/siblings.h"
 #include "engine/sync/check_notes.h"
+#include "engine/sync/saved_listing.h"
 #include "engine/sync/url_blob.h"
 #include "engine/sync/url_resolver.h"
 #include "engine/transfer_queries.h"
@@ -74,7 +75,7 @@ bool begin_new_version(Contents& contents, Sha256& digest) {
 // Links and URLs may have secrets.
 std::string subject_of(const Source& source) {
   if (const auto* const url = std::get_if<UrlSource>(&source)) return display_name(url->url);
-  if (const auto* const link = std::get_if<Link>(&source)) return link->content.short_hex();
+  if (const auto* const link = std::get_if<LinkSource>(&source)) return link->content.short_hex();
   return std::get<StoredSource>(source).text;
 }
 
@@ -84,9 +85,9 @@ std::function<void(const Error&)> failure_report(Context& context, const Request
   if (is_held_replica || std::holds_alternative<BlobSource>(request.source)) return nullptr;
 
   return [&context, subject = subject_of(request.source),
-          has_fallback = request.has_fallback](const Error& why) {
+          is_expected = request.expects_full_store](const Error& why) {
     const bool is_repeated =
-        why.cause == Cause::kListingOutdated || (has_fallback && may_be_lack_of_space(why));
+        why.cause == Cause::kListingOutdated || (is_expected && is_store_full(with_side(why)));
     if (is_repeated || why.code == ErrorCode::kInterrupted) return;
     ++context.counters.failed;
     net::log_warn("the fetch of ", subject, " failed: ", why.message);
@@ -271,23 +272,23 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
     // The target may be an only copy that was renamed, whose entry must go first.
     return consumer->wants_only_copy() && request.compares() ? seeder_->check_paths(list) : list();
   }
-  const auto* const link = std::get_if<Link>(&request.source);
+  const auto* const link = request.link();
   if (link == nullptr) return attach(consumer);
   Transfer* const known = contents_->get(link->content);
-  if (known != nullptr && !request.local_copy) known->paths().return_to_path();
+  if (known != nullptr && !link->local_copy) known->paths().return_to_path();
   if (known != nullptr && needs_rescan(known->entry())) {
     const EntryRecord& record = known->entry().record;
     return seeder_->seed(
         {{record.source()}, *link, record.trackers, std::nullopt, record.name, record.tree()},
         [this, consumer](const Result<Link>&) { attach(consumer); });
   }
-  if (!request.local_copy || !content_of(request)) return attach(consumer);
+  if (!link->local_copy || !content_of(request)) return attach(consumer);
   if (known != nullptr && has_usable_copy(*known, *link, config_.is_daemon))
     return attach(consumer);
   SeedRequest copy{
-      {request.local_copy->path}, *link, request.trackers, std::nullopt, request.local_copy->name};
+      {link->local_copy->path}, *link, request.trackers, std::nullopt, link->local_copy->name};
   copy.is_transient = true;
-  copy.manifest = request.local_copy->manifest;
+  copy.manifest = link->local_copy->manifest;
   seeder_->seed(copy, [this, consumer](const Result<Link>& seeded) {
     if (!seeded && !context_->cache) return consumer->fail(seeded.error());
     if (!seeded) net::log_warn(seeded.error().message + "; fetching the content from peers");
@@ -302,7 +303,7 @@ void LocalEngine::attach(const std::shared_ptr<Consumer>& consumer) {
 
 Result<ContentId> LocalEngine::content_of(const Request& request) const {
   if (const auto* const blob = std::get_if<BlobSource>(&request.source))
-    return blob_id(blob->digest, blob->kind());
+    return blob_id(blob->digest, blob->blob_kind());
   if (const auto* const stored = std::get_if<StoredSource>(&request.source)) {
     P2P_ASSIGN(const ContentId id, contents_->find(stored->text));
     P2P_ASSIGN(const Transfer* const transfer, existing(id));
@@ -313,7 +314,7 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
     P2P_TRY(check_request(request, entry.record.is_blob()));
     return id;
   }
-  const Link& link = std::get<Link>(request.source);
+  const Link& link = std::get<LinkSource>(request.source);
   const Status usable = check_link(link, *network_);
   if (usable) return link.content;
   return config_.is_daemon ? usable.error() : peer_secret(link, std::nullopt).error();
@@ -322,7 +323,7 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
 Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   Request& request = consumer->request;
   if (auto* const url = std::get_if<BlobSource>(&request.source);
-      url != nullptr && !url->resumes && !stopping())
+      url != nullptr && !url->has_version() && !stopping())
     request.pin |= begin_new_version(*contents_, url->digest);
   P2P_CHECK(!request.target || !context_->cache);
   if (stopping()) return context_->stopping_error();
@@ -348,15 +349,15 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     using Made = Result<std::shared_ptr<Storage>>;
     P2P_ASSIGN(auto storage,
                context_->cache ? Made(context_->cache) : in_place_storage(context_->loop, request));
-    transfer =
-        &contents_->add(id, std::move(storage),
-                        blob != nullptr ? StoredBlob{blob->digest, blob->kind()} : EntryKind());
+    transfer = &contents_->add(
+        id, std::move(storage),
+        blob != nullptr ? StoredBlob{blob->digest, blob->blob_kind()} : EntryKind());
     transfer->edit().set_transient(true);  // until a request stores data in a cache
     if (blob != nullptr && context_->cache && !consumer->wants_only_copy())
       is_added = !contents_->take_over_files(transfer->edit(), request);
   }
 
-  const auto* const link = std::get_if<Link>(&request.source);
+  const auto* const link = request.link();
   const bool will_serve = config_.is_daemon && request.demand != Demand::kManifest;
   if (link != nullptr && will_serve && needs_access_change(transfer->entry(), *link, *network_))
     contents_->change_access(*transfer, *link);
@@ -367,6 +368,8 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     return blob == nullptr || !config_.is_daemon || context_->cache->is_removing(id);
   };
   transfer->attach(consumer, is_added && !may_have_old_data());
+  if (blob != nullptr && context_->cache && request.demand == Demand::kBackground)
+    save_listing(*context_->cache, id, blob->listing);
   return {};
 }
 
@@ -392,7 +395,7 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
   consumer->content = transfer.entry().record.content;
   // The new request replaces an equal one, so that a cron job does not pile them up.
   const auto secret_of = [](const Request& each) {
-    const auto* const link = std::get_if<Link>(&each.source);
+    const auto* const link = each.link();
     return link != nullptr ? link->secret : std::nullopt;
   };
   for (const auto& other : transfer.consumers().all())

@@ -15,7 +15,7 @@ bool needs_download(const Consumer& consumer) {
 }
 
 bool awaits_data_of_link(const Consumer& consumer) {
-  return consumer.is_waiting() && std::holds_alternative<Link>(consumer.request.source) &&
+  return consumer.is_waiting() && std::holds_alternative<LinkSource>(consumer.request.source) &&
          consumer.request.demand != Demand::kManifest;
 }
 
@@ -113,7 +113,7 @@ void OnlyCopies::leave(const std::string& why) {
     return needs_download(each);
   };
   // A command that was copying from it starts over, so that the store stays out of it.
-  consumers.fail(corrupt_error(why),
+  consumers.fail(corrupt_error(why).on(Side::kStore),
                  [&](const Consumer& each) { return !needs_data(each) && &each != keeper.get(); });
   for (const auto& consumer : consumers.all(needs_data)) choice.adopt(consumer->request);
   transfer.edit().set_transient(!consumers.any(needs_data) && record.spare_paths.empty());

@@ -2,6 +2,8 @@
 
 #include <chrono>
 
+#include "engine/request.h"
+
 namespace p2p::engine {
 
 std::int64_t wall_clock_seconds() {
@@ -17,6 +19,7 @@ std::string_view activity_name(Activity activity) {
 Problem Problem::of(const Error& why) {
   switch (why.code) {
     case ErrorCode::kLimit:
+      return {is_store_full(why) ? Kind::kNoSpace : Kind::kNotFetched, why.message};
     case ErrorCode::kDiskFull:
       return {Kind::kNoSpace, why.message};
     case ErrorCode::kUnreachable:

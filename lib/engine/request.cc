@@ -14,13 +14,13 @@ namespace {
 bool has_credentials(const UrlSource& source) {
   const origin::Caller caller = source.caller ? *source.caller : origin::Caller();
   return caller.credentials || !caller.headers.empty() ||
-         (origin::scheme_of(source.url) == origin::Scheme::kWeb &&
+         (!origin::scheme_traits(source.url).lists_files &&
           origin::may_have_credentials(source.url, caller));
 }
 
 }  // namespace
 
-OlderVersions older_at(std::vector<std::filesystem::path> paths) {
+OpenOldSources older_at(std::vector<std::filesystem::path> paths) {
   if (paths.empty()) return nullptr;
   return [paths = std::move(paths)]() -> Result<std::vector<OldSource>> {
     std::vector<OldSource> sources;
@@ -30,12 +30,17 @@ OlderVersions older_at(std::vector<std::filesystem::path> paths) {
   };
 }
 
+Error with_side(const Error& failure) {
+  if (failure.code == ErrorCode::kInterrupted || failure.cause == Cause::kOutOfResources)
+    return failure.on(Side::kAgent);
+  return failure.on(failure.code == ErrorCode::kDiskFull ? Side::kStore : Side::kSource);
+}
+
 void track_objects(Request& request) {
   UrlSource* const url = request.url();
   if (url == nullptr || !request.target) return;
   Placement& placement = request.target->placement;
-  if (origin::scheme_of(url->url) == origin::Scheme::kWeb && !(url->sha256 && placement.updates))
-    return;
+  if (!origin::scheme_traits(url->url).lists_files && !(url->sha256 && placement.updates)) return;
   placement.url_copy = std::make_shared<UrlCopy>(request.target->output, placement, request.part,
                                                  weak_checksum_of(*url));
   url->compare = [placement, name = url->url](const ObjectList& objects,
@@ -84,7 +89,7 @@ Status check_request(const Request& request, bool is_blob) {
   if (!is_blob && url == nullptr) return {};
   if (!request.part.empty() && url == nullptr)
     return usage_error("--only and --except need the URL that this content was fetched from");
-  if (!request.part.empty() && origin::scheme_of(url->url) == origin::Scheme::kWeb)
+  if (!request.part.empty() && !origin::scheme_traits(url->url).lists_files)
     return usage_error(
         "--only and --except select files in a folder, but this URL is a single file");
   if (request.older)

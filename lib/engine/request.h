@@ -32,6 +32,27 @@ class AccessCheck;
 class RemoteTarget;
 struct ObjectPlace;
 
+// A complete copy of a content on this host.
+struct LocalCopy {
+  std::filesystem::path path;  // absolute
+  std::string name;            // of the content; empty: that of the path
+  // A file with the encoded manifest, if there is one. With it, files that were added do no harm.
+  std::filesystem::path manifest = {};
+};
+
+// A link, and what its caller has of the content.
+struct LinkSource : Link {
+  LinkSource() = default;
+  LinkSource(Link link) : Link(std::move(link)) {}
+
+  // Without a target: unless the engine has the content, it verifies this copy and serves it while
+  // the handle is open. If the copy is unusable, an engine with a cache fetches the content, and
+  // one without fails.
+  std::optional<LocalCopy> local_copy;
+  // Encoded; may be null. No peer is asked for the manifest if it is known.
+  std::shared_ptr<const Bytes> known_manifest;
+};
+
 // The URL of a web server, a bucket or a hub.
 struct UrlSource {
   std::string url;
@@ -51,6 +72,8 @@ struct UrlSource {
   std::filesystem::path only_copy_at = {};
   // The caller could change the cache's files anyway, so `compare` needs no hash to be believed.
   bool is_trusted = false;
+  // For a mount that reconnects: the content that it shows, whose saved listing is to be used.
+  std::optional<ContentId> mounted = std::nullopt;
 };
 
 // Fills the buffer with the bytes of a blob from this offset on. Blocks.
@@ -64,6 +87,14 @@ struct StoredSource {
 // A file whose digest and length are known: a resolved URL, a layer of an image, a model's file.
 // It may carry credentials, so only a LocalEngine takes it.
 struct BlobSource {
+  // Says what `digest` is made of.
+  enum class Kind {
+    kFile,            // the file's bytes
+    kListing,         // the digests of its objects
+    kVersionedUrl,    // its location and version; see url_digest()
+    kUnversionedUrl,  // its location only, so a download is neither resumed nor shared
+  };
+
   Sha256 digest;
   std::uint64_t bytes = 0;
   // Read when no peer has the file; an empty URL means peers only. Never written to disk.
@@ -72,14 +103,12 @@ struct BlobSource {
   // The origin demands credentials, so the file is shared only under a cluster key. The caller must
   // have been authorised by the origin.
   bool is_closed = false;
-  bool is_url = false;    // `digest` is a url_digest(), since the SHA-256 is unknown
+  Kind kind = Kind::kFile;
   bool is_alone = false;  // not shared with any peer
-  bool resumes = true;    // false if nothing identifies the version of the file
   std::string file_name;  // default name of a copy
   // Set for a resolved URL. If it is a folder, the blob is the bytes of its objects in order.
   std::shared_ptr<const origin::Listing> listing = nullptr;
   std::shared_ptr<const Manifest> folder = nullptr;  // their names and sizes
-  bool is_listing = false;                           // see BlobKind::kListing
   // False if the origin's word for each range is final, so that readers wait for no check.
   bool awaits_check = true;
   FileIds ids = nullptr;  // of the objects of a resolved URL
@@ -97,14 +126,15 @@ struct BlobSource {
   std::shared_ptr<AccessCheck> access = nullptr;
   DirectRead read_directly = nullptr;  // for a mount; see sync/direct_reads.h
 
-  BlobKind kind() const {
-    if (is_listing) return BlobKind::kListing;
-    return is_url ? BlobKind::kUrl : is_closed ? BlobKind::kClosed : BlobKind::kOpen;
+  BlobKind blob_kind() const {
+    if (kind == Kind::kFile) return is_closed ? BlobKind::kClosed : BlobKind::kOpen;
+    return kind == Kind::kListing ? BlobKind::kListing : BlobKind::kUrl;
   }
+  bool has_version() const { return kind != Kind::kUnversionedUrl; }
 };
 
 // The link of a name is resolved to the Link of a release first; see release/.
-using Source = std::variant<Link, UrlSource, StoredSource, BlobSource>;
+using Source = std::variant<LinkSource, UrlSource, StoredSource, BlobSource>;
 
 // When the selected files are fetched.
 enum class Demand {
@@ -120,22 +150,16 @@ struct Target {
   bool overwrite = false;
   CopyMode copy = CopyMode::kAuto;  // out of a cache
   Placement placement = {Restore::kUnprivileged};
-  // If the cache has no space, the request goes on with CopyMode::kNone.
-  bool may_skip_store = true;
 };
 
-// A complete copy of a content on this host.
-struct LocalCopy {
-  std::filesystem::path path;  // absolute
-  std::string name;            // of the content; empty: that of the path
-  // A file with the encoded manifest, if there is one. With it, files that were added do no harm.
-  std::filesystem::path manifest = {};
+// The copy that a caller will make from the cache, if it cannot be a clone.
+struct PlannedCopy {
+  std::uint64_t device = 0;
+  bool may_link = false;  // the caller can make hard links to the cache's files instead
 };
 
-// Opens older versions of a content. Called on a worker thread.
-using OlderVersions = OpenOldSources;
 // Null if there are no paths.
-OlderVersions older_at(std::vector<std::filesystem::path> paths);
+OpenOldSources older_at(std::vector<std::filesystem::path> paths);
 
 struct Request {
   Source source;
@@ -144,12 +168,8 @@ struct Request {
   Demand demand = Demand::kNow;
   // Without a target the data stays in the engine's cache, or in a temporary folder if it has none.
   std::optional<Target> target = std::nullopt;
-  bool reads = false;             // the caller uses Handle::bytes()
-  OlderVersions older = nullptr;  // data that they share with the content is not fetched
-  // For a Link, without a target: unless the engine has the content, it verifies this copy and
-  // serves it while the handle is open. If the copy is unusable, an engine with a cache fetches the
-  // content, and one without fails.
-  std::optional<LocalCopy> local_copy = std::nullopt;
+  bool reads = false;              // the caller uses Handle::bytes()
+  OpenOldSources older = nullptr;  // data that they share with the content is not fetched
   // How long to wait while no peer has what is missing; 0: for ever.
   Duration timeout = std::chrono::seconds(30);
   // For the content's traffic while this request is open. If several requests share a content, the
@@ -170,17 +190,19 @@ struct Request {
   std::vector<std::pair<ChunkIndex, ChunkIndex>> chunk_ranges = {};
   // With `pin`: what the update of a target has found. A wrong claim shows when a chunk is read.
   std::optional<ProvenRanges> proven = std::nullopt;
-  // The encoded manifest of a Link, if the caller has it. No peer is asked for it then.
-  std::shared_ptr<const Bytes> known_manifest = nullptr;
 
   // With a cache: gets the chunks as they arrive.
   std::shared_ptr<RemoteTarget> remote_target = nullptr;
   // The caller only copies or checks the data, so the target of a `--copy none` will do for it.
   bool accepts_only_copy = false;
-  // The caller goes on if the cache has no space, so that does not count as a failed fetch.
-  bool has_fallback = false;
+  // Set by the AttemptDriver if it will skip a full store, which is then no failed fetch.
+  bool expects_full_store = false;
+  // If the content fits on the disk only without this copy, the store counts as full.
+  std::optional<PlannedCopy> planned_copy = std::nullopt;
 
   // Null for other sources.
+  LinkSource* link() { return std::get_if<LinkSource>(&source); }
+  const LinkSource* link() const { return std::get_if<LinkSource>(&source); }
   UrlSource* url() { return std::get_if<UrlSource>(&source); }
   const UrlSource* url() const { return std::get_if<UrlSource>(&source); }
   bool compares() const { return url() != nullptr && url()->compare; }
@@ -194,10 +216,14 @@ struct Request {
   PartPatterns part_of_content() const { return is_content_selected() ? PartPatterns() : part; }
 };
 
-// Whether this may be a cache's refusal for its size limit or its disk.
-inline bool may_be_lack_of_space(const Error& failure) {
-  return failure.code == ErrorCode::kLimit || failure.code == ErrorCode::kDiskFull;
+inline bool is_store_full(const Error& failure) {
+  const bool lacks_space =
+      failure.code == ErrorCode::kLimit || failure.code == ErrorCode::kDiskFull;
+  return lacks_space && failure.side == Side::kStore;
 }
+
+// Names the side of a failure of an engine with a cache, unless its origin has done so.
+Error with_side(const Error& failure);
 
 // If the source is a URL whose objects have versions, the target remembers them, and an update
 // fetches only those that differ.

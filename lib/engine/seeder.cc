@@ -470,8 +470,9 @@ void Seeder::on_path_checked(const ContentId& id, const Status& seen) {
                       id.hex().substr(0, 12), "`")});
     // A durable handle is reopened then, and offers its own copy.
     transfer->consumers().fail(unreachable_error(problem.text), [&](const Consumer& each) {
-      return each.request.local_copy &&
-             each.request.local_copy->path != transfer->entry().record.source();
+      const LinkSource* const source = each.request.link();
+      return source != nullptr && source->local_copy &&
+             source->local_copy->path != transfer->entry().record.source();
     });
   } else if (problem.kind == Kind::kMissing || problem.kind == Kind::kChanged ||
              problem.kind == Kind::kNoAnswer) {

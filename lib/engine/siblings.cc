@@ -50,9 +50,9 @@ Bytes note_of(const std::vector<TableMaker>& entries, const std::vector<ObjectTa
 
 std::vector<std::string> topics_of(const std::string& name) {
   const std::string url = url_of_name(name);
-  const auto scheme = origin::scheme_of(url);
-  if (!scheme || scheme == origin::Scheme::kWeb) return {};
-  const bool is_hub = scheme == origin::Scheme::kHub;
+  const origin::SchemeTraits& scheme = origin::scheme_traits(url);
+  if (!scheme.lists_files) return {};
+  const bool is_hub = scheme.has_revisions;
   // The scheme, nothing, and the bucket or the owner come first.
   std::vector<std::string> parts =
       absl::StrSplit(url.substr(0, is_hub ? url.find('@') : url.npos), '/');

@@ -37,7 +37,7 @@ bool SwarmChoice::adopt(const Request& request) {
   }
   if (entry.is_complete() && step != Step::kIdle) return false;
 
-  if (const auto* const link = std::get_if<Link>(&request.source)) {
+  if (const auto* const link = request.link()) {
     if (is_swarm_unused(step, consumers) ||
         (!is_same_swarm(record, *link, context_.network) && may_change_swarm())) {
       set_access(record, *link, context_.network);
@@ -72,7 +72,7 @@ bool SwarmChoice::may_change_swarm() const {
   const Download& download = *transfer_.last_download();
   if (download.is_hopeful() || (consumers.is_readable() && consumers.have().all())) return false;
   return !consumers.any([&](const Consumer& each) {
-    const auto* const link = std::get_if<Link>(&each.request.source);
+    const auto* const link = each.request.link();
     if (link == nullptr) return !each.is_guest();
     return each.has_handle() && each.request.demand == Demand::kNow &&
            download.time_without_source() < kRefusedTimeout &&
@@ -86,7 +86,7 @@ bool SwarmChoice::follow_requests() {
   if (transfer_.step() == Step::kFetching && needs_other_addresses()) return true;
   if (!may_change_swarm()) return false;
   const auto by_link = transfer_.consumers().all(
-      [](const Consumer& each) { return std::holds_alternative<Link>(each.request.source); });
+      [](const Consumer& each) { return std::holds_alternative<LinkSource>(each.request.source); });
   return !by_link.empty() && adopt(by_link.back()->request);
 }
 

@@ -55,7 +55,7 @@ class SwarmTap::Window : public ChunkReader, public ChunkWriter {
     const std::lock_guard lock(mutex_);
     for (ChunkIndex chunk = layout_.chunk_at(offset);
          chunk < unrequested_.size() && layout_.offset_of(chunk) < offset + bytes; ++chunk)
-      unrequested_.set(static_cast<ChunkIndex>(chunk));
+      unrequested_.set(chunk);
   }
 
   std::vector<ChunkIndex> wanted() {

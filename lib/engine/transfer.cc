@@ -29,7 +29,7 @@ bool awaits_result(const Consumer& consumer) {
   return consumer.is_waiting() && !consumer.is_guest();
 }
 
-bool has_fallback(const Consumer& consumer) { return consumer.request.has_fallback; }
+bool expects_full_store(const Consumer& consumer) { return consumer.request.expects_full_store; }
 
 std::function<void()> posting(net::Loop& loop, std::function<void()> task) {
   return [&loop, task = std::move(task)] { loop.post(task); };
@@ -480,7 +480,7 @@ bool Transfer::begin_repair() {
   edit_.begin_repair();
   // The peers of the first download may be long gone. But no link opens a closed content.
   for (const auto& consumer : consumers_.all())
-    if (const auto* const link = std::get_if<Link>(&consumer->request.source);
+    if (const auto* const link = consumer->request.link();
         link != nullptr && (record.has_link_secret || !link->secret))
       choice_.adopt(consumer->request);
   if (!consumers_.selection().whole) consumers_.add(detached(context_, record, {}));
@@ -607,8 +607,7 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   // The request is repeated with a new listing.
   const bool is_outdated =
       why.cause == Cause::kSourceChanged && blob != nullptr && blob->listing().bucket;
-  const bool falls_back =
-      may_be_lack_of_space(why) && !download_->keeper() && consumers_.any(has_fallback);
+  const bool falls_back = is_store_full(with_side(why)) && consumers_.any(expects_full_store);
   const bool is_repeated = is_outdated || falls_back;
   const bool is_fault = outcome.kind != Ending::kDismissed && !is_missing_replica && !is_repeated;
   context_.counters.failed += is_fault;

@@ -28,6 +28,6 @@ add_library(p2p_images STATIC
   upstream.cc
   waiting.cc
 )
-target_link_libraries(p2p_images PUBLIC p2p_agent p2p_origin PRIVATE lib_archive)
+target_link_libraries(p2p_images PUBLIC p2p_client p2p_origin PRIVATE lib_archive)
 p2p_compile_alone(hub_json.cc image_manifest.cc tokens.cc)
 add_subdirectory(setup)

@@ -58,7 +58,7 @@ class BlobSender::Delivery {
   // Whether the store has got more of the blob since the last call.
   bool has_progressed() {
     const auto stored = sender_.waiting_->stored_bytes(
-        blob_id(order_.blob.digest, order_.blob.kind()), net::Loop::now() + kProgressPoll);
+        blob_id(order_.blob.digest, order_.blob.blob_kind()), net::Loop::now() + kProgressPoll);
     if (!stored) return false;
     const auto before = std::exchange(stored_, stored);
     if (!before || *stored <= *before) return false;
@@ -340,7 +340,7 @@ void SwarmHealth::on_stall(const engine::BlobSource& blob, std::uint64_t stored,
     return;
   }
   if (is_watching_.exchange(true)) return;
-  watcher_.post([this, id = blob_id(blob.digest, blob.kind()), stored, waited] {
+  watcher_.post([this, id = blob_id(blob.digest, blob.blob_kind()), stored, waited] {
     if (origin::pause_for(kStallTime - waited, waiting_->ended())) {
       const bool has_moved =
           waiting_->stored_bytes(id, net::Loop::now() + kStallTime).value_or(0) > stored;

@@ -147,7 +147,7 @@ class Job {
 
   Status open(const Part& part) {
     P2P_ASSIGN(engine::BlobSource blob, source_of(part));
-    image_.contents.push_back(blob_id(blob.digest, blob.kind()));
+    image_.contents.push_back(blob_id(blob.digest, blob.blob_kind()));
     auto reader = source_->parts().waiting->open(std::move(blob), net::Loop::now() + kBlobRetries,
                                                  nullptr, stop_);
     if (!reader) return failed(part.digest, reader.error());

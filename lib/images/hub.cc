@@ -326,7 +326,7 @@ bool Hub::forward_short_range(Call& call, const HubFile& file, const BlobOrder& 
   lock.unlock();
   if (sum > file.bytes / kWholeFileShare ||
       parts_.waiting
-              ->stored_bytes(blob_id(order.blob.digest, order.blob.kind()),
+              ->stored_bytes(blob_id(order.blob.digest, order.blob.blob_kind()),
                              net::Loop::now() + kStallTime)
               .value_or(0) > 0)
     return false;

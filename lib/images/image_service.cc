@@ -152,26 +152,26 @@ void ImageService::remember_part(const std::string& name, bool is_root, BlobKind
 
 // ---- clients ----
 
-Result<MirrorStatus> mirror_status(const agent::Client& agent) {
+Result<MirrorStatus> mirror_status(const client::Client& agent) {
   P2P_TRY(agent.understands(agent::MirrorStatusRequest()));
   const auto response = agent.ask(agent::MirrorStatusRequest());
   if (!response && response.error().code == ErrorCode::kUsage) return no_mirror_error();
-  P2P_ASSIGN(auto status, agent::decode_response<MirrorStatus>(response));
+  P2P_ASSIGN(auto status, client::decode_response<MirrorStatus>(response));
   if (status.registry_urls.empty()) status.registry_urls = status.registries;
   (status.json = *response).erase("event");
   return status;
 }
 
-Result<nlohmann::json> fetch_image(const agent::Client& agent, const ImagePull& request,
+Result<nlohmann::json> fetch_image(const client::Client& agent, const ImagePull& request,
                                    const OnImageProgress& on_progress) {
   return agent.ask(image_request(kImagesFetchOp, request),
                    [&](const auto& event, auto&) { on_progress(event); });
 }
 
-bool takes_logins(const agent::Client& agent) { return agent.knows(kImagesFetchOp, "login"); }
+bool takes_logins(const client::Client& agent) { return agent.knows(kImagesFetchOp, "login"); }
 
-std::unique_ptr<agent::Call> hold_image(
-    const agent::Callee& callee, const ImagePull& request, const OnImageProgress& on_progress,
+std::unique_ptr<client::Call> hold_image(
+    const client::Callee& callee, const ImagePull& request, const OnImageProgress& on_progress,
     const std::function<void(const Result<HeldImage>&)>& on_held) {
   const auto on_event = [on_progress, on_held](const nlohmann::json& event) {
     agent::name_of_event(event) == "progress" ? on_progress(event)
@@ -180,11 +180,11 @@ std::unique_ptr<agent::Call> hold_image(
   const auto on_end = [on_held](const Result<nlohmann::json>& last) {
     on_held(last ? malformed_error("the agent has released the image") : last.error());
   };
-  return std::make_unique<agent::Call>(callee, image_request(kImagesHoldOp, request),
-                                       agent::CallHandlers{on_event, on_end}, own_hold_service);
+  return std::make_unique<client::Call>(callee, image_request(kImagesHoldOp, request),
+                                        client::CallHandlers{on_event, on_end}, own_hold_service);
 }
 
-Status check_can_hold(const agent::Client& agent, const ImagePull& request) {
+Status check_can_hold(const client::Client& agent, const ImagePull& request) {
   return agent.understands(image_request(kImagesHoldOp, request));
 }
 

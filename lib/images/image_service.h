@@ -11,9 +11,9 @@
 #include <memory>
 #include <string>
 
-#include "agent/call.h"
 #include "agent/control.h"
 #include "agent/store_blobs.h"
+#include "client/call.h"
 #include "images/login_file.h"
 
 namespace p2p::images {
@@ -79,7 +79,7 @@ struct MirrorStatus {
   }
 };
 // Blocks. Cause::kUnsupported if the agent has no mirror, or is too old for one.
-Result<MirrorStatus> mirror_status(const agent::Client& agent);
+Result<MirrorStatus> mirror_status(const client::Client& agent);
 
 struct ImagePull {
   std::string image;
@@ -105,10 +105,10 @@ struct PulledImage {
 };
 
 // Pulls the image through the agent's mirror, and returns a PulledImage. Blocks.
-Result<nlohmann::json> fetch_image(const agent::Client& agent, const ImagePull& request,
+Result<nlohmann::json> fetch_image(const client::Client& agent, const ImagePull& request,
                                    const OnImageProgress& on_progress);
 // An older agent takes no login, and fetches only public images.
-bool takes_logins(const agent::Client& agent);
+bool takes_logins(const client::Client& agent);
 
 struct HeldImage {
   std::vector<ContentId> contents;
@@ -121,9 +121,9 @@ struct HeldImage {
   }
 };
 // Brings the image into the store, where it stays as long as the call. An error may follow success.
-std::unique_ptr<agent::Call> hold_image(
-    const agent::Callee& callee, const ImagePull& request, const OnImageProgress& on_progress,
+std::unique_ptr<client::Call> hold_image(
+    const client::Callee& callee, const ImagePull& request, const OnImageProgress& on_progress,
     const std::function<void(const Result<HeldImage>&)>& on_held);
-Status check_can_hold(const agent::Client& agent, const ImagePull& request);
+Status check_can_hold(const client::Client& agent, const ImagePull& request);
 
 }  // namespace p2p::images

@@ -225,7 +225,7 @@ void Source::record_layers(ImageName name, FoundManifest found, Caller caller) {
 
 std::optional<FoundManifest> Source::cached(const engine::BlobSource& blob) {
   std::unique_lock lock(mutex_);
-  const FoundManifest* const kept = manifests_.find(blob_id(blob.digest, blob.kind()));
+  const FoundManifest* const kept = manifests_.find(blob_id(blob.digest, blob.blob_kind()));
   if (kept == nullptr) return std::nullopt;
   FoundManifest found = *kept;
   lock.unlock();
@@ -246,7 +246,7 @@ std::optional<FoundManifest> Source::parse(const engine::BlobSource& blob, const
   found.manifest = std::make_shared<const ImageManifest>(*std::move(manifest));
   found.is_closed = blob.is_closed;
   const std::lock_guard lock(mutex_);
-  manifests_.put(blob_id(blob.digest, blob.kind()), found, kEntryOverheadBytes + text->size());
+  manifests_.put(blob_id(blob.digest, blob.blob_kind()), found, kEntryOverheadBytes + text->size());
   return found;
 }
 

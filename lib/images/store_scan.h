@@ -1,9 +1,9 @@
 // The op images_stored: reads the manifests in an agent's store, and responds with its images.
 #pragma once
 
-#include "agent/client.h"
 #include "agent/requests.h"
 #include "agent/service.h"
+#include "client/client.h"
 #include "engine/local_engine.h"
 #include "images/stored_images.h"
 
@@ -15,7 +15,7 @@ Status scan_images(engine::LocalEngine& engine, std::map<std::string, Sha256> ta
 
 // `wanted` may be a name with a digest, which is then among the results if that manifest is stored.
 // Empty for an agent before 0.6.0. Blocks.
-Result<std::vector<StoredImage>> stored_images(const agent::Client& agent,
+Result<std::vector<StoredImage>> stored_images(const client::Client& agent,
                                                const std::string& wanted = {});
 
 }  // namespace p2p::images

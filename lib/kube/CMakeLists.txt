@@ -20,4 +20,4 @@ add_library(p2p_kube STATIC
   node_role.cc
   own_command.cc
 )
-target_link_libraries(p2p_kube PUBLIC p2p_kube_core p2p_agent)
+target_link_libraries(p2p_kube PUBLIC p2p_kube_core p2p_client)

@@ -1,7 +1,7 @@
 #include <unistd.h>
 
 #include "absl/strings/str_cat.h"
-#include "agent/client.h"
+#include "client/client.h"
 #include "kube/loop.h"
 #include "kube/node_plan.h"
 #include "kube/objects.h"
@@ -111,7 +111,7 @@ class Containerd : public Role {
   }
 
   Status check_agent() const {
-    const auto agent = agent::Client::at(settings_.socket);
+    const auto agent = client::Client::at(settings_.socket);
     if (!agent) return io_error("the agent of this node does not respond; see its pod");
     if (!may_exist(settings_.started))
       P2P_TRY(write_file_atomically(settings_.started, "", {.sync = false}));

@@ -8,7 +8,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "agent/store_client.h"
+#include "client/store_client.h"
 #include "crypto/digest.h"
 #include "engine/cache/entry_record.h"
 #include "net/log.h"
@@ -187,11 +187,11 @@ Status ModelFolder::install(const std::string& model, const std::string& version
 }
 
 Status ModelFolder::publish(const std::string& model, const std::string& version,
-                            const std::string& source_hash, const agent::Client& agent) const {
+                            const std::string& source_hash, const client::Client& agent) const {
   P2P_ASSIGN(const bool has_pin, is_pinned(agent, version));
   if (!has_pin) {
     P2P_TRY(write_file_atomically(folder_ / ".pins" / version, "", {.single_writer = true}));
-    P2P_TRY(agent::set_pinned(agent, version, {true, engine::kOperator}));
+    P2P_TRY(client::set_pinned(agent, version, {true, engine::kOperator}));
   }
   const fs::path wanted = fs::path(".versions") / version, source = folder_ / ".sources" / model;
   P2P_ASSIGN(const fs::path target, target_of(folder_ / model));
@@ -231,10 +231,10 @@ Status ModelFolder::remove_model(const std::string& model) const {
   return remove_tree(folder_ / ".sources" / model);
 }
 
-Status ModelFolder::remove_version(const std::string& version, const agent::Client& agent) const {
+Status ModelFolder::remove_version(const std::string& version, const client::Client& agent) const {
   const fs::path pin = folder_ / ".pins" / version, files = folder_ / ".versions" / version;
   P2P_ASSIGN(const bool has_pin, is_pinned(agent, version));
-  if (has_pin && may_exist(pin)) P2P_TRY(agent::set_pinned(agent, version, {false}));
+  if (has_pin && may_exist(pin)) P2P_TRY(client::set_pinned(agent, version, {false}));
   P2P_TRY(remove_tree(pin));
   P2P_TRY(remove_tree(folder_ / ".stamps" / version));
   if (may_exist(files)) P2P_TRY(move_tree(files, folder_ / (kTrashPrefix + version)));
@@ -260,8 +260,8 @@ Result<Variables> read_secret(const fs::path& folder) {
   return entries;
 }
 
-Result<bool> is_pinned(const agent::Client& agent, const std::string& version) {
-  P2P_ASSIGN(const auto contents, agent::list_contents(agent));
+Result<bool> is_pinned(const client::Client& agent, const std::string& version) {
+  P2P_ASSIGN(const auto contents, client::list_contents(agent));
   return std::ranges::any_of(
       contents, [&](const auto& content) { return content.id == version && content.pinned; });
 }

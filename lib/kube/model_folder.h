@@ -16,7 +16,7 @@
 #include <set>
 #include <string>
 
-#include "agent/client.h"
+#include "client/client.h"
 #include "http/metrics.h"
 #include "kube/model_plan.h"
 #include "kube/node_plan.h"
@@ -52,12 +52,12 @@ class ModelFolder {
   Status install(const std::string& model, const std::string& version) const;
   // Pins the version, and gives it to new pods. An empty hash leaves the recorded source as it is.
   Status publish(const std::string& model, const std::string& version,
-                 const std::string& source_hash, const agent::Client& agent) const;
+                 const std::string& source_hash, const client::Client& agent) const;
 
   Result<ModelInventory> inventory() const;
   Status remove_model(const std::string& model) const;
   // Only moves the files aside, for empty_trash().
-  Status remove_version(const std::string& version, const agent::Client& agent) const;
+  Status remove_version(const std::string& version, const client::Client& agent) const;
 
   Status empty_trash() const;
   std::filesystem::path staging(const std::string& model) const {
@@ -75,7 +75,7 @@ class ModelFolder {
 Result<Variables> read_secret(const std::filesystem::path& folder);
 
 // False also if the agent does not have the content.
-Result<bool> is_pinned(const agent::Client& agent, const std::string& version);
+Result<bool> is_pinned(const client::Client& agent, const std::string& version);
 
 // Those of the versions that no process has mounted. `proc` is the node's /proc.
 Result<std::set<std::string>> unmounted(std::set<std::string> versions,

@@ -1,7 +1,7 @@
 #include <future>
 
-#include "agent/store_client.h"
 #include "base/redact.h"
+#include "client/store_client.h"
 #include "crypto/sha256.h"
 #include "kube/loop.h"
 #include "kube/model_folder.h"
@@ -95,7 +95,7 @@ class Model : public Role {
     pass.pause = std::max(pass.pause, kFileCheckPauseRatio * (net::Loop::now() - start));
     if (now >= pin_check_at_ && !job_.valid()) {
       pin_check_at_ = now + kPinCheckInterval;
-      const auto agent = agent::Client::at(settings_.socket);
+      const auto agent = client::Client::at(settings_.socket);
       const Result<bool> has_pin = agent ? is_pinned(*agent, state.version) : true;
       state.lacks_pin = has_pin && !*has_pin;
     }
@@ -113,9 +113,9 @@ class Model : public Role {
   }
 
   Status run(const ModelJob& job) const {
-    P2P_ASSIGN(const agent::Client agent, agent::Client::at(settings_.socket));
+    P2P_ASSIGN(const client::Client agent, client::Client::at(settings_.socket));
     if (!job.repair.empty()) {
-      const auto verified = agent::verify_stored(agent, job.repair, kRepairTimeoutSeconds);
+      const auto verified = client::verify_stored(agent, job.repair, kRepairTimeoutSeconds);
       // A version without a stamp has no other evidence.
       if (verified ? verified->repaired : verified.error().code == ErrorCode::kCorrupt) {
         P2P_ASSIGN(const Fd lock, folder_.lock());
@@ -138,7 +138,7 @@ class Model : public Role {
   }
 
   Status install(const std::string& version, const std::string& source_hash,
-                 const agent::Client& agent) const {
+                 const client::Client& agent) const {
     {
       P2P_ASSIGN(const Fd lock, folder_.lock());
       P2P_ASSIGN(const Integrity integrity, folder_.integrity_of(version));

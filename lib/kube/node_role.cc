@@ -56,7 +56,7 @@ Status write_zone(const NodeSettings& settings, const std::string& zone) {
 }
 
 // Starts or undoes the drain, and does not wait for it.
-Status steer_drain(const NodeSettings& settings, const agent::Client& agent, bool is_leaving) {
+Status steer_drain(const NodeSettings& settings, const client::Client& agent, bool is_leaving) {
   // Version 0.3.0 has the same file.
   const std::filesystem::path marker = settings.root + "/state/drained-by-hook";
   P2P_ASSIGN(const bool is_ours, path_exists(marker));
@@ -120,13 +120,13 @@ class PreStop : public Role {
 
   Pass reconcile(Time /*now*/) override {
     Pass pass{.is_last = true};
-    if (const auto agent = agent::Client::at(settings_.socket)) pass.add(drain(*agent));
+    if (const auto agent = client::Client::at(settings_.socket)) pass.add(drain(*agent));
     return pass;
   }
 
  private:
   // The node's loop gets SIGTERM at the same time, and may not have started the drain.
-  Status drain(const agent::Client& agent) const {
+  Status drain(const client::Client& agent) const {
     P2P_ASSIGN(const auto node, read_own_node(settings_, stop_));
     if (node && !node->is_leaving) return {};
     const Status started = steer_drain(settings_, agent, true);
@@ -153,7 +153,7 @@ class NodeLoop : public Role {
       return {{"store.path was deleted on this node; delete this pod"}, kNodeInterval};
     Pass pass{.pause = kNodeInterval};
     // The agent's container has probes of its own.
-    const auto agent = agent::Client::at(settings_.socket);
+    const auto agent = client::Client::at(settings_.socket);
     if (!agent || agent->status().stopping) return {.pause = kNodeInterval / 4};
     pass.add(follow_node(*agent));
     if (now >= collect_at_) {
@@ -165,7 +165,7 @@ class NodeLoop : public Role {
   }
 
  private:
-  Status follow_node(const agent::Client& agent) {
+  Status follow_node(const client::Client& agent) {
     if (!node_) return steer_drain(settings_, agent, false);
     P2P_ASSIGN(const auto nodes, node_->objects());
     const Node* node = nodes->empty() ? nullptr : &nodes->begin()->second;
@@ -189,7 +189,7 @@ class NodeLoop : public Role {
     return {};
   }
 
-  Status collect(const agent::Client& agent, Time now) {
+  Status collect(const client::Client& agent, Time now) {
     if (!folder_.exists()) return {};
     std::optional<std::set<std::string>> listed;
     if (const auto text = read_state_file(settings_.models, origin::kMaxSettingsBytes);

@@ -126,6 +126,13 @@ std::optional<Scheme> scheme_of(std::string_view text) {
   return std::nullopt;
 }
 
+const SchemeTraits& scheme_traits(std::string_view text) {
+  static constexpr SchemeTraits kByScheme[] = {{},
+                                               {.lists_files = true, .is_object_store = true},
+                                               {.lists_files = true, .has_revisions = true}};
+  return kByScheme[static_cast<std::size_t>(scheme_of(text).value_or(Scheme::kWeb))];
+}
+
 std::string BucketUrl::text_for(const std::string& other_key) const {
   constexpr std::array kSchemes = {"s3://", "gs://", "az://"};
   return absl::StrCat(kSchemes.at(static_cast<std::size_t>(store)), host, host.empty() ? "" : "/",

@@ -15,6 +15,19 @@ enum class Scheme { kWeb, kBucket, kHub };
 std::optional<Scheme> scheme_of(std::string_view text);
 inline bool is_url(std::string_view text) { return scheme_of(text).has_value(); }
 
+// The differences between the schemes, for code outside this folder. The defaults are those of the
+// web, and also of text that is no URL.
+struct SchemeTraits {
+  // The origin lists files with their sizes and versions, and serves ranges. Its URLs have no
+  // secrets.
+  bool lists_files = false;
+  // A listed object may be replaced or deleted at any time, and need not have a checksum.
+  bool is_object_store = false;
+  // The URL names a repository, and a revision after '@'.
+  bool has_revisions = false;
+};
+const SchemeTraits& scheme_traits(std::string_view text);
+
 enum class Store { kS3, kGoogle, kAzure };
 
 struct BucketUrl {

@@ -32,4 +32,4 @@ add_library(p2p_release STATIC
   releases_folder.cc
   shell_command.cc
 )
-target_link_libraries(p2p_release PUBLIC p2p_release_core p2p_agent)
+target_link_libraries(p2p_release PUBLIC p2p_release_core p2p_client)

@@ -116,7 +116,7 @@ json encode_request(const SessionRequest& request) {
 // The command's end.
 class Proxy : public NameSession {
  public:
-  Proxy(net::Loop& loop, agent::Client agent, SessionRequest request, SessionEvents events)
+  Proxy(net::Loop& loop, client::Client agent, SessionRequest request, SessionEvents events)
       : loop_(loop),
         agent_(std::move(agent)),
         request_(std::move(request)),
@@ -191,12 +191,12 @@ class Proxy : public NameSession {
   }
 
   net::Loop& loop_;
-  agent::Client agent_;
+  client::Client agent_;
   SessionRequest request_;
   SessionEvents events_;
   json report_, poll_;  // to send again after a reconnect
   OwnerStatus status_{"the agent is not responding"};
-  std::unique_ptr<agent::Connection> connection_;
+  std::unique_ptr<client::Connection> connection_;
   net::Timer reconnect_timer_{loop_, [this] { connect(); }};
 };
 
@@ -308,9 +308,9 @@ Result<SessionRequest> decode_request(const json& encoded) {
 
 }  // namespace
 
-bool serves_names(const agent::Client& agent) { return agent.knows(agent::NameRequest::kOp); }
+bool serves_names(const client::Client& agent) { return agent.knows(agent::NameRequest::kOp); }
 
-OpenSession sessions_through(agent::Client agent) {
+OpenSession sessions_through(client::Client agent) {
   return [agent = std::move(agent)](net::Loop& loop, SessionRequest request, SessionEvents events) {
     return std::make_unique<Proxy>(loop, agent, std::move(request), std::move(events));
   };

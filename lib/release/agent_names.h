@@ -10,8 +10,8 @@
 #include <filesystem>
 #include <memory>
 
-#include "agent/client.h"
 #include "agent/service.h"
+#include "client/client.h"
 #include "crypto/keyring.h"
 #include "release/name_session.h"
 
@@ -23,9 +23,9 @@ inline constexpr std::size_t kMaxPublishedNames = 32;
 inline constexpr const char* kPublishedNamesFile = "published";
 
 // False for an agent of an earlier version.
-bool serves_names(const agent::Client& agent);
+bool serves_names(const client::Client& agent);
 // Sessions reconnect when the agent restarts, and send their record and report again.
-OpenSession sessions_through(agent::Client agent);
+OpenSession sessions_through(client::Client agent);
 
 // Must be destroyed before the loop. Its sessions may outlive it.
 class NameService {

@@ -4,9 +4,9 @@
 #include <iterator>
 
 #include "absl/strings/str_cat.h"
-#include "agent/target_writer.h"
 #include "base/hex_id.h"
 #include "base/units.h"
+#include "client/shared_disk.h"
 #include "engine/cache/entry_record.h"
 #include "net/jobs.h"
 #include "net/log.h"
@@ -39,8 +39,8 @@ class TolerantReader : public ChunkReader {
 
 // An application may have written into its release. That must not block the next one, so an
 // unreadable release is skipped, unlike a path that the user named.
-engine::OlderVersions older_versions(std::vector<std::filesystem::path> named,
-                                     std::vector<std::filesystem::path> releases) {
+OpenOldSources older_versions(std::vector<std::filesystem::path> named,
+                              std::vector<std::filesystem::path> releases) {
   if (releases.empty()) return engine::older_at(std::move(named));
   return [open_named = engine::older_at(std::move(named)), releases = std::move(releases)] {
     Result<std::vector<OldSource>> sources = open_named ? open_named() : std::vector<OldSource>();
@@ -210,94 +210,80 @@ Status Deployment::fetch(const Link& link) {
   for (std::size_t i = 0; i < latest.size(); ++i)
     latest[i] = folder_.path_of(kept[kept.size() - 1 - i]);
   if (!damaged_.empty()) latest = {damaged_};
-  engine::Request request{link, backend_.trackers, options_.part};
+
+  client::Job job = backend_.job_for(link);
+  engine::Request& request = job.request;
+  request.part = options_.part;
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
-  request.target->may_skip_store = false;  // free_space() comes first
-  request.has_fallback = can_skip_store(link);
   request.timeout = options_.timeout;
-  request.limits = backend_.limits;
   request.older = older_versions(options_.older, std::move(latest));
   // An agent of an earlier version finds older versions in its store, by their name.
-  if (backend_.uses_agent && !agent::AgentEngine::supports(*backend_.agent, request))
+  if (backend_.uses_agent && !client::AgentEngine::supports(*backend_.agent, request))
     request.older = nullptr;
 
-  const bool skips_store = backend_.uses_agent && options_.copy == CopyMode::kNone;
   engine::Events events;
-  if (skips_store) events.on_open = [this] { agent::log_skipped_store(*fetch_->manifest()); };
   events.on_progress = events_.on_progress;
   events.on_waiting = events_.on_waiting;
-  events.on_complete = [this](const engine::FetchProgress& progress) {
-    fetched_ = std::move(fetch_);
-    thread_.post(
-        [folder = folder_, id = id_, manifest = fetched_->manifest()] {
-          if (manifest && folder.has(id)) record_installation(folder, id, manifest);
-        },
-        lifetime_.guard([this, progress] {
-          auto handle = std::move(fetched_);
-          if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
-          const bool is_stored = backend_.uses_agent && options_.copy != CopyMode::kNone;
-          is_stored ? pin() : fail_unless(on_staged());
-        }));
-  };
+  events.on_complete = [this](const engine::FetchProgress& progress) { on_fetched(progress); };
   // A handle that was passed on may fail later, which is not a failure of the deployment.
-  events.on_failed = lifetime_.guard([this, link](const Error& why) {
-    if (fetch_) fail_unless(on_fetch_failed(link, why));
+  events.on_failed = lifetime_.guard([this](const Error& why) {
+    if (fetch_) fail_unless(on_fetch_failed(why));
   });
   if (events_.on_invalidate) events_.on_invalidate(id_);
-  P2P_ASSIGN(engine::Engine* const engine, backend_.engine());
-  fetch_ = engine->open(std::move(request), std::move(events));
+  fetch_ = job.open(loop_, routes_for(job), std::move(events));
   return {};
 }
 
-Status Deployment::on_fetch_failed(const Link& link, const Error& why) {
+engine::Routes Deployment::routes_for(const client::Job& job) {
+  engine::Routes routes = job.routes(loop_, backend_.own_engine);
+  routes.fallbacks.skips_store &= !options_.needs_pin;
+  // A usable copy is worth no other release's pin.
+  if (!job.agent || is_only_rewritten_) return routes;
+
+  routes.fallbacks.frees_space = true;
+  routes.shares_disk = client::may_share_disk(job.agent->status().store, *job.request.target);
+  routes.free_space = [this](const Error& why, const auto& done) {
+    fail_unless(free_space(why, done));
+  };
+  return routes;
+}
+
+void Deployment::on_fetched(const engine::FetchProgress& progress) {
+  fetched_ = std::move(fetch_);
+  thread_.post(
+      [folder = folder_, id = id_, manifest = fetched_->manifest()] {
+        if (manifest && folder.has(id)) record_installation(folder, id, manifest);
+      },
+      lifetime_.guard([this, progress] {
+        auto handle = std::move(fetched_);
+        const bool is_stored = handle->route() == engine::Route::kStore;
+        if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
+        is_stored ? pin() : fail_unless(on_staged());
+      }));
+}
+
+Status Deployment::on_fetch_failed(const Error& why) {
   const Error failure = why.reworded(id_.short_hex(), " could not be fetched: ", why.message);
-  const bool lacks_space = engine::may_be_lack_of_space(why);
-  if (is_only_rewritten_ && lacks_space && can_skip_store(link)) return fall_back(link, failure);
   if (is_only_rewritten_) {
     net::log_warn(failure.message + "; using the modified copy");
     std::error_code not_renamed;
     std::filesystem::rename(damaged_, folder_.path_of(id_), not_renamed);
     return not_renamed ? failure : on_staged();
   }
-  if (!lacks_space) {
-    undo_unpinning([this, failure] { finish(failure); });
-    return {};
-  }
-  return backend_.uses_agent ? free_space(link, failure) : fall_back(link, failure);
+  undo_unpinning([this, failure] { finish(failure); });
+  return {};
 }
 
-bool Deployment::can_skip_store(const Link& link) const {
-  if (!backend_.uses_agent || !options_.may_skip_store || options_.copy == CopyMode::kNone)
-    return false;
-  if (fetch_ && fetch_->has_failed_at_target()) return false;
-
-  engine::Request request{link, backend_.trackers, options_.part};
-  request.target = {.copy = CopyMode::kNone};
-  return agent::AgentEngine::supports(*backend_.agent, request);
-}
-
-Status Deployment::fall_back(const Link& link, const Error& why) {
-  if (can_skip_store(link)) {
-    options_.copy = CopyMode::kNone;
-    return fetch(link);
-  }
-
-  if (!backend_.own_engine || (!link.secret && !backend_.has_cluster_key)) return why;
-  net::log_warn(why.message + "; running without the agent");
-  backend_ = {backend_.own_engine, backend_.agent};
-  return fetch(link);
-}
-
-// Unpins one release, and fetches again. First come those that the folder no longer has, which an
+// Unpins one release. First come those that the folder no longer has, which an
 // agent cannot tell if it does not see the folder. A follower serves the others from the folder.
-Status Deployment::free_space(const Link& link, const Error& why) {
+Status Deployment::free_space(const Error& why, const std::function<void(bool)>& done) {
   P2P_ASSIGN(const std::set<ContentId> obsolete, folder_.obsolete());
   std::vector<ContentId> spare(obsolete.begin(), obsolete.end());
   if (why.code == ErrorCode::kLimit && options_.unpins_for_space) {
     P2P_ASSIGN(const std::vector<ContentId> kept, folder_.kept());
     spare.insert(spare.end(), kept.begin(), kept.end());
   }
-  list([this, link, why, spare](const std::vector<engine::ListedContent>& contents) {
+  list([this, done, spare](const std::vector<engine::ListedContent>& contents) {
     std::vector<ContentId> ids;
     for (const engine::ListedContent& content : contents)
       if (const auto id = id_of_hex<ContentId>(content.id);
@@ -308,8 +294,7 @@ Status Deployment::free_space(const Link& link, const Error& why) {
     const auto next = std::ranges::find_if(ids, [&](const ContentId& id) {
       return id != id_ && !unpinned_.contains(id) && std::ranges::count(options_.retain, id) == 0;
     });
-    if (next == ids.end())
-      return undo_unpinning([this, link, why] { fail_unless(fall_back(link, why)); });
+    if (next == ids.end()) return undo_unpinning([done] { done(false); });
     const auto listed = std::ranges::find(contents, next->hex(), &engine::ListedContent::id);
     if (listed != contents.end() &&
         (has_pin(*listed, owner()) || listed->pins.contains(engine::kLegacyOwner)) &&
@@ -319,7 +304,7 @@ Status Deployment::free_space(const Link& link, const Error& why) {
     net::log_info("unpinning release ", next->short_hex(),
                   ", since the agent's store has no space for ", id_.short_hex());
     if (events_.on_invalidate) events_.on_invalidate(*next);
-    set_pinned(*next, false, [this, link](const auto&) { fail_unless(fetch(link)); });
+    set_pinned(*next, false, [done](const auto&) { done(true); });
   });
   return {};
 }

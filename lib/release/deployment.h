@@ -15,7 +15,7 @@
 #include <utility>
 #include <vector>
 
-#include "agent/agent_engine.h"
+#include "client/agent_engine.h"
 #include "net/lifetime.h"
 #include "os/child_process.h"
 #include "release/backend.h"
@@ -40,8 +40,8 @@ struct DeployOptions {
   // If the agent's store is too small, other releases than `retain` are unpinned, oldest first.
   // If that does not help, they are pinned again.
   bool unpins_for_space = false;
-  // A release that still does not fit goes only to the folder, without a pin.
-  bool may_skip_store = true;
+  // Otherwise a release that still does not fit goes only to the folder, without a pin.
+  bool needs_pin = false;
   // For the fetch; see engine::Request.
   Duration timeout = std::chrono::seconds(30);
   PartPatterns part;
@@ -84,6 +84,7 @@ class Deployment {
   void resume();
   void set_retained(std::vector<ContentId> contents) { options_.retain = std::move(contents); }
 
+  bool has_started_command() const { return command_.has_value(); }
   // After on_done with an error: the switch happened, but the command did not succeed.
   const std::optional<CommandResult>& failed_command() const { return failed_command_; }
 
@@ -95,10 +96,10 @@ class Deployment {
   Status verify(std::function<Status(const Status& intact)> then);
   Status repair(const Link& link, const Error& damage);
   Status fetch(const Link& link);
-  Status on_fetch_failed(const Link& link, const Error& why);
-  Status free_space(const Link& link, const Error& why);
-  bool can_skip_store(const Link& link) const;
-  Status fall_back(const Link& link, const Error& why);
+  engine::Routes routes_for(const client::Job& job);
+  void on_fetched(const engine::FetchProgress& progress);
+  Status on_fetch_failed(const Error& why);
+  Status free_space(const Error& why, const std::function<void(bool has_freed)>& done);
   void undo_unpinning(const std::function<void()>& then);
   void pin();
   Status on_staged();
@@ -128,8 +129,8 @@ class Deployment {
   ContentId id_;
   bool is_prefetch_ = false;
   std::filesystem::path damaged_;  // the release, while it is fetched again
-  std::unique_ptr<engine::Handle> fetch_, fetched_;
-  std::optional<agent::AgentEngine> agent_;
+  std::unique_ptr<engine::AttemptDriver> fetch_, fetched_;
+  std::optional<client::AgentEngine> agent_;
   bool is_only_rewritten_ = false;  // `damaged_` is usable
   std::set<ContentId> unpinned_;    // to free space
   std::set<ContentId> ended_pins_;  // those of them that had a pin, and are in the folder

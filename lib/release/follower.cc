@@ -203,6 +203,7 @@ void Follower::take_record(const VerifiedRecord& heard) {
   thread_.post([file = folder_.releases.path() / kRecordFile, record = heard.record] {
     save_record(file, record);
   });
+  has_reached_owner_ = true;
   newest_ = heard;
   apply_record();
 }
@@ -407,6 +408,7 @@ void Follower::check_owners() {
   const OwnerStatus status = session_->status();
   tracker_health_.update({status.trackers.begin(), status.trackers.end()}, now);
   if (!status.problem.empty()) return lookup_health_.on_failure(status.problem, now);
+  has_reached_owner_ = true;
   if (lookup_health_.state() == net::ServiceHealth::State::kUp) return;
   lookup_health_.on_success(now);
   if (!newest_)

@@ -61,6 +61,10 @@ class Follower {
   // Cancels all work and closes all handles. Returns the time of NameSession::stop().
   Duration stop();
 
+  // Whether a tracker or member has responded since the start.
+  bool has_reached_owner() const { return has_reached_owner_; }
+  bool is_running_command() const { return deployment_ && deployment_->has_started_command(); }
+
  private:
   SessionEvents session_events();
   void take_record(const VerifiedRecord& heard);
@@ -100,6 +104,7 @@ class Follower {
   std::optional<ShellCommand> check_;
   std::vector<ContentId> retained_;
   bool is_on_trial_ = false;  // the release that is being installed
+  bool has_reached_owner_ = false;
   HostReport reported_;
   std::unique_ptr<NameSession> session_;
   net::Lifetime lifetime_;  // until stop()

@@ -78,10 +78,9 @@ void ReleaseSeeder::serve(const ContentId& id, const VerifiedRecord& newest) {
 
 void ReleaseSeeder::open(Entry& entry) {
   const Release& release = *entry.release;
-  engine::Request request{release.link(link_), backend_.trackers};
-  request.limits = backend_.limits;
-  request.local_copy = {folder_.path_of(release.content), release.content_name,
-                        folder_.manifest_of(release.content)};
+  client::Job job = backend_.job_for(release.link(link_));
+  job.request.link()->local_copy = {folder_.path_of(release.content), release.content_name,
+                                    folder_.manifest_of(release.content)};
   engine::Events events;
   events.on_complete = [this, &entry](const engine::FetchProgress&) {
     entry.fetch.reset();
@@ -89,8 +88,14 @@ void ReleaseSeeder::open(Entry& entry) {
     net::log_info("serving release ", entry.release->number, " of ", link_.name);
   };
   events.on_failed = [this, &entry](const Error& why) { on_failed(entry, why); };
-  entry.durable =
-      engine::open_durable(loop_, backend_.engine, std::move(request), std::move(events));
+  entry.durable = hold(std::move(job), std::move(events));
+}
+
+std::unique_ptr<engine::Handle> ReleaseSeeder::hold(client::Job job, engine::Events events) {
+  job.bypass = engine::Bypass::kNever;
+  engine::Routes routes = job.routes(loop_, backend_.own_engine);
+  routes.fallbacks.reconnect = engine::Reconnect::kHandle;
+  return job.open(loop_, std::move(routes), std::move(events));
 }
 
 void ReleaseSeeder::on_failed(Entry& entry, const Error& why) {
@@ -102,10 +107,9 @@ void ReleaseSeeder::on_failed(Entry& entry, const Error& why) {
   // The folder of an earlier version has no manifests. Peers may have the one that the retry needs.
   std::error_code ignored;
   if (std::filesystem::exists(folder_.manifest_of(entry.release->content), ignored)) return;
-  engine::Request request{
-      entry.release->link(link_), backend_.trackers, {}, engine::Demand::kManifest};
-  entry.durable = engine::open_durable(loop_, backend_.engine, std::move(request),
-                                       {[this, &entry] { save_manifest(*entry.durable); }});
+  client::Job job = backend_.job_for(entry.release->link(link_));
+  job.request.demand = engine::Demand::kManifest;
+  entry.durable = hold(std::move(job), {[this, &entry] { save_manifest(*entry.durable); }});
 }
 
 }  // namespace p2p::release

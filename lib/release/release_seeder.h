@@ -42,6 +42,7 @@ class ReleaseSeeder {
   void forget_removed();
   void serve(const ContentId& id, const VerifiedRecord& newest);
   void open(Entry& entry);
+  std::unique_ptr<engine::Handle> hold(client::Job job, engine::Events events);
   void on_failed(Entry& entry, const Error& why);
 
   net::Loop& loop_;

@@ -28,4 +28,4 @@ add_library(p2p_replica STATIC
   tag_resolver.cc
   withdrawal_plan.cc
 )
-target_link_libraries(p2p_replica PUBLIC p2p_replica_core p2p_agent)
+target_link_libraries(p2p_replica PUBLIC p2p_replica_core p2p_client)

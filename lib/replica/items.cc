@@ -64,10 +64,9 @@ engine::Source source_of(const Request& request, const Item& item,
   blob.is_closed = item.blob->kind == BlobKind::kClosed;
   if (!item.blob->fingerprint) return blob;
   // The objects' digests are unknown here, so the fingerprint is checked in their place.
-  blob.is_url = true;
+  blob.kind = engine::BlobSource::Kind::kVersionedUrl;
   blob.listing = engine::listing_of(blob);
-  blob.is_listing = item.blob->kind == BlobKind::kListing;
-  blob.is_url = !blob.is_listing;
+  if (item.blob->kind == BlobKind::kListing) blob.kind = engine::BlobSource::Kind::kListing;
   blob.awaits_check = false;
   blob.folder = std::move(folder);
   return blob;

@@ -2,7 +2,7 @@
 // calls the same services on its own engine.
 #pragma once
 
-#include "agent/call.h"
+#include "client/call.h"
 #include "engine/local_engine.h"
 
 namespace p2p::replica {

@@ -223,14 +223,14 @@ Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engin
 
 // ---- clients ----
 
-std::unique_ptr<agent::Call> start_order(const agent::Callee& callee, ReplicateOrder order,
-                                         agent::CallHandlers handlers) {
+std::unique_ptr<client::Call> start_order(const client::Callee& callee, ReplicateOrder order,
+                                          client::CallHandlers handlers) {
   order.is_by_operator = order.owner_key.empty();
-  return std::make_unique<agent::Call>(callee, order, std::move(handlers), replicate_service,
-                                       agent::Call::OnInterrupt::kForward);
+  return std::make_unique<client::Call>(callee, order, std::move(handlers), replicate_service,
+                                        client::Call::OnInterrupt::kForward);
 }
 
-Status check_agent(const agent::Client& agent, const char* op) {
+Status check_agent(const client::Client& agent, const char* op) {
   P2P_TRY(agent.understands({{"op", op}}));
   if (!agent.status().key_hints().empty()) return {};
   return usage_error("replicas need a cluster key, and this host's agent has no --cluster-key");

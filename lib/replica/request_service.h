@@ -5,8 +5,8 @@
 // {"interrupt": true} ends the wait with an error.
 #pragma once
 
-#include "agent/call.h"
 #include "agent/replica_responses.h"
+#include "client/call.h"
 #include "engine/local_engine.h"
 
 namespace p2p::replica {
@@ -25,10 +25,10 @@ Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engin
 // ---- clients ----
 
 // An interrupted call ends once a request that cannot be met any more is taken back.
-std::unique_ptr<agent::Call> start_order(const agent::Callee& callee, ReplicateOrder order,
-                                         agent::CallHandlers handlers);
+std::unique_ptr<client::Call> start_order(const client::Callee& callee, ReplicateOrder order,
+                                          client::CallHandlers handlers);
 
 // Fails if the agent is too old for the op, or has no cluster key.
-Status check_agent(const agent::Client& agent, const char* op = ReplicateOrder::kOp);
+Status check_agent(const client::Client& agent, const char* op = ReplicateOrder::kOp);
 
 }  // namespace p2p::replica

@@ -4,7 +4,6 @@ p2p_test(agent
   grant_test.cc
   http_test.cc
   ../http/client.cc
-  mount_cache_test.cc
   read_channel_test.cc
   requests_test.cc
   target_channel_test.cc

@@ -43,7 +43,8 @@ Request random_request(Random& random) {
   while (random.chance(0.5)) request.part.only.push_back(random_name(random));
   while (random.chance(0.5)) request.part.except.push_back(random_name(random));
   request.demand = static_cast<engine::Demand>(random.below(4));
-  if (random.chance(0.5)) request.local_copy = {"/" + random_name(random), random_name(random)};
+  if (random.chance(0.5) && request.link() != nullptr)
+    request.link()->local_copy = {"/" + random_name(random), random_name(random)};
   request.timeout = std::chrono::milliseconds(250 * random.below(200));
   for (bool* flag : {&request.reads, &request.pin, &request.detach}) *flag = random.chance(0.5);
   return request;
@@ -51,10 +52,10 @@ Request random_request(Random& random) {
 
 void check_source(const Request& got, const Request& sent) {
   REQUIRE(got.source.index() == sent.source.index());
-  if (const auto* const given = std::get_if<Link>(&sent.source)) {
+  if (const auto* const given = sent.link()) {
     Link link = *given;
     link.trackers = sent.trackers;  // where released agents look for them
-    CHECK(std::get<Link>(got.source).to_string() == link.to_string());
+    CHECK(std::get<engine::LinkSource>(got.source).to_string() == link.to_string());
     return;
   }
   CHECK(got.trackers == sent.trackers);
@@ -98,10 +99,11 @@ TEST_CASE("a request survives its JSON form, whose keys the agent declares") {
     CHECK(got->reads == sent.reads);
     CHECK(got->pin == sent.pin);
     CHECK(got->detach == sent.detach);
-    REQUIRE(got->local_copy.has_value() == sent.local_copy.has_value());
-    if (!sent.local_copy) continue;
-    CHECK(got->local_copy->path == sent.local_copy->path);
-    CHECK(got->local_copy->name == sent.local_copy->name);
+    if (sent.link() == nullptr) continue;
+    REQUIRE(got->link()->local_copy.has_value() == sent.link()->local_copy.has_value());
+    if (!sent.link()->local_copy) continue;
+    CHECK(got->link()->local_copy->path == sent.link()->local_copy->path);
+    CHECK(got->link()->local_copy->name == sent.link()->local_copy->name);
   }
 }
 

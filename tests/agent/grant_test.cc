@@ -63,9 +63,11 @@ TEST_CASE("whatever a client adds to its request, it only reads the granted cont
     json["link"] = grant.to_string();
     const nlohmann::json granted = *granted_request(json, keys);
     const engine::Request request = *request_of(granted);
-    REQUIRE(std::get<Link>(request.source).to_string() == "p2p://" + link_text_of(grant.content));
+    REQUIRE(std::get<engine::LinkSource>(request.source).to_string() ==
+            "p2p://" + link_text_of(grant.content));
     REQUIRE(request.trackers.empty());
-    REQUIRE_FALSE((request.pin || request.detach || request.is_replica || request.local_copy));
+    REQUIRE_FALSE(
+        (request.pin || request.detach || request.is_replica || request.link()->local_copy));
     REQUIRE_FALSE(granted.contains("older"));
     REQUIRE(request.part.empty() != json.contains("only"));
   }

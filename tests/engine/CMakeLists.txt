@@ -6,7 +6,9 @@ p2p_test(engine
   clock_test.cc
   disk_reserve_test.cc
   download_test.cc
-  durable_handle_test.cc
+  attempt_driver_test.cc
+  next_attempt_test.cc
+  saved_listing_test.cc
   engine_random_test.cc
   entry_editor_test.cc
   entry_record_test.cc

@@ -25,9 +25,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   try {
     const auto request = agent::request_of(*granted);
     if (!request) return 0;
-    P2P_CHECK(std::get<Link>(request->source).to_string() == Link().to_string());
+    P2P_CHECK(std::get<engine::LinkSource>(request->source).to_string() == Link().to_string());
     P2P_CHECK(request->trackers.empty() && !request->pin && !request->detach &&
-              !request->is_replica && !request->local_copy);
+              !request->is_replica && !request->link()->local_copy);
   } catch (const nlohmann::json::exception&) {
   }
   return 0;

@@ -1,11 +1,12 @@
-// Bytes that are taken for an object list, object tables or the body of a file index are its one
-// encoding, and any header gives a usable checksum or none.
+// Bytes that are taken for an object list, a saved listing, object tables or the body of a file
+// index are its one encoding, and any header gives a usable checksum or none.
 #include <cstddef>
 #include <cstdint>
 
 #include "base/check.h"
 #include "content/checked_record.h"
 #include "content/object_table.h"
+#include "engine/sync/saved_listing.h"
 #include "origin/object_checksums.h"
 #include "storage/records/file_index.h"
 
@@ -13,6 +14,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const p2p::Bytes bytes(data, data + size), subject(32);
   if (const auto list = p2p::decode_object_list(bytes))
     P2P_CHECK(p2p::encode_object_list(*list) == bytes);
+  if (const auto objects = p2p::engine::decode_listed_objects(bytes))
+    P2P_CHECK(p2p::engine::encode_listed_objects(*objects) == bytes);
   if (const auto tables = p2p::decode_object_tables(bytes))
     P2P_CHECK(p2p::encode_object_tables(*tables) == bytes);
 

@@ -34,14 +34,15 @@ ROOMS = {
     "node": BELOW_ENGINE,
     "engine": BELOW_ENGINE,
     "agent": BELOW_ENGINE | {"engine"},
-    "release": BELOW_ENGINE | {"engine", "agent"},
-    "replica": BELOW_ENGINE | {"engine", "agent"},
-    "images": {"base", "crypto", "os", "content", "net", "http", "origin", "engine", "agent"},
-    "doctor": BELOW_ENGINE | {"engine", "mount", "agent", "release"},
-    "copy": BELOW_ENGINE | {"engine", "agent"},
-    "kube": BELOW_ENGINE | {"engine", "agent"},
-    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "copy", "kube"},
-    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "copy", "kube", "tools"},
+    "client": BELOW_ENGINE | {"engine", "agent"},
+    "release": BELOW_ENGINE | {"engine", "agent", "client"},
+    "replica": BELOW_ENGINE | {"engine", "agent", "client"},
+    "images": {"base", "crypto", "os", "content", "net", "http", "origin", "engine", "agent", "client"},
+    "doctor": BELOW_ENGINE | {"engine", "mount", "agent", "client", "release"},
+    "copy": BELOW_ENGINE | {"engine", "agent", "client"},
+    "kube": BELOW_ENGINE | {"engine", "agent", "client"},
+    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "client", "release", "replica", "images", "doctor", "copy", "kube"},
+    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "client", "release", "replica", "images", "doctor", "copy", "kube", "tools"},
 }
 
 # Libraries that one room hides from the others: header, then where it may be included. Tests may
@@ -111,7 +112,7 @@ ENGINE_INTERNAL = re.compile(r'\bengine::(Transfer|Context|Contents)\b|"engine/(
 # What another folder's header may include of engine/. None of these includes a private one.
 ENGINE_INTERFACE = re.compile(
     r"engine/(engine|local_engine|request|report|seed|reader|read_ahead|network|network_config|fetch_\w+|options_json|proxy_handle|remote_target"
-    r"|durable_handle|sync/relisting_handle|cache/(entry_record|limits)|download/rate_history)\.h"
+    r"|attempts/(driver|next_attempt)|cache/(entry_record|limits)|download/rate_history)\.h"
 )
 ENTRY_WRITER = re.compile(r"(?<!const )(?<!const engine::)\bCacheEntry[&*]|const_cast<CacheEntry")
 CACHE_ENTRY = re.compile(r"\bCacheEntry\b")
@@ -145,6 +146,8 @@ def check_source_line(path, line):
         yield "remove_all crosses mount points: use remove_tree() of os/remove_tree.h"
     if path.startswith("tests/") and SILENT_SKIP.search(line):
         yield "WARN and SUCCEED count as a pass: use skip() of tests/support/skip.h, or INFO"
+    if not path.startswith(("origin/", "tests/")) and "origin::Scheme::" in line:
+        yield "only origin/ knows the schemes: use scheme_traits()"
     if path.startswith("tools/p2p/") and AGENT_REQUEST.search(line):
         yield "a command builds no request for the agent: use the operation's typed client"
     if not path.startswith(("engine/", "tests/engine/")) and ENGINE_INTERNAL.search(line):
@@ -202,6 +205,7 @@ def check_tree(root):
 SELF_TESTS = [
     ("tools/p2p/a.cc", 'agent.ask({{"op", "gc"}});\n', "typed client"),
     ("tools/p2p/a.cc", 'request["op"] = "gc";\n', "typed client"),
+    ("engine/a.cc", "return scheme == origin::Scheme::kWeb;\n", "scheme_traits"),
     ("agent/a.cc", 'agent.ask({{"op", "gc"}});\n', None),
     ("doctor/a.cc", "const engine::Transfer* transfer;\n", "private to engine/"),
     ("agent/a.cc", '#include "engine/context.h"\n', "private to engine/"),

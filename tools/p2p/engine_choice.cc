@@ -2,10 +2,10 @@
 
 #include <utility>
 
-#include "agent/agent_engine.h"
 #include "agent/socket_path.h"
-#include "agent/store_client.h"
 #include "base/exit_code.h"
+#include "client/agent_engine.h"
+#include "client/store_client.h"
 #include "engine/network.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
@@ -49,9 +49,8 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
     P2P_ASSIGN(origin::Caller caller,
                origin::caller_for(text, {source.headers, source.is_anonymous}));
     if (!caller.warning.empty()) net::log_warn(caller.warning);
-    job.may_bypass_agent = use != AgentUse::kRequired && !demands_agent(options.agent);
-    caller.has_other_route =
-        job.agent && job.may_bypass_agent && !agent::proxy_difference(*job.agent).empty();
+    if (use != AgentUse::kRequired && !demands_agent(options.agent))
+      job.bypass = engine::Bypass::kAlways;
     request.source = engine::UrlSource{origin::without_sas(text), parse_sha256(source.sha256),
                                        std::make_shared<const origin::Caller>(std::move(caller))};
     return {};
@@ -75,7 +74,7 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
     return {};
   }
   if (job.agent && !text.starts_with("p2p:") && !read_link(text))
-    if (const auto found = agent::find_content(*job.agent, text)) {
+    if (const auto found = client::find_content(*job.agent, text)) {
       request.source = engine::StoredSource{found->id.hex()};
       job.is_blob = found->is_blob;
       return {};
@@ -86,19 +85,19 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
 }
 
 void check_agent(Job& job, AgentUse use) {
-  if ((use == AgentUse::kIfCompatible || job.may_bypass_agent) &&
-      !agent::AgentEngine::supports(*job.agent, job.request))
+  if ((use == AgentUse::kIfCompatible || !job.needs_agent()) &&
+      !client::AgentEngine::supports(*job.agent, job.request))
     return job.bypass_agent("it is too old for this request");
-  const auto* const link = std::get_if<Link>(&job.request.source);
+  const auto* const link = job.request.link();
   const bool needs_gossip =
       link != nullptr && link->secret && link->trackers.empty() && !link->members.empty();
-  if (job.may_bypass_agent && needs_gossip && !job.agent->status().has_setting("gossip"))
+  if (!job.needs_agent() && needs_gossip && !job.agent->status().has_setting("gossip"))
     job.bypass_agent("it is not a member of the link's gossip cluster");
 }
 
 // The error that follows could only blame the link.
 void warn_of_stopped_agent(const engine::Request& request, const NetworkOptions& options) {
-  const auto* const link = std::get_if<Link>(&request.source);
+  const auto* const link = request.link();
   const bool needs_key = link != nullptr && !link->secret && options.cluster_key.empty();
   if (!needs_key || options.agent.never || agent_listens(options.agent)) return;
 
@@ -136,6 +135,10 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
                    : "expected a release number from 1, or newest";
       })
       ->range(1, release::kNewestRelease);
+  add_request_options(command, options);
+}
+
+void add_request_options(CommandSpec& command, SourceOptions& options) {
   add_option(command, "--header HEADER", options.headers,
              "Send the header 'NAME: VALUE' to the URL's host; @FILE sends each line of a file")
       ->group(FlagGroup::kOrigin);
@@ -149,9 +152,9 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
   if (origin::is_url(source.text)) request.source = engine::UrlSource{source.text};
   P2P_TRY(check_request(request));
   if (names_grant_port(options.agent)) return plan_granted_job(source, std::move(request), options);
-  Job job{std::move(request), std::nullopt,
-          use == AgentUse::kIfCompatible && !demands_agent(options.agent),
-          !options.cluster_key.empty()};
+  Job job{.request = std::move(request), .has_cluster_key = !options.cluster_key.empty()};
+  if (use == AgentUse::kIfCompatible && !demands_agent(options.agent))
+    job.bypass = engine::Bypass::kAlways;
   P2P_ASSIGN(job.agent, choose_agent(options, use, LimitScope::kRequest));
   P2P_ASSIGN(job.request.limits, request_limits(options));
   P2P_TRY(resolve_source(source, options, use, job));
@@ -183,14 +186,6 @@ Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
   return {std::move(local)};
 }
 
-Result<std::unique_ptr<engine::Engine>> make_engine(net::Loop& loop, const NetworkOptions& options,
-                                                    const std::optional<agent::Client>& agent,
-                                                    const std::vector<HostPort>& members_of_link) {
-  if (agent) return {std::make_unique<agent::AgentEngine>(loop, *agent)};
-  P2P_ASSIGN(auto local, start_local_engine(loop, options, members_of_link));
-  return {std::move(local)};
-}
-
 Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
                                                             const NetworkOptions& options,
                                                             const std::vector<HostPort>& members) {
@@ -205,28 +200,31 @@ Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
   return local;
 }
 
-Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
-  job.request.demand = engine::Demand::kManifest;
-  for (FoundManifest found;;) {
-    net::Loop loop;
-    std::unique_ptr<engine::Engine> engine;
-    if (job.agent)
-      P2P_SET(engine, make_engine(loop, options, job.agent, {}));
-    else
-      P2P_SET(engine, start_observer(loop, options, job.members()));
-    const Status ended = run_request(loop, *engine, job.request, [&](auto& handle, auto& end) {
-      found = {handle.manifest(), handle.swarm(), handle.content()};
-      end({});
-    });
-    if (ended) return found;
-    P2P_TRY(job.retry(ended.error()));
-  }
+engine::FindEngine OwnEngine::finder(std::vector<HostPort> members, engine::Demand demand) {
+  return [this, members = std::move(members), demand]() -> Result<engine::Engine*> {
+    if (!engine_)
+      P2P_SET(engine_, demand == engine::Demand::kManifest
+                           ? start_observer(loop_, options_, members)
+                           : start_local_engine(loop_, options_, members));
+    return engine_.get();
+  };
 }
 
-Status run_request(net::Loop& loop, engine::Engine& engine, engine::Request request,
-                   const std::function<void(engine::Handle&, const EndRequest&)>& on_open,
-                   bool awaits_check) {
-  std::unique_ptr<engine::Handle> handle;
+Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
+  job.request.demand = engine::Demand::kManifest;
+  FoundManifest found;
+  net::Loop loop;
+  P2P_TRY(run_request(loop, job, options, [&](auto& handle, auto& end) {
+    found = {handle.manifest(), handle.swarm(), handle.content(), handle.route()};
+    end({});
+  }));
+  return found;
+}
+
+Status run_request(net::Loop& loop, const Job& job, const NetworkOptions& options,
+                   const std::function<void(engine::AttemptDriver&, const EndRequest&)>& on_open) {
+  OwnEngine engine(loop, options);
+  std::unique_ptr<engine::AttemptDriver> handle;
   Status outcome;
   const EndRequest end = [&](const Status& how) {
     if (!handle) return;
@@ -235,9 +233,10 @@ Status run_request(net::Loop& loop, engine::Engine& engine, engine::Request requ
     engine.stop({}, [&] { loop.stop(); });
   };
   engine::Events events{.on_open = [&] { on_open(*handle, end); }, .on_failed = end};
-  if (awaits_check)
-    events.on_complete = [use = std::exchange(events.on_open, [] {})](const auto&) { use(); };
-  handle = engine.open(std::move(request), std::move(events));
+  if (job.is_blob && job.request.reads)
+    events.on_complete = [use = std::exchange(events.on_open, nullptr)](const auto&) { use(); };
+  handle = job.open(loop, job.routes(loop, engine.finder(job.members(), job.request.demand)),
+                    std::move(events));
   on_interrupt(loop, [&] { end(interrupted_error("interrupted")); });
   loop.run();
   return outcome;

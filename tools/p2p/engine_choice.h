@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "agent/job.h"
+#include "client/job.h"
 #include "engine/local_engine.h"
 #include "tools/p2p/network_options.h"
 
@@ -25,18 +25,16 @@ struct SourceOptions {
 // `variable_prefix`.
 void add_source_options(CommandSpec& command, SourceOptions& options,
                         const std::string& variable_prefix);
+// Only the last two of those.
+void add_request_options(CommandSpec& command, SourceOptions& options);
 
-using agent::Job;
+using client::Job;
 
 // Resolves the source into `request`, and chooses the engine. Blocks.
 Result<Job> plan_job(const SourceOptions& source, engine::Request request,
                      const NetworkOptions& options, AgentUse use);
 
-// An engine in this process follows changes of the key file.
-Result<std::unique_ptr<engine::Engine>> make_engine(net::Loop& loop, const NetworkOptions& options,
-                                                    const std::optional<agent::Client>& agent,
-                                                    const std::vector<HostPort>& members_of_link);
-// Sets the network of `config`.
+// Sets the network of `config`. The engine follows changes of the key file.
 Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
     net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
     engine::EngineConfig config = {});
@@ -46,20 +44,39 @@ Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
                                                             const NetworkOptions& options,
                                                             const std::vector<HostPort>& members);
 
+// The engine in this process, which starts at its first use.
+class OwnEngine {
+ public:
+  OwnEngine(net::Loop& loop, const NetworkOptions& options) : loop_(loop), options_(options) {}
+
+  // For Demand::kManifest it is an observer.
+  engine::FindEngine finder(std::vector<HostPort> members,
+                            engine::Demand demand = engine::Demand::kNow);
+  void stop(Duration drain, std::function<void()> done) {
+    engine_ ? engine_->stop(drain, std::move(done)) : loop_.post(std::move(done));
+  }
+
+ private:
+  net::Loop& loop_;
+  const NetworkOptions& options_;
+  std::unique_ptr<engine::LocalEngine> engine_;
+};
+
 struct FoundManifest {
   std::shared_ptr<const Manifest> manifest;
   std::optional<SwarmId> swarm;
   ContentId content = {};
+  engine::Route route = engine::Route::kStore;
 };
 // Blocks until it is found, or until Ctrl-C.
 Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options);
 
-// Opens a request, and runs the loop until it fails or `on_open` calls `end`. Stops the engine.
-// With `awaits_check`, `on_open` runs only once the content is complete and verified.
+// Runs the loop until the job fails, or `on_open` calls `end`. For a blob that is read, `on_open`
+// runs only once it is complete and verified.
 using EndRequest = std::function<void(const Status&)>;
-Status run_request(net::Loop& loop, engine::Engine& engine, engine::Request request,
-                   const std::function<void(engine::Handle&, const EndRequest& end)>& on_open,
-                   bool awaits_check = false);
+Status run_request(
+    net::Loop& loop, const Job& job, const NetworkOptions& options,
+    const std::function<void(engine::AttemptDriver&, const EndRequest& end)>& on_open);
 
 // Calls `handler` at the first SIGINT or SIGTERM. The second ends the process at once, whatever
 // hangs: the stores are sound after any death.

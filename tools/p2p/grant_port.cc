@@ -1,6 +1,5 @@
 #include "tools/p2p/grant_port.h"
 
-#include "net/log.h"
 #include "origin/url.h"
 #include "tools/p2p/flag_warnings.h"
 
@@ -8,7 +7,7 @@ namespace p2p::cli {
 namespace {
 
 Result<HostPort> grant_port_of(const AgentOptions& options) {
-  const auto where = HostPort::parse(options.socket.substr(agent::kGrantPortScheme.size()));
+  const auto where = HostPort::parse(options.socket.substr(client::kGrantPortScheme.size()));
   if (!where) return usage_error("--agent: " + where.error().message);
   return where;
 }
@@ -34,7 +33,7 @@ Status check_granted_flags(const SourceOptions& source, const engine::Request& r
 }  // namespace
 
 bool names_grant_port(const AgentOptions& options) {
-  return !options.never && options.socket.starts_with(agent::kGrantPortScheme);
+  return !options.never && options.socket.starts_with(client::kGrantPortScheme);
 }
 
 Result<Job> plan_granted_job(const SourceOptions& source, engine::Request request,
@@ -43,22 +42,10 @@ Result<Job> plan_granted_job(const SourceOptions& source, engine::Request reques
   P2P_TRY(check_granted_flags(source, request));
   P2P_ASSIGN(request.source, read_link(source.text));
   if (request.target) request.target->copy = CopyMode::kCopy;
-  P2P_ASSIGN(agent::Client client,
-             agent::Client::at_grant_port(where, std::get<Link>(request.source), request.timeout));
+  P2P_ASSIGN(client::Client client,
+             client::Client::at_grant_port(where, std::get<engine::LinkSource>(request.source),
+                                           request.timeout));
   return Job{std::move(request), std::move(client)};
-}
-
-Status await_agent_restart(Job& job, const AgentOptions& options, const Error& failure) {
-  if (failure.code != ErrorCode::kUnreachable && failure.code != ErrorCode::kInterrupted)
-    return failure;
-  P2P_ASSIGN(const HostPort where, grant_port_of(options));
-  P2P_ASSIGN(
-      agent::Client client,
-      agent::Client::at_grant_port(where, std::get<Link>(job.request.source), job.request.timeout));
-  if (client.status().instance == job.agent->status().instance) return failure;
-  net::log_info("the agent has restarted; retrying");
-  job.agent = std::move(client);
-  return {};
 }
 
 }  // namespace p2p::cli

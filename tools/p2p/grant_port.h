@@ -11,8 +11,4 @@ bool names_grant_port(const AgentOptions& options);
 Result<Job> plan_granted_job(const SourceOptions& source, engine::Request request,
                              const NetworkOptions& options);
 
-// Succeeds if `failure` came from a restart of the job's agent, and the agent is back. Otherwise
-// returns the error to report. Blocks.
-Status await_agent_restart(Job& job, const AgentOptions& options, const Error& failure);
-
 }  // namespace p2p::cli

@@ -12,10 +12,10 @@
 #include <string>
 #include <system_error>
 
-#include "agent/call.h"
 #include "base/check.h"
 #include "base/exit_code.h"
 #include "base/version.h"
+#include "client/call.h"
 #include "crypto/keys.h"
 #include "net/log.h"
 #include "node/node.h"
@@ -200,7 +200,7 @@ int run_command_line() {
   if (program.verbose) net::set_log_level(net::LogLevel::kDebug);
   if (program.quiet) net::set_log_level(net::LogLevel::kWarn);
   for (const std::string& warning : origins().warnings) net::log_warn(warning);
-  const auto code = agent::read_answers([&] { return Result<int>(program.run()); });
+  const auto code = client::read_answers([&] { return Result<int>(program.run()); });
   return code ? *code : fail(code.error());
 }
 

@@ -52,14 +52,14 @@ Result<NameLink> read_name_link(const std::string& argument) {
 }
 
 Result<release::OpenSession> name_sessions(const NetworkOptions& options,
-                                           const std::optional<agent::Client>& agent) {
+                                           const std::optional<client::Client>& agent) {
   if (agent && release::serves_names(*agent)) return release::sessions_through(*agent);
   if (agent) net::log_info("looking up the name without the agent: it is too old for names");
   return direct_sessions(options);
 }
 
 Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptions& options,
-                                        const std::optional<agent::Client>& agent,
+                                        const std::optional<client::Client>& agent,
                                         Duration timeout) {
   P2P_ASSIGN(release::OpenSession open, name_sessions(options, agent));
   release::OpenSession fallback;
@@ -74,7 +74,7 @@ Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptio
 }
 
 Result<release::NameOwners> name_reader(const NameLink& link, const NetworkOptions& options,
-                                        const std::optional<agent::Client>& agent,
+                                        const std::optional<client::Client>& agent,
                                         Duration timeout) {
   P2P_ASSIGN(auto owners, name_owners(link, options, agent, timeout));
   if (agent) owners.set_spare_trackers(node::new_trackers(link.trackers, agent->status().trackers));
@@ -82,7 +82,7 @@ Result<release::NameOwners> name_reader(const NameLink& link, const NetworkOptio
 }
 
 Result<Link> resolve_name(const NameLink& link, std::uint64_t release,
-                          const NetworkOptions& options, const std::optional<agent::Client>& agent,
+                          const NetworkOptions& options, const std::optional<client::Client>& agent,
                           Duration timeout) {
   NameLink asked = link;
   P2P_ASSIGN(const auto trackers, parse_trackers(options.trackers));

@@ -5,9 +5,9 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "agent/job.h"
 #include "agent/socket_path.h"
-#include "agent/store_client.h"
+#include "client/job.h"
+#include "client/store_client.h"
 #include "net/address.h"
 #include "net/log.h"
 #include "node/member_state.h"
@@ -19,7 +19,7 @@
 namespace p2p::cli {
 namespace {
 
-using MaybeAgent = std::optional<agent::Client>;
+using MaybeAgent = std::optional<client::Client>;
 using Flags = std::vector<std::string>;
 
 bool is_host_wide(const std::string& flag) { return origins().host_wide.contains(flag); }
@@ -44,7 +44,7 @@ void warn_of_agents_setting(const std::string& flag) {
 
 // `key` is a path, or the text of a key. It is read only for this check, so it may be unreadable,
 // and a pipe must not be drained.
-void warn_of_other_key(const agent::Client& agent, const std::string& key) {
+void warn_of_other_key(const client::Client& agent, const std::string& key) {
   std::error_code ignored;
   const auto keys =
       std::filesystem::is_regular_file(key, ignored) ? read_cluster_keys(key) : Keyring::parse(key);
@@ -64,7 +64,7 @@ void warn_without_ipv4(const Endpoint& gossip) {
 
 Result<MaybeAgent> connect(const AgentOptions& options) {
   if (options.never) return MaybeAgent();
-  if (options.socket.starts_with(agent::kGrantPortScheme))
+  if (options.socket.starts_with(client::kGrantPortScheme))
     return usage_error("--agent: this command needs the agent's own socket, not its grant port");
   if (options.socket.size() > agent::kMaxSocketPath)
     return usage_error("--agent: the path of a socket is limited to ", agent::kMaxSocketPath,
@@ -72,7 +72,7 @@ Result<MaybeAgent> connect(const AgentOptions& options) {
   const auto socket =
       options.socket.empty() ? agent::find_socket() : std::filesystem::path(options.socket);
   if (!socket) return MaybeAgent();
-  auto client = agent::Client::at(*socket);
+  auto client = client::Client::at(*socket);
   if (client) return MaybeAgent(*std::move(client));
   Error why = client.error();
   if (options.socket.find('/') == std::string::npos &&
@@ -115,7 +115,7 @@ void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_
       ->group(FlagGroup::kAgent);
 }
 
-bool shares_key(const agent::Client& agent, const Keyring& keys) {
+bool shares_key(const client::Client& agent, const Keyring& keys) {
   const std::vector<std::string> ids = agent.status().key_hints();
   return std::ranges::any_of(keys.secrets(), [&](const Secret& key) {
     return std::ranges::count(ids, hint_text(key_hint_of(key))) > 0;
@@ -247,7 +247,7 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
   const auto is_own = [](const char* flag) {
     return !origin_of(flag).empty() && !is_host_wide(flag);
   };
-  if (!agent::takes_limits(*agent)) {
+  if (!client::takes_limits(*agent)) {
     if (scope == LimitScope::kRequest && !std::ranges::all_of(limits, is_host_wide))
       net::log_info("the agent is too old to apply a command's rate limit; upgrade it");
     scope = LimitScope::kProcess;
@@ -280,7 +280,7 @@ Result<net::BandwidthLimits> request_limits(const NetworkOptions& options) {
   return limits;
 }
 
-Result<agent::Client> require_agent(const AgentOptions& options) {
+Result<client::Client> require_agent(const AgentOptions& options) {
   P2P_ASSIGN(MaybeAgent agent, connect(options));
   if (!agent) return agent::no_agent_error();
   return *std::move(agent);
@@ -341,7 +341,7 @@ Result<Link> link_or_content(const std::string& text, const AgentOptions& option
   const auto agent = require_agent(options);
   if (!agent) warn_of_forbidden_agent(options);
   if (!agent && (agent.error().code == ErrorCode::kUsage || !agent_listens(options))) return link;
-  auto stored = agent ? agent::link_of(*agent, text) : agent.error();
+  auto stored = agent ? client::link_of(*agent, text) : agent.error();
   if (stored) return stored;
   if (text.find("://") != std::string::npos) return link;
   // The agent did not respond, so it may well have this content.

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "agent/client.h"
+#include "client/client.h"
 #include "engine/network_config.h"
 #include "storage/download/store.h"
 #include "tools/p2p/commands.h"
@@ -63,7 +63,7 @@ bool agent_listens(const AgentOptions& options);
 // For a command that goes on without an agent, and so without its key and store. If that is because
 // this user is not in the agent's group, it says so once, and returns true.
 bool warn_of_forbidden_agent(const AgentOptions& options);
-bool shares_key(const agent::Client& agent, const Keyring& keys);
+bool shares_key(const client::Client& agent, const Keyring& keys);
 
 enum class AgentUse {
   kIfRunning,
@@ -78,12 +78,12 @@ enum class LimitScope { kProcess, kRequest };
 // Applies the rule in docs/reference.md. Returns nothing if the command is to work in its own
 // process, and logs the reason if an agent runs. The caller passes `trackers` on in its request,
 // and with LimitScope::kRequest also request_limits().
-Result<std::optional<agent::Client>> choose_agent(const NetworkOptions& options,
-                                                  AgentUse use = AgentUse::kIfRunning,
-                                                  LimitScope scope = LimitScope::kProcess);
+Result<std::optional<client::Client>> choose_agent(const NetworkOptions& options,
+                                                   AgentUse use = AgentUse::kIfRunning,
+                                                   LimitScope scope = LimitScope::kProcess);
 Result<net::BandwidthLimits> request_limits(const NetworkOptions& options);
 // For commands without network flags.
-Result<agent::Client> require_agent(const AgentOptions& options);
+Result<client::Client> require_agent(const AgentOptions& options);
 
 // A member's configuration and identity. `cluster_key` is the path of the key file, empty for an
 // open cluster. `advertised`: the address that others reach this host at, where it is given.

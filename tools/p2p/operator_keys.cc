@@ -57,7 +57,7 @@ void add_operator_key_option(CommandSpec& command, NetworkOptions& options) {
 }
 
 Status set_signers(agent::ReplicateRequest& order, const NetworkOptions& options,
-                   const std::optional<agent::Client>& agent) {
+                   const std::optional<client::Client>& agent) {
   if (agent && !agent->understands(agent::ReplicateRequest{.signer = "any"})) return {};
   const auto set = [&](const Secret& signer, const std::optional<Secret>& own) {
     order.signer = signer.reveal();

@@ -39,10 +39,10 @@ std::string service_lines(const std::vector<ServiceRow>& rows) {
   return text;
 }
 
-void warn_of_failing_services(const agent::Client& agent, const Link& link) {
+void warn_of_failing_services(const client::Client& agent, const Link& link) {
   const Time deadline = net::Loop::now() + kFirstResponseTimeout;
   std::vector<ServiceRow> rows;
-  while (const auto current = agent::Client::at(agent.socket())) {
+  while (const auto current = client::Client::at(agent.socket())) {
     rows = current->status().services;
     std::erase_if(rows, [&](const ServiceRow& row) { return !serves(row, link); });
     if (std::ranges::none_of(rows, is_pending) || net::Loop::now() >= deadline) break;

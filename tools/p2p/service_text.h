@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "agent/client.h"
+#include "client/client.h"
 #include "content/link.h"
 
 namespace p2p::cli {
@@ -13,6 +13,6 @@ std::string service_lines(const std::vector<agent::ServiceRow>& rows);
 
 // Warns of the link's trackers, and of the --join addresses, that fail the agent. Waits briefly for
 // trackers that the agent has only just contacted.
-void warn_of_failing_services(const agent::Client& agent, const Link& link);
+void warn_of_failing_services(const client::Client& agent, const Link& link);
 
 }  // namespace p2p::cli

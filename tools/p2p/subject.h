@@ -9,7 +9,8 @@
 namespace p2p::cli {
 
 struct SubjectOptions : NetworkOptions {
-  std::string subject;  // a link, a name's link, or a name or id that the agent knows
+  std::string subject;   // a link, a name's link, or a name or id that the agent knows
+  SourceOptions source;  // without its text
   double timeout_seconds = 5;
 };
 

@@ -395,14 +395,16 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
                        format_bytes(allowed),
                        ". Raise the agent's --max-size, or fetch it with "
                        "--no-agent",
-                       advice_on_less(entry));
+                       advice_on_less(entry))
+        .on(Side::kStore);
   const std::uint64_t shared = cache_.files().shared_bytes(entry.record.content);
   if (allowed > 0 && fixed + bytes > allowed)
     return limit_error(
-        "no space in the store for ", what, format_bytes(fixed), " of the ", format_bytes(allowed),
-        " limit is pinned or in use (including replicas)",
-        shared > 0 ? ", besides the " + format_bytes(shared) + " that it shares" : "",
-        ". Unpin or remove contents, or raise the agent's --max-size");
+               "no space in the store for ", what, format_bytes(fixed), " of the ",
+               format_bytes(allowed), " limit is pinned or in use (including replicas)",
+               shared > 0 ? ", besides the " + format_bytes(shared) + " that it shares" : "",
+               ". Unpin or remove contents, or raise the agent's --max-size")
+        .on(Side::kStore);
   const std::string free = format_bytes(free_bytes().value_or(0));
   if (reclaim_)
     return disk_full_error("no space on the cache's disk for ", what, free,
@@ -430,7 +432,8 @@ Status Evictor::admit(bool is_blob) {
   if (has_space()) return {};
   return limit_error("the agent has reached its limit of ", most,
                      is_blob ? " image blobs" : " contents",
-                     ", all pinned or in use; unpin or remove some");
+                     ", all pinned or in use; unpin or remove some")
+      .on(Side::kStore);
 }
 
 void Evictor::enforce_limits() {
@@ -439,6 +442,28 @@ void Evictor::enforce_limits() {
         " for the file lists of later versions");
   if (limits_.max_bytes > 0 && contents_.stored_bytes() > limits_.max_bytes) evict_chunks();
   if (!std::exchange(is_checking_reserve_, true)) measure(0, [this] { check_reserve(); });
+}
+
+bool Evictor::fits_with_copy(const CacheEntry& entry, std::uint64_t missing_bytes, PlannedCopy copy,
+                             std::uint64_t copy_bytes) const {
+  // The records, and half a block for each file of both copies.
+  const std::uint64_t overhead = kMiB / 4 + 4096 * entry.manifest->entries.size();
+  const std::uint64_t bytes = missing_bytes + copy_bytes + overhead;
+  const auto space = disk();
+  if (!space || space->device != copy.device || has_spare_disk(bytes)) return true;
+
+  // A copy takes hard links only to files that have no other name.
+  const std::vector<Kept> others = kept(View::kDiskAtBest, &entry);
+  const auto keeps_other_name = [&](const Kept& other) {
+    return (other.pinned || other.in_use) &&
+           std::ranges::any_of(cache_.files().groups(), [&](const auto& group) {
+             return group.first.contains(other.content) &&
+                    group.first.contains(entry.record.content);
+           });
+  };
+  if (copy.may_link && std::ranges::none_of(others, keeps_other_name)) return true;
+  return free_space(others, {}, {.missing_bytes = bytes, .free_bytes = space->free_bytes})
+      .has_value();
 }
 
 bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes) {
@@ -537,7 +562,7 @@ std::vector<FileSource> Evictor::sources_for(const EntryRecord& record, bool wit
   return contents_.sources_for(record, with_targets);
 }
 
-OlderVersions Evictor::older_versions_of(const CacheEntry& entry) const {
+OpenOldSources Evictor::older_versions_of(const CacheEntry& entry) const {
   std::vector<std::pair<std::filesystem::path, bool>> paths;  // and whether each is unfinished
   for (const ContentId& id : entry.borrowed) {
     if (contents_.get(id) == nullptr) continue;

@@ -57,6 +57,9 @@ class Evictor {
   bool evict_chunks(const CacheEntry* except = nullptr);
   // Frees space for one more entry. Errors: kLimit.
   Status admit(bool is_blob);
+  // Whether evictions could free space for both the rest of the entry and its copy.
+  bool fits_with_copy(const CacheEntry& entry, std::uint64_t missing_bytes, PlannedCopy copy,
+                      std::uint64_t copy_bytes) const;
   // Frees space for a copy outside the cache. False if it goes to another device or cannot fit.
   // `deletes`: the copy is about to delete files, which frees nothing while the cache has links to
   // them.
@@ -68,7 +71,7 @@ class Evictor {
   // It takes the latest unfinished version, and complete ones only `with_complete`.
   void borrow_older(EntryEditor& edit, bool with_complete);
   // Opens these on a worker thread. Null if there are none.
-  OlderVersions older_versions_of(const CacheEntry& entry) const;
+  OpenOldSources older_versions_of(const CacheEntry& entry) const;
   // The entries whose files this one may share.
   std::vector<FileSource> sources_for(const EntryRecord& record, bool with_targets = false) const;
   std::set<ContentId> borrowed() const;

@@ -49,7 +49,7 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   const EntryRecord& record = entry.record;
   if (!record.is_blob()) return std::unique_ptr<BlobFetch>();
   BlobSource source{record.blob()->digest};
-  source.is_url = record.blob()->kind == BlobKind::kUrl;
+  if (record.blob()->kind == BlobKind::kUrl) source.kind = BlobSource::Kind::kVersionedUrl;
   std::string name = "blob";
   // The newest request has the freshest credentials, but an unfinished access check needs its own.
   for (const auto& consumer : consumers.all()) {
@@ -83,7 +83,7 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
     config.places.merge(places_at_target(entry.manifest, entry.former_target, *config.listing));
   if (const auto& held = source.held_files; borrows_ && held)
     config.places.merge(places_at_target(held->manifest, held->data, *config.listing));
-  config.resumes = source.resumes;
+  config.resumes = source.has_version();
   config.awaits_check = source.awaits_check;
   if (!source.origin.url.empty()) {
     config.origin = context.origin_host;

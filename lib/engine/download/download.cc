@@ -82,7 +82,8 @@ Bytes known_manifest(const CacheEntry& entry, const Consumers& consumers, const 
   if (blob != nullptr) return encode_manifest(blob->manifest());
   if (entry.manifest) return encode_manifest(*entry.manifest);
   for (const auto& consumer : consumers.all())
-    if (consumer->request.known_manifest) return *consumer->request.known_manifest;
+    if (const auto* const link = consumer->request.link(); link != nullptr && link->known_manifest)
+      return *link->known_manifest;
   return {};
 }
 
@@ -99,9 +100,10 @@ Download::Download(Context& context, const Storage& storage, EntryEditor& edit,
       evictor_(keeper_ ? nullptr : context.evictor),
       on_end_(std::move(on_end)),
       blob_(std::move(blob)),
-      disk_(context, storage.data_of(entry_.record),
-            keeper_ ? opener_of(*keeper_) : storage.opener(entry_, resume), std::move(on_damage),
-            [this](const Status& status) { end(status); }),
+      disk_(
+          context, storage.data_of(entry_.record),
+          keeper_ ? opener_of(*keeper_) : storage.opener(entry_, resume), std::move(on_damage),
+          [this](const Status& status) { end(status ? status : status.error().on(disk_side())); }),
       reservation_(context, evictor_, edit, consumers,
                    [this](Consumer& consumer, const Error& why) { give_up(consumer, why); }),
       stalls_(context.network.config().stall_timeout, net::Loop::now()),
@@ -150,7 +152,7 @@ node::SessionHandlers Download::session_handlers() {
   handlers.on_completed = [this] { finish(); };
   handlers.on_chunk = [this](ChunkIndex chunk) { on_chunk(chunk); };
   if (blob_) handlers.on_turn = [this](bool reads) { blob_->on_turn(reads); };
-  handlers.on_store_failed = [this](const Error& why) { end(why); };
+  handlers.on_store_failed = [this](const Error& why) { end(why.on(disk_side())); };
   handlers.on_source_failed = [this](const Error& why) {
     // A peer may still request a chunk that the commit of a part has dropped.
     const bool is_expected = phase_ == Phase::kFinishing && disk_.store()->part() != nullptr;
@@ -168,7 +170,7 @@ node::SessionHandlers Download::session_handlers() {
   return handlers;
 }
 
-void Download::search_older(OlderVersions older, OldSearch::Need need) {
+void Download::search_older(OpenOldSources older, OldSearch::Need need) {
   const auto work = [this](std::function<void()> job, std::function<void()> done) {
     disk_.run(
         net::Loop::Job::kSearch, [search = older_, job = std::move(job)] { job(); },
@@ -319,7 +321,7 @@ void Download::on_store_open() {
 
 // Adds the versions that no request has offered: those in the cache, and those at the target.
 void Download::add_own_older(const Bitfield& settled) {
-  const auto add = [this](OlderVersions older) {
+  const auto add = [this](OpenOldSources older) {
     if (older) search_older(std::move(older), OldSearch::Need::kOptional);
   };
   const DownloadStore& store = *disk_.store();
@@ -549,7 +551,7 @@ void Download::apply_timeout(Consumer& consumer) {
         return give_up(consumer, *refusal);
     // The rejection of another request's link says nothing about this one.
     const auto rejects_other_link = [&](const Error& error) {
-      const auto* const link = std::get_if<Link>(&consumer.request.source);
+      const auto* const link = consumer.request.link();
       if (error.code != ErrorCode::kRefused || link == nullptr) return false;
       return entry_.record.has_link_secret &&
              !is_same_swarm(entry_.record, *link, context_.network);

@@ -48,7 +48,7 @@ class Download {
   ~Download();
 
   // Reuses the data of older versions. Before the transfer begins.
-  void search_older(OlderVersions older, OldSearch::Need need);
+  void search_older(OpenOldSources older, OldSearch::Need need);
   // Set if files were linked unread: when the oldest of them was last hashed.
   std::optional<std::int64_t> inherited_verification() const;
   // Call it when the consumers have changed.
@@ -84,6 +84,7 @@ class Download {
   void on_decoded(Result<Manifest> decoded, Bytes encoded);
   void share_files();
   void hash_held_files();
+  Side disk_side() const { return evictor_ != nullptr ? Side::kStore : Side::kTarget; }
   void open_store();
   void on_store_open();
   void add_own_older(const Bitfield& settled);

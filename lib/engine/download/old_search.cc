@@ -35,7 +35,7 @@ Unreadable OldSearch::unreadable() const {
   return need_ == Need::kRequired ? Unreadable::kFails : Unreadable::kPassedOver;
 }
 
-void OldSearch::add(OlderVersions open, Need need) {
+void OldSearch::add(OpenOldSources open, Need need) {
   if (need == Need::kRequired) need_ = need;
   ++opening_;
   net::run_job_by(work_, std::move(open), [this, need](Result<std::vector<OldSource>> opened) {

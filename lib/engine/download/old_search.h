@@ -40,7 +40,7 @@ class OldSearch {
   ~OldSearch();
 
   // Opens them at once, so that a wrong path fails before any peer is found.
-  void add(OlderVersions open, Need need);
+  void add(OpenOldSources open, Need need);
   // `settled`: the chunks that are stored or not wanted. Calls `done` once, unless it fails.
   void run(std::shared_ptr<const Manifest> manifest, node::SwarmSession& session,
            std::shared_ptr<ChunkWriter> writer, Bitfield settled, std::function<void(Found)> done);

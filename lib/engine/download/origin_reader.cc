@@ -97,7 +97,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
     changed.insert(object);
     for (ChunkIndex chunk = config.layout.chunk_at(ranges.start_of(object));
          config.layout.offset_of(chunk) < ranges.end_of(object); ++chunk)
-      spoiled.set(static_cast<ChunkIndex>(chunk));
+      spoiled.set(chunk);
     set_wanted(wanted);
   }
   // A small object is split only if connections would be idle. A hub serves the files in git

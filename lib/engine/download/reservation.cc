@@ -58,10 +58,29 @@ void Reservation::on_open() {
   admit();
 }
 
+// After on_open, a part of the copy may be written already.
+bool Reservation::fits_with_copy(const Consumer& consumer) const {
+  std::optional<PlannedCopy> copy = consumer.request.planned_copy;
+  if (!copy || consumer.is_open()) return true;
+
+  const Selection selection = consumers_.selection(&Consumer::has_space);
+  copy->may_link &= !entry_.manifest->archive && (selection.whole || selection.chunks.all());
+  return evictor_->fits_with_copy(
+      entry_, missing_bytes(selection), *copy,
+      consumer.chunks ? stored_bytes_of(*consumer.chunks) : entry_.record.stored_bytes());
+}
+
 void Reservation::admit() {
   for (const auto& consumer : consumers_.all(lacks_space)) {
     consumer->has_space = true;
     if (evictor_ == nullptr) continue;
+    if (!fits_with_copy(*consumer)) {
+      consumer->has_space = false;
+      refuse_(*consumer, disk_full_error("no space on the store's disk for ", entry_.record.name,
+                                         " and its copy"));
+      continue;
+    }
+
     const std::uint64_t bytes = bytes_for(consumers_.selection(&Consumer::has_space));
     const Status reserved = evictor_->reserve(edit_, bytes);
     if (reserved) continue;

@@ -37,6 +37,7 @@ class Reservation {
   std::size_t fit(const Reader::Need& need);
 
  private:
+  bool fits_with_copy(const Consumer& consumer) const;
   void admit();
   std::uint64_t bytes_for(const Selection& selection) const;
   std::uint64_t stored_bytes_of(Bitfield chunks) const;

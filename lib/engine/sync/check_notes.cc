@@ -47,7 +47,7 @@ bool CheckNotes::applies_to(const EntryRecord& record, const Manifest& manifest)
     return false;
   if (!context_.cache || !context_.network.can_find_peers({})) return false;
   return access_of(record, context_.network) == Access::kKey &&
-         origin::scheme_of(record.name) == origin::Scheme::kBucket;
+         origin::scheme_traits(record.name).is_object_store;
 }
 
 void CheckNotes::update_offers() {

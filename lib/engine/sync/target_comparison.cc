@@ -95,7 +95,7 @@ struct ComparisonJob {
 
 void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects,
                     bool serves_target, std::function<void(const Result<Comparison>&)> done) {
-  EntryRecord wanted{.kind = StoredBlob{.kind = blob.kind(), .is_public = !blob.is_closed}};
+  EntryRecord wanted{.kind = StoredBlob{.kind = blob.blob_kind(), .is_public = !blob.is_closed}};
   wanted.name = blob.name;
   wanted.bytes = blob.bytes;
   set_access(wanted, blob, scope.context.network);

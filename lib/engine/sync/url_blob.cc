@@ -165,7 +165,7 @@ std::string url_of_name(const std::string& name) {
 }
 
 std::string display_name(const std::string& url) {
-  return origin::scheme_of(url) == origin::Scheme::kWeb ? origin::shown_url(url) : url;
+  return origin::scheme_traits(url).lists_files ? url : origin::shown_url(url);
 }
 
 BlobSource public_blob(const UrlSource& source, const std::string& url, std::uint64_t bytes) {
@@ -176,11 +176,12 @@ BlobSource public_blob(const UrlSource& source, const std::string& url, std::uin
 }
 
 Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
-  const auto scheme = origin::scheme_of(source.url);
+  using enum BlobSource::Kind;
+  const origin::SchemeTraits& scheme = origin::scheme_traits(source.url);
   BlobSource blob{{}, 0, listing.request, display_name(source.url), listing.needs_credentials};
   blob.file_name = valid_name(listing.name);
   if (listing.is_folder) P2P_TRY(arrange_objects(listing, blob.name));
-  bool has_digests = true;
+  bool has_digests = true, has_versions = true;
   for (origin::Object& object : listing.objects) {
     if (object.bytes() > kMaxBlobBytes - blob.bytes)
       return limit_error("the stated length of ", blob.name, " is above the limit of ",
@@ -188,28 +189,30 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
     blob.bytes += object.bytes();
     object.state.lacks_digest = !object.has_digest();
     // A CDN's servers may differ in the time, so it counts only beside a gateway's placeholder.
-    if (scheme == origin::Scheme::kWeb && object.state.etag.starts_with('"' + std::string(32, '0')))
+    if (!scheme.lists_files && object.state.etag.starts_with('"' + std::string(32, '0')))
       object.modified = origin::seconds_of_date(object.state.last_modified);
     if (object.has_digest()) object.state = {object.bytes()};
     if (listing.is_folder && object.bytes() == 0) continue;
     has_digests &= object.has_digest();
-    blob.resumes &= object.has_digest() || !object.state.etag.empty();
+    has_versions &= object.has_digest() || !object.state.etag.empty();
   }
   if (listing.is_folder) {
     P2P_ASSIGN(Manifest manifest, folder_manifest(listing, blob));
     blob.folder = std::make_shared<const Manifest>(std::move(manifest));
   }
   const origin::Object* const file = listing.is_folder ? nullptr : &listing.objects.front();
-  blob.is_url = !has_digests;
-  blob.is_listing = has_digests && (file == nullptr || !file->sha256);
-  if (file == nullptr || blob.is_listing)
+  if (has_digests)
+    blob.kind = file != nullptr && file->sha256 ? kFile : kListing;
+  else
+    blob.kind = has_versions ? kVersionedUrl : kUnversionedUrl;
+  if (file == nullptr || blob.kind == kListing)
     blob.digest = digest_of_listing(listing, has_digests);
   else
     blob.digest = file->sha256.value_or(url_digest(listing.location, file->state.etag, blob.bytes));
   identify_objects(listing, blob);
-  blob.awaits_check = scheme != origin::Scheme::kBucket || has_digests || !blob.resumes;
-  if (scheme != origin::Scheme::kWeb) listing.has_ranges = true;
-  if (scheme == origin::Scheme::kBucket || listing.is_folder)
+  blob.awaits_check = !scheme.is_object_store || blob.kind != kVersionedUrl;
+  if (scheme.lists_files) listing.has_ranges = true;
+  if (scheme.is_object_store || listing.is_folder)
     listing.first_connections = origin::kObjectStoreConnections;
   blob.listing = std::make_shared<const origin::Listing>(std::move(listing));
   return blob;
@@ -234,7 +237,7 @@ Checksum digest_of(const origin::Object& object) {
 }
 
 FileIds ids_of(const BlobSource& blob) {
-  if (blob.ids || blob.is_url || blob.is_listing) return blob.ids;
+  if (blob.ids || blob.kind != BlobSource::Kind::kFile) return blob.ids;
   return std::make_shared<std::vector<FileId>>(1, FileId::of_digest(blob.digest));
 }
 
@@ -242,7 +245,9 @@ std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob) {
   if (blob.listing) return blob.listing;
   origin::Listing listing{blob.origin};
   listing.objects.push_back(
-      {"", {blob.bytes}, blob.is_url ? std::nullopt : std::optional(blob.digest)});
+      {"",
+       {blob.bytes},
+       blob.blob_kind() == BlobKind::kUrl ? std::nullopt : std::optional(blob.digest)});
   return std::make_shared<const origin::Listing>(std::move(listing));
 }
 
@@ -254,7 +259,7 @@ Status check_blob_size(const BlobSource& blob, const Evictor* evictor) {
   if (blob.bytes > kMaxBlobBytes)
     return refuse(ErrorCode::kLimit, "above the limit of " + format_bytes(kMaxBlobBytes));
   // An empty response is complete with its headers, so no later check could stop it.
-  if (blob.bytes == 0 && !blob.is_url && !blob.is_listing && blob.digest != sha256_of({}))
+  if (blob.bytes == 0 && blob.kind == BlobSource::Kind::kFile && blob.digest != sha256_of({}))
     return refuse(ErrorCode::kCorrupt, "but its SHA-256 is not that of an empty file");
   // A download allocates its chunk tables before it reserves space. They grow with the length once
   // chunks have their largest size.

@@ -28,9 +28,9 @@ Status apply_sha256(origin::Listing& listing, const UrlSource& source) {
 Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
                             const PartPatterns& part, origin::ListOptions options) {
   const origin::Caller caller = source.caller ? *source.caller : origin::Caller();
-  const auto scheme = origin::scheme_of(source.url);
+  const origin::SchemeTraits& scheme = origin::scheme_traits(source.url);
   UrlListing found;
-  if (scheme != origin::Scheme::kBucket && scheme != origin::Scheme::kHub) {
+  if (!scheme.lists_files) {
     P2P_ASSIGN(found.listing, origin::list_web(client, source.url, caller, source.sha256, options));
     return found;
   }
@@ -49,7 +49,7 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
     return limit_error(source.url, " has more than ", kMaxEntries,
                        " objects; select fewer with --only or --except");
   };
-  const auto list = scheme == origin::Scheme::kBucket ? origin::list_bucket : origin::list_hub;
+  const auto list = scheme.is_object_store ? origin::list_bucket : origin::list_hub;
   P2P_ASSIGN(found.listing, list(client, source.url, caller, options));
   if (source.sha256) P2P_TRY(apply_sha256(found.listing, source));
   if (part.empty()) return found;

@@ -43,7 +43,7 @@ UrlLookup::UrlLookup(SyncScope& scope, Notes& notes, std::shared_ptr<AllowedRead
       retry_timer_(scope.context.loop, [this] { list(true); }) {}
 
 bool UrlLookup::has_digest_on_web() const {
-  return source_.sha256 && origin::scheme_of(source_.url) == origin::Scheme::kWeb;
+  return source_.sha256 && !origin::scheme_traits(source_.url).lists_files;
 }
 
 bool UrlLookup::has_other_route() const {
@@ -92,8 +92,7 @@ void UrlLookup::recall() {
 void UrlLookup::list(bool may_wait) {
   origin::ListOptions options = scope_.options();
   if (!may_wait) options.timeout = {};
-  options.checks_access =
-      !source_.compare && origin::scheme_of(source_.url) == origin::Scheme::kBucket;
+  options.checks_access = !source_.compare && origin::scheme_traits(source_.url).is_object_store;
   options.on_refused = std::bind_front(&AllowedReads::forget, allowed_);
 
   auto client = scope_.context.origins;
@@ -117,8 +116,7 @@ void UrlLookup::ask_peers(std::function<void(std::optional<std::uint64_t>)> then
 // repeating a listing that has worked.
 bool UrlLookup::may_reconnect(const Error& why) const {
   if (scope_.context.is_daemon && !is_repeat_) return false;
-  return origin::scheme_of(source_.url) != origin::Scheme::kWeb &&
-         origin::is_connection_failure(why);
+  return origin::scheme_traits(source_.url).lists_files && origin::is_connection_failure(why);
 }
 
 void UrlLookup::on_server_failed(const Error& why, bool has_waited) {

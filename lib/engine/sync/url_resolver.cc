@@ -8,6 +8,7 @@
 #include "engine/network.h"
 #include "engine/sync/access_check.h"
 #include "engine/sync/direct_reads.h"
+#include "engine/sync/saved_listing.h"
 #include "engine/sync/stored_trees.h"
 #include "engine/sync/target_comparison.h"
 #include "engine/sync/url_blob.h"
@@ -140,8 +141,19 @@ class UrlResolver::Resolution {
 
     const auto listing = std::make_shared<origin::Listing>(std::move(found.listing));
     if (!attempts_->is_first()) return spool_changes(listing);
+    if (source_.mounted && is_mount() && context_.cache) return restore_listing(listing);
     warn_of_hidden_data(*consumer_, *listing);
     identify(listing, &Resolution::on_whole_blob);
+  }
+
+  // The new listing only shows that the caller may still list the prefix.
+  void restore_listing(const std::shared_ptr<origin::Listing>& listing) {
+    scope_.run([catalog = context_.cache->catalog(), id = *source_.mounted,
+                listing] { return load_listing(*catalog, id, *listing); },
+               [this, listing](const Status& loaded) {
+                 if (!loaded) net::log_warn(loaded.error().message);
+                 identify(listing, &Resolution::on_whole_blob);
+               });
   }
 
   void spool_changes(const std::shared_ptr<origin::Listing>& listing) {
@@ -221,7 +233,7 @@ class UrlResolver::Resolution {
   std::string apply_trust(BlobSource& blob) {
     const NetworkConfig& network = context_.network.config();
     std::string why = why_not_shared(blob, network);
-    const ContentId id = blob_id(blob.digest, blob.kind());
+    const ContentId id = blob_id(blob.digest, blob.blob_kind());
     if (Transfer* const stored = resolver_.contents_.get(id);
         why.empty() && stored != nullptr && is_tainted(stored->entry().record, network)) {
       if (stored->entry().record.is_pinned() || stored->consumers().any())
@@ -237,7 +249,7 @@ class UrlResolver::Resolution {
   }
 
   const Transfer* stored(const BlobSource& blob) const {
-    return resolver_.contents_.get(blob_id(blob.digest, blob.kind()));
+    return resolver_.contents_.get(blob_id(blob.digest, blob.blob_kind()));
   }
   bool is_complete(const BlobSource& blob) const {
     return stored(blob) != nullptr && stored(blob)->entry().is_complete();
@@ -303,7 +315,7 @@ class UrlResolver::Resolution {
       return identify(lacking, &Resolution::on_narrowed_blob);
 
     const auto manifest = manifest_of(blob);
-    consumer_->content = blob_id(blob.digest, blob.kind());
+    consumer_->content = blob_id(blob.digest, blob.blob_kind());
     scope_.run(std::bind_front(update_without_data, manifest, consumer_->content, request_.target),
                [this, blob, manifest](const Result<FetchProgress>& done) {
                  if (!done) return end(done.error());
@@ -410,7 +422,7 @@ class UrlResolver::Resolution {
     if (!blob) return consumer->fail(blob.error());
     // In a cache the two have folders of their own.
     if (!context.cache)
-      context.network.pass_on_stores(earlier, blob_id(blob->digest, blob->kind()));
+      context.network.pass_on_stores(earlier, blob_id(blob->digest, blob->blob_kind()));
     consumer->request.source = *blob;
     done();
   }
@@ -445,7 +457,8 @@ UrlResolver::~UrlResolver() = default;
 void UrlResolver::resolve(const std::shared_ptr<Consumer>& consumer, std::function<void()> done) {
   if (pending_.size() == kMaxPendingUrls)
     return consumer->fail(
-        limit_error(kMaxPendingUrls, " URL lookups are already pending; try again later"));
+        limit_error(kMaxPendingUrls, " URL lookups are already pending; try again later")
+            .on(Side::kAgent));
   pending_.emplace_back(*this, consumer, std::move(done)).start();
 }
 

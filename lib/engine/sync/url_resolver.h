@@ -10,7 +10,7 @@
 //
 // Then the blob's Transfer takes over: OriginReader and peers bring the chunks, and BlobCheck
 // verifies the objects. If one has changed, the request fails, SyncLedger decides whether that is
-// final, and the command's open_relisting() handle begins the next attempt.
+// final, and the command's AttemptDriver begins the next attempt.
 #pragma once
 
 #include <functional>

@@ -65,19 +65,19 @@ void serve_uploads(agent::Control& control, engine::LocalEngine& engine) {
                           std::bind_front(upload_service, std::ref(engine)));
 }
 
-std::unique_ptr<agent::Call> upload_blobs(const agent::Callee& callee,
-                                          const agent::UploadRequest& request,
-                                          const std::shared_ptr<const Fd>& file,
-                                          const std::function<void(const Status&)>& on_stored) {
-  agent::CallHandlers handlers;
+std::unique_ptr<client::Call> upload_blobs(const client::Callee& callee,
+                                           const agent::UploadRequest& request,
+                                           const std::shared_ptr<const Fd>& file,
+                                           const std::function<void(const Status&)>& on_stored) {
+  client::CallHandlers handlers;
   handlers.on_event = [on_stored](const nlohmann::json&) { on_stored({}); };
   handlers.on_end = [on_stored](const Result<nlohmann::json>& last) {
     on_stored(last ? malformed_error("the agent has released the image") : last.error());
   };
-  return std::make_unique<agent::Call>(
+  return std::make_unique<client::Call>(
       callee, request, std::move(handlers),
       [&](engine::LocalEngine& engine) { return upload_service(engine, file); },
-      agent::Call::OnInterrupt::kFail, *file);
+      client::Call::OnInterrupt::kFail, *file);
 }
 
 }  // namespace p2p::images

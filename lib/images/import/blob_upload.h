@@ -5,9 +5,9 @@
 #include <functional>
 #include <memory>
 
-#include "agent/call.h"
 #include "agent/control.h"
 #include "agent/requests.h"
+#include "client/call.h"
 
 namespace p2p::images {
 
@@ -15,9 +15,9 @@ namespace p2p::images {
 void serve_uploads(agent::Control& control, engine::LocalEngine& engine);
 
 // An error may follow success.
-std::unique_ptr<agent::Call> upload_blobs(const agent::Callee& callee,
-                                          const agent::UploadRequest& request,
-                                          const std::shared_ptr<const Fd>& file,
-                                          const std::function<void(const Status&)>& on_stored);
+std::unique_ptr<client::Call> upload_blobs(const client::Callee& callee,
+                                           const agent::UploadRequest& request,
+                                           const std::shared_ptr<const Fd>& file,
+                                           const std::function<void(const Status&)>& on_stored);
 
 }  // namespace p2p::images

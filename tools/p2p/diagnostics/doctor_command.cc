@@ -9,11 +9,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
-#include "agent/call.h"
-#include "agent/job.h"
 #include "agent/socket_path.h"
 #include "base/transformed.h"
 #include "base/version.h"
+#include "client/call.h"
+#include "client/job.h"
 #include "doctor/agent_checks.h"
 #include "doctor/host_probes.h"
 #include "doctor/replica_verdicts.h"
@@ -121,7 +121,7 @@ class Checkup {
   template <typename T>
   std::shared_ptr<std::future<Result<T>>> launch(std::function<Result<T>()> work) {
     auto result = std::make_shared<std::future<Result<T>>>(std::async([work = std::move(work)] {
-      Result<T> done = agent::read_answers(work);
+      Result<T> done = client::read_answers(work);
       // A loop of this check has taken the signal.
       if (!done && done.error().code == ErrorCode::kInterrupted) std::_Exit(kInterrupted);
       return done;
@@ -148,7 +148,7 @@ class Checkup {
 
 struct FoundAgent {
   AgentFacts facts;
-  std::optional<agent::Client> client = std::nullopt;
+  std::optional<client::Client> client = std::nullopt;
   doctor::AgentInfo info = {};
 };
 
@@ -177,7 +177,7 @@ Result<FoundAgent> examine_agent(const std::string& named, bool is_expected) {
                         : kFails;
     return found;
   }
-  P2P_ASSIGN(found.client, agent::Client::at(facts.socket));
+  P2P_ASSIGN(found.client, client::Client::at(facts.socket));
   const auto about = doctor::agent_info(*found.client);
   facts.state = !about && about.error().cause == Cause::kUnsupported ? kOlder : kRunning;
   if (facts.state == kOlder) return found;
@@ -239,7 +239,7 @@ Status set_up_network(DoctorContext& context, bool listens) {
 }
 
 Result<Findings> check_runtimes(const DoctorContext& context,
-                                const std::optional<agent::Client>& agent,
+                                const std::optional<client::Client>& agent,
                                 const std::string& root) {
   Findings findings;
   doctor::RuntimeFacts facts;
@@ -306,11 +306,11 @@ Result<Findings> check_replicas(const DoctorContext& context) {
 }
 
 // Only a URL can show whether the difference matters.
-Findings compare_proxies(const agent::Client& client) {
-  const std::string difference = agent::proxy_difference(client);
+Findings compare_proxies(const client::Client& client) {
+  const std::string difference = client::proxy_difference(client);
   if (difference.empty()) return {};
   return {{"proxy", doctor::Level::kInfo, "only_command", "", difference,
-           absl::StrCat("if origins need one, ", agent::kAgentProxyAdvice)}};
+           absl::StrCat("if origins need one, ", client::kAgentProxyAdvice)}};
 }
 
 void start_host_checks(Checkup& checkup, const DoctorContext& context) {
@@ -500,7 +500,7 @@ Result<int> run_doctor(const DoctorOptions& options) {
   context.network.timeout = from_seconds(options.timeout_seconds);
   Checkup checkup(context.network.timeout);
   const auto findings =
-      agent::read_answers([&] { return examine(options, checkup, context, source); });
+      client::read_answers([&] { return examine(options, checkup, context, source); });
   if (findings && options.json)
     for (const Finding& finding : *findings) print_json(finding);
   else if (findings)

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "agent/job.h"
+#include "client/job.h"
 #include "content/zeros.h"
 #include "doctor/host_probes.h"
 #include "doctor/rollout_verdicts.h"
@@ -72,7 +72,7 @@ std::string why_alone(const DoctorContext& context, const engine::BlobSource& bl
 
 // SCHEME://HOST of the URL's server; empty for the public endpoints of s3:// and hf://.
 std::string server_of(const std::string& url, const origin::Caller& caller) {
-  const bool is_web = origin::scheme_of(url) == origin::Scheme::kWeb;
+  const bool is_web = !origin::scheme_traits(url).lists_files;
   const std::string shown = origin::shown_url(is_web ? url : caller.endpoint);
   const std::size_t scheme_end = shown.find("://");
   return scheme_end == std::string::npos ? "" : shown.substr(0, shown.find('/', scheme_end + 3));
@@ -97,7 +97,7 @@ void check_route(const DoctorContext& context, const std::string& server, bool i
          "with --store-only, --pin or --detach: " +
              failure,
          context.agent->status().lacks_proxy
-             ? agent::kAgentProxyAdvice
+             ? client::kAgentProxyAdvice
              : "correct the proxy variables in the agent's environment, and restart it"});
 }
 
@@ -134,7 +134,7 @@ Status resolve_url(const DoctorContext& context, const SourceOptions& options,
         {"peers", Level::kInfo, "not_shared", url,
          "each host reads it from the origin, and none from peers: " + reason});
   }
-  const ContentId id = blob_id(blob.digest, blob.kind());
+  const ContentId id = blob_id(blob.digest, blob.blob_kind());
   if (reason.empty()) found.link = Link{id};
   found.id = id.hex();
   found.is_blob = true;
@@ -163,7 +163,7 @@ Status resolve_link(const DoctorContext& context, const SourceOptions& source,
 
 // The manifest holds names and hashes, and no data.
 Result<std::uint64_t> size_by_manifest(const DoctorContext& context, const Link& link) {
-  Job job{{link}, context.agent, true};
+  Job job{{link}, context.agent, engine::Bypass::kAlways};
   job.request.timeout = context.network.timeout;
   if (context.agent) P2P_SET(job.request.trackers, parse_trackers(context.options.trackers));
   P2P_ASSIGN(const FoundManifest found, fetch_manifest(std::move(job), context.options));
@@ -244,7 +244,7 @@ Result<Findings> check_source(const DoctorContext& context, const DoctorSource& 
 }
 
 Status check_fetchable(const Link& link, const NetworkOptions& options,
-                       const std::optional<agent::Client>& agent, Duration timeout) {
+                       const std::optional<client::Client>& agent, Duration timeout) {
   constexpr Duration kRetry = std::chrono::seconds(1), kResponseTimeout = std::chrono::seconds(5);
   DoctorContext context{options};
   if (agent) {
@@ -262,7 +262,7 @@ Status check_fetchable(const Link& link, const NetworkOptions& options,
   }
   // The hosts of a tracker that has just restarted need a moment.
   for (const Time deadline = net::Loop::now() + timeout;;) {
-    P2P_ASSIGN(const Findings findings, agent::read_answers([&] {
+    P2P_ASSIGN(const Findings findings, client::read_answers([&] {
                  return check_source(context, {{}, link.content.hex(), link});
                }));
     const auto lack = std::ranges::find_if(findings, [](const Finding& finding) {

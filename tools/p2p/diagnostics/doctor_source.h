@@ -16,7 +16,7 @@ namespace p2p::cli {
 // The inputs of the checks. They do not change while the checks run.
 struct DoctorContext {
   NetworkOptions options;
-  std::optional<agent::Client> agent;  // if it can run the checks
+  std::optional<client::Client> agent;  // if it can run the checks
   bool has_older_agent = false;
   doctor::NetworkSetup network;  // for checks in this process
   std::filesystem::path folder;  // whose disk is checked without an agent
@@ -43,7 +43,7 @@ Result<doctor::Findings> check_source(const DoctorContext& context, const Doctor
 // For other commands: kUnreachable unless a peer has all of the content and sends a sample of it
 // within the timeout.
 Status check_fetchable(const Link& link, const NetworkOptions& options,
-                       const std::optional<agent::Client>& agent, Duration timeout);
+                       const std::optional<client::Client>& agent, Duration timeout);
 // Checks the followers of a name.
 Result<doctor::Findings> check_rollout(const DoctorContext& context, const NameLink& name);
 

@@ -4,9 +4,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "agent/queries.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "client/query_client.h"
 #include "net/log.h"
 #include "os/key_file.h"
 #include "tools/p2p/json_output.h"
@@ -26,7 +26,7 @@ struct QueryOptions : NetworkOptions {
 };
 
 Result<Link> link_of_query(const QueryOptions& options, bool is_lookup,
-                           const std::optional<agent::Client>& agent) {
+                           const std::optional<client::Client>& agent) {
   if (!is_lookup && options.link.empty()) return Link();
   P2P_ASSIGN(const std::string text, read_link_text(options.link));
   if (!is_meant_as_name_link(text)) return link_or_content(text, options.agent);
@@ -55,9 +55,9 @@ bool may_succeed_without_key(const Result<agent::QueryResult>& result) {
   return owner_failed;
 }
 
-Result<agent::QueryResult> query_through(const agent::Client& agent, const QueryOptions& options,
+Result<agent::QueryResult> query_through(const client::Client& agent, const QueryOptions& options,
                                          const agent::ClusterQuery& request) {
-  auto result = agent::run_query(agent, request);
+  auto result = client::run_query(agent, request);
   if (!result && result.error().cause == Cause::kUnsupported) {
     net::log_info("running without the agent: it is too old for this query");
     return query_directly(options, request);

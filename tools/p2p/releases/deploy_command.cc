@@ -89,7 +89,7 @@ class DeployRun {
       return chosen.error();
     release::DeployOptions how = options_.for_deployment();
     how.overwrite = options_.overwrite;
-    how.may_skip_store = !options_.pin;
+    how.needs_pin = options_.pin;
     how.prune = chosen.has_value();
     if (!chosen)
       net::log_warn("keeping old releases, because they cannot be unpinned: " +
@@ -103,7 +103,7 @@ class DeployRun {
       if (found) named.link = *found;
     }
     const Link link = named.link.value_or(Link{named.id});
-    engines_.connect(backend, link.members);
+    backend.own_engine = engine_.finder(link.members);
     may_linger_ = !backend.uses_agent;
     if (!may_linger_) warn_of_no_effect("--linger", "with an agent, which keeps seeding");
     deployment_.emplace(loop_, thread_, folder_, backend, std::move(how), events());
@@ -179,7 +179,7 @@ class DeployRun {
   void end(Duration drain) {
     line_.wipe();
     deployment_.reset();
-    engines_.stop(drain, [this] { loop_.stop(); });
+    engine_.stop(drain, [this] { loop_.stop(); });
     fetched_.reset();
   }
 
@@ -188,7 +188,7 @@ class DeployRun {
   FetchLine line_;
   net::Loop loop_;
   net::JobThreads thread_{loop_, 1, release::kFolderJobsTimeout};
-  BackendEngines engines_{loop_, options_};
+  OwnEngine engine_{loop_, options_};
   std::unique_ptr<engine::Handle> fetched_;
   std::optional<release::Deployment> deployment_;
   bool may_linger_ = false;

@@ -3,8 +3,8 @@
 #include <iterator>
 #include <utility>
 
-#include "agent/agent_engine.h"
 #include "agent/socket_path.h"
+#include "client/agent_engine.h"
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "os/child_process.h"
@@ -34,7 +34,7 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
   P2P_ASSIGN(backend.agent, choose_agent(options, AgentUse::kIfRunning, LimitScope::kRequest));
   engine::Request request;
   request.older = engine::older_at({options.older.begin(), options.older.end()});
-  if (backend.agent && request.older && !agent::AgentEngine::supports(*backend.agent, request)) {
+  if (backend.agent && request.older && !client::AgentEngine::supports(*backend.agent, request)) {
     net::log_info("running without the agent: it is too old for --from");
     backend.agent.reset();
   }
@@ -51,6 +51,8 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
   if (backend.uses_agent) {
     P2P_ASSIGN(backend.trackers, parse_trackers(options.trackers));
     P2P_ASSIGN(backend.limits, request_limits(options));
+    if (!options.limits.given_flags().empty() && !demands_agent(options.agent))
+      backend.bypass = engine::Bypass::kAtLimits;
     backend.has_cluster_key = !options.cluster_key.empty();
   } else if (auto bypassed = require_agent(options.agent)) {
     backend.agent = *std::move(bypassed);
@@ -88,20 +90,6 @@ void add_install_options(CommandSpec& command, InstallOptions& options) {
       command, "--same-owner", &options.same_owner,
       "Restore an archive's owners, setuid and setgid bits, capabilities and ACLs; needs root")
       ->group(FlagGroup::kWriting);
-}
-
-void BackendEngines::connect(release::Backend& backend, const std::vector<HostPort>& members) {
-  const auto finder = [&](const std::optional<agent::Client>& agent) {
-    return [this, agent, members]() -> Result<engine::Engine*> {
-      std::unique_ptr<engine::Engine>& engine = agent ? remote_ : local_;
-      if (!engine) P2P_SET(engine, make_engine(loop_, options_, agent, members));
-      return engine.get();
-    };
-  };
-  backend.engine = finder(backend.engine_agent());
-  if (backend.uses_agent && !options_.limits.given_flags().empty() &&
-      !demands_agent(options_.agent))
-    backend.own_engine = finder(std::nullopt);
 }
 
 Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline) {

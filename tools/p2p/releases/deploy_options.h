@@ -29,20 +29,4 @@ void add_install_options(CommandSpec& command, InstallOptions& options);
 // enabled: after a boot it may still be starting. The caller sets the engine.
 Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline);
 
-// The engines of a Backend, each started at its first use.
-class BackendEngines {
- public:
-  BackendEngines(net::Loop& loop, const InstallOptions& options) : loop_(loop), options_(options) {}
-
-  void connect(release::Backend& backend, const std::vector<HostPort>& members);
-  void stop(Duration drain, std::function<void()> done) {
-    local_ ? local_->stop(drain, std::move(done)) : loop_.post(std::move(done));
-  }
-
- private:
-  net::Loop& loop_;
-  const InstallOptions& options_;
-  std::unique_ptr<engine::Engine> remote_, local_;
-};
-
 }  // namespace p2p::cli

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "net/log.h"
 #include "os/service_notify.h"
 #include "release/follower.h"
 #include "release/known_names.h"
@@ -61,23 +62,48 @@ std::function<void(const HostReport&)> report_printer() {
   };
 }
 
-Result<int> follow(const FollowOptions& options) {
-  P2P_ASSIGN(const NameLink link, read_name_link(options.link));
-  if (options.into.empty())
-    return usage_error("--into FOLDER is required: it receives the releases");
-  if (options.check.empty()) warn_of_no_effect("--check-interval", "without --check");
-  if (options.check.empty() && options.then.empty())
-    for (const char* flag : {"--then-timeout", "--rollback-on-failure"})
-      warn_of_no_effect(flag, "without --then or --check");
+// Without its agent, a follower may lack the cluster key. Calls `on_up` once an agent appears that
+// the follower would have chosen at its start, unless it has reached a tracker by itself.
+class AgentWatch {
+ public:
+  AgentWatch(net::Loop& loop, InstallOptions options, const release::Follower& follower,
+             std::function<void()> on_up)
+      : options_(std::move(options)),
+        follower_(follower),
+        on_up_(std::move(on_up)),
+        timer_(loop, [this] { check(); }) {
+    timer_.arm(net::Loop::now() + kInterval);
+  }
+
+ private:
+  static constexpr Duration kInterval = std::chrono::seconds(4);
+
+  void check() {
+    if (follower_.has_reached_owner()) return;
+    if (!follower_.is_running_command() && agent_listens(options_.agent))
+      if (const auto backend = choose_backend(options_, net::Loop::now()))
+        return backend->uses_agent ? on_up_() : void();
+    timer_.arm(net::Loop::now() + kInterval);
+  }
+
+  const InstallOptions options_;
+  const release::Follower& follower_;
+  const std::function<void()> on_up_;
+  net::Timer timer_;
+};
+
+enum class FollowerEnd { kStopped, kAgentIsUp };
+
+Result<FollowerEnd> run_follower(const FollowOptions& options, const NameLink& link) {
   release::FollowerConfig config;
   P2P_ASSIGN(config.zone, parse_zone(options.zone));
   P2P_ASSIGN(config.trackers, parse_trackers(options.trackers));
   P2P_ASSIGN(auto folder, release::FollowedFolder::claim(options.into, link));
   release::remember_name(link);
+  const bool may_get_agent = !options.agent.never && !agent_listens(options.agent);
   auto backend = choose_backend(deciding_options(options), kNever);
-  if (!backend)
-    return backend.error().code == ErrorCode::kInterrupted ? Result<int>(kOk) : backend.error();
-  config.backend = *std::move(backend);
+  if (!backend && backend.error().code == ErrorCode::kInterrupted) return FollowerEnd::kStopped;
+  P2P_SET(config.backend, std::move(backend));
   const auto agent = config.backend.engine_agent();
   if (agent && config.zone.empty()) P2P_SET(config.zone, parse_zone(agent->status().zone));
   P2P_ASSIGN(config.open_session, name_sessions(options, agent));
@@ -92,17 +118,41 @@ Result<int> follow(const FollowOptions& options) {
   if (options.json) config.on_report = report_printer();
 
   net::Loop loop;
-  BackendEngines engines(loop, options);
-  engines.connect(config.backend, link.members);
-  P2P_TRY(config.backend.engine());
+  OwnEngine engine(loop, options);
+  config.backend.own_engine = engine.finder(link.members);
+  if (!agent) P2P_TRY(config.backend.own_engine());
   release::Follower follower(loop, std::move(folder), std::move(config));
+
+  std::optional<FollowerEnd> end;
   net::Timer exit_timer(loop, [&] { loop.stop(); });
-  on_interrupt(loop, [&] {
+  const auto stop = [&](FollowerEnd reason) {
+    if (end == FollowerEnd::kStopped || std::exchange(end, reason)) return;
     const Time has_left = net::Loop::now() + follower.stop();
-    engines.stop({}, [&exit_timer, has_left] { exit_timer.arm(has_left); });
-  });
+    engine.stop({}, [&exit_timer, has_left] { exit_timer.arm(has_left); });
+  };
+  on_interrupt(loop, std::bind_front(stop, FollowerEnd::kStopped));
+  std::optional<AgentWatch> watch;
+  if (!agent && may_get_agent)
+    watch.emplace(loop, deciding_options(options), follower,
+                  std::bind_front(stop, FollowerEnd::kAgentIsUp));
   loop.run();
-  return kOk;
+  return *end;
+}
+
+Result<int> follow(const FollowOptions& options) {
+  P2P_ASSIGN(const NameLink link, read_name_link(options.link));
+  if (options.into.empty())
+    return usage_error("--into FOLDER is required: it receives the releases");
+  if (options.check.empty()) warn_of_no_effect("--check-interval", "without --check");
+  if (options.check.empty() && options.then.empty())
+    for (const char* flag : {"--then-timeout", "--rollback-on-failure"})
+      warn_of_no_effect(flag, "without --then or --check");
+
+  for (;;) {
+    P2P_ASSIGN(const FollowerEnd end, run_follower(options, link));
+    if (end == FollowerEnd::kStopped) return kOk;
+    net::log_info("the agent is up; following ", link.name, " through it");
+  }
 }
 
 }  // namespace

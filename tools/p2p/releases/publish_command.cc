@@ -10,8 +10,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
-#include "agent/store_client.h"
 #include "base/units.h"
+#include "client/store_client.h"
 #include "os/state_folder.h"
 #include "release/publisher.h"
 #include "storage/scan/walk.h"
@@ -105,15 +105,15 @@ Status check_path(const std::string& path, const TreeOptions& tree) {
   return {};
 }
 
-Result<std::optional<agent::Client>> agent_for_publish(const PublishOptions& options) {
+Result<std::optional<client::Client>> agent_for_publish(const PublishOptions& options) {
   if (options.seed.paths.empty()) return choose_agent(options.seed, AgentUse::kIfCompatible);
   // This process seeds its stdin, so the name must be in a cluster that it can reach by itself.
-  if (options.seed.paths.front() == "-") return std::optional<agent::Client>();
+  if (options.seed.paths.front() == "-") return std::optional<client::Client>();
   return choose_agent(options.seed);
 }
 
 Result<NameLink> link_to_publish(const PublishOptions& options, const release::PublisherKey& key,
-                                 const std::optional<agent::Client>& agent) {
+                                 const std::optional<client::Client>& agent) {
   P2P_ASSIGN(auto trackers, parse_trackers(options.seed.trackers));
   P2P_ASSIGN(auto join, parse_join(options.seed.gossip.join, {}));
   if (agent && trackers.empty() && join.empty()) {
@@ -141,7 +141,7 @@ std::string with_line_breaks(const std::string& key) {
 }
 
 Result<release::Publisher> open_publisher(PublishOptions& options,
-                                          const std::optional<agent::Client>& agent,
+                                          const std::optional<client::Client>& agent,
                                           const ListChange& change) {
   P2P_ASSIGN(const auto key,
              is_key_in_variable("--key", options.key)
@@ -165,7 +165,7 @@ Result<release::Publisher> open_publisher(PublishOptions& options,
 }
 
 // Binds a rollback or a promotion to the release that was checked.
-Status check_target(const PublishOptions& options, const std::optional<agent::Client>& agent,
+Status check_target(const PublishOptions& options, const std::optional<client::Client>& agent,
                     const release::Publisher& publisher, ListChange& change) {
   const Published& plan = publisher.plan();
   if (plan.is_repeated) return {};
@@ -200,7 +200,7 @@ Result<int> run_without_seeding(release::Publisher& publisher, PublishPlan plan)
 }
 
 Result<int> seed_and_publish(const PublishOptions& options,
-                             const std::optional<agent::Client>& agent,
+                             const std::optional<client::Client>& agent,
                              release::Publisher& publisher, NameReferences& references,
                              PublishPlan plan) {
   SeedOptions seeding = options.seed;
@@ -208,14 +208,14 @@ Result<int> seed_and_publish(const PublishOptions& options,
   const bool has_cuts =
       seeding.tree.cuts_at_files && std::filesystem::is_directory(seeding.paths.front(), ignored);
   references.claim(seeding.copies, plan.change, has_cuts);
-  seeding.is_pinned_by_caller = agent && agent::knows_owners(*agent);
+  seeding.is_pinned_by_caller = agent && client::knows_owners(*agent);
   const bool is_piped = seeding.paths.front() == "-";
   // Keeps seed() from choosing, and logging the reason, a second time.
   seeding.agent.never |= !agent && !is_piped;
   std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them
   if (agent && std::ranges::any_of(publisher.releases().releases,
                                    [](const Release& one) { return one.secret.has_value(); })) {
-    P2P_ASSIGN(held, agent::list_contents(*agent));
+    P2P_ASSIGN(held, client::list_contents(*agent));
   }
   Release& next = plan.change.release;
   next.has_copies = wants_replicas(options);
@@ -250,7 +250,7 @@ Result<int> seed_and_publish(const PublishOptions& options,
   // Hosts serve these bytes under the secret of their earlier release, so this one must share it.
   if (listed_link) {
     if (agent)
-      if (const auto removed = agent::remove_content(*agent, listed_link->content.hex());
+      if (const auto removed = client::remove_content(*agent, listed_link->content.hex());
           !removed && removed.error().cause != Cause::kNotFound)
         return removed.error();
     seeding.link = listed_link->to_string();

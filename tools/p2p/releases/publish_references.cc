@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "agent/store_client.h"
 #include "base/transformed.h"
+#include "client/store_client.h"
 #include "net/log.h"
 #include "replica/request.h"
 #include "tools/p2p/diagnostics/doctor_source.h"
@@ -28,7 +28,7 @@ bool has_unowned_request(const agent::ReplicateResult& done) {
 
 // Two publishers may use the same name, so the owner has a part of the name's id too.
 NameReferences::NameReferences(release::Publisher& publisher, const NetworkOptions& options,
-                               std::optional<agent::Client> agent, Duration stall_timeout)
+                               std::optional<client::Client> agent, Duration stall_timeout)
     : publisher_(publisher),
       link_(publisher.link()),
       options_(options),
@@ -183,10 +183,10 @@ bool NameReferences::is_lost(const ContentId& content) const {
 Status NameReferences::keep_next(const ContentId& content, const std::string& path) {
   rules_.next = content;
   if (!agent_ || rules_.wants_copies) return {};
-  const Status copied = agent::copy_to_store(*agent_, content);
+  const Status copied = client::copy_to_store(*agent_, content);
   if (!copied && copied.error().code == ErrorCode::kInterrupted) return copied;
-  if (copied || agent::knows_owners(*agent_))
-    P2P_TRY(agent::set_pinned(*agent_, content.hex(), {true, rules_.owner, rules_.next_number()}));
+  if (copied || client::knows_owners(*agent_))
+    P2P_TRY(client::set_pinned(*agent_, content.hex(), {true, rules_.owner, rules_.next_number()}));
   if (copied)
     net::log_info("the agent seeds a copy of " + path + " from its store");
   else
@@ -228,7 +228,7 @@ void NameReferences::renumber(const ReleaseList& after) const {
   const Release* const release =
       rules_.next && rules_.wants_copies ? after.find_content(*rules_.next) : nullptr;
   if (release == nullptr || release->number <= rules_.next_number() ||
-      (agent_ && !agent::knows_owners(*agent_)))
+      (agent_ && !client::knows_owners(*agent_)))
     return;
   replica::ReplicateOrder order = copies_order(copies_);
   order.text = replica::request_id(*rules_.next, copies_.owner_key).hex();
@@ -239,12 +239,12 @@ void NameReferences::renumber(const ReleaseList& after) const {
 }
 
 void NameReferences::update_pins(const ReleaseList& after) const {
-  const auto contents = agent::list_contents(*agent_);
+  const auto contents = client::list_contents(*agent_);
   if (!contents) return net::log_warn("cannot unpin older releases: " + contents.error().message);
   for (const engine::ListedContent& content : *contents) {
-    const auto change = rules_.pin_change(content, after, agent::knows_owners(*agent_));
+    const auto change = rules_.pin_change(content, after, client::knows_owners(*agent_));
     if (!change) continue;
-    if (const auto changed = agent::set_pinned(*agent_, content.id, *change); !changed)
+    if (const auto changed = client::set_pinned(*agent_, content.id, *change); !changed)
       net::log_warn("cannot update the pin of ", content.name, ": ", changed.error().message);
   }
 }

@@ -16,7 +16,7 @@ class NameReferences {
  public:
   // The publisher and the options must outlive this. `stall_timeout`: for a search among peers.
   NameReferences(release::Publisher& publisher, const NetworkOptions& options,
-                 std::optional<agent::Client> agent, Duration stall_timeout);
+                 std::optional<client::Client> agent, Duration stall_timeout);
 
   // Makes a request for replicas that of the release which `change` is about to publish.
   void claim(CopiesOptions& copies, const ListChange& change, bool has_cuts);
@@ -49,7 +49,7 @@ class NameReferences {
   release::Publisher& publisher_;
   const NameLink link_;
   const NetworkOptions& options_;
-  const std::optional<agent::Client> agent_;
+  const std::optional<client::Client> agent_;
   const Duration stall_timeout_;
   release::ReferenceRules rules_;
   CopiesOptions copies_;

@@ -53,10 +53,10 @@ Result<int> drain_this_host(const DrainOptions& options) {
     return usage_error("--no-agent needs a HOST: only its agent can drain this host");
   for (const char* flag : {"--tracker", "--join", "--cluster-key"})
     warn_of_no_effect(flag, "without a HOST");
-  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
+  P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
   P2P_TRY(replica::check_agent(agent, agent::DrainRequest::kOp));
-  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
-    return std::make_unique<agent::Call>(
+  const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
+    return std::make_unique<client::Call>(
         callee, agent::DrainRequest{options.undo, from_seconds(options.timeout_seconds)},
         std::move(handlers));
   };

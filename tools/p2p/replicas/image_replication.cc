@@ -7,8 +7,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "agent/store_client.h"
 #include "base/units.h"
+#include "client/store_client.h"
 #include "images/image_manifest.h"
 #include "images/image_service.h"
 #include "images/logins.h"
@@ -37,11 +37,11 @@ std::function<void()> read_image(const images::ImagePull& request, const ReadCon
 }
 
 // The layers in a store have the name of their image, and do not count.
-Result<bool> names_a_content(const agent::Client& agent, const std::string& text) {
-  P2P_ASSIGN(const auto listed, agent::list_contents(agent));
+Result<bool> names_a_content(const client::Client& agent, const std::string& text) {
+  P2P_ASSIGN(const auto listed, client::list_contents(agent));
   for (const engine::ListedContent& entry : listed) {
     if (entry.name != text && entry.source != text) continue;
-    const auto found = agent::find_content(agent, entry.id);
+    const auto found = client::find_content(agent, entry.id);
     if (!found && found.error().code != ErrorCode::kUsage) return found.error();
     if (found && !found->is_blob) return true;
   }
@@ -92,7 +92,7 @@ std::string image_progress_text(const std::string& image, const nlohmann::json& 
 
 Result<std::optional<images::ImageName>> image_named(const std::string& text,
                                                      const ImageChoice& choice,
-                                                     const std::optional<agent::Client>& agent) {
+                                                     const std::optional<client::Client>& agent) {
   const std::optional<images::ImageName> none;
   auto image = images::parse_image_name(text);
   if (choice.platforms.empty()) {
@@ -107,7 +107,7 @@ Result<std::optional<images::ImageName>> image_named(const std::string& text,
 
 Result<nlohmann::json> replicate_image(const images::ImageName& image, const ImageChoice& choice,
                                        const NetworkOptions& options,
-                                       const std::optional<agent::Client>& agent,
+                                       const std::optional<client::Client>& agent,
                                        replica::ReplicateOrder order, const TimeLimit& limit,
                                        const OnReplicaEvent& on_event) {
   P2P_ASSIGN(const std::vector<std::string> platforms, platform_names(choice.platforms));
@@ -134,7 +134,7 @@ Result<nlohmann::json> replicate_image(const images::ImageName& image, const Ima
 
 Result<nlohmann::json> withdraw_image(const std::string& text, const images::ImageName& image,
                                       const ImageChoice& choice, const NetworkOptions& options,
-                                      const std::optional<agent::Client>& agent,
+                                      const std::optional<client::Client>& agent,
                                       replica::ReplicateOrder order) {
   P2P_ASSIGN(const std::vector<std::string> platforms, platform_names(choice.platforms));
   auto done = run_order(named_for_image(order, image, platforms), options, agent);

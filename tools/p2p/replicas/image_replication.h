@@ -27,18 +27,18 @@ struct ImageChoice {
 // Nothing if the text is to be taken for the name or id of a content or request.
 Result<std::optional<images::ImageName>> image_named(const std::string& text,
                                                      const ImageChoice& choice,
-                                                     const std::optional<agent::Client>& agent);
+                                                     const std::optional<client::Client>& agent);
 
 // Both block. `order` has no data yet.
 Result<nlohmann::json> replicate_image(const images::ImageName& image, const ImageChoice& choice,
                                        const NetworkOptions& options,
-                                       const std::optional<agent::Client>& agent,
+                                       const std::optional<client::Client>& agent,
                                        replica::ReplicateOrder order, const TimeLimit& limit,
                                        const OnReplicaEvent& on_event);
 // `text` is the image as it was typed.
 Result<nlohmann::json> withdraw_image(const std::string& text, const images::ImageName& image,
                                       const ImageChoice& choice, const NetworkOptions& options,
-                                      const std::optional<agent::Client>& agent,
+                                      const std::optional<client::Client>& agent,
                                       replica::ReplicateOrder order);
 
 }  // namespace p2p::cli

@@ -64,7 +64,7 @@ std::string downloads_line(const agent::StatusDetails& status) {
 }
 
 Result<int> show_images(const ImagesCommandOptions& options) {
-  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
+  P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
   P2P_ASSIGN(images::MirrorStatus mirror, images::mirror_status(agent));
   nlohmann::json& answer = mirror.json;
   P2P_ASSIGN(const auto setup,
@@ -96,7 +96,7 @@ Result<int> show_images(const ImagesCommandOptions& options) {
 }
 
 Result<int> fetch_image(const ImagesCommandOptions& options) {
-  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
+  P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
   ProgressLine line;
   const auto show_progress = [&](const nlohmann::json& answer) {
     if (options.json) return print_json(answer);

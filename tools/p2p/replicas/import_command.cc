@@ -60,7 +60,7 @@ Result<images::SpooledTar> spool_archive(const std::string& path) {
                               "; set TMPDIR to a folder on a larger disk");
 }
 
-Status replicate_import(const ImportOptions& options, const std::optional<agent::Client>& agent,
+Status replicate_import(const ImportOptions& options, const std::optional<client::Client>& agent,
                         const images::ImageName& name, const images::SavedImage& image,
                         const std::shared_ptr<const Fd>& spool) {
   const Sha256& digest = image.blobs.front().digest;

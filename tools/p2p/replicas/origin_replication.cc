@@ -9,35 +9,30 @@
 namespace p2p::cli {
 
 Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
-                                        const std::optional<agent::Client>& agent,
+                                        const std::optional<client::Client>& agent,
                                         replica::ReplicateOrder order, const TimeLimit& limit,
                                         const OnReplicaEvent& on_event, const StartRead& start_read,
                                         const NextOrder& next) {
   std::unique_ptr<TemporaryFolder> folder;
   net::Loop loop;
-  std::unique_ptr<engine::Engine> engine;
-  engine::LocalEngine* local = nullptr;
-  if (agent) {
-    P2P_ASSIGN(engine, make_engine(loop, options, agent, {}));
-  } else {
+  std::unique_ptr<engine::LocalEngine> local;
+  if (!agent) {
     P2P_ASSIGN(folder, TemporaryFolder::make("replicate"));
     engine::EngineConfig config{.cache = folder->path() / "store"};
-    P2P_ASSIGN(auto started, start_local_engine(loop, options, {}, std::move(config)));
-    local = started.get();
-    engine = std::move(started);
+    P2P_ASSIGN(local, start_local_engine(loop, options, {}, std::move(config)));
     order.wait = true;  // the data goes with this process
   }
   order.trackers = with_tracker_ports(options.trackers);
   P2P_TRY(set_signers(order, options, agent));
-  const agent::Callee callee{loop, agent, local};
+  const client::Callee callee{loop, agent, local.get()};
   std::function<void()> interrupt_read;
-  std::unique_ptr<agent::Call> call;
+  std::unique_ptr<client::Call> call;
   Result<nlohmann::json> result = Error{};
   const auto end = [&](const Result<nlohmann::json>& last) {
     result = last;
     call.reset();
     interrupt_read = nullptr;
-    engine->stop({}, [&] { loop.stop(); });
+    local ? local->stop({}, [&] { loop.stop(); }) : loop.stop();
   };
   const std::function<void()> submit = [&] {
     order.timeout_seconds = to_seconds(limit.left());
@@ -48,7 +43,7 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
     call = replica::start_order(callee, order, {on_event, on_end});
   };
   const auto on_read = [&](const Status& read) { read ? submit() : end(read.error()); };
-  interrupt_read = start_read({callee, *engine, order, on_read});
+  interrupt_read = start_read({callee, order, on_read});
   net::Timer timeout(loop, [&] {
     if (interrupt_read && !call) end(limit.timed_out(order.name + " is still downloading"));
   });

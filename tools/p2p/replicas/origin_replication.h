@@ -14,8 +14,7 @@ namespace p2p::cli {
 using replica::TimeLimit;
 
 struct ReadContext {
-  agent::Callee callee;
-  engine::Engine& engine;
+  client::Callee callee;
   // A read completes the order with its data, and then calls this; never while it is being started.
   // An error may also come later, and destroys the read.
   replica::ReplicateOrder& order;
@@ -31,7 +30,7 @@ using NextOrder = std::function<bool(replica::ReplicateOrder&, const Result<nloh
 
 // Blocks until the op is done, or until Ctrl-C.
 Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
-                                        const std::optional<agent::Client>& agent,
+                                        const std::optional<client::Client>& agent,
                                         replica::ReplicateOrder order, const TimeLimit& limit,
                                         const OnReplicaEvent& on_event, const StartRead& start_read,
                                         const NextOrder& next = nullptr);

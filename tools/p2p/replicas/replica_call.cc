@@ -39,17 +39,17 @@ template <typename Listing = agent::ClusterListing>
 Result<Listing> run_listing(const nlohmann::json& request,
                             agent::Service (*service)(engine::LocalEngine&),
                             const NetworkOptions& options,
-                            const std::optional<agent::Client>& agent,
+                            const std::optional<client::Client>& agent,
                             const std::vector<HostPort>& members) {
   Listing listing;
-  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
-    return std::make_unique<agent::Call>(callee, request, std::move(handlers), service);
+  const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
+    return std::make_unique<client::Call>(callee, request, std::move(handlers), service);
   };
   const auto on_event = [&](const nlohmann::json& event) {
     agent::name_of_event(event) == "host" ? listing.hosts.push_back(event)
                                           : listing.requests.push_back(event);
   };
-  P2P_ASSIGN(listing.cluster, agent::decode_response<agent::ClusterSummary>(
+  P2P_ASSIGN(listing.cluster, client::decode_response<agent::ClusterSummary>(
                                   run_call(start, options, agent, members, on_event)));
   return listing;
 }
@@ -119,8 +119,9 @@ void add_planner_options(CommandSpec& command, NetworkOptions& options) {
   add_agent_options(command, options.agent, true);
 }
 
-Status check_can_replicate(const NetworkOptions& options, const std::optional<agent::Client>& agent,
-                           bool link_names_owners, const char* op) {
+Status check_can_replicate(const NetworkOptions& options,
+                           const std::optional<client::Client>& agent, bool link_names_owners,
+                           const char* op) {
   bool has_owners = link_names_owners || !options.trackers.empty();
   if (agent) {
     P2P_TRY(replica::check_agent(*agent, op));
@@ -135,12 +136,12 @@ Status check_can_replicate(const NetworkOptions& options, const std::optional<ag
 }
 
 Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& options,
-                                const std::optional<agent::Client>& agent,
+                                const std::optional<client::Client>& agent,
                                 const std::vector<HostPort>& members,
                                 const OnReplicaEvent& on_event) {
   net::Loop loop;
   std::unique_ptr<engine::LocalEngine> local;
-  std::unique_ptr<agent::Call> call;
+  std::unique_ptr<client::Call> call;
   Result<nlohmann::json> result = Error{};
   const auto on_end = [&](const Result<nlohmann::json>& last) {
     result = last;
@@ -157,18 +158,18 @@ Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& op
 }
 
 Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOptions& options,
-                                 const std::optional<agent::Client>& agent,
+                                 const std::optional<client::Client>& agent,
                                  const OnReplicaEvent& on_event) {
   order.trackers = with_tracker_ports(options.trackers);
   P2P_TRY(set_signers(order, options, agent));
-  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
+  const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
     return replica::start_order(callee, order, std::move(handlers));
   };
   return run_call(start, options, agent, order.link.value_or(Link()).members, on_event);
 }
 
 Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
-                                            const std::optional<agent::Client>& agent,
+                                            const std::optional<client::Client>& agent,
                                             const std::vector<HostPort>& members) {
   return run_listing(agent::ReplicasRequest{with_tracker_ports(options.trackers)},
                      replica::replicas_service, options, agent, members);
@@ -176,7 +177,7 @@ Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
 
 Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
                                               const NetworkOptions& options,
-                                              const std::optional<agent::Client>& agent) {
+                                              const std::optional<client::Client>& agent) {
   P2P_TRY(check_can_replicate(options, agent, false, agent::HostsRequest::kOp));
   query.trackers = with_tracker_ports(options.trackers);
   return run_listing(query, replica::hosts_service, options, agent, {});
@@ -184,7 +185,7 @@ Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
 
 Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
                                          const NetworkOptions& options,
-                                         const std::optional<agent::Client>& agent) {
+                                         const std::optional<client::Client>& agent) {
   P2P_ASSIGN(agent::ClusterListing listing, run_hosts_query(query, options, agent));
   if (std::ranges::none_of(listing.cluster.planners,
                            [](const auto& each) { return each.knows_hosts; }))
@@ -195,7 +196,7 @@ Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
 }
 
 Result<replica::SpaceListing> list_space(const NetworkOptions& options,
-                                         const std::optional<agent::Client>& agent,
+                                         const std::optional<client::Client>& agent,
                                          const std::vector<HostPort>& members) {
   return run_listing<replica::SpaceListing>(
       agent::HostsRequest{with_tracker_ports(options.trackers), true}, replica::hosts_service,

@@ -40,41 +40,42 @@ void add_planner_options(CommandSpec& command, NetworkOptions& options);
 
 // Fails early where a request would: without a cluster key, a tracker or member, or with an old
 // agent.
-Status check_can_replicate(const NetworkOptions& options, const std::optional<agent::Client>& agent,
+Status check_can_replicate(const NetworkOptions& options,
+                           const std::optional<client::Client>& agent,
                            bool link_names_owners = false,
                            const char* op = replica::ReplicateOrder::kOp);
 
 using OnReplicaEvent = std::function<void(const nlohmann::json&)>;
 
 using StartCall =
-    std::function<std::unique_ptr<agent::Call>(const agent::Callee&, agent::CallHandlers)>;
+    std::function<std::unique_ptr<client::Call>(const client::Callee&, client::CallHandlers)>;
 // Blocks until the op is done, or until Ctrl-C. Without an agent, `members` are joined in addition
 // to those of --join.
 Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& options,
-                                const std::optional<agent::Client>& agent,
+                                const std::optional<client::Client>& agent,
                                 const std::vector<HostPort>& members,
                                 const OnReplicaEvent& on_event);
 // The same for an order. It adds the trackers of `options`, and joins the members of its link.
 Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOptions& options,
-                                 const std::optional<agent::Client>& agent,
+                                 const std::optional<client::Client>& agent,
                                  const OnReplicaEvent& on_event = nullptr);
 
 // These three block as run_call() does, and add the trackers of `options`.
 Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
-                                            const std::optional<agent::Client>& agent,
+                                            const std::optional<client::Client>& agent,
                                             const std::vector<HostPort>& members = {});
 Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
                                               const NetworkOptions& options,
-                                              const std::optional<agent::Client>& agent);
+                                              const std::optional<client::Client>& agent);
 // The requests and the hosts. Planners of version 0.2 list no hosts.
 Result<replica::SpaceListing> list_space(const NetworkOptions& options,
-                                         const std::optional<agent::Client>& agent,
+                                         const std::optional<client::Client>& agent,
                                          const std::vector<HostPort>& members);
 
 // As run_hosts_query(), but fails if all planners are too old to list their hosts.
 Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
                                          const NetworkOptions& options,
-                                         const std::optional<agent::Client>& agent);
+                                         const std::optional<client::Client>& agent);
 
 // Shows the events of the op "replicate": on stdout as JSON, or else on stderr.
 class CopiesProgress {

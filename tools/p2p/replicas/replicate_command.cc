@@ -3,7 +3,7 @@
 #include <memory>
 
 #include "absl/strings/str_cat.h"
-#include "agent/store_client.h"
+#include "client/store_client.h"
 #include "origin/url.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/json_output.h"
@@ -59,7 +59,10 @@ class UrlRead {
       context_.on_read({});
     };
     events.on_failed = [this](const Error& why) { context_.on_read(why); };
-    handle_ = open_relisting(context_.engine, job.request, std::move(events), job.relisting());
+
+    net::Loop& loop = context.callee.loop;
+    const auto own = [local = context.callee.local] { return Result<engine::Engine*>(local); };
+    handle_ = job.open(loop, job.routes(loop, own), std::move(events));
   }
 
   void interrupt() { handle_->interrupt(); }
@@ -73,7 +76,7 @@ class UrlRead {
 Result<nlohmann::json> replicate_url(const ReplicateOptions& options, replica::ReplicateOrder order,
                                      const OnReplicaEvent& on_event) {
   const std::string url = origin::without_sas(options.source.text);
-  const bool is_web = origin::scheme_of(url) == origin::Scheme::kWeb;
+  const bool is_web = !origin::scheme_traits(url).lists_files;
   // Presigned URLs of one object have the same key. Other parameters count, but may be secret too.
   const std::string key = is_web ? origin::without_credentials(url) : url;
   const char* const query = key.find('?') == std::string::npos ? "" : "?...";
@@ -85,7 +88,8 @@ Result<nlohmann::json> replicate_url(const ReplicateOptions& options, replica::R
     return run_order(order, options, agent);
   }
   engine::Request wanted{.part = options.part, .is_replica = true};
-  P2P_ASSIGN(const Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
+  P2P_ASSIGN(Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
+  job.bypass = engine::Bypass::kNever;  // the agent makes the request, from the copy in its store
   P2P_TRY(check_can_replicate(options, job.agent));
   return replicate_origin(options, job.agent, std::move(order), options.limit, on_event,
                           [&](const ReadContext& context) {
@@ -112,7 +116,7 @@ Result<nlohmann::json> replicate_link(const ReplicateOptions& options,
   auto planned = plan_job(options.source, wanted, options, AgentUse::kIfRunning);
   if (!planned) return failure(planned.error());
   Job& job = *planned;
-  const Link& link = std::get<Link>(job.request.source);
+  const Link& link = std::get<engine::LinkSource>(job.request.source);
   P2P_TRY(check_can_replicate(options, job.agent, !link.trackers.empty() || !link.members.empty()));
   order.link = link;
   if (!options.withdraws()) {
@@ -140,7 +144,7 @@ Result<nlohmann::json> replicate_named(const ReplicateOptions& options,
     return replicate_image(*image, options.image, options, agent, order, options.limit, on_event);
   order.text = options.source.text;
   if (agent && !options.withdraws()) {
-    if (const auto found = agent::find_content(*agent, options.source.text)) {
+    if (const auto found = client::find_content(*agent, options.source.text)) {
       order.stored = {found->id};
       order.text.clear();
     } else if (found.error().code != ErrorCode::kUsage) {

@@ -101,9 +101,8 @@ Result<std::uint64_t> replica_space_of(const AgentDaemonOptions& options,
 Result<std::vector<origin::BucketUrl>> uniform_prefixes_of(const AgentDaemonOptions& options) {
   std::vector<origin::BucketUrl> prefixes;
   for (const std::string& text : options.uniform_access) {
-    const auto url = origin::scheme_of(text) == origin::Scheme::kBucket
-                         ? origin::parse_bucket_url(text)
-                         : Error{};
+    const auto url =
+        origin::scheme_traits(text).is_object_store ? origin::parse_bucket_url(text) : Error{};
     const bool has_pattern_or_query = text.find_first_of("*?") != text.npos;
     if (!url || !url->is_prefix() || has_pattern_or_query)
       return usage_error(

@@ -5,6 +5,7 @@
 
 #include "agent/grant.h"
 #include "agent/grant_service.h"
+#include "client/grant_client.h"
 #include "net/log.h"
 #include "os/key_file.h"
 #include "tools/p2p/commands.h"
@@ -32,7 +33,7 @@ struct GrantOptions : NetworkOptions {
   }
 };
 
-Result<agent::Client> require_grant_agent(const GrantOptions& options) {
+Result<client::Client> require_grant_agent(const GrantOptions& options) {
   auto agent = require_agent(options.agent);
   if (agent || agent.error().cause != Cause::kNoAgent) return agent;
   return agent.error().reworded(agent.error().message +
@@ -41,18 +42,18 @@ Result<agent::Client> require_grant_agent(const GrantOptions& options) {
 
 // The agent that has the revocations of this command's cluster. Nothing if there is none, or if
 // the command is to ask the trackers or members itself.
-Result<std::optional<agent::Client>> agent_for_revocations(const GrantOptions& options) {
-  const std::optional<agent::Client> none;
+Result<std::optional<client::Client>> agent_for_revocations(const GrantOptions& options) {
+  const std::optional<client::Client> none;
   if (options.cluster_key.empty()) {
     for (const char* flag : {"--tracker", "--join"})
       warn_of_no_effect(flag, "without --cluster-key");
-    P2P_ASSIGN(agent::Client agent, require_grant_agent(options));
+    P2P_ASSIGN(client::Client agent, require_grant_agent(options));
     return std::optional(std::move(agent));
   }
   if (origin_of("--tracker") == "--tracker" || origin_of("--join") == "--join" ||
       !agent_listens(options.agent))
     return none;
-  P2P_ASSIGN(agent::Client agent, require_agent(options.agent));
+  P2P_ASSIGN(client::Client agent, require_agent(options.agent));
   // The agent has the key also for users who may not read its file.
   const auto keys = read_cluster_keys(options.cluster_key);
   return !keys || shares_key(agent, *keys) ? std::optional(std::move(agent)) : none;
@@ -60,18 +61,18 @@ Result<std::optional<agent::Client>> agent_for_revocations(const GrantOptions& o
 
 // Nothing if there is nobody to ask. With `renewed`, it fails unless that grant may be renewed.
 Result<std::optional<std::vector<std::string>>> revoked_ids(
-    const GrantOptions& options, std::optional<agent::Client> agent,
+    const GrantOptions& options, std::optional<client::Client> agent,
     const std::optional<agent::GrantId>& renewed) {
-  if (agent && !agent::check_op(*agent, agent::RevocationsRequest::kOp)) {
+  if (agent && !client::check_op(*agent, agent::RevocationsRequest::kOp)) {
     net::log_info("running without the agent: it is too old to list revoked grants");
     agent.reset();
   }
   if (!agent && !options.can_ask_cluster()) return std::optional<std::vector<std::string>>();
-  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
-    return agent::read_revocations(callee, renewed, std::move(handlers));
+  const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
+    return client::read_revocations(callee, renewed, std::move(handlers));
   };
   P2P_ASSIGN(const nlohmann::json done, run_call(start, options, agent, {}, nullptr));
-  return agent::read_answers([&]() -> Result<std::optional<std::vector<std::string>>> {
+  return client::read_answers([&]() -> Result<std::optional<std::vector<std::string>>> {
     return std::optional(done.at("revoked").get<std::vector<std::string>>());
   });
 }
@@ -110,7 +111,7 @@ Status check_not_revoked_in_cluster(const agent::GrantId& id, const GrantOptions
   const auto agent = found ? *found : std::nullopt;
   const auto revoked = revoked_ids(options, agent, id);
   if (!revoked) {
-    const bool asked_agent = agent && agent::check_op(*agent, agent::RevocationsRequest::kOp);
+    const bool asked_agent = agent && client::check_op(*agent, agent::RevocationsRequest::kOp);
     if (names_cluster_for_grant() || !is_inconclusive(revoked.error(), options, asked_agent))
       return revoked.error();
     net::log_warn("renewing grant ", id.hex(), " offline: ", revoked.error().message,
@@ -145,8 +146,8 @@ Result<Link> grant_of(const Link& link, const GrantOptions& options) {
                          warn_of_forbidden_agent(options.agent) ? "cannot use the agent"
                                                                 : "no agent runs on this host",
                          "; pass --cluster-key FILE");
-    P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
-    P2P_ASSIGN(grant, agent::request_grant(agent, link, expiry));
+    P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
+    P2P_ASSIGN(grant, client::request_grant(agent, link, expiry));
     if (const auto ids = agent.status().key_hints(); !ids.empty()) key_id = ids.front();
   }
   record_grant(agent::id_of_grant(*grant.secret), link.content, key_id);
@@ -173,9 +174,9 @@ Result<int> revoke_grant(const GrantOptions& options) {
         "the agent has another cluster key, so this revokes the grant in the agent's cluster; for "
         "the cluster of your key, pass --tracker or --join");
   }
-  if (agent) P2P_TRY(agent::check_op(*agent, agent::RevokeRequest::kOp));
-  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
-    return agent::start_revocation(callee, *id, link, std::move(handlers));
+  if (agent) P2P_TRY(client::check_op(*agent, agent::RevokeRequest::kOp));
+  const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
+    return client::start_revocation(callee, *id, link, std::move(handlers));
   };
   P2P_TRY(run_call(start, options, agent, {}, nullptr));
   record_revocation(*id);

@@ -57,7 +57,7 @@ ListedContent image_row(const StoredImage& image, const std::vector<const Listed
 
 }  // namespace
 
-Result<std::optional<ImageReferences>> ImageReferences::find(const agent::Client& agent,
+Result<std::optional<ImageReferences>> ImageReferences::find(const client::Client& agent,
                                                              const std::string& text) {
   const std::optional<ImageReferences> none;
   const auto name = images::parse_image_name(text);
@@ -82,7 +82,7 @@ Result<bool> ImageReferences::load() {
   image_ = std::move(*own);
   others_.erase(own);
 
-  P2P_ASSIGN(const auto listed, agent::list_contents(agent_));
+  P2P_ASSIGN(const auto listed, client::list_contents(agent_));
   for (const ListedContent& content : listed) contents_[content.id] = content;
   return true;
 }
@@ -104,7 +104,7 @@ ImageReferences::Ids ImageReferences::blobs_except(
 Result<engine::Changed> ImageReferences::change(const Ids& ids,
                                                 const engine::PinChange& how) const {
   if (ids.empty()) return engine::Changed();
-  return agent::set_pinned(agent_, absl::StrJoin(ids, ","), how);
+  return client::set_pinned(agent_, absl::StrJoin(ids, ","), how);
 }
 
 // An unnamed pin of a manifest with several tags belongs to those that its pinned blobs are named
@@ -201,7 +201,7 @@ Result<engine::Changed> ImageReferences::remove() {
 
   engine::Changed changed{image_.blobs.front(), ""};
   if (!unshared.empty())
-    P2P_SET(changed, agent::remove_content(agent_, absl::StrJoin(unshared, ",")));
+    P2P_SET(changed, client::remove_content(agent_, absl::StrJoin(unshared, ",")));
 
   const Ids spared = without(image_.blobs, unshared);
   if (any_of(image_.roots, has_operators_pin)) P2P_TRY(release(spared));
@@ -215,7 +215,7 @@ Result<agent::Verified> ImageReferences::verify(double timeout_seconds) {
   agent::Verified all{image_.name};
   Ids checked;
   for (Ids ids = image_.blobs; !ids.empty(); ids = without(image_.blobs, checked)) {
-    const auto done = agent::verify_stored(agent_, absl::StrJoin(ids, ","), timeout_seconds);
+    const auto done = client::verify_stored(agent_, absl::StrJoin(ids, ","), timeout_seconds);
     if (!done) return done.error().prefixed("checking the blobs of " + image_.name + ": ");
     all.bytes += done->bytes;
     all.repaired |= done->repaired;

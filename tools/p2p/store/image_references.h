@@ -6,7 +6,7 @@
 #include <optional>
 #include <set>
 
-#include "agent/store_client.h"
+#include "client/store_client.h"
 #include "engine/cache/entry_record.h"
 #include "images/stored_images.h"
 
@@ -15,7 +15,7 @@ namespace p2p::cli {
 class ImageReferences {
  public:
   // Nothing unless `text` names an image that the agent has or had.
-  static Result<std::optional<ImageReferences>> find(const agent::Client& agent,
+  static Result<std::optional<ImageReferences>> find(const client::Client& agent,
                                                      const std::string& text);
 
   // Pins what is stored, and fetches and pins the rest. If parts are still missing, it only warns,
@@ -33,7 +33,7 @@ class ImageReferences {
   using Ids = std::vector<std::string>;
   using Test = std::function<bool(const engine::ListedContent&)>;
 
-  ImageReferences(agent::Client agent, std::string name)
+  ImageReferences(client::Client agent, std::string name)
       : agent_(std::move(agent)), image_{std::move(name)} {}
   // False if the agent knows no such name.
   Result<bool> load();
@@ -49,7 +49,7 @@ class ImageReferences {
   Ids blobs_except(Ids ids, const std::function<bool(const images::StoredImage&)>& is_spared) const;
   Result<engine::Changed> change(const Ids& ids, const engine::PinChange& how) const;
 
-  agent::Client agent_;
+  client::Client agent_;
   images::StoredImage image_;
   std::vector<images::StoredImage> others_;
   std::map<std::string, engine::ListedContent> contents_;  // by id

@@ -7,9 +7,9 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "agent/replica_responses.h"
-#include "agent/store_client.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "client/store_client.h"
 #include "content/pasted_link.h"
 #include "engine/cache/folder_pins.h"
 #include "images/image_service.h"
@@ -94,13 +94,13 @@ void print_open_contents(const Contents& contents) {
 }
 
 Result<int> list_contents(const StoreFlags& options) {
-  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
+  P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
   if (options.json) {
-    P2P_ASSIGN(const nlohmann::json rows, agent::list_contents_json(agent));
+    P2P_ASSIGN(const nlohmann::json rows, client::list_contents_json(agent));
     for (const nlohmann::json& row : rows) print_json(row);
     return kOk;
   }
-  P2P_ASSIGN(const Contents contents, agent::list_contents(agent));
+  P2P_ASSIGN(const Contents contents, client::list_contents(agent));
   std::vector<images::StoredImage> images;
   if (isatty(STDOUT_FILENO) != 0) P2P_SET(images, images::stored_images(agent));
   print_contents(with_image_rows(contents, images));
@@ -147,7 +147,7 @@ void print_status(const agent::AgentStatus& status, const agent::StatusDetails& 
 }
 
 Result<int> show_status(const StoreFlags& options) {
-  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
+  P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
   P2P_ASSIGN(nlohmann::json answer, agent.full_status());
   if (const auto mirror = images::mirror_status(agent); mirror && mirror->services)
     for (const agent::ServiceRow& row : *mirror->services) answer["services"].push_back(row);
@@ -171,8 +171,8 @@ std::string id_of(const std::string& text) {
 // gives the exit code.
 Result<int> for_each(
     const StoreFlags& options,
-    const std::function<Status(const agent::Client&, const std::string& content)>& request) {
-  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
+    const std::function<Status(const client::Client&, const std::string& content)>& request) {
+  P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
   int code = kOk;
   for (const std::string& content : options.contents) {
     const Status done = request(agent, id_of(content));
@@ -204,21 +204,21 @@ void print_change(const engine::Changed& changed, nlohmann::json json) {
 }
 
 // The agent may not see a folder that the user sees, or may never have seen it.
-Result<engine::Changed> unpin_removed_releases(const agent::Client& agent,
+Result<engine::Changed> unpin_removed_releases(const client::Client& agent,
                                                engine::Changed changed) {
   for (const std::string& owner : std::vector(changed.owners))
     if (const auto release = engine::pinned_release(owner, changed.id);
         release && !may_exist(*release)) {
-      P2P_ASSIGN(changed, agent::set_pinned(agent, changed.id, {false, owner}));
+      P2P_ASSIGN(changed, client::set_pinned(agent, changed.id, {false, owner}));
     }
   return changed;
 }
 
 Result<int> pin_contents(const StoreFlags& options) {
-  return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
+  return for_each(options, [&](const client::Client& agent, const std::string& content) -> Status {
     P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
     P2P_ASSIGN(const engine::Changed changed,
-               image ? image->pin() : agent::set_pinned(agent, content, {true}));
+               image ? image->pin() : client::set_pinned(agent, content, {true}));
 
     nlohmann::json json = {{"pinned", true}};
     if (image && !image->missing().empty()) json["missing"] = image->missing();
@@ -228,10 +228,10 @@ Result<int> pin_contents(const StoreFlags& options) {
 }
 
 Result<int> unpin_contents(const StoreFlags& options) {
-  return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
+  return for_each(options, [&](const client::Client& agent, const std::string& content) -> Status {
     P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
     P2P_ASSIGN(engine::Changed changed,
-               image ? image->unpin() : agent::set_pinned(agent, content, {false}));
+               image ? image->unpin() : client::set_pinned(agent, content, {false}));
     P2P_SET(changed, unpin_removed_releases(agent, changed));
 
     if (!changed.owners.empty())
@@ -242,10 +242,10 @@ Result<int> unpin_contents(const StoreFlags& options) {
 }
 
 Result<int> remove_contents(const StoreFlags& options) {
-  return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
+  return for_each(options, [&](const client::Client& agent, const std::string& content) -> Status {
     P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
     P2P_ASSIGN(const engine::Changed changed,
-               image ? image->remove() : agent::remove_content(agent, content));
+               image ? image->remove() : client::remove_content(agent, content));
     if (!changed.pinned_title.empty())
       net::log_warn("removed " + changed.pinned_title + ", which was pinned" +
                     (changed.owners.empty() ? "" : " for " + owners_text(changed.owners)));
@@ -255,8 +255,8 @@ Result<int> remove_contents(const StoreFlags& options) {
 }
 
 Result<int> print_links(const StoreFlags& options) {
-  return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
-    P2P_ASSIGN(const Link link, agent::link_of(agent, content));
+  return for_each(options, [&](const client::Client& agent, const std::string& content) -> Status {
+    P2P_ASSIGN(const Link link, client::link_of(agent, content));
     const std::string text = link.to_string();
     options.json ? print_json({{"id", link.content.hex()}, {"link", text}}) : print(text + "\n");
     return {};
@@ -264,8 +264,8 @@ Result<int> print_links(const StoreFlags& options) {
 }
 
 Result<int> collect_garbage(const StoreFlags& options) {
-  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
-  P2P_ASSIGN(const std::uint64_t bytes, agent::remove_unused(agent));
+  P2P_ASSIGN(const client::Client agent, require_agent(options.agent));
+  P2P_ASSIGN(const std::uint64_t bytes, client::remove_unused(agent));
   options.json ? print_json({{"bytes", bytes}}) : print("removed " + format_bytes(bytes) + "\n");
   return kOk;
 }

@@ -35,7 +35,6 @@ Result<AlreadyFetched> look_up_place(Job job, const NetworkOptions& options) {
   const engine::Target target = *std::exchange(job.request.target, std::nullopt);
   job.request.older = nullptr;
   job.request.pin = false;
-  job.planned = net::Loop::now();
   P2P_ASSIGN(const FoundManifest found, fetch_manifest(std::move(job), options));
   return AlreadyFetched{found, intended_place(target.output, *found.manifest)};
 }
@@ -61,7 +60,7 @@ Result<std::optional<AlreadyFetched>> compare_result(Job job, const NetworkOptio
 
 std::unique_ptr<FetchTurn> turn_for(const Job& job, const std::string& source_text) {
   const engine::Target& target = *job.request.target;
-  const auto* const link = std::get_if<Link>(&job.request.source);
+  const auto* const link = job.request.link();
   const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
   const std::string source = link != nullptr  ? link->content.hex()
                              : url != nullptr ? url->url
@@ -94,7 +93,6 @@ Result<std::optional<AlreadyFetched>> wait_for_turn(
   on_wait({"waiting for another process that fetches the same source to the same place"});
   for (;; is_ready = false) {
     if (!is_ready) P2P_SET(is_ready, await_holder(turn, job.request.timeout, is_over));
-    job.planned = net::Loop::now();
     if (!is_ready) {
       net::log_warn("the other process makes no progress; continuing without it");
       turn.release();

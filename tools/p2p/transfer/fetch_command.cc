@@ -14,7 +14,7 @@
 #include "agent/service.h"
 #include "base/exit_code.h"
 #include "base/units.h"
-#include "engine/durable_handle.h"
+#include "engine/attempts/driver.h"
 #include "engine/stream.h"
 #include "net/inbox.h"
 #include "net/log.h"
@@ -25,7 +25,6 @@
 #include "storage/records/url_copy.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
-#include "tools/p2p/grant_port.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
@@ -93,10 +92,9 @@ void warn_of_unrestored(const Manifest& manifest, Restore restore) {
 }
 
 // An update keeps its manifest, so that running it again needs no peer.
-std::shared_ptr<const Bytes> kept_manifest(const engine::Source& source) {
-  const auto* const link = std::get_if<Link>(&source);
+std::shared_ptr<const Bytes> kept_manifest(const ContentId& content) {
   const auto cache = open_hash_cache();
-  auto encoded = link != nullptr && cache ? cache->load_manifest(link->content) : std::nullopt;
+  auto encoded = cache ? cache->load_manifest(content) : std::nullopt;
   return encoded ? std::make_shared<const Bytes>(*std::move(encoded)) : nullptr;
 }
 
@@ -134,8 +132,7 @@ class FetchRun {
       : options_(options), job_(job), turn_(turn), report_(report) {}
 
   Status run() {
-    P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
-    open(job_.request);
+    open();
     on_interrupt(loop_, [this] {
       is_interrupted_ = true;
       if (stream_) return end(interrupted_error("interrupted"));
@@ -145,35 +142,27 @@ class FetchRun {
     return outcome_;
   }
 
-  // Another attempt would repeat output, or fail in the same way.
-  bool is_final() const { return is_final_; }
-  bool was_interrupted() const { return is_interrupted_; }
-
  private:
-  void open(const engine::Request& request) {
+  bool has_agent() const { return handle_->route() != engine::Route::kOwnProcess; }
+
+  void open() {
     const engine::Events events{[this] { on_open(); },
                                 [this](const auto& progress) { on_progress(progress); },
                                 [this](const auto& wait) { on_waiting(wait); },
                                 [this](const auto& done) { on_complete(done); },
                                 [this](const Error& why) { on_failed(why); }};
-    // A slow pipe may be read for long after the download, and across a restart of the agent.
-    const auto same_agent = [this] { return engine_.get(); };
-    handle_ = job_.agent && request.reads
-                  ? engine::open_durable(loop_, same_agent, request, events)
-                  : open_relisting(*engine_, request, events, job_.relisting(),
-                                   [this] { has_listed_again_ = true; });
+    handle_ = job_.open(loop_, job_.routes(loop_, engine_.finder(job_.members())), events);
   }
 
   void on_open() {
-    is_final_ = true;
     if (options_.on_open) options_.on_open(*handle_->manifest());
     const Part* const part = handle_->part();
     if (const auto& target = job_.request.target) {
       line_.wipe();
       warn_of_unrestored(*handle_->manifest(), target->placement.restore);
       if (target->placement.updates) warn_of_new_subfolder(*target, *handle_->manifest());
-      if (target->placement.updates && !job_.request.known_manifest &&
-          std::holds_alternative<Link>(job_.request.source))
+      const engine::LinkSource* const link = job_.request.link();
+      if (target->placement.updates && link != nullptr && !link->known_manifest)
         keep_manifest(*handle_);
     }
     if (!job_.request.reads) {
@@ -225,9 +214,8 @@ class FetchRun {
       return end({});
     }
     line_.wipe();
-    if (has_listed_again_) done.elapsed = net::Loop::now() - job_.planned;
     // An earlier attempt may have deleted files for their space.
-    if (has_listed_again_ && copy && done.updated)
+    if (handle_->has_retried() && copy && done.updated)
       done.updated->deleted = std::max<std::uint64_t>(done.updated->deleted, copy->deleted());
     if (job_.request.target) count_unchanged(job_.request.target->placement, done);
     if (options_.json) {
@@ -236,7 +224,7 @@ class FetchRun {
       if (!job_.request.target)
         done.path = done.name + (options_.store_only ? " into the agent's store" : "");
       const bool was_cached =
-          job_.agent && done.bytes_total > 0 && done.bytes_fetched + done.bytes_origin == 0;
+          has_agent() && done.bytes_total > 0 && done.bytes_fetched + done.bytes_origin == 0;
       if (was_cached && job_.is_blob && !options_.source.sha256.empty())
         tell("found the file in the agent's store by its checksum; the URL was not downloaded");
       tell(job_.agent && job_.agent->is_remote() ? granted_text(done)
@@ -248,10 +236,7 @@ class FetchRun {
     if (!stream_) linger();
   }
 
-  void on_failed(const Error& why) {
-    is_final_ |= handle_ && handle_->has_failed_at_target();
-    end(is_complete_ && !stream_ ? Status() : why);
-  }
+  void on_failed(const Error& why) { end(is_complete_ && !stream_ ? Status() : why); }
 
   void linger() {
     // A pipeline waits for this process, so only a typed --linger delays it.
@@ -259,7 +244,7 @@ class FetchRun {
       return end({});
     if (options_.linger_seconds.value_or(0) <= 0)
       return end({}, options_.linger_seconds ? Duration::zero() : kCourtesy);
-    if (job_.agent) {
+    if (has_agent()) {
       warn_of_no_effect("--linger", "with an agent, which keeps seeding");
       return end({});
     }
@@ -269,7 +254,7 @@ class FetchRun {
 
   void end(const Status& outcome, Duration drain = Duration::zero()) {
     if (outcome_) outcome_ = outcome;
-    engine_->stop(drain, [this] { loop_.stop(); });
+    engine_.stop(drain, [this] { loop_.stop(); });
     stream_.reset();
     handle_.reset();
   }
@@ -288,13 +273,12 @@ class FetchRun {
   const Report report_;
   FetchLine line_;
   net::Loop loop_;
-  std::unique_ptr<engine::Engine> engine_;
-  std::unique_ptr<engine::Handle> handle_;
+  OwnEngine engine_{loop_, options_};
+  std::unique_ptr<engine::AttemptDriver> handle_;
   std::optional<net::Inbox> stream_;  // while stdout is written
   net::Timer linger_timer_{loop_, [this] { end({}); }};
   Time next_progress_, next_waiting_;
-  bool has_listed_again_ = false;
-  bool is_final_ = false, is_complete_ = false, is_interrupted_ = false;
+  bool is_complete_ = false, is_interrupted_ = false;
   Status outcome_;
 };
 
@@ -307,21 +291,12 @@ Result<int> run_fetch(const FetchOptions& options, Job& job, FetchTurn* turn,
     P2P_TRY(preview_update(job, options, options.json));
     return kOk;
   }
-  for (;;) {
-    auto fetching = std::make_unique<FetchRun>(options, job, turn, report);
-    const Status fetched = fetching->run();
-    const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
-    fetching.reset();  // its loop would take the signals during a pause
-    if (fetched) return kOk;
-    if (const std::size_t gone = copy ? copy->deleted() : 0; gone > 0)
-      net::log_warn(gone, " of the files and folders that the source lacks are deleted already");
-    if (names_grant_port(options.agent) && !job.request.reads && !was_interrupted)
-      P2P_TRY(await_agent_restart(job, options.agent, fetched.error()));
-    else if (is_final || was_interrupted)
-      return job.explain(fetched.error());
-    else
-      P2P_TRY(job.retry(fetched.error()));
-  }
+
+  const Status fetched = FetchRun(options, job, turn, report).run();
+  if (fetched) return kOk;
+  if (const std::size_t gone = copy ? copy->deleted() : 0; gone > 0)
+    net::log_warn(gone, " of the files and folders that the source lacks are deleted already");
+  return fetched.error();
 }
 
 void show_wait(const FetchOptions& options, const engine::FetchWait& wait) {
@@ -417,7 +392,8 @@ Result<int> fetch(const FetchOptions& options) {
       return adopt_result(options, job, *other);
     }
   }
-  if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
+  if (auto* const link = job.request.link(); link != nullptr && options.placement.updates)
+    link->known_manifest = kept_manifest(link->content);
   FetchOptions own = options;
   if (options.placement.rehashes) rehash_against_origin(job, own);
   return run_fetch(own, job, turn.get());

@@ -3,9 +3,9 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
-#include "agent/mount_cache.h"
-#include "agent/store_client.h"
-#include "engine/durable_handle.h"
+#include "client/mount_cache.h"
+#include "client/store_client.h"
+#include "engine/attempts/driver.h"
 #include "mount/mount_point.h"
 #include "mount/tree.h"
 #include "mount/tree_mount.h"
@@ -50,10 +50,24 @@ class MountRun {
 
   Status run() {
     P2P_ASSIGN(const auto min_free, engine::DiskReserve::parse(options_.min_free));
-    if (job_.agent) {
+    if (job_.agent)
       warn_of_no_effect("--min-free", "with an agent, whose store has its own reserve");
-      P2P_ASSIGN(agent_, make_engine(loop_, options_, job_.agent, {}));
-    } else {
+
+    engine::Routes routes = job_.routes(loop_, [this, min_free] { return own_engine(min_free); });
+    // Without an agent, the engine may be that of another mount, which can end.
+    routes.fallbacks.reconnect = engine::Reconnect::kHandle;
+    handle_ = job_.open(loop_, std::move(routes), events());
+    on_interrupt(loop_, [this] {
+      if (!was_mounted_) outcome_ = interrupted_error("interrupted");
+      end(outcome_);
+    });
+    loop_.run();
+    return outcome_;
+  }
+
+ private:
+  Result<engine::Engine*> own_engine(const engine::DiskReserve& min_free) {
+    if (!cache_) {
       P2P_ASSIGN(const std::filesystem::path folder, cache_folder(options_.cache));
       cache_.emplace(
           loop_, folder, job_.request.source, [this, min_free](engine::EngineConfig config) {
@@ -61,19 +75,9 @@ class MountRun {
             return start_local_engine(loop_, options_, job_.members(), std::move(config));
           });
     }
-    const auto find = [this] { return cache_ ? cache_->find_engine() : agent_.get(); };
-    handle_ = engine::open_durable(loop_, find, job_.request, events());
-    on_interrupt(loop_, [this] {
-      if (!was_mounted_) outcome_ = interrupted_error("interrupted");  // prevents a retry
-      end(outcome_);
-    });
-    loop_.run();
-    return outcome_;
+    return cache_->find_engine();
   }
 
-  bool was_mounted() const { return was_mounted_; }
-
- private:
   engine::Events events() {
     engine::Events events;
     if (!job_.is_blob) events.on_open = [this] { mount(); };
@@ -125,8 +129,7 @@ class MountRun {
   mount::MountOptions how_;
   FetchLine line_;
   net::Loop loop_;
-  std::unique_ptr<engine::Engine> agent_;
-  std::optional<agent::MountCache> cache_;
+  std::optional<client::MountCache> cache_;
   std::unique_ptr<engine::Handle> handle_;
   std::unique_ptr<mount::TreeMount> mount_;
   bool was_mounted_ = false;
@@ -140,12 +143,12 @@ bool needs_key_of_agent(const Link& link, const MountCommandOptions& options) {
 // A cache that is named, or that has the content already, is used in place of the agent's store.
 Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
   if (!options.cache.empty()) {
-    if (!job.may_bypass_agent)
+    if (job.needs_agent())
       return usage_error(
           "--cache and --agent cannot be combined: a mount through the agent uses its store");
     if (std::holds_alternative<engine::StoredSource>(job.request.source))
       P2P_SET(job.request.source, link_or_content(options.source.text, options.agent));
-    const auto* const link = std::get_if<Link>(&job.request.source);
+    const auto* const link = job.request.link();
     if (link != nullptr && needs_key_of_agent(*link, options))
       net::log_warn(
           "--cache is ignored: only the agent has the cluster key, so the data goes to its store");
@@ -153,14 +156,14 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
       job.bypass_agent("--cache is set");
     return {};
   }
-  const auto* const link = std::get_if<Link>(&job.request.source);
+  const auto* const link = job.request.link();
   const auto folder = cache_folder("");
-  if (!job.may_bypass_agent || !folder || link == nullptr || needs_key_of_agent(*link, options))
+  if (job.needs_agent() || !folder || link == nullptr || needs_key_of_agent(*link, options))
     return {};
   std::error_code ignored;
   if (const auto kept = *folder / link->content.hex();
       std::filesystem::exists(kept, ignored) &&
-      !agent::find_content(*job.agent, link->content.hex()))
+      !client::find_content(*job.agent, link->content.hex()))
     job.bypass_agent("an earlier mount cached this content in " + kept.string());
   return {};
 }
@@ -177,7 +180,7 @@ Result<int> mount_link(const MountCommandOptions& options) {
   if (job.agent) P2P_TRY(prefer_own_cache(options, job));
   // No later check can reject what a bucket has sent, so its objects are shown at once.
   if (const auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
-    job.is_blob = url->sha256 || origin::scheme_of(url->url) != origin::Scheme::kBucket;
+    job.is_blob = url->sha256 || !origin::scheme_traits(url->url).is_object_store;
   if (job.is_blob) job.request.demand = engine::Demand::kNow;
 
   mount::MountOptions how{.allow_others = options.allow_others};
@@ -186,15 +189,10 @@ Result<int> mount_link(const MountCommandOptions& options) {
   bool was_stale = false;
   P2P_ASSIGN(const std::filesystem::path folder, mount::make_ready(options.folder, was_stale));
   if (was_stale) net::log_info("removed a stale mount whose process had died");
-  for (;;) {
-    auto mounting = std::make_unique<MountRun>(options, job, folder, how);
-    const Status ended = mounting->run();
-    if (ended && options.json) print_json({{"event", "unmounted"}, {"path", folder.string()}});
-    if (ended) return kOk;
-    if (mounting->was_mounted()) return ended.error();
-    mounting.reset();  // its loop would take the signals during a pause
-    P2P_TRY(job.retry(ended.error()));
-  }
+
+  P2P_TRY(MountRun(options, job, folder, how).run());
+  if (options.json) print_json({{"event", "unmounted"}, {"path", folder.string()}});
+  return kOk;
 }
 
 struct UnmountOptions {

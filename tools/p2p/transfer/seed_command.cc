@@ -6,13 +6,13 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "agent/agent_engine.h"
 #include "agent/socket_path.h"
-#include "agent/store_client.h"
 #include "base/counted.h"
 #include "base/exit_code.h"
 #include "base/shell_word.h"
 #include "base/units.h"
+#include "client/agent_engine.h"
+#include "client/store_client.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
 #include "engine/kept_hashes.h"
@@ -134,7 +134,7 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
 class SeedRun {
  public:
   // `stays`: the seeding ends with this process, although an agent does it.
-  SeedRun(const SeedOptions& options, std::optional<agent::Client> agent, bool stays)
+  SeedRun(const SeedOptions& options, std::optional<client::Client> agent, bool stays)
       : options_(options), callee_{loop_, std::move(agent)}, stays_(stays || !callee_.agent) {}
 
   // Returns once peers can fetch the content.
@@ -187,13 +187,13 @@ class SeedRun {
 
     // A release and a request for replicas make their own references.
     if (!options_.on_link && !wants_copies(options_)) {
-      P2P_TRY(agent::set_pinned(*callee_.agent, stored_->content().hex(), {true}));
+      P2P_TRY(client::set_pinned(*callee_.agent, stored_->content().hex(), {true}));
       warn_of_earlier_pins();
     }
 
-    P2P_ASSIGN(const Link link, agent::link_of(*callee_.agent, stored_->content().hex()));
+    P2P_ASSIGN(const Link link, client::link_of(*callee_.agent, stored_->content().hex()));
     seeded_ = engine::Seeded{link, true};
-    engine_ = std::make_unique<agent::AgentEngine>(loop_, *callee_.agent);
+    engine_ = std::make_unique<client::AgentEngine>(loop_, *callee_.agent);
     loop_.on_termination([this](int signal) { on_signal_(signal); });
     return {};
   }
@@ -244,7 +244,7 @@ class SeedRun {
     // symlinks.
     if (options_.tree.dereference)
       P2P_TRY(walk_paths(request.paths, {options_.name, true, options_.tree, tell}));
-    engine_ = std::make_unique<agent::AgentEngine>(loop_, *callee_.agent);
+    engine_ = std::make_unique<client::AgentEngine>(loop_, *callee_.agent);
     summary_ = absl::StrJoin(options_.paths, ", ") + " through the agent";
     return {};
   }
@@ -302,7 +302,7 @@ class SeedRun {
       for (const HostPort& tracker : link.trackers) order.trackers.push_back(tracker.to_string());
     CopiesProgress progress(options_.json);
     Result<nlohmann::json> result = Error{};
-    std::unique_ptr<agent::Call> call;
+    std::unique_ptr<client::Call> call;
     const auto on_end = [&](const Result<nlohmann::json>& last) {
       result = last;
       call.reset();
@@ -351,7 +351,7 @@ class SeedRun {
 
   const SeedOptions& options_;
   net::Loop loop_;
-  agent::Callee callee_;
+  client::Callee callee_;
   const bool stays_;
   std::optional<net::KeyFileWatch> keys_;
   std::optional<SeedProgress> shown_;
@@ -380,8 +380,8 @@ void warn_of_bypass(const std::string& reason) {
 
 // Released versions seed several paths in the foreground, with the same link each time, and
 // scripts rely on both. An agent without a cluster key would make a new secret for each run.
-Result<std::optional<agent::Client>> agent_for_seed(const SeedOptions& options, bool stays) {
-  const std::optional<agent::Client> none;
+Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options, bool stays) {
+  const std::optional<client::Client> none;
   if (options.is_piped) {
     const std::string why = "an agent cannot seed stdin";
     if (demands_agent(options.agent))
@@ -399,7 +399,7 @@ Result<std::optional<agent::Client>> agent_for_seed(const SeedOptions& options, 
 
 // On a host of `p2p join`, the agent cannot read a private home folder or /tmp. This process can
 // bring such files to the cluster itself.
-bool take_cluster_of(const agent::Client& agent, SeedOptions& options) {
+bool take_cluster_of(const client::Client& agent, SeedOptions& options) {
   const auto folder = joined_folder();
   if (!folder) return false;
   const auto keys = read_cluster_keys(*folder / kClusterKeyName);

@@ -2,9 +2,9 @@
 
 #include <utility>
 
-#include "agent/agent_engine.h"
-#include "agent/store_client.h"
 #include "base/units.h"
+#include "client/agent_engine.h"
+#include "client/store_client.h"
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
 #include "engine/network.h"
@@ -22,7 +22,7 @@ namespace {
 constexpr double kRepairSeconds = 30;
 
 Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop,
-                                                         const agent::Client& agent,
+                                                         const client::Client& agent,
                                                          const Link& link) {
   Status outcome;
   net::Lifetime waiting;  // the handle outlives this call
@@ -32,7 +32,7 @@ Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop,
   });
 
   auto handle =
-      agent::AgentEngine(loop, agent)
+      client::AgentEngine(loop, agent)
           .open({link}, {.on_complete = [end](const auto&) { end({}); }, .on_failed = end});
   on_interrupt(loop, [end] { end(interrupted_error("interrupted")); });
   loop.run();
@@ -42,16 +42,16 @@ Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop,
 }
 
 // A refused fetch leaves an empty entry, which would be listed as open to anyone with its link.
-void remove_if_empty(const agent::Client& agent, const ContentId& content) {
-  for (const engine::ListedContent& each : agent::list_contents(agent).value_or({}))
+void remove_if_empty(const client::Client& agent, const ContentId& content) {
+  for (const engine::ListedContent& each : client::list_contents(agent).value_or({}))
     if (each.id == content.hex() && each.bytes_verified == 0 && !each.pinned)
-      (void)agent::remove_content(agent, each.id);
+      (void)client::remove_content(agent, each.id);
 }
 
 }  // namespace
 
 Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
-                                                          const agent::Client& agent,
+                                                          const client::Client& agent,
                                                           engine::SeedRequest request) {
   const std::optional<Secret> given = request.link ? request.link->secret : std::nullopt;
   const std::uint64_t bytes = request.scan->manifest->layout().total_bytes;
@@ -72,7 +72,7 @@ Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
   auto stored = fetch_into_store(loop, agent, open);
   // A copy that the store had already may be the very thing that the agent cannot read.
   if (stored && seeding->uploads().sent_bytes == 0)
-    if (const auto intact = agent::verify_stored(agent, closed.content.hex(), kRepairSeconds);
+    if (const auto intact = client::verify_stored(agent, closed.content.hex(), kRepairSeconds);
         !intact)
       stored = intact.error();
   // An agent puts a stored content under its key when it is requested without a secret.
@@ -81,7 +81,7 @@ Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
 
   local.stop(Duration::zero(), [&] { loop.stop(); });
   loop.run();
-  if (stored || !engine::may_be_lack_of_space(stored.error())) return stored;
+  if (stored || !engine::is_store_full(stored.error())) return stored;
 
   remove_if_empty(agent, closed.content);
   return stored.error().reworded(
@@ -90,7 +90,7 @@ Result<std::unique_ptr<engine::Handle>> import_into_store(net::Loop& loop,
       "store: see `p2p status`, the agent's --max-size and `p2p set-store`");
 }
 
-Result<std::vector<std::string>> record_pinned_version(const agent::Client& agent,
+Result<std::vector<std::string>> record_pinned_version(const client::Client& agent,
                                                        const std::vector<std::string>& paths,
                                                        const ContentId& content) {
   Hasher hasher;
@@ -103,7 +103,7 @@ Result<std::vector<std::string>> record_pinned_version(const agent::Client& agen
   P2P_TRY(write_private_file(prefix + content.hex(), "", Replace::kYes));
 
   std::vector<std::string> earlier;
-  P2P_ASSIGN(const auto listed, agent::list_contents(agent));
+  P2P_ASSIGN(const auto listed, client::list_contents(agent));
   for (const engine::ListedContent& each : listed) {
     if (each.id == content.hex() || !each.pins.contains(engine::kOperator)) continue;
     P2P_ASSIGN(const bool is_version, path_exists(prefix + each.id));

@@ -42,7 +42,6 @@ Status decide_by_reading(const std::shared_ptr<UpdatePlan>& plan, Job job,
   if (!job.request.is_content_selected() && !job.is_blob)
     job.request.demand = engine::Demand::kOnRead;
   net::Loop loop;
-  P2P_ASSIGN(const auto engine, make_engine(loop, options, job.agent, job.members()));
   const auto decide = [&](auto& handle, const EndRequest& end) {
     if (handle.manifest()->entries != plan->manifest().entries)
       return end(corrupt_error("the source has changed; run the command again"));
@@ -50,16 +49,18 @@ Status decide_by_reading(const std::shared_ptr<UpdatePlan>& plan, Job job,
     net::run_job(
         loop, ".", net::Loop::Job::kLong, [plan, chunks] { return plan->decide(chunks); }, end);
   };
-  return run_request(loop, *engine, job.request, decide, job.is_blob);
+  return run_request(loop, job, options, decide);
 }
 
-Result<std::shared_ptr<const Manifest>> manifest_for_preview(const Job& job,
+// An agent that could not get the manifest is not asked for the data.
+Result<std::shared_ptr<const Manifest>> manifest_for_preview(Job& job,
                                                              const NetworkOptions& options) {
-  if (job.request.known_manifest) {
-    P2P_ASSIGN(Manifest known, decode_manifest(*job.request.known_manifest));
+  if (const auto* const link = job.request.link(); link != nullptr && link->known_manifest) {
+    P2P_ASSIGN(Manifest known, decode_manifest(*link->known_manifest));
     return std::make_shared<const Manifest>(std::move(known));
   }
   P2P_ASSIGN(const FoundManifest found, fetch_manifest(job, options));
+  if (found.route == engine::Route::kOwnProcess) job.agent.reset();
   return found.manifest;
 }
 
@@ -104,7 +105,7 @@ void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifes
 bool rehash_against_origin(const Job& job, NetworkOptions& options) {
   const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
   const bool has_copies = job.agent || options.trusts_peers || !options.cluster_key.empty();
-  if (!has_copies || url == nullptr || origin::scheme_of(url->url) != origin::Scheme::kBucket ||
+  if (!has_copies || url == nullptr || !origin::scheme_traits(url->url).is_object_store ||
       engine::is_verifiable(*url, job.request.part))
     return true;
   if (job.agent)
@@ -144,7 +145,7 @@ Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& o
 Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
   const std::uint64_t max_deletes = job.request.target->placement.max_deletes;
   const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
-  const bool may_download = url == nullptr || origin::scheme_of(url->url) == origin::Scheme::kWeb ||
+  const bool may_download = url == nullptr || !origin::scheme_traits(url->url).lists_files ||
                             job.request.target->placement.rehashes;
   const bool goes_by_versions =
       !may_download && engine::weak_checksum_of(*url) == WeakChecksum::kClientMd5;

@@ -4,9 +4,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "agent/store_client.h"
 #include "base/counted.h"
 #include "base/units.h"
+#include "client/store_client.h"
 #include "content/hash_chunks.h"
 #include "content/part.h"
 #include "content/pasted_link.h"
@@ -250,7 +250,7 @@ Result<int> verify_in_store(const VerifyOptions& options) {
   P2P_ASSIGN(auto image, ImageReferences::find(*agent, content));
   P2P_ASSIGN(const agent::Verified done,
              image ? image->verify(options.timeout_seconds)
-                   : agent::verify_stored(*agent, content, options.timeout_seconds));
+                   : client::verify_stored(*agent, content, options.timeout_seconds));
 
   nlohmann::json json = {
       {"name", done.name}, {"bytes", done.bytes}, {"matches", true}, {"repaired", done.repaired}};
@@ -281,7 +281,7 @@ Result<int> verify(const VerifyOptions& options) {
   P2P_ASSIGN(const int verdict, verify_path(subject, tree, options));
   // Connecting tells the agent of the files that did not match.
   if (const auto& agent = subject.job.agent; verdict != kOk && agent && !agent->is_remote())
-    (void)agent::Client::at(agent->socket());
+    (void)client::Client::at(agent->socket());
   return verdict;
 }
 
@@ -302,6 +302,7 @@ void add_verify(CommandSpec& app, Run& run) {
              "For an archive: also check owners, setuid bits, capabilities and ACLs");
   add_json_flag(*command, options->json);
   add_selection_flags(*command, options->tree_flags);
+  add_request_options(*command, options->source);
   add_cluster_key_option(*command, *options)->group(FlagGroup::kNetwork);
   add_stall_timeout_option(
       *command, options->timeout_seconds,

@@ -1,4 +1,4 @@
-#include "agent/agent_engine.h"
+#include "client/agent_engine.h"
 
 #include <algorithm>
 #include <functional>
@@ -9,17 +9,18 @@
 #include "agent/fetch_json.h"
 #include "agent/grant_service.h"
 #include "agent/read_channel.h"
-#include "agent/store_client.h"
-#include "agent/target_writer.h"
 #include "base/json.h"
+#include "client/store_client.h"
+#include "client/target_writer.h"
 #include "crypto/digest.h"
+#include "engine/attempts/next_attempt.h"
 #include "net/jobs.h"
 #include "net/line_server.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "os/private_file.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 namespace {
 
 constexpr Duration kChannelCheck = std::chrono::seconds(1);
@@ -36,26 +37,28 @@ Result<OpenChannel> open_channel(const Client& client, const char* op, const std
   Fd socket = client.connect();
   if (!socket || !net::send_all(socket, dump_exact({{"op", op}, {"token", token}}) + "\n"))
     return agent_gone();
-  auto greeting = receive_greeting(socket, kMaxManifestBytes);
+  auto greeting = agent::receive_greeting(socket, kMaxManifestBytes);
   if (!greeting) return agent_gone();
   return OpenChannel{std::move(socket), *std::move(greeting)};
 }
 
 // A netrc file or SSL_CERT_FILE must not break a command that an older agent has served.
-FetchRequest request_for(const Client& client, const engine::Request& request,
-                         const std::vector<OlderSize>& older = {}) {
-  FetchRequest fetch = FetchRequest::of(request, older);
+agent::FetchRequest request_for(const Client& client, const engine::Request& request,
+                                const std::vector<agent::OlderSize>& older = {}) {
+  agent::FetchRequest fetch = agent::FetchRequest::of(request, older);
   // A command chooses an agent that ignores limits only if it has said so; see choose_agent().
   if (!client.knows("fetch", "limits")) fetch.options.limits = {};
   if (!client.knows("fetch", "compare")) fetch.compare = false;
   if (!client.knows("fetch", "default_login")) fetch.default_login.clear();
-  if (!client.knows("fetch", "has_fallback")) fetch.options.has_fallback = false;
+  if (!client.knows("fetch", "has_fallback")) fetch.options.expects_full_store = false;
+  if (!client.knows("fetch", "planned_copy")) fetch.options.planned_copy.reset();
+  if (!client.knows("fetch", "mounted")) fetch.mounted.reset();
   if (!client.knows("fetch", "proven")) fetch.options.proven.reset();
   fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
   if (std::error_code ignored; fetch.only_copy && fetch.compare && client.knows("fetch", "output"))
     fetch.output = std::filesystem::absolute(request.target->output.value_or("."), ignored);
   if (fetch.caller && fetch.caller->headers.empty() &&
-      origin::scheme_of(*fetch.url) == origin::Scheme::kWeb && !client.knows("fetch", "caller"))
+      !origin::scheme_traits(*fetch.url).lists_files && !client.knows("fetch", "caller"))
     fetch.caller.reset();
   return fetch;
 }
@@ -68,17 +71,10 @@ bool knows_all_manifests(const Client& client) {
   return client.is_remote() ? knows_trees(client) : client.knows("seed", "cuts_at_files");
 }
 
-// Whether the agent can download into the request's target. For some files of a link, that came
-// with the key `has_fallback`.
-bool takes_only_copy(const Client& client, const engine::Request& request) {
-  return client.knows(TargetRequest::kOp) &&
-         (request.part_of_content().empty() || client.knows("fetch", "has_fallback"));
-}
-
 // The keys that an older agent must know. It ignores trackers for a URL, as it always has; and the
 // command can copy a part out of a whole content.
 Status check_version(const Client& client, const engine::Request& request) {
-  FetchRequest fetch = request_for(client, request);
+  agent::FetchRequest fetch = request_for(client, request);
   if (fetch.only_copy && !takes_only_copy(client, request))
     return usage_error(Cause::kUnsupported,
                        "the agent on this host runs an older version of p2p that does not support "
@@ -86,10 +82,17 @@ Status check_version(const Client& client, const engine::Request& request) {
                        request.part_of_content().empty() ? "" : " with --only or --except",
                        "; restart it with this version");
   fetch.options.trackers.clear();
-  fetch.options.present.clear();     // only a hint
-  fetch.options.local_copy.reset();  // it serves from its store instead
+  fetch.options.present.clear();  // only a hint
+  fetch.local_copy.reset();       // it serves from its store instead
   if (request.target) fetch.options.part = {};
   return client.understands(fetch);
+}
+
+// Agents up to 0.6.0 name no side, and most of their limits are those of the store.
+Error with_guessed_side(const Error& failure) {
+  const bool may_be_full =
+      failure.code == ErrorCode::kLimit && failure.cause != Cause::kOutOfResources;
+  return may_be_full ? failure.on(Side::kStore) : engine::with_side(failure);
 }
 
 // One request on the agent's socket. It leaves the request's target to a TargetWriter.
@@ -122,13 +125,13 @@ class RemoteHandle final : public CachedHandle {
                       token = token_]() -> Result<std::shared_ptr<ByteSource>> {
       if (open) return {open};
       P2P_ASSIGN(OpenChannel channel, open_channel(client, "read", token));
-      return {std::make_shared<ReadClient>(std::move(channel.socket))};
+      return {std::make_shared<agent::ReadClient>(std::move(channel.socket))};
     };
     return {};
   }
 
   ConnectTarget target_channel() const override {
-    if (!client_.knows(TargetRequest::kOp)) return nullptr;
+    if (!client_.knows(agent::TargetRequest::kOp)) return nullptr;
     return [client = client_, token = token_]() -> Result<Fd> {
       P2P_ASSIGN(OpenChannel channel, open_channel(client, "target", token));
       return std::move(channel.socket);
@@ -137,7 +140,8 @@ class RemoteHandle final : public CachedHandle {
 
  private:
   bool is_repeated(const Error& why) const {
-    return request_.has_fallback && !is_ready_ && why.code == ErrorCode::kDiskFull;
+    if (request_.expects_full_store) return engine::is_store_full(why);
+    return request_.target && request_.target->copy == CopyMode::kNone && engine::is_copy_lost(why);
   }
 
   // Makes an error of `step` fail the request.
@@ -163,7 +167,7 @@ class RemoteHandle final : public CachedHandle {
     if (!request_.older) return send();
     run_job(loop_, request_.older, jobs_.guard(checked([this](auto sources) -> Status {
       P2P_TRY(sources);
-      older_ = join_older(*std::move(sources));
+      older_ = agent::join_older(*std::move(sources));
       return send();
     })));
     return {};
@@ -171,14 +175,14 @@ class RemoteHandle final : public CachedHandle {
 
   Status send() {
     queue_timer_.arm(kNever);
-    FetchRequest fetch = request_for(client_, request_, older_.sizes);
+    agent::FetchRequest fetch = request_for(client_, request_, older_.sizes);
     fetch.tell_waiting = fetch.tell_open = true;
     fetch.tell_queued = !client_.is_remote();
-    fetch.store_only = !request_.target && !request_.reads && !request_.local_copy;
+    fetch.store_only = !request_.target && !request_.reads && !fetch.local_copy;
     fetch.weak_checksums = fetch.compare && fetch.gs_or_az;
     fetch.aws = credentials_;
     const std::size_t limit =
-        client_.is_remote() ? kGrantPortLimits.line_bytes : net::kMaxLineBytes;
+        client_.is_remote() ? agent::kGrantPortLimits.line_bytes : net::kMaxLineBytes;
     if (dump_exact(fetch).size() > limit) {
       fetch.options.present.clear();
       fetch.options.chunk_ranges.clear();
@@ -186,11 +190,12 @@ class RemoteHandle final : public CachedHandle {
     }
     if (dump_exact(fetch).size() > limit)
       return limit_error(
-          "the request is too long for the agent: pass fewer patterns, or --no-agent");
+                 "the request is too long for the agent: pass fewer patterns, or --no-agent")
+          .on(Side::kAgent);
     P2P_ASSIGN(connection_,
                client_.start(loop_, fetch, [this](const Result<nlohmann::json>& event) {
                  if (event) return check(on_event(*event));
-                 Error why = event.error();
+                 Error why = with_guessed_side(event.error());
                  if (why.code == ErrorCode::kMalformed && !knows_all_manifests(client_))
                    why.message +=
                        " (reported by the agent, which runs an older version; upgrade it, or pass "
@@ -201,13 +206,13 @@ class RemoteHandle final : public CachedHandle {
   }
 
   Status on_event(const nlohmann::json& json) {
-    const std::string name = name_of_event(json);
-    const auto event = json.get<FetchEvent>();
+    const std::string name = agent::name_of_event(json);
+    const auto event = json.get<agent::FetchEvent>();
     silence_ = {};
     if (!event.token.empty()) token_ = event.token;
     content_ = event.id.value_or(content_);
     if (name == "progress") {
-      progress_ = json.get<SocketProgress>();
+      progress_ = json.get<agent::SocketProgress>();
       progress_.path.clear();  // it is in the agent's store
       emit(events_.on_progress, progress_);
     }
@@ -217,7 +222,7 @@ class RemoteHandle final : public CachedHandle {
       connection_.reset();
       queue_timer_.arm(net::Loop::now() + kMaxQueuedPause * Secret::random().view()[0] / 256);
     }
-    if (name == "ready") return on_ready(json.get<FetchReady>());
+    if (name == "ready") return on_ready(json.get<agent::FetchReady>());
     if (name == "waiting") emit(events_.on_waiting, json.get<engine::FetchWait>());
     if (name == "expired" && relay_) relay_->on_expired();
     if (name == "warning") net::log_warn(event.message);
@@ -260,19 +265,19 @@ class RemoteHandle final : public CachedHandle {
       net::run_job(
           loop_, ".", net::Loop::Job::kSearch,
           [socket, request = request_, stop = stop_.get_token()] {
-            return serve_comparison(*socket, request, stop);
+            return agent::serve_comparison(*socket, request, stop);
           },
           [this, socket, stop = stop_.get_token()](const Status& served) {
             if (!stop.stop_requested()) check(served);
           });
       return {};
     }
-    supply_.emplace(std::move(channel.socket), std::exchange(older_, join_older({})).bytes);
+    supply_.emplace(std::move(channel.socket), std::exchange(older_, agent::join_older({})).bytes);
     return {};
   }
 
   Status on_read_channel(OpenChannel channel) {
-    if (request_.reads) bytes_ = std::make_shared<ReadClient>(std::move(channel.socket));
+    if (request_.reads) bytes_ = std::make_shared<agent::ReadClient>(std::move(channel.socket));
     channel_timer_.arm(net::Loop::now() + kChannelCheck);
     return on_manifest(channel.greeting);
   }
@@ -283,7 +288,7 @@ class RemoteHandle final : public CachedHandle {
     if (!manifest_ || (bytes_ && bytes_->has_ended())) return check(agent_gone());
     if (!connection_ || (is_ready_ && !bytes_)) return;
     if (request_.timeout > Duration::zero() &&
-        silence_ >= std::max(request_.timeout, kResponseTimeout))
+        silence_ >= std::max(request_.timeout, agent::kResponseTimeout))
       return check(agent_hangs());
     if (silence_ == Duration::zero()) connection_->send({{"ping", true}});
     silence_ += kChannelCheck;
@@ -291,7 +296,8 @@ class RemoteHandle final : public CachedHandle {
   }
 
   Status on_manifest(ByteView encoded) {
-    if (client_.is_remote() && content_id_of(encoded) != std::get<Link>(request_.source).content)
+    if (client_.is_remote() &&
+        content_id_of(encoded) != std::get<engine::LinkSource>(request_.source).content)
       return corrupt_error("the agent sent the manifest of another content");
     auto manifest = decode_manifest(encoded);
     if (!manifest)
@@ -307,7 +313,7 @@ class RemoteHandle final : public CachedHandle {
     return {};
   }
 
-  Status on_ready(FetchReady ready) {
+  Status on_ready(agent::FetchReady ready) {
     // Paths of another host or container must not be opened here.
     if (client_.is_remote()) ready.data = ready.manifest = "";
     if (client_.is_remote() && !swarm_) return agent_gone();
@@ -351,9 +357,9 @@ class RemoteHandle final : public CachedHandle {
   const Time began_ = net::Loop::now();
   std::unique_ptr<Connection> connection_;
   std::string token_;
-  JoinedVersions older_ = join_older({});
-  std::optional<ReadServer> supply_;
-  std::shared_ptr<ReadClient> bytes_;
+  agent::JoinedVersions older_ = agent::join_older({});
+  std::optional<agent::ReadServer> supply_;
+  std::shared_ptr<agent::ReadClient> bytes_;
   std::filesystem::path stored_manifest_;
   Error manifest_error_;  // why that file could not be read
   engine::FetchProgress progress_;
@@ -362,19 +368,25 @@ class RemoteHandle final : public CachedHandle {
   net::Timer queue_timer_{loop_, [this] { check(send()); }};
   Duration silence_{0};
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};
-  std::optional<CredentialRelay> relay_;
+  std::optional<agent::CredentialRelay> relay_;
   std::stop_source stop_;
   net::Lifetime jobs_;
 };
 
 }  // namespace
 
+// For some files of a link, that came with the key `has_fallback`.
+bool takes_only_copy(const Client& client, const engine::Request& request) {
+  return client.knows(agent::TargetRequest::kOp) &&
+         (request.part_of_content().empty() || client.knows("fetch", "has_fallback"));
+}
+
 bool AgentEngine::supports(const Client& client, const engine::Request& request) {
   if (!check_version(client, request)) return false;
   if (request.part.empty() || client.understands(request_for(client, request))) return true;
   // An older agent would fetch the whole content for a part, so it is used only if it has all of
   // it.
-  const auto* const link = std::get_if<Link>(&request.source);
+  const auto* const link = request.link();
   const auto listed = list_contents(client);
   if (link == nullptr || !listed) return false;
   for (const engine::ListedContent& content : *listed)
@@ -392,10 +404,10 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
   // The first released agent reports no settings, and does not say whether a content is a folder.
   CopySource source{open_remote, knows_trees(client_), client_.status().settings.has_value(),
                     client_.status().store};
-  if (!client_.is_remote() && takes_only_copy(client_, request))
+  if (takes_only_copy(client_, request))
     source.request_space =
         std::bind_front(request_space, client_, request.target->placement.deletes);
   return open_target_writer(loop_, std::move(source), std::move(request), std::move(events));
 }
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

@@ -1,11 +1,11 @@
-#include "agent/call.h"
+#include "client/call.h"
 
 #include <utility>
 
-namespace p2p::agent {
+namespace p2p::client {
 
 Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers handlers,
-           const std::function<Service(engine::LocalEngine&)>& own_service,
+           const std::function<agent::Service(engine::LocalEngine&)>& own_service,
            OnInterrupt on_interrupt, const Fd& file)
     : handlers_(std::move(handlers)),
       on_interrupt_(on_interrupt),
@@ -14,7 +14,7 @@ Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers han
       })) {
   if (!callee.agent) {
     service_ = own_service(*callee.local);
-    Started own = service_(request, tell_);
+    agent::Started own = service_(request, tell_);
     session_ = std::move(own.session);
     if (!own.status) tell_(own.status.error());
   } else if (auto started = callee.agent->start(callee.loop, request, tell_, file)) {
@@ -26,7 +26,7 @@ Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers han
 
 void Call::deliver(const Result<nlohmann::json>& event) {
   if (!handlers_.on_end) return;
-  if (!event || name_of_event(*event) == "done")
+  if (!event || agent::name_of_event(*event) == "done")
     return std::exchange(handlers_.on_end, nullptr)(event);
   // The copy outlives this call, which the handler may destroy.
   const Status read = read_answers([&, on_event = handlers_.on_event] {
@@ -45,4 +45,4 @@ void Call::interrupt() {
   tell_(interrupted_error("interrupted"));
 }
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

@@ -6,15 +6,15 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 
-#include "agent/client.h"
 #include "agent/service.h"
+#include "client/client.h"
 #include "net/lifetime.h"
 
 namespace p2p::engine {
 class LocalEngine;
 }
 
-namespace p2p::agent {
+namespace p2p::client {
 
 struct Callee {
   net::Loop& loop;
@@ -37,7 +37,7 @@ class Call {
 
   // `own_service` is used if there is no agent. An agent gets `file` with the request.
   Call(const Callee& callee, const nlohmann::json& request, CallHandlers handlers,
-       const std::function<Service(engine::LocalEngine&)>& own_service = nullptr,
+       const std::function<agent::Service(engine::LocalEngine&)>& own_service = nullptr,
        OnInterrupt on_interrupt = OnInterrupt::kFail, const Fd& file = {});
 
   // `on_end` follows.
@@ -49,10 +49,10 @@ class Call {
   net::Lifetime lifetime_;
   CallHandlers handlers_;
   const OnInterrupt on_interrupt_;
-  const Tell tell_;
-  Service service_;
-  std::unique_ptr<Session> session_;
+  const agent::Tell tell_;
+  agent::Service service_;
+  std::unique_ptr<agent::Session> session_;
   std::unique_ptr<Connection> connection_;
 };
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

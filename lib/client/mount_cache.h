@@ -13,7 +13,7 @@
 #include "agent/control.h"
 #include "engine/local_engine.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 
 class MountCache {
  public:
@@ -25,7 +25,7 @@ class MountCache {
   MountCache(net::Loop& loop, const std::filesystem::path& folder, const engine::Source& source,
              StartEngine start);
 
-  // For open_durable(). Null while another mount is starting or ending.
+  // An engine::FindEngine. Null while another mount is starting or ending.
   Result<engine::Engine*> find_engine();
   // As Engine::stop().
   void stop(std::function<void()> done);
@@ -40,7 +40,7 @@ class MountCache {
   Fd store_fd_;
   Time deadline_ = kNever;  // of the wait for another mount
   std::unique_ptr<engine::Engine> engine_;
-  std::unique_ptr<Control> control_;  // while this process hosts the engine
+  std::unique_ptr<agent::Control> control_;  // while this process hosts the engine
 };
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

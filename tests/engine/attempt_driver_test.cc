@@ -1,8 +1,7 @@
-#include "engine/durable_handle.h"
-
 #include <catch2/catch.hpp>
 #include <deque>
 
+#include "engine/attempts/driver.h"
 #include "tests/engine/hosts.h"
 
 using namespace p2p;
@@ -12,7 +11,8 @@ using namespace p2p::engine::test;
 namespace {
 
 const ContentId kContent{{1, 2, 3}};
-const Error kLost{ErrorCode::kInterrupted, "the agent is stopping"};
+const Error kLost{ErrorCode::kInterrupted, "the agent is stopping", Cause::kUnknown, Side::kAgent};
+const Error kStoreIsFull = limit_error("no space").on(Side::kStore);
 
 // One call of Engine::open(), whose events the test sends.
 struct Opened {
@@ -52,12 +52,26 @@ struct FakeEngine : Engine {
       if (is_down) return Error{ErrorCode::kUnreachable, "no agent answers"};
       return this;
     };
-    user.handle = open_durable(
-        loop, find,
-        {.source = StoredSource{"model"}, .demand = demand, .reads = true, .timeout = timeout},
+    user.handle = std::make_unique<AttemptDriver>(
+        loop, Routes{.agent = find, .fallbacks = {.reconnect = Reconnect::kHandle}},
+        Request{
+            .source = StoredSource{"model"}, .demand = demand, .reads = true, .timeout = timeout},
         user.events());
     return opened.at(0);
   }
+  // Both routes lead to this engine.
+  AttemptDriver& fetch_url(Routes routes) {
+    routes.agent = routes.own = [this] { return Result<Engine*>(this); };
+    auto driver = std::make_unique<AttemptDriver>(loop, std::move(routes),
+                                                  Request{.source = UrlSource{"s3://lake/set/"},
+                                                          .target = Target{"set"},
+                                                          .timeout = std::chrono::milliseconds(1)},
+                                                  user.events());
+    AttemptDriver& result = *driver;
+    user.handle = std::move(driver);
+    return result;
+  }
+  void fail_attempt(const Error& why) { opened.back().events.on_failed(why); }
   Opened& reopened() {
     run_until(loop, [this] { return !opened.back().is_closed; });
     return opened.back();
@@ -163,4 +177,65 @@ TEST_CASE_METHOD(FakeEngine, "ending a durable handle fails its waiting reads") 
   SECTION("by its destruction") { user.handle.reset(); }
   CHECK(waiting.error().code == ErrorCode::kInterrupted);
   CHECK(first.is_closed);
+}
+
+TEST_CASE_METHOD(FakeEngine,
+                 "the driver frees space, then skips the store, then bypasses the agent") {
+  int pins = 2;
+  const AttemptDriver& driver = fetch_url(
+      {.fallbacks = {.bypass = Bypass::kAtLimits, .frees_space = true, .skips_store = true},
+       .free_space = [&](const Error&, const auto& done) { done(pins-- > 0); }});
+  for (int i = 0; i < 3; ++i) {
+    CHECK(driver.route() == Route::kStore);
+    CHECK(opened.back().request.expects_full_store);
+    fail_attempt(kStoreIsFull);
+  }
+
+  CHECK(opened.back().request.target->copy == CopyMode::kNone);
+  CHECK_FALSE(opened.back().request.expects_full_store);
+  fail_attempt(kStoreIsFull);
+
+  CHECK(driver.route() == Route::kOwnProcess);
+  CHECK(opened.back().request.target->copy == CopyMode::kAuto);
+  fail_attempt(kStoreIsFull);
+  CHECK(user.require_failure(loop).code == ErrorCode::kLimit);
+  CHECK(opened.size() == 5);
+}
+
+TEST_CASE_METHOD(
+    FakeEngine,
+    "a download that has skipped the store waits for its agent, and then goes on alone") {
+  const bool comes_back = GENERATE(true, false);
+  const AttemptDriver& driver =
+      fetch_url({.fallbacks = {.bypass = Bypass::kAlways, .skips_store = true}, .reconnect = [&] {
+                   return comes_back ? Status() : unreachable_error("no agent");
+                 }});
+  fail_attempt(kStoreIsFull);
+  opened.back().events.on_open();
+  fail_attempt(kLost);
+
+  reopened();
+  CHECK(driver.route() == (comes_back ? Route::kSkippedStore : Route::kOwnProcess));
+  CHECK_FALSE(user.has_ended());
+}
+
+TEST_CASE_METHOD(FakeEngine, "the driver stops at kMaxRepeats and kMaxListingAttempts") {
+  fetch_url({.fallbacks = {.relisting = Relisting::kByCount, .skips_store = true}});
+  fail_attempt(kStoreIsFull);
+  const bool has_changed = GENERATE(true, false);
+  const Error why = has_changed ? corrupt_error(Cause::kSourceChanged, "changed")
+                                : corrupt_error("deleted").on(Side::kStore);
+
+  for (unsigned i = 0; i < (has_changed ? kMaxListingAttempts : kMaxRepeats + 1); ++i) {
+    REQUIRE_FALSE(opened.back().is_closed);
+    fail_attempt(why);
+  }
+  CHECK(user.require_failure(loop).message == why.message);
+}
+
+TEST_CASE_METHOD(FakeEngine, "no attempt follows an interrupt") {
+  fetch_url({.fallbacks = {.bypass = Bypass::kAlways, .skips_store = true}}).interrupt();
+  fail_attempt(kStoreIsFull);
+  CHECK(user.require_failure(loop).code == ErrorCode::kLimit);
+  CHECK(opened.size() == 1);
 }

@@ -3,10 +3,13 @@
 
 #include <list>
 
-#include "agent/call.h"
+#include "client/call.h"
 #include "engine/engine.h"
 
-namespace p2p::agent {
+namespace p2p::client {
+
+// Whether the agent can download into the request's target. A grant port cannot.
+bool takes_only_copy(const Client& client, const engine::Request& request);
 
 class AgentEngine : public engine::Engine {
  public:
@@ -35,4 +38,4 @@ class AgentEngine : public engine::Engine {
   std::list<std::unique_ptr<Call>> calls_;
 };
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

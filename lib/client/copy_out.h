@@ -10,7 +10,7 @@
 
 #include "engine/engine.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 
 // As request_space(). Null for an older agent.
 using RequestSpace = std::function<bool(std::uint64_t device, std::uint64_t bytes)>;
@@ -54,4 +54,4 @@ std::vector<PartPatterns> parts_at(const engine::Target& target, const ContentId
 // replace.
 Status check_target(const engine::Target& target, const engine::FetchProgress* known);
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

@@ -13,7 +13,7 @@
 #include "content/link.h"
 #include "net/line_client.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 
 // Calls `body`, which reads an agent's response and returns a Status or Result. A JSON exception
 // becomes its error, since an agent of another version may respond differently.
@@ -55,8 +55,6 @@ class Connection {
   net::LineClient lines_;
 };
 
-// An agent that is silent for this long counts as hanging.
-inline constexpr Duration kResponseTimeout = std::chrono::seconds(10);
 Error agent_hangs();
 Error agent_gone();
 
@@ -74,13 +72,16 @@ class Client {
   // shared grant also goes to an agent that cannot do that.
   static Result<Client> at_grant_port(const HostPort& where, const Link& grant, Duration timeout);
 
+  // Asks once more at the same address, where another version may run by now. Blocks.
+  Result<Client> reconnected() const;
+
   // The path; for a grant port its URL.
   const std::filesystem::path& socket() const { return socket_; }
   // A remote agent is not trusted, and its store is out of reach.
   bool is_remote() const { return remote_.has_value(); }
   // A blocking socket; or none, with errno set.
   Fd connect() const;
-  const AgentStatus& status() const { return *status_; }  // as of at()
+  const agent::AgentStatus& status() const { return *status_; }  // as of at()
   // With the StatusDetails, and exactly the keys of the agent's version.
   Result<nlohmann::json> full_status() const;
   // kUsage if the agent is of an older version, and would ignore a key of the request.
@@ -110,8 +111,8 @@ class Client {
 
   std::filesystem::path socket_;
   std::optional<Endpoint> remote_;
-  std::optional<Link> grant_;  // if connections are encrypted
-  std::shared_ptr<const AgentStatus> status_;
+  std::optional<Link> grant_;  // for a grant port, once its status is known
+  std::shared_ptr<const agent::AgentStatus> status_;
 };
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

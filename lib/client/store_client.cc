@@ -1,15 +1,15 @@
-#include "agent/store_client.h"
+#include "client/store_client.h"
 
 #include <utility>
 
 #include "engine/cache/entry_record.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 namespace {
 
 nlohmann::json pin_request(const std::string& content, const engine::PinChange& change) {
-  if (change.pinned) return PinRequest{content, change.owner, change.release};
-  return UnpinRequest{content, change.owner, change.release, change.keeps_operator};
+  if (change.pinned) return agent::PinRequest{content, change.owner, change.release};
+  return agent::UnpinRequest{content, change.owner, change.release, change.keeps_operator};
 }
 
 class RemoteSeed : public engine::SeedHandle {
@@ -34,22 +34,22 @@ class RemoteSeed : public engine::SeedHandle {
   }
 
   void on_event(const nlohmann::json& event) {
-    const std::string name = name_of_event(event);
+    const std::string name = agent::name_of_event(event);
     if (name == "seeding") return report(event);
     if (name == "progress") {
-      const auto progress = event.get<SeedProgress>();
+      const auto progress = event.get<agent::SeedProgress>();
       return progress.refused
                  ? notify(events_.on_refused, *progress.refused)
                  : notify(events_.on_hashing, progress.bytes_hashed, progress.bytes_total);
     }
     if (name != "uploads") return;
-    const auto uploads = event.get<SeedUploads>();
+    const auto uploads = event.get<agent::SeedUploads>();
     uploads_ = uploads;
     if (uploads.gone) notify(events_.on_fetcher_gone, *uploads.gone, uploads.complete);
   }
 
   void report(const Result<nlohmann::json>& event) {
-    const auto result = decode_response<SeedResult>(event);
+    const auto result = decode_response<agent::SeedResult>(event);
     if (!result) return notify(events_.on_seeded, result.error());
     auto warn =
         lifetime_.guard([this](const std::string& note) { notify(events_.on_warning, note); });
@@ -71,8 +71,8 @@ class RemoteSeed : public engine::SeedHandle {
 std::unique_ptr<engine::SeedHandle> AgentEngine::seed(engine::SeedRequest request,
                                                       engine::SeedEvents events) {
   if (!client_.knows("seed", "identity")) request.identity.clear();
-  const SeedPathsRequest sent{std::move(request), client_.knows("seed", "tell_refused"),
-                              client_.knows("seed", "tell_uploads")};
+  const agent::SeedPathsRequest sent{std::move(request), client_.knows("seed", "tell_refused"),
+                                     client_.knows("seed", "tell_uploads")};
   return std::make_unique<RemoteSeed>(Callee{loop_, client_}, sent, std::move(events));
 }
 
@@ -88,7 +88,9 @@ void AgentEngine::call(const nlohmann::json& request, std::function<void(const R
   *slot = std::make_unique<Call>(Callee{loop_, client_}, request, CallHandlers{nullptr, on_end});
 }
 
-void AgentEngine::list(engine::OnListed done) { call(ListRequest(), std::move(done), "contents"); }
+void AgentEngine::list(engine::OnListed done) {
+  call(agent::ListRequest(), std::move(done), "contents");
+}
 
 void AgentEngine::set_pinned(const std::string& content, const engine::PinChange& change,
                              engine::OnChanged done) {
@@ -96,14 +98,14 @@ void AgentEngine::set_pinned(const std::string& content, const engine::PinChange
 }
 
 Result<std::vector<engine::ListedContent>> list_contents(const Client& agent) {
-  return agent.ask_for<std::vector<engine::ListedContent>>(ListRequest(), "contents");
+  return agent.ask_for<std::vector<engine::ListedContent>>(agent::ListRequest(), "contents");
 }
 
 Result<nlohmann::json> list_contents_json(const Client& agent) {
-  return agent.ask_for<nlohmann::json>(ListRequest(), "contents");
+  return agent.ask_for<nlohmann::json>(agent::ListRequest(), "contents");
 }
 
-bool knows_owners(const Client& agent) { return agent.knows(PinRequest::kOp, "owner"); }
+bool knows_owners(const Client& agent) { return agent.knows(agent::PinRequest::kOp, "owner"); }
 
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change) {
@@ -114,46 +116,47 @@ Result<engine::Changed> set_pinned(const Client& agent, const std::string& conte
 }
 
 Result<engine::Changed> remove_content(const Client& agent, const std::string& content) {
-  return agent.ask_for<engine::Changed>(RemoveRequest{content});
+  return agent.ask_for<engine::Changed>(agent::RemoveRequest{content});
 }
 
-Result<Verified> verify_stored(const Client& agent, const std::string& content,
-                               double timeout_seconds) {
-  return agent.ask_for<Verified>(VerifyRequest{content, from_seconds(timeout_seconds)});
+Result<agent::Verified> verify_stored(const Client& agent, const std::string& content,
+                                      double timeout_seconds) {
+  return agent.ask_for<agent::Verified>(
+      agent::VerifyRequest{content, from_seconds(timeout_seconds)});
 }
 
-Result<FoundContent> find_content(const Client& agent, const std::string& content) {
-  return agent.ask_for<FoundContent>(FindRequest{content});
+Result<agent::FoundContent> find_content(const Client& agent, const std::string& content) {
+  return agent.ask_for<agent::FoundContent>(agent::FindRequest{content});
 }
 
 Result<Link> link_of(const Client& agent, const std::string& content) {
-  return agent.ask_for<Link>(LinkRequest{content}, "link");
+  return agent.ask_for<Link>(agent::LinkRequest{content}, "link");
 }
 
 Status copy_to_store(const Client& agent, const ContentId& id) {
-  const bool has_owner = agent.knows(CopyInRequest::kOp, "owner");
-  P2P_TRY(agent.ask(CopyInRequest{id.hex(), has_owner ? engine::kOperator : ""}));
+  const bool has_owner = agent.knows(agent::CopyInRequest::kOp, "owner");
+  P2P_TRY(agent.ask(agent::CopyInRequest{id.hex(), has_owner ? engine::kOperator : ""}));
   return {};
 }
 
 Result<std::uint64_t> remove_unused(const Client& agent) {
-  return agent.ask_for<std::uint64_t>(GcRequest(), "bytes");
+  return agent.ask_for<std::uint64_t>(agent::GcRequest(), "bytes");
 }
 
 // Client::ask() would take over the signals of the process.
 bool request_space(const Client& client, bool deletes, std::uint64_t device, std::uint64_t bytes) {
   net::Loop loop;
   bool fits = false;
-  const auto connection = client.start(loop, SpaceRequest{device, bytes, deletes},
+  const auto connection = client.start(loop, agent::SpaceRequest{device, bytes, deletes},
                                        [&](const Result<nlohmann::json>& event) {
                                          fits |= event && event->value("fits", false);
                                          loop.stop();
                                        });
   if (!connection) return false;
   net::Timer timeout(loop, [&] { loop.stop(); });
-  timeout.arm(net::Loop::now() + kResponseTimeout);
+  timeout.arm(net::Loop::now() + agent::kResponseTimeout);
   loop.run();
   return fits;
 }
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

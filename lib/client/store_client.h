@@ -4,9 +4,9 @@
 
 #include <string>
 
-#include "agent/agent_engine.h"
+#include "client/agent_engine.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 
 Result<std::vector<engine::ListedContent>> list_contents(const Client& agent);
 // The same with exactly the keys of the agent's version, for --json.
@@ -19,12 +19,12 @@ bool knows_owners(const Client& agent);
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change);
 Result<engine::Changed> remove_content(const Client& agent, const std::string& content);
-Result<FoundContent> find_content(const Client& agent, const std::string& content);
+Result<agent::FoundContent> find_content(const Client& agent, const std::string& content);
 Result<Link> link_of(const Client& agent, const std::string& content);
 
 // Has the agent rehash a stored content, and repair it from peers. kCorrupt if it stays corrupt.
-Result<Verified> verify_stored(const Client& agent, const std::string& content,
-                               double timeout_seconds);
+Result<agent::Verified> verify_stored(const Client& agent, const std::string& content,
+                                      double timeout_seconds);
 
 // Has the agent copy a seeded path into its store, and serve that copy.
 Status copy_to_store(const Client& agent, const ContentId& id);
@@ -35,4 +35,4 @@ bool request_space(const Client& client, bool deletes, std::uint64_t device, std
 // Returns the evicted bytes.
 Result<std::uint64_t> remove_unused(const Client& agent);
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

@@ -1,13 +1,13 @@
-#include "agent/mount_cache.h"
+#include "client/mount_cache.h"
 
 #include <catch2/catch.hpp>
 
-#include "engine/durable_handle.h"
+#include "engine/attempts/driver.h"
 #include "os/private_file.h"
 #include "tests/engine/hosts.h"
 
 using namespace p2p;
-using namespace p2p::agent;
+using namespace p2p::client;
 using namespace p2p::engine::test;
 
 namespace {
@@ -72,12 +72,12 @@ TEST_CASE_METHOD(Offline, "a mount cache that version 0.1.0 still uses is left a
   REQUIRE(in_use.has_value());
   CHECK(cache.find_engine().value() == nullptr);  // the loop does not wait
   std::optional<Error> failure;
-  const auto handle =
-      engine::open_durable(loop, [this] { return cache.find_engine(); }, {.source = release.link()},
-                           {.on_failed = [&](const Error& why) {
-                             failure = why;
-                             loop.stop();
-                           }});
+  const engine::AttemptDriver handle(loop, {.own = [this] { return cache.find_engine(); }},
+                                     {.source = release.link()},
+                                     {.on_failed = [&](const Error& why) {
+                                       failure = why;
+                                       loop.stop();
+                                     }});
   loop.run();
   CHECK(failure.value().code == ErrorCode::kExists);
   CHECK(failure.value().cause == Cause::kInUse);

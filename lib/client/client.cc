@@ -1,4 +1,4 @@
-#include "agent/client.h"
+#include "client/client.h"
 
 #include <poll.h>
 #include <sys/socket.h>
@@ -21,7 +21,7 @@
 #include "os/state_folder.h"
 #include "storage/records/suspects.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 namespace {
 
 // Longer than kResponseTimeout, since no --patience can extend it.
@@ -33,8 +33,8 @@ constexpr Duration kGrantPortRetry = std::chrono::milliseconds(500);
 bool request_channel(const Fd& socket, const nlohmann::json& request) {
   pollfd readable{socket.get(), POLLIN, 0};
   return net::send_all(socket, dump_exact(request) + "\n") &&
-         poll(&readable, 1, static_cast<int>(1000 * to_seconds(kResponseTimeout))) > 0 &&
-         receive_greeting(socket, 0);
+         poll(&readable, 1, static_cast<int>(1000 * to_seconds(agent::kResponseTimeout))) > 0 &&
+         agent::receive_greeting(socket, 0);
 }
 
 Status send_request_with_file(const Fd& socket, const nlohmann::json& request, const Fd& file) {
@@ -46,10 +46,10 @@ Status send_request_with_file(const Fd& socket, const nlohmann::json& request, c
 Result<Fd> encrypt_for_grant(Fd socket, const Link& grant) {
   const nlohmann::json request = {{"op", "encrypt"},
                                   {"link", Link{grant.content, {}, {}, {}, {}}.to_string()},
-                                  {"grant_id", id_of_grant(*grant.secret).hex()}};
+                                  {"grant_id", agent::id_of_grant(*grant.secret).hex()}};
   if (!request_channel(socket, request)) return agent_gone();
   P2P_ASSIGN(auto session, net::shake_hands(socket, Handshake::Role::kInitiator, {*grant.secret},
-                                            kResponseTimeout));
+                                            agent::kResponseTimeout));
   return net::relay_encrypted(std::make_shared<const Fd>(std::move(socket)), std::move(session));
 }
 
@@ -60,21 +60,23 @@ Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
   nlohmann::json event = parse_exact(*line);
   if (event.at("event").get<std::string>() != "error") return event;
   return Error{error_code_of(event.value("exit_code", 1)), event.value("message", ""),
-               parse_cause(event.value("cause", ""))};
+               parse_cause(event.value("cause", "")), parse_side(event.value("side", ""))};
 }
 
 }  // namespace
 
 Error agent_gone() {
   return unreachable_error(
-      Cause::kConnectionLost,
-      "lost the connection to the agent; run the same command again when it is back");
+             Cause::kConnectionLost,
+             "lost the connection to the agent; run the same command again when it is back")
+      .on(Side::kAgent);
 }
 
 Error agent_hangs() {
   return unreachable_error(Cause::kTimeout,
                            "the agent is not responding; check whether it is suspended or its disk "
-                           "hangs, or pass --no-agent");
+                           "hangs, or pass --no-agent")
+      .on(Side::kAgent);
 }
 
 Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
@@ -85,7 +87,7 @@ Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
             const Status read = read_answers([&] {
               const Result<nlohmann::json> event = decode_event(line);
               on_event(event);
-              if (!event || name_of_event(*event) == "done") *ended = true;
+              if (!event || agent::name_of_event(*event) == "done") *ended = true;
               return Status();
             });
             if (!read && !std::exchange(*ended, true)) on_event(read.error());
@@ -104,12 +106,12 @@ Result<Client> Client::at(const std::filesystem::path& socket) {
 }
 
 Status Client::exchange_suspects() const {
-  if (!knows(SuspectsRequest::kOp)) return {};
+  if (!knows(agent::SuspectsRequest::kOp)) return {};
   const Suspects own = load_user_suspects();
   if (own.tag() == status_->suspects) return {};
   Client unanswered = *this;  // so that kStatusTimeout applies
   unanswered.status_ = nullptr;
-  const auto response = unanswered.ask_for<std::string>(SuspectsRequest{own.hex()}, "list");
+  const auto response = unanswered.ask_for<std::string>(agent::SuspectsRequest{own.hex()}, "list");
   // An agent whose disk hangs must still show its status. The next command tries again.
   if (!response)
     return response.error().code == ErrorCode::kInterrupted ? response.error() : Status();
@@ -119,13 +121,13 @@ Status Client::exchange_suspects() const {
 }
 
 Status Client::read_status() {
-  P2P_ASSIGN(nlohmann::json response, ask(StatusRequest{own_requests_tag()}));
-  P2P_ASSIGN(auto status, decode_response<AgentStatus>(response));
+  P2P_ASSIGN(nlohmann::json response, ask(agent::StatusRequest{agent::own_requests_tag()}));
+  P2P_ASSIGN(auto status, decode_response<agent::AgentStatus>(response));
   response.erase("suspects");  // not for `status --json`
   status.json = std::move(response);
   if (!status.understands)
-    status.understands = status.brief.empty() ? first_requests() : own_requests();
-  status_ = std::make_shared<const AgentStatus>(std::move(status));
+    status.understands = status.brief.empty() ? agent::first_requests() : agent::own_requests();
+  status_ = std::make_shared<const agent::AgentStatus>(std::move(status));
   return {};
 }
 
@@ -133,7 +135,7 @@ Result<nlohmann::json> Client::full_status() const {
   if (status_->brief.empty()) return status_->json;
   Client unanswered = *this;  // so that kStatusTimeout applies
   unanswered.status_ = nullptr;
-  return unanswered.ask(StatusRequest());
+  return unanswered.ask(agent::StatusRequest());
 }
 
 Result<Client> Client::try_grant_port(const HostPort& where) {
@@ -157,15 +159,14 @@ Result<Client> Client::try_grant_port(const HostPort& where) {
 }
 
 Result<Client> Client::at_grant_port(const HostPort& where, const Link& grant, Duration timeout) {
-  if (!grant.secret) return invalid_grant();
+  if (!grant.secret) return agent::invalid_grant();
   const Time deadline = timeout > Duration::zero() ? net::Loop::now() + timeout : kNever;
   // The first process of a container gets no signal for which it has no handler.
   net::SteppedLoop pause;
   for (bool is_first = true;; is_first = false) {
     auto client = try_grant_port(where);
-    if (client && client->knows("encrypt"))
-      client->grant_ = grant;
-    else if (client && !id_of_grant(*grant.secret).is_shared())
+    if (client) client->grant_ = grant;
+    if (client && !client->knows("encrypt") && !agent::id_of_grant(*grant.secret).is_shared())
       return usage_error(Cause::kUnsupported,
                          "the agent runs an older version of p2p, which does not support grants "
                          "made with --for; upgrade it");
@@ -176,10 +177,17 @@ Result<Client> Client::at_grant_port(const HostPort& where, const Link& grant, D
   }
 }
 
+Result<Client> Client::reconnected() const {
+  if (!remote_) return at(socket_);
+  P2P_ASSIGN(const HostPort where,
+             HostPort::parse(socket_.string().substr(kGrantPortScheme.size())));
+  return at_grant_port(where, *grant_, Duration(1));
+}
+
 Fd Client::connect() const {
   if (!remote_) return net::connect_unix(socket_);
   Fd socket = net::connect_tcp(*remote_, kGrantPortConnectTimeout);
-  if (!socket || !grant_) return socket;
+  if (!socket || !grant_ || !knows("encrypt")) return socket;
   auto plain = encrypt_for_grant(std::move(socket), *grant_);
   if (plain) return *std::move(plain);
   errno = plain.error().code == ErrorCode::kRefused ? EKEYREJECTED : ECONNRESET;
@@ -188,8 +196,8 @@ Fd Client::connect() const {
 
 Status Client::understands(const nlohmann::json& request) const {
   // Every agent knows the first requests, and a grant port refuses them by itself.
-  if (check_understood(request, first_requests())) return {};
-  const Status understood = check_understood(request, *status_->understands);
+  if (agent::check_understood(request, agent::first_requests())) return {};
+  const Status understood = agent::check_understood(request, *status_->understands);
   if (understood || !remote_) return understood;
   return usage_error(Cause::kUnsupported,
                      "this command needs the agent's own socket, not its grant port");
@@ -200,16 +208,17 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
   Fd socket = connect();
   if (!socket) {
     const int failure = errno;
-    if (failure == EKEYREJECTED) return invalid_grant();
+    if (failure == EKEYREJECTED) return agent::invalid_grant();
     const Cause cause = cause_of_errno(failure);
     const bool is_local = cause == Cause::kPermissionDenied || cause == Cause::kOutOfResources;
-    return unreachable_error(
-        is_local ? cause : Cause::kNoAgent, "cannot connect to the agent at ", socket_.string(),
-        ": ", std::strerror(failure),
-        remote_ ? "; check that it runs with --grants"
-        : failure == EACCES
-            ? "; only the agent's user and group may use its socket; " + group_advice(socket_)
-            : "; check that `" + service_command("agent") + "` is running");
+    return unreachable_error(is_local ? cause : Cause::kNoAgent, "cannot connect to the agent at ",
+                             socket_.string(), ": ", std::strerror(failure),
+                             remote_ ? "; check that it runs with --grants"
+                             : failure == EACCES
+                                 ? "; only the agent's user and group may use its socket; " +
+                                       agent::group_advice(socket_)
+                                 : "; check that `" + service_command("agent") + "` is running")
+        .on(Side::kAgent);
   }
   if (file) P2P_TRY(send_request_with_file(socket, request, file));
   auto connection = std::make_unique<Connection>(loop, std::move(socket), std::move(on_event));
@@ -224,7 +233,7 @@ Result<nlohmann::json> Client::ask(const nlohmann::json& request, const OnInteri
   loop.on_termination([&](int) { loop.stop(); });
   std::unique_ptr<Connection> connection;
   P2P_ASSIGN(connection, start(loop, request, [&](const Result<nlohmann::json>& event) {
-               if (event && name_of_event(*event) != "done")
+               if (event && agent::name_of_event(*event) != "done")
                  return on_event ? on_event(*event, *connection) : void();
                last = event;
                loop.stop();
@@ -238,4 +247,4 @@ Result<nlohmann::json> Client::ask(const nlohmann::json& request, const OnInteri
   return last;
 }
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

@@ -1,16 +1,16 @@
 // TargetWriter: a handle that copies another handle's content from a cache to the request's target.
 // For an update it compares the target first, and requests only the chunks that are missing there.
-// If the cache has no space, it repeats the request with CopyMode::kNone.
+// It makes one attempt, and each of its errors names a side.
 #pragma once
 
 #include <functional>
 #include <memory>
 
-#include "agent/copy_out.h"
-#include "agent/early_copy.h"
+#include "client/copy_out.h"
+#include "client/early_copy.h"
 #include "engine/proxy_handle.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 
 // A handle whose content stays in a cache, whatever the request's target.
 class CachedHandle : public engine::ProxyHandle {
@@ -39,9 +39,7 @@ struct CopySource {
 std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,
                                                    engine::Request request, engine::Events events);
 
-void log_skipped_store(const Manifest& manifest);
-
 // The files that a request selects; nothing without patterns. Warns of patterns that match no file.
 Result<std::optional<Part>> selected_part(const Manifest& manifest, const engine::Request& request);
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

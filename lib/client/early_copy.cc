@@ -1,7 +1,6 @@
-#include "agent/early_copy.h"
+#include "client/early_copy.h"
 
 #include <fcntl.h>
-#include <sys/vfs.h>
 
 #include <cstring>
 #include <shared_mutex>
@@ -10,14 +9,15 @@
 #include "agent/read_channel.h"
 #include "agent/target_channel.h"
 #include "base/json.h"
+#include "client/shared_disk.h"
 #include "content/chunk_proofs.h"
 #include "engine/storage.h"
 #include "os/disk_space.h"
-#include "os/reflink.h"
 #include "storage/download/journal.h"
 #include "storage/records/url_copy.h"
+#include "storage/update/update_plan.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 namespace {
 
 // Writes, reads for peers and a checkpoint run side by side.
@@ -35,18 +35,6 @@ bool has_ample_space(const std::filesystem::path& folder, std::uint64_t missing_
   return disk && disk->free_bytes >= 2 * missing_bytes + disk->total_bytes / kMarginShare;
 }
 
-// Compares sizes, since the subvolumes of one file system have different devices.
-bool may_clone(const std::filesystem::path& agent_store, const std::filesystem::path& folder) {
-  struct statfs ours {
-  }, theirs{};
-  if (statfs(folder.c_str(), &ours) != 0 || statfs(agent_store.c_str(), &theirs) != 0 ||
-      ours.f_type != theirs.f_type || ours.f_blocks != theirs.f_blocks)
-    return false;
-  const Fd from(open(folder.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600)),
-      to(open(folder.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
-  return !from || !to || reflink(from.get(), to.get()) || errno != EOPNOTSUPP;
-}
-
 Bytes encode_part(const Part* part) {
   if (part == nullptr) return {};
 
@@ -58,13 +46,13 @@ Bytes encode_part(const Part* part) {
 
 class OnlyCopy {
  public:
-  using Op = TargetCall::Op;
+  using Op = agent::TargetCall::Op;
 
   OnlyCopy(const engine::Target& target, const PartPatterns& part,
            const RequestSpace& request_space, std::stop_token stop)
       : target_(target), part_(part), request_space_(request_space), stop_(std::move(stop)) {}
 
-  Result<std::size_t> handle(const TargetCall& call, MutableBytes slot) {
+  Result<std::size_t> handle(const agent::TargetCall& call, MutableBytes slot) {
     Result<std::size_t> length =
         call.op == Op::kManifest || call.op == Op::kOpen ? set_up(call, slot) : use(call, slot);
     const bool only_reads =
@@ -88,7 +76,7 @@ class OnlyCopy {
   }
 
  private:
-  Result<std::size_t> set_up(const TargetCall& call, MutableBytes slot) {
+  Result<std::size_t> set_up(const agent::TargetCall& call, MutableBytes slot) {
     const std::unique_lock lock(mutex_);
     if (call.offset > encoded_.size() || is_placed_) return invalid_target_call();
     if (call.op == Op::kManifest) {
@@ -96,7 +84,7 @@ class OnlyCopy {
       encoded_.insert(encoded_.end(), slot.begin(), slot.begin() + call.bytes);
       return std::size_t{0};
     }
-    TargetOpening opening{};
+    agent::TargetOpening opening{};
     std::memcpy(&opening, slot.data(), sizeof opening);
     P2P_ASSIGN(Manifest manifest, decode_manifest(std::exchange(encoded_, {})));
     layout_ = manifest.layout();
@@ -124,18 +112,26 @@ class OnlyCopy {
     std::error_code ignored;
     std::string rest = std::filesystem::weakly_canonical(
         std::filesystem::absolute(store_->target(), ignored), ignored);
-    if (call.chunk == TargetCall::kWantsEarlier) rest += offer_earlier();
+    if (call.chunk == agent::TargetCall::kWantsEarlier) rest += offer_earlier();
     const std::size_t bytes = put(store_->resumed().to_wire(), slot);
     return bytes + put(bytes_of(rest), slot.subspan(bytes));
   }
 
   std::string offer_earlier() {
-    const OpenOldSources open = store_->earlier_version();
-    earlier_ = join_older(open ? open().value_or({}) : std::vector<OldSource>());
-    return earlier_.sizes.empty() ? "" : '\0' + json_line(earlier_.sizes.front());
+    std::vector<OldSource> sources;
+    const auto add = [&](const OpenOldSources& open) {
+      if (open) std::ranges::move(open().value_or({}), std::back_inserter(sources));
+    };
+    if (const UpdatePlan* const plan = store_->update(); plan != nullptr && !proofs_)
+      add(plan->older_version(
+          bytes_of_chunks(layout_, missing_at_target(*store_, plan->manifest()))));
+    add(store_->earlier_version());
+
+    earlier_ = agent::join_older(std::move(sources));
+    return earlier_.sizes.empty() ? "" : '\0' + json_line(earlier_.sizes);
   }
 
-  Result<std::size_t> use(const TargetCall& call, MutableBytes slot) {
+  Result<std::size_t> use(const agent::TargetCall& call, MutableBytes slot) {
     const std::shared_lock lock(mutex_);
     if (!store_) return invalid_target_call();
     const std::size_t length =
@@ -188,7 +184,7 @@ class OnlyCopy {
   ContentId content_;
   std::shared_ptr<ChunkProofs> proofs_;
   std::shared_ptr<Store> store_;
-  JoinedVersions earlier_;
+  agent::JoinedVersions earlier_;
   Status failure_;
 };
 
@@ -209,12 +205,12 @@ EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& 
   EarlyCopy copy{nullptr, Bitfield(layout.chunk_count())};
   Bitfield wanted;
   std::uint64_t bytes = 0;
-  const auto write = [&](const TargetCall& call, MutableBytes slot) -> Status {
+  const auto write = [&](const agent::TargetCall& call, MutableBytes slot) -> Status {
     if (!copy.store) {  // only now, since the agent may have the content already
       P2P_ASSIGN(copy.store, open_target(job, stop));
       wanted = missing_at_target(*copy.store, *job.manifest);
     }
-    if (call.op != TargetCall::Op::kWrite || call.chunk >= wanted.size() ||
+    if (call.op != agent::TargetCall::Op::kWrite || call.chunk >= wanted.size() ||
         call.bytes != layout.length_of(call.chunk))
       return invalid_target_call();
     if (!wanted.reset(call.chunk)) return {};
@@ -227,11 +223,11 @@ EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& 
   };
   std::stop_source failed;
   const std::stop_callback on_stop(stop, [&] { failed.request_stop(); });
-  const auto handle = [&](const TargetCall& call, MutableBytes slot) -> Result<std::size_t> {
+  const auto handle = [&](const agent::TargetCall& call, MutableBytes slot) -> Result<std::size_t> {
     if (!failed.stop_requested() && !write(call, slot)) failed.request_stop();
     return std::size_t{0};
   };
-  if (serve_target_calls(*socket, 1, handle, failed.get_token()) && !failed.stop_requested())
+  if (agent::serve_target_calls(*socket, 1, handle, failed.get_token()) && !failed.stop_requested())
     return copy;
   if (copy.store) (void)copy.store->discard();
   return {};
@@ -242,9 +238,9 @@ Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatter
                                   const std::stop_token& stop) {
   P2P_ASSIGN(const Fd socket, connect());
   OnlyCopy copy(target, part, request_space, stop);
-  serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy), stop,
-                     std::bind_front(&OnlyCopy::open_staged, &copy));
+  agent::serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy),
+                            stop, std::bind_front(&OnlyCopy::open_staged, &copy));
   return copy.outcome();
 }
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

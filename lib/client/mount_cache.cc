@@ -1,12 +1,12 @@
-#include "agent/mount_cache.h"
+#include "client/mount_cache.h"
 
 #include <fcntl.h>
 
 #include "absl/strings/str_cat.h"
-#include "agent/agent_engine.h"
 #include "agent/fetch_service.h"
 #include "agent/store_service.h"
 #include "base/hex_id.h"
+#include "client/agent_engine.h"
 #include "engine/cache/catalog.h"
 #include "engine/cache/retention.h"
 #include "net/log.h"
@@ -14,7 +14,7 @@
 #include "os/remove_tree.h"
 #include "storage/download/partial_folder.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 namespace {
 
 namespace fs = std::filesystem;
@@ -24,7 +24,7 @@ constexpr Duration kHandoverTimeout = std::chrono::seconds(5);
 
 std::string store_name_of(const engine::Source& source) {
   const auto* const url = std::get_if<engine::UrlSource>(&source);
-  if (url == nullptr) return std::get<Link>(source).content.hex();
+  if (url == nullptr) return std::get<engine::LinkSource>(source).content.hex();
   return url->sha256.value_or(sha256_of(bytes_of(url->url))).hex();
 }
 
@@ -139,13 +139,13 @@ Status MountCache::try_to_host() {
     evict_unused_stores(folder, shortage);
   };
   P2P_ASSIGN(auto local, start_(std::move(config)));
-  control_ = std::make_unique<Control>(loop_);
-  serve_fetches(*control_, *local);
-  serve_store(*control_, *local);
+  control_ = std::make_unique<agent::Control>(loop_);
+  agent::serve_fetches(*control_, *local);
+  agent::serve_store(*control_, *local);
   engine_ = std::move(local);
   if (const Status shared = control_->listen(socket()); !shared)
     net::log_warn("other mounts cannot share this cache: " + shared.error().message);
   return {};
 }
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

@@ -1,9 +1,9 @@
 // The command's part in writing its target during an agent's download; see agent/target_channel.h.
 #pragma once
 
-#include "agent/copy_out.h"
+#include "client/copy_out.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 
 // A smaller content is copied after its download, which takes no longer than setting this up.
 inline constexpr std::uint64_t kMinEarlyCopyBytes = std::uint64_t{16} * 1024 * 1024;
@@ -29,4 +29,4 @@ Result<EarlyCopy> serve_only_copy(const engine::Target& target, const PartPatter
                                   const RequestSpace& request_space, const ConnectTarget& connect,
                                   const std::stop_token& stop);
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

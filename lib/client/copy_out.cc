@@ -1,4 +1,4 @@
-#include "agent/copy_out.h"
+#include "client/copy_out.h"
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -26,7 +26,7 @@
 #include "storage/download/place.h"
 #include "storage/files/file_set.h"
 
-namespace p2p::agent {
+namespace p2p::client {
 namespace {
 
 // Enough to hide the hashing behind the writes, which a file system serialises for each file.
@@ -106,7 +106,7 @@ Status copy_chunks(const CopyOut& job, const Bitfield& chunks, ChunkWriter& targ
       if (stop.stop_requested()) return false;
       block.resize(layout.length_of(chunk));
       Status copied = source.read(chunk, block);
-      if (copied) copied = target.write_chunk(chunk, block);
+      copied = copied ? target.write_chunk(chunk, block) : copied.error().on(Side::kStore);
       const std::lock_guard lock(mutex);
       if (outcome) outcome = copied;
       return outcome.has_value();
@@ -200,7 +200,7 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
   if (job.target.copy != CopyMode::kCopy && obstacle == nullptr && job.written.none()) {
     Result<CopyMode> shared = share(is_auto ? CopyMode::kClone : job.target.copy);
     if (shared) return shared;
-    if (shared.error().code == ErrorCode::kCorrupt)
+    if (shared.error().code == ErrorCode::kCorrupt || shared.error().cause == Cause::kNotFound)
       net::log_warn(shared.error().message + "; copying the content through the agent instead");
     else if (!is_auto || shared.error().code != ErrorCode::kUsage)
       return shared;
@@ -321,4 +321,4 @@ Status check_target(const engine::Target& target, const engine::FetchProgress* k
   return Store::check_place(path, manifest.root, target.overwrite);
 }
 
-}  // namespace p2p::agent
+}  // namespace p2p::client

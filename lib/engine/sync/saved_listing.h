@@ -1,0 +1,24 @@
+// The listing of a mounted bucket, in the folder of its cache entry. With it, a mount shows the
+// same objects after a restart of its engine, whatever has changed in the bucket.
+#pragma once
+
+#include <memory>
+#include <vector>
+
+#include "origin/listing.h"
+
+namespace p2p::engine {
+
+class Cache;
+class Catalog;
+
+// Does nothing for other origins, or for null. A failure is only logged.
+void save_listing(Cache& cache, const ContentId& content,
+                  std::shared_ptr<const origin::Listing> listing);
+// Replaces the objects by the saved ones, if the entry has any. Blocks.
+Status load_listing(const Catalog& catalog, const ContentId& content, origin::Listing& listing);
+
+Bytes encode_listed_objects(const std::vector<origin::Object>& objects);
+Result<std::vector<origin::Object>> decode_listed_objects(ByteView bytes);
+
+}  // namespace p2p::engine

@@ -1,0 +1,1 @@
+p2p_test(client mount_cache_test.cc)
