@@ -32,11 +32,11 @@ if(P2P_SANITIZE STREQUAL "address,undefined")
 endif()
 
 # Sanitizers make some tests twenty times as slow.
-set(P2P_TEST_TIMEOUT 120)
-set(P2P_PYTHON_TIMEOUT 300)
+set(P2P_TEST_TIMEOUT 600)
+set(P2P_PYTHON_TIMEOUT 1200)
 if(P2P_SANITIZE)
-  set(P2P_TEST_TIMEOUT 1200)
-  set(P2P_PYTHON_TIMEOUT 1200)
+  set(P2P_TEST_TIMEOUT 2400)
+  set(P2P_PYTHON_TIMEOUT 3600)
 endif()
 
 # Two labels choose what runs. `./dev test quick` leaves out `slow`, and `./dev test` leaves out `extended`.

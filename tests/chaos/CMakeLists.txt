@@ -11,8 +11,8 @@ endfunction()
 if(P2P_SANITIZE)
   add_chaos_test("fixed seeds" "" 3600 --seed 1 --steps 2850 --jobs 6)
 else()
-  add_chaos_test("fixed seeds" extended 1200 --seed 1 --jobs 8)
-  add_chaos_test("six of the fixed seeds" "" 1200 --seed 9 --steps 900 --jobs 6)
+  add_chaos_test("fixed seeds" extended 2400 --seed 1 --jobs 8)
+  add_chaos_test("six of the fixed seeds" "" 2400 --seed 9 --steps 900 --jobs 6)
 endif()
 
 # Reports the steps that the fixed seeds have to leave out on this machine.

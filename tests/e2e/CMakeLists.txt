@@ -157,6 +157,9 @@ set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_O
 # These start a browser, which times out beside the chaos test; see tests/chaos/CMakeLists.txt.
 set_tests_properties("e2e: page" "e2e: names_elsewhere" "e2e: orders Visibility" PROPERTIES RESOURCE_LOCK autogroups)
 
+# These compute most of the time: in Chromium, in Ansible, or to upload and hash the binary.
+set_tests_properties("e2e: page" "e2e: service_store Service" "e2e: cp Targets" "e2e: cp Permissions" PROPERTIES PROCESSORS ${P2P_CORE})
+
 # Redis must build a reply of 320 MB within the tracker's timeout, which it cannot among seven sanitized tests.
 if(P2P_SANITIZE)
   set_tests_properties("e2e: store" PROPERTIES PROCESSORS ${P2P_CORE})

@@ -7,6 +7,8 @@ from typing import TypeVar
 
 # Nothing here takes longer than seconds; a run that hits this hangs.
 DEADLINE = float(os.environ.get("P2P_DEADLINE", "60"))
+# For a whole script, or a program that computes for long, such as Ansible or Chromium. Beside other tests, these take minutes.
+LONG_DEADLINE = 15 * DEADLINE
 
 Value = TypeVar("Value")
 

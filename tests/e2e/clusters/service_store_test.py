@@ -9,6 +9,7 @@ import unittest
 
 from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, EndToEnd
+from tests.kit.waiting import LONG_DEADLINE
 
 DEPLOY = ROOT / "tools/deploy"
 UNIT = "/etc/systemd/system/p2p-agent.service"
@@ -38,7 +39,7 @@ agent="setpriv --reuid p2p --regid p2p --clear-groups env STATE_DIRECTORY=/var/l
 class Service(EndToEnd):
     def run_host(self, script):
         (self.folder / "systemctl").write_text(SYSTEMCTL)
-        done = subprocess.run(["unshare", "-mn", "bash", "-ec", HOST + script], cwd=self.folder, text=True, timeout=200,
+        done = subprocess.run(["unshare", "-mn", "bash", "-ec", HOST + script], cwd=self.folder, text=True, timeout=LONG_DEADLINE,
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               env={"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "BINARY": BINARY, "DEPLOY": DEPLOY})
         self.assertEqual(done.returncode, 0, done.stdout)

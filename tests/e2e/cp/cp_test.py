@@ -37,6 +37,8 @@ HOME=$home TMPDIR=$home/tmp XDG_STATE_HOME=$home/state XDG_CACHE_HOME=${CACHE:-$
 
 
 class Copies(EndToEnd):
+    compresses_binary = True  # costs a second of CPU time in each test
+
     def setUp(self):
         super().setUp()
         self.hosts = self.folder / "hosts"
@@ -50,7 +52,7 @@ class Copies(EndToEnd):
 
         # A sanitized binary has up to 200 MB, and compressing it would take most of each test's time.
         self.failing_gzip = self.folder / "no-gzip/gzip"
-        if is_sanitized(BINARY):
+        if is_sanitized(BINARY) or not self.compresses_binary:
             self.failing_gzip.parent.mkdir()
             self.failing_gzip.symlink_to("/bin/false")
             self.env["PATH"] = f"{self.failing_gzip.parent}:{self.env['PATH']}"
@@ -215,6 +217,8 @@ class Targets(Copies):
 
 
 class Habits(Copies):
+    compresses_binary = False
+
     def test_a_target_that_is_one_level_off_is_refused(self):
         self.said("-rpa", "model", "a:srv/")
         self.assertIn("Pass -T", self.said("model/", "a:srv/model/", "--update", code=USAGE))
@@ -341,6 +345,8 @@ class Habits(Copies):
 
 
 class Permissions(Copies):
+    compresses_binary = False
+
     @unittest.skipUnless(os.geteuid() == 0, "needs root")
     def test_the_group_of_a_replaced_file_gains_no_access(self):
         self.cp("model", "a:")
@@ -524,6 +530,8 @@ class Permissions(Copies):
 
 
 class Excludes(Copies):
+    compresses_binary = False
+
     def test_an_exclude_with_a_whole_path_deletes_nothing(self):
         result = self.random_file("hosts/a/model/results/one", 10)
         for start in ("~/model", self.source, self.hosts / "*/model"):

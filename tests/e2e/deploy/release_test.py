@@ -7,6 +7,7 @@ import unittest
 
 from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, EXISTS, FAILED, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process
+from tests.kit.waiting import LONG_DEADLINE
 
 DEPLOY = ROOT / "tools/deploy"
 
@@ -24,7 +25,7 @@ class Releases(EndToEnd):
 
     def script(self, name, *arguments, stdin=""):
         return subprocess.run([DEPLOY / name, *map(str, arguments)], env=self.env, cwd=self.folder, input=stdin,
-                              capture_output=True, text=True, timeout=60)
+                              capture_output=True, text=True, timeout=LONG_DEADLINE)
 
     def release(self, *arguments, code=OK, **options):
         done = self.script("release.sh", self.app, *arguments, **options)
@@ -98,7 +99,7 @@ class OnAHost(Releases):
         inside.mkdir()
         script = 'mount --bind "$1" "$2" && "$3" "$4" release "$5" --keep 1 && test -e "$2/precious"'
         done = subprocess.run(["unshare", "-rm", "sh", "-c", script, "sh", precious.parent, inside, DEPLOY / "release.sh",
-                               self.app, second], env=self.env, capture_output=True, text=True, timeout=60)
+                               self.app, second], env=self.env, capture_output=True, text=True, timeout=LONG_DEADLINE)
         self.assertEqual(done.returncode, OK, done.stderr)
         self.assertIn(f"{inside} is a mount point", done.stderr)
         self.assertEqual(self.current(), "1")
@@ -112,7 +113,7 @@ class OnAHost(Releases):
                     rm app/.records/*.stamps && ! cat /dev/zero >app/log && ! touch $(seq -f app/%g 99) &&
                     p2p deploy app rollback "$2" && test "$(cat app/current/number)" = 0"""
         done = subprocess.run(["unshare", "-rm", "sh", "-c", script, "sh", self.version(0)[1], self.version(1)[1]],
-                              env=self.env, cwd=self.folder, capture_output=True, text=True, timeout=60)
+                              env=self.env, cwd=self.folder, capture_output=True, text=True, timeout=LONG_DEADLINE)
         self.assertEqual(done.returncode, OK, done.stderr)
 
     def test_a_release_is_served_from_the_folder(self):

@@ -19,6 +19,7 @@ import urllib.request
 from tests.kit.harness import OK, USAGE, EndToEnd, Process
 from tests.kit.http_mock import MockHandler, MockServer
 from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE, LONG_DEADLINE
 
 NAME = "team/app"
 
@@ -47,7 +48,7 @@ class Asked(MockHandler):
         try:
             if not self.server.has_images:
                 raise urllib.error.HTTPError(self.path, 404, "not here", {}, io.BytesIO())
-            answer = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10)
+            answer = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=DEADLINE)
         except urllib.error.HTTPError as error:
             answer = error
         with answer:
@@ -101,7 +102,7 @@ class Setup(EndToEnd):
         return "\n".join(line for line in process.out if line is not None)
 
     def run_program(self, *words, **more):
-        return subprocess.run(list(map(str, words)), capture_output=True, text=True, timeout=60, **more)
+        return subprocess.run(list(map(str, words)), capture_output=True, text=True, timeout=LONG_DEADLINE, **more)
 
     def start_program(self, ready, *words):
         """Runs until the test ends. `ready` is a part of a line that it logs."""
@@ -122,7 +123,7 @@ class Setup(EndToEnd):
         answer = subprocess.run(["curl", "-sS", "--http2-prior-knowledge", "--unix-socket", self.folder / "c.sock", "-H",
                                  "content-type: application/grpc", "-H", "te: trailers", "--data-binary", "@-", "-D", "-",
                                  "-o", "/dev/null", "http://localhost/runtime.v1.ImageService/PullImage"],
-                                input=b"\0" + struct.pack(">I", len(message)) + message, capture_output=True, timeout=60)
+                                input=b"\0" + struct.pack(">I", len(message)) + message, capture_output=True, timeout=LONG_DEADLINE)
         return answer.stdout.decode().partition("grpc-status: ")[2].replace("\r\ngrpc-message:", "").strip()
 
     def start_registry(self, address):

@@ -13,7 +13,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, USAGE, make_certificate
 from tests.kit.saved_images import Layout, config_of, digest, docker_files, layer, tar
 from tests.kit.upstream import Upstream, request
-from tests.kit.waiting import DEADLINE, wait_until
+from tests.kit.waiting import LONG_DEADLINE, wait_until
 
 
 def setUpModule():
@@ -37,8 +37,8 @@ class Runtimes(Imports):
 
     def shell(self, script):
         podman = 'podman() { command podman --root $PWD/podman --storage-driver vfs --events-backend none --cgroup-manager cgroupfs "$@"; }; '
-        done = subprocess.run(["bash", "-o", "pipefail", "-ec", podman + script], cwd=self.folder, capture_output=True, text=True, timeout=DEADLINE,
-                              env={**self.publisher.env, "PATH": os.environ["PATH"], "HOME": str(self.folder)})
+        done = subprocess.run(["bash", "-o", "pipefail", "-ec", podman + script], cwd=self.folder, capture_output=True, text=True,
+                              timeout=LONG_DEADLINE, env={**self.publisher.env, "PATH": os.environ["PATH"], "HOME": str(self.folder)})
         self.assertEqual(done.returncode, 0, script + done.stderr)
         return done.stdout.strip()
 

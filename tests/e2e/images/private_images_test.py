@@ -13,7 +13,7 @@ from tests.e2e.upgrade.released_test import OLD, Versions, both_ways
 from tests.kit.harness import USAGE, make_certificate
 from tests.kit.ports import free_port
 from tests.kit.upstream import MANIFEST, Upstream, request, sha256, snapshot
-from tests.kit.waiting import DEADLINE, wait_until
+from tests.kit.waiting import LONG_DEADLINE, wait_until
 
 OPT_IN = ("--serve-private", "r.test")
 USER = "user:password"
@@ -237,7 +237,7 @@ class Containerd(Scenario):
 
         def pull(image, *flags):
             done = subprocess.run(["ctr", "--address", folder / "sock", "content", "fetch", "--hosts-dir", folder, *flags, f"r.test/{image}"],
-                                  env={**self.env, "no_proxy": "*"}, capture_output=True, text=True, timeout=DEADLINE)
+                                  env={**self.env, "no_proxy": "*"}, capture_output=True, text=True, timeout=LONG_DEADLINE)
             return done.stderr if done.returncode else {path.name for path in folder.glob("root/*/blobs/sha256/*")}
         return pull
 

@@ -11,7 +11,7 @@ import unittest
 
 from tests.kit.checkout import ROOT, python_command
 from tests.kit.harness import BINARY
-from tests.kit.waiting import DEADLINE
+from tests.kit.waiting import LONG_DEADLINE
 from tools.lab.bench import run as bench
 from tools.lab.cluster import busy_loads, comparison
 from tools.lab.cluster.network import SKIPPED
@@ -54,7 +54,7 @@ class Runs(unittest.TestCase):
                    "--rounds=1", "--hosts=2", "--contents=2", "--mib=0.5"]
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.addCleanup(process.terminate)
-        out, err = process.communicate(timeout=DEADLINE)
+        out, err = process.communicate(timeout=LONG_DEADLINE)
         if process.returncode == SKIPPED:
             self.skipTest(err.strip())
         self.assertEqual([*self.folder.glob("p2plab-*"), *pathlib.Path("/run/netns").glob(f"p2plab-{process.pid}-*")], [])

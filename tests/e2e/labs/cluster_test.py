@@ -11,7 +11,7 @@ import unittest
 
 from tests.kit.checkout import ROOT, python_command
 from tests.kit.harness import BINARY
-from tests.kit.waiting import DEADLINE
+from tests.kit.waiting import LONG_DEADLINE
 from tools.lab.cluster import scenario
 
 TOOL = ROOT / "tools/lab/cluster/cluster.py"
@@ -115,7 +115,7 @@ class Lab(unittest.TestCase):
         return process
 
     def end(self, process):
-        out, err = process.communicate(timeout=DEADLINE)
+        out, err = process.communicate(timeout=LONG_DEADLINE)
         if process.returncode == SKIPPED:
             self.skipTest(err.strip())
         return out, err

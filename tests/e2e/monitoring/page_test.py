@@ -11,6 +11,7 @@ from tests.e2e.replicas.replicas_images_test import Registry
 from tests.e2e.support import browser
 from tests.kit.harness import OK, EndToEnd, Proxy
 from tests.kit.ports import free_port
+from tests.kit.waiting import DEADLINE
 
 # Where pictures of the page go, for a person to look at; none by default.
 SHOTS = os.environ.get("P2P_PAGE_SHOTS")
@@ -83,7 +84,7 @@ class PageTest(EndToEnd):
         self.browser.open(f"http://127.0.0.1:{self.port}/{path}")
 
     def api(self, path):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/api/{path}", timeout=20) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/api/{path}", timeout=DEADLINE) as answer:
             return json.loads(answer.read())
 
     def shot(self, name):
@@ -320,7 +321,7 @@ class PageTest(EndToEnd):
 
     def test_nothing_but_its_own_files_may_be_loaded(self):
         self.tracker_with_page()
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/", timeout=20) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/", timeout=DEADLINE) as answer:
             policy = answer.headers["Content-Security-Policy"]
         self.assertIn("default-src 'none'", policy)
         self.assertNotIn("unsafe", policy)

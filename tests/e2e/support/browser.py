@@ -11,9 +11,10 @@ import time
 import urllib.request
 
 from tests.kit.ports import free_port
-from tests.kit.waiting import DEADLINE
+from tests.kit.waiting import DEADLINE, LONG_DEADLINE
 
 BROWSER = "chromium-headless-shell"  # starts with half the CPU time of the full browser
+PAGE_DEADLINE = 4 * DEADLINE  # for a condition, which may need a transfer and several redraws
 FLAGS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--hide-scrollbars", "--disable-dev-shm-usage"]
 
@@ -46,7 +47,7 @@ class Browser:
         self.session = f"/session/{made['sessionId']}"
 
     def _wait_for_driver(self):
-        end = time.monotonic() + DEADLINE
+        end = time.monotonic() + LONG_DEADLINE
         while True:
             try:
                 if self._call("GET", "/status")["ready"]:
@@ -60,7 +61,7 @@ class Browser:
         request = urllib.request.Request(f"http://127.0.0.1:{self.port}{path}", method=method,
                                          data=None if body is None else json.dumps(body).encode(),
                                          headers={"Content-Type": "application/json"})
-        with urllib.request.urlopen(request, timeout=DEADLINE) as answer:
+        with urllib.request.urlopen(request, timeout=LONG_DEADLINE) as answer:
             return json.loads(answer.read())["value"]
 
     def _tell(self, name, **parameters):
@@ -80,7 +81,7 @@ class Browser:
 
     def wait_until(self, script, *arguments):
         """What the script returns, once that is true."""
-        end = time.monotonic() + DEADLINE
+        end = time.monotonic() + PAGE_DEADLINE
         while not (value := self.run(script, *arguments)):
             if time.monotonic() > end:
                 raise AssertionError(f"never true: {script}; the page says: {self.text()}")

@@ -8,6 +8,7 @@ import unittest
 
 from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, EndToEnd
+from tests.kit.waiting import LONG_DEADLINE
 
 # `beside NAME HERE THERE` makes a host on a cable of its own, with these addresses at its ends. $NAME runs a command there.
 CLUSTER = r"""
@@ -40,7 +41,7 @@ class Addresses(EndToEnd):
         done = subprocess.run(["unshare", "-rmn", "bash", "-ec",
                                "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT; ip link set lo up; interface() { ip link add $1 type bridge; "
                                "ip addr add $2 dev $1; ip link set $1 up; }; " + script],
-                              capture_output=True, text=True, cwd=self.folder, timeout=100,
+                              capture_output=True, text=True, cwd=self.folder, timeout=LONG_DEADLINE,
                               env={**self.env, "P2P": BINARY, "P2P_NO_AGENT": "1", "PATH": os.environ["PATH"]})
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return done.stdout + done.stderr
