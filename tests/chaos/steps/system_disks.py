@@ -2,6 +2,7 @@
 
 import contextlib
 import shutil
+import signal
 import subprocess
 
 from tests.chaos.data import CHUNK, CONTENTS, FOLDERS, noise, remove, write_tree
@@ -10,8 +11,9 @@ from tests.chaos.plan import YES_NO, step
 from tests.chaos.processes import Daemon
 from tests.chaos.steps.fetch import check_target
 from tests.chaos.steps.only_copies import small_disk
-from tests.chaos.steps.prefixes import can_fetch
-from tests.chaos.verdict import LIVENESS, SILENT, check, eventually, require
+from tests.chaos.steps.prefixes import Bucket, can_fetch
+from tests.chaos.verdict import DEADLINE, LIVENESS, SILENT, check, eventually, require
+from tests.kit.harness import OK
 
 
 @contextlib.contextmanager
@@ -21,7 +23,7 @@ def running(host, arguments, ready, launcher=()):
     daemon.start()
     host.launcher = []
     try:
-        yield
+        yield daemon
         check(daemon.process.code is None, LIVENESS, "a daemon ends by itself", daemon.process)
     finally:
         daemon.stop()
@@ -45,6 +47,31 @@ def fetch_past_small_store(world, item, command, part):
     tree = {"main.bin": CONTENTS[item]["main.bin"]} if part == "yes" else CONTENTS[item]
     check_target(host, process, target if command == "fetch" else (target / "current").resolve(), [tree], "a small store")
     check(not must or "only to the target" in process.err, SILENT, "a fetch skips the store silently", process)
+    remove(target)
+
+
+@step(0.4, ending=("kill", "term"), part=YES_NO)
+def restart_agent_of_small_store(world, ending, part):
+    """The agent restarts during a fetch that has skipped its store. The fetch runs only once, since it must retry by itself."""
+    require(not world.outsider.released and world.model.keys_settled())
+    host = world.new_host()
+    target = host.disk / "got"
+    with own_agent(host, "--max-size", CHUNK // 2) as agent, \
+            contextlib.closing(Bucket(world, {"a.bin": 3 * CHUNK, "b.bin": 3 * CHUNK, "log": 100})) as bucket:
+        host.env |= bucket.variables
+        bucket.hold_at(2 * CHUNK)
+        process = host.start("fetch", bucket.source, "-o", target, *["--only", "*.bin"] * (part == "yes"), "--patience", DEADLINE)
+        eventually(lambda: bucket.holding.is_set() or process.code is not None)
+
+        agent.stop(signal.SIGKILL if ending == "kill" else signal.SIGTERM)
+        bucket.release()
+        agent.start()
+        host.check_exit(process.finish(DEADLINE))
+
+    world.model.required += 1
+    check(process.code == OK, LIVENESS, "an agent's restart fails a fetch that has skipped the store", process)
+    tree = {name: data for name, data in bucket.tree().items() if part == "no" or name.endswith(".bin")}
+    check_target(host, process, target, [tree], "a small store")
     remove(target)
 
 
