@@ -28,8 +28,10 @@ add_library(p2p_release STATIC
   publisher_key.cc
   records.cc
   reference_rules.cc
+  release_check.cc
   release_seeder.cc
   releases_folder.cc
+  shared_paths.cc
   shell_command.cc
 )
 target_link_libraries(p2p_release PUBLIC p2p_release_core p2p_client)

@@ -12,6 +12,7 @@
 #include "net/log.h"
 #include "os/remove_tree.h"
 #include "os/state_file.h"
+#include "release/release_check.h"
 #include "storage/download/part_record.h"
 
 namespace p2p::release {
@@ -19,6 +20,8 @@ namespace {
 
 // Two cover the fix for a bad release.
 constexpr std::size_t kReusedReleases = 2;
+// A rollback must not wait long for peers while it has a usable copy.
+constexpr Duration kRestoreTimeout = std::chrono::seconds(5);
 
 // Returns zeros for what cannot be read, such as a file of mode 0000. That is safe, since all
 // reused data is verified.
@@ -91,7 +94,10 @@ Deployment::Deployment(net::Loop& loop, net::JobThreads& thread, ReleasesFolder 
 }
 
 Deployment::~Deployment() {
-  command_.reset();
+  if (command_) {
+    command_.reset();
+    thread_.post(std::bind_front(record_hook_changes, folder_, id_));
+  }
   thread_.post([lock = lock_] { *lock = Fd(); });
 }
 
@@ -101,11 +107,12 @@ void Deployment::install(const Link& link) {
 }
 
 void Deployment::prefetch(const Link& link) {
-  is_prefetch_ = true;
+  goal_ = Goal::kPrefetch;
   install(link);
 }
 
 void Deployment::roll_back(const ContentId& bad) {
+  goal_ = Goal::kRollBack;
   options_.prune = false;
   if (!folder_.exists())
     return finish(
@@ -128,30 +135,24 @@ Status Deployment::on_disk(std::function<Status(ReleasesFolder&)> job,
 
 Status Deployment::begin_install(const Link& link) {
   P2P_TRY(path_exists(folder_.path_of(id_)));  // has() assumes so if it cannot tell
+  replaced_ = folder_.current();
+  if (replaced_ == id_) {
+    const std::vector<ContentId> previous = folder_.previous().value_or({});
+    replaced_ = previous.empty() ? std::nullopt : std::optional(previous.back());
+  }
+
   // Fetching a part again verifies it.
   if (!folder_.has(id_) && (!has_part(folder_.path_of(id_), options_.part) ||
                             (!options_.restores && has_suspect_files(folder_, id_))))
     return fetch(link);
-  if (is_prefetch_) return on_staged();
+  if (goal_ == Goal::kPrefetch) return on_staged();
   if (folder_.current() != id_)
     return verify([this, link](const Status& intact) {
       return intact ? on_staged() : repair(link, intact.error());
     });
-  const auto keep_current = [this](const Status& intact) -> Status {
-    // A repair would take the files from a running application.
-    if (!intact) {
-      const Error corrupt = intact.error().reworded(
-          "the current release is corrupt: ", intact.error().message,
-          ". To repair it, run `p2p fetch LINK --update -o ", folder_.path_of(id_).string(), "`");
-      // A follower must go on following, and its checks tell whether the application works.
-      if (!options_.restores) return corrupt;
-      net::log_warn(corrupt.message);
-    }
-    if (!options_.command.empty() && folder_.is_command_pending()) return run_command();
-    restore_pins([this] { finish(Outcome::kUnchanged); });
-    return {};
-  };
-  if (has_suspect_files(folder_, id_)) return verify(keep_current);
+
+  if (has_suspect_files(folder_, id_))
+    return verify(std::bind_front(&Deployment::keep_current, this));
   // Applications write into their releases, so this is no failure.
   if (!options_.restores && has_changed_files(folder_, id_))
     net::log_warn("files of the current release ", id_.short_hex(),
@@ -160,21 +161,43 @@ Status Deployment::begin_install(const Link& link) {
   return keep_current({});
 }
 
+Status Deployment::keep_current(const Status& intact) {
+  // A follower must go on following, and its checks tell whether the application works.
+  const auto tolerate = [this](const Status& status) {
+    if (status || !options_.restores) return status;
+    net::log_warn(status.error().message);
+    return Status();
+  };
+  // A repair would take the files from a running application.
+  if (!intact)
+    P2P_TRY(tolerate(intact.error().reworded(
+        "the current release is corrupt: ", intact.error().message,
+        ". To repair it, run `p2p fetch LINK --update -o ", folder_.path_of(id_).string(), "`")));
+
+  return link_shared([this, tolerate](const Status& linked) -> Status {
+    P2P_TRY(tolerate(linked));
+    if (!options_.command.empty() && folder_.is_command_pending()) return run_command();
+    restore_pins([this] { finish(Outcome::kUnchanged); });
+    return {};
+  });
+}
+
 Status Deployment::begin_roll_back(const ContentId& bad) {
   if (folder_.current() != bad) {
     finish(Outcome::kUnchanged);
     return {};
   }
   P2P_ASSIGN(const std::vector<ContentId> previous, folder_.previous());
-  if (!previous.empty()) id_ = previous.back();
+  if (previous.empty()) return switch_current();  // it has the error
+  id_ = previous.back();
+  replaced_ = bad;
+
   return verify([this](const Status& intact) -> Status {
     if (!intact)
       return intact.error().reworded("the previous release is corrupt: ", intact.error().message,
                                      ". Release ", id_.hex(), " again to repair it, or remove ",
                                      folder_.manifest_of(id_).string(), " to use it as it is");
-    return on_disk([has_command = !options_.command.empty()](
-                       ReleasesFolder& folder) { return folder.roll_back(has_command); },
-                   [this] { return run_command(); });
+    return prepare();
   });
 }
 
@@ -189,8 +212,9 @@ Status Deployment::verify(std::function<Status(const Status&)> then) {
                    return fail_unless(then(checked ? Status() : checked.error()));
                  const std::string change =
                      "was modified after its installation, at or after " + (*checked)->string();
-                 is_only_rewritten_ = options_.restores;
-                 if (options_.restores) return fail_unless(then(corrupt_error("it " + change)));
+                 // A new copy would lack what `before` has made.
+                 is_only_rewritten_ = options_.restores && options_.before.empty();
+                 if (is_only_rewritten_) return fail_unless(then(corrupt_error("it " + change)));
                  net::log_warn("release ", id_.short_hex(), " ", change, "; the changes are kept");
                  fail_unless(then({}));
                }));
@@ -208,7 +232,7 @@ Status Deployment::fetch(const Link& link) {
   P2P_ASSIGN(const std::vector<ContentId> kept, folder_.kept());
   std::vector<std::filesystem::path> latest(std::min(kept.size(), kReusedReleases));
   for (std::size_t i = 0; i < latest.size(); ++i)
-    latest[i] = folder_.path_of(kept[kept.size() - 1 - i]);
+    latest[i] = folder_.served_path(kept[kept.size() - 1 - i]);
   if (!damaged_.empty()) latest = {damaged_};
 
   client::Job job = backend_.job_for(link);
@@ -216,6 +240,9 @@ Status Deployment::fetch(const Link& link) {
   request.part = options_.part;
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
   request.timeout = options_.timeout;
+  if (is_only_rewritten_ &&
+      (request.timeout == Duration::zero() || request.timeout > kRestoreTimeout))
+    request.timeout = kRestoreTimeout;
   request.older = older_versions(options_.older, std::move(latest));
   // An agent of an earlier version finds older versions in its store, by their name.
   if (backend_.uses_agent && !client::AgentEngine::supports(*backend_.agent, request))
@@ -224,7 +251,9 @@ Status Deployment::fetch(const Link& link) {
   engine::Events events;
   events.on_progress = events_.on_progress;
   events.on_waiting = events_.on_waiting;
-  events.on_complete = [this](const engine::FetchProgress& progress) { on_fetched(progress); };
+  events.on_complete = [this](const engine::FetchProgress& progress) {
+    fail_unless(on_fetched(progress));
+  };
   // A handle that was passed on may fail later, which is not a failure of the deployment.
   events.on_failed = lifetime_.guard([this](const Error& why) {
     if (fetch_) fail_unless(on_fetch_failed(why));
@@ -248,18 +277,26 @@ engine::Routes Deployment::routes_for(const client::Job& job) {
   return routes;
 }
 
-void Deployment::on_fetched(const engine::FetchProgress& progress) {
+Status Deployment::on_fetched(const engine::FetchProgress& progress) {
   fetched_ = std::move(fetch_);
-  thread_.post(
-      [folder = folder_, id = id_, manifest = fetched_->manifest()] {
-        if (manifest && folder.has(id)) record_installation(folder, id, manifest);
-      },
-      lifetime_.guard([this, progress] {
-        auto handle = std::move(fetched_);
-        const bool is_stored = handle->route() == engine::Route::kStore;
-        if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
-        is_stored ? pin() : fail_unless(on_staged());
-      }));
+  using enum ReleasesFolder::Before;
+  const auto record =
+      [id = id_, manifest = fetched_->manifest(),
+       before = options_.before.empty() ? kUnused : kPending](ReleasesFolder& folder) -> Status {
+    // An earlier folder of this release may have left its records.
+    const Status marked = folder.set_before(id, before);
+    if (manifest && folder.has(id)) record_installation(folder, id, manifest);
+    return marked ? remove_tree(folder.published_copy(id)) : marked;
+  };
+
+  return on_disk(record, [this, progress] {
+    auto handle = std::move(fetched_);
+    const bool is_stored = handle->route() == engine::Route::kStore;
+    if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
+    if (!is_stored) return on_staged();
+    pin();
+    return Status();
+  });
 }
 
 Status Deployment::on_fetch_failed(const Error& why) {
@@ -333,22 +370,62 @@ void Deployment::pin() {
 }
 
 Status Deployment::on_staged() {
-  if (!is_prefetch_ && !events_.on_staged) return switch_current();
-  is_prefetch_ ? prune() : events_.on_staged();
+  if (goal_ == Goal::kInstall && !events_.on_staged) return prepare();
+  goal_ == Goal::kPrefetch ? prune() : events_.on_staged();
   return {};
 }
 
 void Deployment::resume() {
   std::error_code ignored;
   fail_unless(std::filesystem::exists(folder_.path_of(id_), ignored)
-                  ? switch_current()
+                  ? prepare()
                   : io_error(folder_.path_of(id_).string() + " was removed before the switch"));
+}
+
+Status Deployment::link_shared(std::function<Status(const Status&)> then) {
+  if (options_.shared.empty()) return then({});
+  run_job(
+      thread_,
+      [folder = folder_, id = id_, paths = options_.shared]() mutable {
+        return link_shared_paths(folder, id, paths);
+      },
+      lifetime_.guard(
+          [this, then = std::move(then), served = folder_.served_path(id_)](const Status& linked) {
+            if (events_.on_moved && folder_.served_path(id_) != served) events_.on_moved(id_);
+            fail_unless(then(linked));
+          }));
+  return {};
+}
+
+Status Deployment::prepare() {
+  return link_shared([this](const Status& linked) {
+    has_failed_to_link_ = !linked;
+    return linked ? run_before() : linked;
+  });
+}
+
+Status Deployment::run_before() {
+  P2P_ASSIGN(const bool is_needed, options_.before.empty() ? false : folder_.needs_before(id_));
+  if (!is_needed) return switch_current();
+
+  // A release may be a single file.
+  constexpr char kEnter[] =
+      R"(cd "$P2P_RELEASE_PATH" 2>/dev/null || { test -f "$P2P_RELEASE_PATH" && cd "${P2P_RELEASE_PATH%/*}"; } || exit; )";
+  const auto mark_done = [id = id_](ReleasesFolder& folder) {
+    return folder.set_before(id, ReleasesFolder::Before::kDone);
+  };
+  return run_hook(
+      kEnter + options_.before,
+      id_.hex() + " is not current, since its --before command failed: " + options_.before,
+      [this, mark_done] { return on_disk(mark_done, [this] { return switch_current(); }); });
 }
 
 Status Deployment::switch_current() {
   return on_disk(
-      [id = id_, how = options_](ReleasesFolder& folder) {
-        return folder.switch_to(id, how.keep, !how.command.empty(), how.retain);
+      [id = id_, how = options_, goal = goal_](ReleasesFolder& folder) {
+        const bool has_command = !how.command.empty();
+        return goal == Goal::kRollBack ? folder.roll_back(has_command)
+                                       : folder.switch_to(id, how.keep, has_command, how.retain);
       },
       [this] { return run_command(); });
 }
@@ -358,24 +435,42 @@ Status Deployment::run_command() {
     prune();
     return {};
   }
+
   if (events_.on_command) events_.on_command();
-  command_.emplace(loop_, thread_, options_.command_options,
-                   [this](const CommandResult& result) { fail_unless(on_command_end(result)); });
-  return command_->start(options_.command);
+  return run_hook(options_.command,
+                  id_.hex() + " is now current, but its command failed: " + options_.command,
+                  [this]() -> Status {
+                    P2P_TRY(folder_.mark_command_done());
+                    prune();
+                    return {};
+                  });
 }
 
-Status Deployment::on_command_end(const CommandResult& result) {
-  if (!result.has_succeeded()) {
+Status Deployment::run_hook(const std::string& script, std::string failure,
+                            std::function<Status()> then) {
+  CommandOptions how = options_.command_options;
+  // A follower has set these from its memory, together with the releases' numbers.
+  how.child.environment.try_emplace("P2P_RELEASE_PATH", folder_.path_of(id_));
+  how.child.environment.try_emplace("P2P_PREVIOUS_RELEASE_PATH",
+                                    replaced_ ? folder_.path_of(*replaced_) : "");
+
+  const auto on_end = [this, failure = std::move(failure),
+                       then = std::move(then)](const CommandResult& result) -> Status {
+    command_.reset();
+    if (result.has_succeeded()) return then();
+
     failed_command_ = result;
-    return io_error(id_.hex(), " is now current, but its command failed: ", options_.command, " (",
+    return io_error(failure, " (",
                     result.exit_code
                         ? absl::StrCat("exit code ", *result.exit_code)
                         : "timed out after " + format_duration(options_.command_options.timeout),
                     ")");
-  }
-  P2P_TRY(folder_.mark_command_done());
-  prune();
-  return {};
+  };
+  command_.emplace(loop_, thread_, std::move(how), [this, on_end](const CommandResult& result) {
+    thread_.post(std::bind_front(record_hook_changes, folder_, id_),
+                 lifetime_.guard([this, on_end, result] { fail_unless(on_end(result)); }));
+  });
+  return command_->start(script);
 }
 
 // Failures from here on are warnings: the next deployment tries again.
@@ -384,7 +479,7 @@ void Deployment::prune() {
     auto obsolete = folder_.obsolete();
     obsolete ? obsolete_.swap(*obsolete) : net::log_warn(obsolete.error().message);
   }
-  if (is_prefetch_) obsolete_.erase(id_);
+  if (goal_ == Goal::kPrefetch) obsolete_.erase(id_);
   restore_pins([this] { prune_next(); });
 }
 
@@ -412,7 +507,8 @@ void Deployment::pin_next(const std::function<void()>& then) {
 }
 
 void Deployment::prune_next() {
-  if (obsolete_.empty()) return finish(is_prefetch_ ? Outcome::kUnchanged : Outcome::kSwitched);
+  if (obsolete_.empty())
+    return finish(goal_ == Goal::kPrefetch ? Outcome::kUnchanged : Outcome::kSwitched);
   const ContentId id = obsolete_.extract(obsolete_.begin()).value();
   set_pinned(id, false, [this, id](const auto& unpinned) {
     // The files make the next deployment try again. These two errors mean that there is no pin to

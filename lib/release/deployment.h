@@ -1,9 +1,10 @@
 // Deployment: one change of a ReleasesFolder, made under its lock.
 //
-//   install     fetch or verify, pin, switch, run the command, remove old releases
+//   install     fetch or verify, pin, prepare, switch, run the command, remove old releases
 //   prefetch    fetch, pin, remove earlier prefetches
-//   roll back   verify, switch, run the command
+//   roll back   verify, prepare, switch, run the command
 //
+// To prepare is to link the shared paths, and then to run `before` unless it has succeeded there.
 // It may be destroyed or killed at any point; repeating the change completes it.
 #pragma once
 
@@ -20,6 +21,7 @@
 #include "os/child_process.h"
 #include "release/backend.h"
 #include "release/releases_folder.h"
+#include "release/shared_paths.h"
 #include "release/shell_command.h"
 
 namespace p2p::release {
@@ -29,10 +31,12 @@ namespace p2p::release {
 inline constexpr Duration kFolderJobsTimeout = kChildGracePeriod + net::kLastJobsTime;
 
 struct DeployOptions {
-  std::size_t keep = 3;  // including the current release
-  bool prune = true;     // false leaves the removal of old releases to a later deployment
-  std::string command;   // run by sh after a switch
-  CommandOptions command_options;
+  std::size_t keep = 3;            // including the current release
+  bool prune = true;               // false leaves the removal of old releases to a later deployment
+  std::string command;             // run by sh after a switch
+  std::string before;              // run by sh in the release, before the switch
+  CommandOptions command_options;  // of both
+  std::vector<SharedPath> shared;
   std::vector<ContentId> retain;  // kept and pinned, whatever `keep` says
   // A kept release whose files were rewritten is fetched again, and used as it is only if that
   // fails.
@@ -58,6 +62,8 @@ struct DeployEvents {
   std::function<void(const Result<Outcome>&)> on_done;
   // The files of this content are about to be fetched or removed: close any handle on them.
   std::function<void(const ContentId&)> on_invalidate = nullptr;
+  // The release is to be served from ReleasesFolder::served_path(), which has changed.
+  std::function<void(const ContentId&)> on_moved = nullptr;
   // Passes on the handle of the completed fetch, which serves the release while it is held.
   std::function<void(std::unique_ptr<engine::Handle>, const engine::FetchProgress&)> on_fetched =
       nullptr;
@@ -84,8 +90,9 @@ class Deployment {
   void resume();
   void set_retained(std::vector<ContentId> contents) { options_.retain = std::move(contents); }
 
-  bool has_started_command() const { return command_.has_value(); }
-  // After on_done with an error: the switch happened, but the command did not succeed.
+  bool is_running_hook() const { return command_.has_value(); }
+  bool has_failed_to_link() const { return has_failed_to_link_; }
+  // After on_done with an error: the hook before or after the switch did not succeed.
   const std::optional<CommandResult>& failed_command() const { return failed_command_; }
 
  private:
@@ -97,15 +104,20 @@ class Deployment {
   Status repair(const Link& link, const Error& damage);
   Status fetch(const Link& link);
   engine::Routes routes_for(const client::Job& job);
-  void on_fetched(const engine::FetchProgress& progress);
+  Status on_fetched(const engine::FetchProgress& progress);
   Status on_fetch_failed(const Error& why);
   Status free_space(const Error& why, const std::function<void(bool has_freed)>& done);
   void undo_unpinning(const std::function<void()>& then);
   void pin();
   Status on_staged();
+  Status keep_current(const Status& intact);
+  Status link_shared(std::function<Status(const Status& linked)> then);
+  Status prepare();
+  Status run_before();
   Status switch_current();
   Status run_command();
-  Status on_command_end(const CommandResult& result);
+  // `failure` begins the error if the hook fails.
+  Status run_hook(const std::string& script, std::string failure, std::function<Status()> then);
   void prune();
   void restore_pins(const std::function<void()>& then);
   void pin_next(const std::function<void()>& then);
@@ -127,15 +139,18 @@ class Deployment {
   DeployEvents events_;
   const std::shared_ptr<Fd> lock_ = std::make_shared<Fd>();  // used only on `thread_`
   ContentId id_;
-  bool is_prefetch_ = false;
-  std::filesystem::path damaged_;  // the release, while it is fetched again
+  enum class Goal { kInstall, kPrefetch, kRollBack };
+  Goal goal_ = Goal::kInstall;
+  std::optional<ContentId> replaced_;  // the release that was current before `id_`
+  std::filesystem::path damaged_;      // the release, while it is fetched again
   std::unique_ptr<engine::AttemptDriver> fetch_, fetched_;
   std::optional<client::AgentEngine> agent_;
-  bool is_only_rewritten_ = false;  // `damaged_` is usable
-  std::set<ContentId> unpinned_;    // to free space
-  std::set<ContentId> ended_pins_;  // those of them that had a pin, and are in the folder
-  std::optional<ShellCommand> command_;
+  bool is_only_rewritten_ = false;       // `damaged_` is usable
+  std::set<ContentId> unpinned_;         // to free space
+  std::set<ContentId> ended_pins_;       // those of them that had a pin, and are in the folder
+  std::optional<ShellCommand> command_;  // while a hook runs
   std::optional<CommandResult> failed_command_;
+  bool has_failed_to_link_ = false;
   std::set<ContentId> obsolete_, lacking_pins_;
   net::Lifetime lifetime_;
 };

@@ -271,6 +271,7 @@ void Follower::start_deployment(std::function<void(const Result<Outcome>&)> on_d
   options.retain = retained();
   DeployEvents events{std::move(on_done)};
   events.on_invalidate = [this](const ContentId& content) { seeder_->close(content); };
+  events.on_moved = [this](const ContentId& content) { seeder_->reopen(content); };
   events.on_fetched = [this](std::unique_ptr<engine::Handle> handle,
                              const engine::FetchProgress& progress) {
     net::log_info("fetched ", progress.name, ": ", format_bytes(progress.bytes_total), " in ",
@@ -296,7 +297,10 @@ void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) 
   if (!outcome) {
     net::log_warn(outcome.error().message);
     const std::optional<CommandResult>& command = deployment_->failed_command();
-    failure = command ? failure_of("command", *command) : Failure{summary_of(outcome.error())};
+    const char* const hook = folder_.releases.current() == id ? "command" : "--before command";
+    failure = command ? failure_of(hook, *command) : Failure{summary_of(outcome.error())};
+    if (deployment_->has_failed_to_link())
+      failure = {"its shared paths cannot be linked; see its log"};
   }
   deployment_.reset();
   seeder_->update(*newest_);

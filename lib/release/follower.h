@@ -63,7 +63,7 @@ class Follower {
 
   // Whether a tracker or member has responded since the start.
   bool has_reached_owner() const { return has_reached_owner_; }
-  bool is_running_command() const { return deployment_ && deployment_->has_started_command(); }
+  bool is_running_command() const { return deployment_ && deployment_->is_running_hook(); }
 
  private:
   SessionEvents session_events();

@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "net/log.h"
 #include "os/private_file.h"
+#include "release/release_check.h"
 
 namespace p2p::release {
 
@@ -30,6 +31,19 @@ void ReleaseSeeder::adopt(std::unique_ptr<engine::Handle> fetch, const VerifiedR
   if (!folder_.has(id)) return;  // a part, which only an agent serves
   entries_[id].fetch = std::move(fetch);
   serve(id, newest);
+}
+
+void ReleaseSeeder::reopen(const ContentId& id) {
+  const auto found = entries_.find(id);
+  if (found == entries_.end() || !found->second.release) return;
+
+  Entry& entry = found->second;
+  entry.fetch.reset();
+  entry.durable.reset();
+  // The engine forgets the old path in a task that the last handle posts as it closes.
+  loop_.post(lifetime_.guard([this, id] {
+    if (entries_.contains(id) && entries_[id].release) open(entries_[id]);
+  }));
 }
 
 void ReleaseSeeder::save_manifest(const engine::Handle& handle) {
@@ -57,10 +71,17 @@ std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const Verifi
 
 void ReleaseSeeder::forget_removed() {
   std::erase_if(entries_, [&](const auto& entry) { return !folder_.has(entry.first); });
+
+  // A release that is set aside comes back if its repair fails, and must be verified again.
+  const auto present = folder_.obsolete();
+  if (!present) return;
+  const auto is_gone = [&](const ContentId& id) {
+    return !folder_.has(id) && !present->contains(id);
+  };
   std::error_code failure, ignored;
   for (std::filesystem::directory_iterator file(folder_.records(), failure), end;
        !failure && file != end; file.increment(failure))
-    if (const auto id = id_of_hex<ContentId>(file->path().stem().string()); id && !folder_.has(*id))
+    if (const auto id = id_of_hex<ContentId>(file->path().stem().string()); id && is_gone(*id))
       std::filesystem::remove(file->path(), ignored);
 }
 
@@ -79,7 +100,7 @@ void ReleaseSeeder::serve(const ContentId& id, const VerifiedRecord& newest) {
 void ReleaseSeeder::open(Entry& entry) {
   const Release& release = *entry.release;
   client::Job job = backend_.job_for(release.link(link_));
-  job.request.link()->local_copy = {folder_.path_of(release.content), release.content_name,
+  job.request.link()->local_copy = {folder_.served_path(release.content), release.content_name,
                                     folder_.manifest_of(release.content)};
   engine::Events events;
   events.on_complete = [this, &entry](const engine::FetchProgress&) {

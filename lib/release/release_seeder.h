@@ -26,6 +26,8 @@ class ReleaseSeeder {
   void update(const VerifiedRecord& newest);
   // Holds the handle of a completed fetch until a durable one has replaced it.
   void adopt(std::unique_ptr<engine::Handle> fetch, const VerifiedRecord& newest);
+  // Serves the release from its new path.
+  void reopen(const ContentId& id);
   void close(const ContentId& id) { entries_.erase(id); }
 
  private:
@@ -51,6 +53,7 @@ class ReleaseSeeder {
   Backend backend_;
   NameLink link_;
   std::map<ContentId, Entry> entries_;
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::release

@@ -14,7 +14,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/hex_id.h"
-#include "crypto/digest.h"
 #include "crypto/keys.h"
 #include "net/log.h"
 #include "os/atomic_file.h"
@@ -22,9 +21,6 @@
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "storage/download/part_record.h"
-#include "storage/files/file_set.h"
-#include "storage/records/hash_record.h"
-#include "storage/records/suspects.h"
 
 namespace p2p::release {
 namespace {
@@ -35,6 +31,8 @@ constexpr const char* kCurrent = "current";
 constexpr const char* kNextCurrent = ".current.next";
 constexpr const char* kHistory = "history";
 constexpr const char* kCommandPending = ".then-pending";
+constexpr const char* kBeforePending = "before-pending";
+constexpr const char* kBeforeDone = "before-done";
 constexpr const char* kLock = ".lock";
 // Subject to the umask: several users of one group may deploy to a folder.
 constexpr mode_t kFileMode = 0666;
@@ -84,62 +82,6 @@ Status check_no_mount(const fs::path& entry) {
   return exists_error((entry / *mount).string() + " is a mount point; unmount it");
 }
 
-Digest record_key(const ContentId& id) { return Digest{id.bytes}; }
-
-void write_record(const fs::path& file, ByteView bytes) {
-  Status saved = make_folder(file.parent_path(), 0700);
-  if (saved) saved = write_private_file(file, std::string(text_of(bytes)), Replace::kYes);
-  if (!saved) net::log_warn(saved.error().message);
-}
-
-// Nothing if the saved manifest is missing or damaged.
-Result<std::optional<std::string>> saved_manifest(const ReleasesFolder& folder,
-                                                  const ContentId& id) {
-  P2P_ASSIGN(auto encoded, read_replaceable_file(folder.manifest_of(id), kMaxManifestBytes));
-  if (encoded && content_id_of(bytes_of(*encoded)) != id) encoded.reset();
-  return encoded;
-}
-
-// Empty if they were not saved.
-Result<std::vector<FileStamp>> installed_stamps(const ReleasesFolder& folder, const ContentId& id) {
-  P2P_ASSIGN(const auto text, read_replaceable_file(folder.stamps_of(id), kMaxManifestBytes));
-  auto record = decode_hash_record(text ? bytes_of(*text) : ByteView(), record_key(id));
-  return record ? std::move(record->stamps) : std::vector<FileStamp>();
-}
-
-struct ReleaseChunks {
-  Bitfield unwritten;  // their files still have the size, time and inode of their installation
-  Bitfield readable;   // an archive may have modes, such as 0000, that only root can read
-};
-
-Result<ReleaseChunks> release_chunks(const Manifest& manifest, const fs::path& root,
-                                     const std::vector<FileStamp>& installed) {
-  const Layout layout = manifest.layout();
-  const Bitfield all(layout.chunk_count(), true);
-  ReleaseChunks chunks{all, all};
-  const bool obeys_modes = manifest.archive && geteuid() != 0;
-  std::uint64_t end = 0;
-  std::size_t file = 0;
-  for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
-    const p2p::Entry& entry = manifest.entries[i];
-    if (!entry.is_file()) continue;
-    const std::uint64_t start = std::exchange(end, end + entry.size_bytes);
-    const auto leave_out_of = [&](Bitfield& set) {
-      for (auto [chunk, past] = layout.chunks_touching(start, end); chunk < past; ++chunk)
-        set.reset(chunk);
-    };
-    const fs::path path = entry.path.empty() ? root : root / entry.path;
-    struct stat now {};
-    if (lstat(path.c_str(), &now) != 0)
-      return corrupt_error(system_error("find", path, errno).message);
-    if (file >= installed.size() || installed[file++] != stamp_of(now))
-      leave_out_of(chunks.unwritten);
-    if (obeys_modes && (manifest.archive->entries[i].mode & S_IRUSR) == 0)
-      leave_out_of(chunks.readable);
-  }
-  return chunks;
-}
-
 }  // namespace
 
 bool ReleasesFolder::exists() const { return may_exist(releases()); }
@@ -177,6 +119,27 @@ Result<std::vector<ContentId>> ReleasesFolder::kept() const {
 }
 
 bool ReleasesFolder::is_command_pending() const { return may_exist(path_ / kCommandPending); }
+
+fs::path ReleasesFolder::served_path(const ContentId& id) const {
+  return may_exist(published_copy(id)) ? published_copy(id) : path_of(id);
+}
+
+Result<bool> ReleasesFolder::needs_before(const ContentId& id) const {
+  P2P_ASSIGN(const bool is_pending, path_exists(beside(id, kBeforePending)));
+  if (is_pending) return true;
+
+  P2P_ASSIGN(const bool is_done, path_exists(beside(id, kBeforeDone)));
+  P2P_ASSIGN(const std::vector<ContentId> history, kept());
+  return !is_done && std::ranges::count(history, id) == 0;
+}
+
+Status ReleasesFolder::set_before(const ContentId& id, Before state) {
+  const fs::path pending = beside(id, kBeforePending), done = beside(id, kBeforeDone);
+  if (state != Before::kUnused) P2P_TRY(touch(state == Before::kDone ? done : pending));
+  if (state != Before::kPending) P2P_TRY(remove_file(pending));
+  if (state != Before::kDone) P2P_TRY(remove_file(done));
+  return state == Before::kUnused ? Status() : sync_parent_folder(done);
+}
 
 Result<Fd> ReleasesFolder::lock() {
   std::error_code failure;
@@ -234,6 +197,7 @@ Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_co
   P2P_TRY(sync_parent_folder(next));
   if (std::rename(next.c_str(), (path_ / kCurrent).c_str()) != 0)
     return system_error("replace", path_ / kCurrent, errno);
+  (void)remove_file(beside(history.back(), kBeforePending));
   if (history.size() > 1) (void)point_at(next, history.end()[-2]);
   return sync_parent_folder(next);
 }
@@ -250,11 +214,12 @@ Result<std::set<ContentId>> ReleasesFolder::obsolete() const {
   return ids;
 }
 
-Result<fs::path> ReleasesFolder::set_aside(const ContentId& id) {
-  P2P_TRY(check_no_mount(path_of(id)));
-  fs::path aside = releases() / absl::StrCat(".", id.hex(), ".damaged-", absl::Hex(random_seed()));
-  if (std::rename(path_of(id).c_str(), aside.c_str()) != 0)
-    return system_error("rename", path_of(id), errno);
+Result<fs::path> ReleasesFolder::set_aside(const ContentId& id, const fs::path& inner) {
+  const fs::path path = inner.empty() ? path_of(id) : path_of(id) / inner;
+  P2P_TRY(check_no_mount(path));
+  fs::path aside =
+      beside(id, absl::StrCat(inner.empty() ? "damaged-" : "replaced-", absl::Hex(random_seed())));
+  if (std::rename(path.c_str(), aside.c_str()) != 0) return system_error("rename", path, errno);
   return aside;
 }
 
@@ -266,85 +231,13 @@ Result<std::vector<fs::path>> ReleasesFolder::retire(const ContentId& id) {
   std::partition(paths.begin(), paths.end(),
                  [&](const fs::path& path) { return path == path_of(id); });
   for (fs::path& path : paths) {
-    fs::path retired =
-        releases() / absl::StrCat(".", id.hex(), ".removed-", absl::Hex(random_seed()));
+    fs::path retired = beside(id, absl::StrCat("removed-", absl::Hex(random_seed())));
     if (std::rename(path.c_str(), retired.c_str()) != 0) return system_error("remove", path, errno);
     path = std::move(retired);
   }
   P2P_TRY(sync_parent_folder(path_of(id)));
   for (const fs::path& record : {manifest_of(id), stamps_of(id)}) unlink(record.c_str());
   return paths;
-}
-
-void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
-                           const Manifest& manifest) {
-  const auto saved = saved_manifest(folder, id);
-  if (!saved) return net::log_warn(saved.error().message);
-  if (!*saved) write_record(folder.manifest_of(id), encode_manifest(manifest));
-}
-
-void record_installation(const ReleasesFolder& folder, const ContentId& id,
-                         const std::shared_ptr<const Manifest>& manifest) {
-  save_release_manifest(folder, id, *manifest);
-  const auto files = FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead);
-  const auto stamps = files ? (*files)->take_stamps() : files.error();
-  if (!stamps) return net::log_warn(stamps.error().message);
-  write_record(folder.stamps_of(id), encode_hash_record({manifest->chunk_bytes, *stamps,
-                                                         manifest->chunk_hashes, manifest->cuts},
-                                                        record_key(id)));
-}
-
-bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id) {
-  const Suspects suspects = load_user_suspects();
-  if (suspects.empty()) return false;
-  // A partial install has no saved stamps.
-  const auto is_suspect = [&](const fs::path& path) {
-    const auto status = stat_at(AT_FDCWD, path, {});
-    return !status || (*status && suspects.contains(stamp_of(**status)));
-  };
-  std::error_code failure;
-  for (fs::recursive_directory_iterator each(folder.path_of(id), failure), end;
-       !failure && each != end; each.increment(failure))
-    if (is_suspect(each->path())) return true;
-  return is_suspect(folder.path_of(id)) || (failure && failure != std::errc::not_a_directory);
-}
-
-bool has_changed_files(const ReleasesFolder& folder, const ContentId& id) {
-  const auto encoded = saved_manifest(folder, id);
-  auto manifest = encoded && *encoded ? decode_manifest(bytes_of(**encoded)) : Error{};
-  const auto installed = installed_stamps(folder, id);
-  if (!manifest || !installed || installed->empty()) return false;
-  const auto files = FileSet::open(std::make_shared<const Manifest>(*std::move(manifest)),
-                                   folder.path_of(id), FileSet::Mode::kRead);
-  const auto now = files ? (*files)->take_stamps() : files.error();
-  return !now || *now != *installed;
-}
-
-Result<std::optional<fs::path>> check_release(const ReleasesFolder& folder, const ContentId& id) {
-  std::optional<fs::path> rewritten;
-  const auto encoded = saved_manifest(folder, id);
-  if (!encoded && encoded.error().cause == Cause::kOutOfResources) return encoded.error();
-  // Several users may deploy to one folder, and only one of them can read its records.
-  if (!encoded || !*encoded) {
-    net::log_warn("release ", id.short_hex(), " is not verified: ",
-                  encoded ? "its manifest was not saved" : encoded.error().message);
-    return rewritten;
-  }
-  P2P_ASSIGN(Manifest decoded, decode_manifest(bytes_of(**encoded)));
-  const auto manifest = std::make_shared<const Manifest>(std::move(decoded));
-  const auto stamps = installed_stamps(folder, id);
-  P2P_ASSIGN(
-      const ReleaseChunks chunks,
-      release_chunks(*manifest, folder.path_of(id), stamps ? *stamps : std::vector<FileStamp>()));
-  P2P_ASSIGN(const auto files, FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead));
-  P2P_ASSIGN(const Bitfield intact, check_chunks(*manifest, *files, chunks.readable, {}));
-  for (ChunkIndex bad = chunks.readable.next_set_not_in(intact, 0); bad < intact.size();
-       bad = chunks.readable.next_set_not_in(intact, bad + 1)) {
-    if (!stamps || chunks.unwritten.test(bad))  // only its stamp shows that a file was rewritten
-      return corrupt_error("the data differs at or after " + files->path_of(bad).string());
-    if (!rewritten) rewritten = files->path_of(bad);
-  }
-  return rewritten;
 }
 
 }  // namespace p2p::release

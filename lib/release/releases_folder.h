@@ -3,6 +3,7 @@
 //   releases/ID     a complete release, named by its content id; releases/.ID.* belongs to it
 //   current         a symlink to one of them, replaced atomically
 //   .current.next   a spare symlink to the previous one, so that a rollback needs no space
+//   shared/         data that outlives the releases; see release/shared_paths.h
 //   history         the ids that were current, one per line, newest last
 //   .records/       ID.manifest and ID.stamps verify a release; see also ReleaseSeeder
 //   .then-pending   exists while the command after a switch has yet to succeed
@@ -13,14 +14,12 @@
 #pragma once
 
 #include <filesystem>
-#include <memory>
 #include <optional>
 #include <set>
 #include <utility>
 #include <vector>
 
 #include "base/id.h"
-#include "content/manifest.h"
 #include "os/rooted.h"
 
 namespace p2p::release {
@@ -41,6 +40,18 @@ class ReleasesFolder {
   std::filesystem::path stamps_of(const ContentId& id) const {
     return records() / (id.hex() + ".stamps");
   }
+  std::filesystem::path shared() const { return path_ / "shared"; }
+  // A path that is deleted with the release.
+  std::filesystem::path beside(const ContentId& id, const std::string& suffix) const {
+    return releases() / ("." + id.hex() + "." + suffix);
+  }
+  // Hard links to all files of a release, made before a shared path replaces some of them.
+  std::filesystem::path published_copy(const ContentId& id) const {
+    return beside(id, "published");
+  }
+  // That copy if there is one, or else the release.
+  std::filesystem::path served_path(const ContentId& id) const;
+
   bool exists() const;
   // False if only some files of the release were fetched.
   bool has(const ContentId& id) const;
@@ -51,6 +62,9 @@ class ReleasesFolder {
   // previous(), then the current release if it is there.
   Result<std::vector<ContentId>> kept() const;
   bool is_command_pending() const;
+  // False once --before has succeeded in this very folder, and for a kept release that has been
+  // current without it.
+  Result<bool> needs_before(const ContentId& id) const;
 
   // Creates the folder if needed. kExists if it is locked, or if `current` is not a symlink.
   // The methods below need the lock.
@@ -63,12 +77,15 @@ class ReleasesFolder {
   // Makes the last of previous() current, and drops the current release from the history.
   Status roll_back(bool has_command);
   Status mark_command_done();
+  enum class Before { kUnused, kPending, kDone };
+  Status set_before(const ContentId& id, Before state);
 
   // The contents that have files in releases/ but are not kept.
   Result<std::set<ContentId>> obsolete() const;
-  // Renames a damaged release, which may hold files of its application. They are deleted with the
-  // release.
-  Result<std::filesystem::path> set_aside(const ContentId& id);
+  // Renames a damaged release, or a path in a release. It may hold files of its application. They
+  // are deleted with the release.
+  Result<std::filesystem::path> set_aside(const ContentId& id,
+                                          const std::filesystem::path& inner = {});
   // Renames the files of a content, so that a half-deleted release is never taken for a whole one.
   // Returns the new paths, which may be deleted without the lock. A release that contains a mount
   // point is left intact, with an error.
@@ -80,27 +97,5 @@ class ReleasesFolder {
 
   std::filesystem::path path_;
 };
-
-// Verifying a kept release before it becomes current again.
-
-// Saves the manifest and the files' stamps of a release that was just fetched. Failures of these
-// two are only logged.
-void record_installation(const ReleasesFolder& folder, const ContentId& id,
-                         const std::shared_ptr<const Manifest>& manifest);
-void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
-                           const Manifest& manifest);
-
-// Whether one of its installed files was reported as corrupt; see storage/records/suspects.h.
-bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id);
-
-// Whether a file is missing, or has another size, time or inode than at its installation. Reads no
-// data, and is false for a release without saved stamps.
-bool has_changed_files(const ReleasesFolder& folder, const ContentId& id);
-
-// kCorrupt if a file is missing, or has changed without a write. Applications do write into their
-// releases, which must not block a rollback: added files are ignored, and the result is the first
-// rewritten one, if any. A release without a saved manifest is only logged. Blocking.
-Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder& folder,
-                                                           const ContentId& id);
 
 }  // namespace p2p::release

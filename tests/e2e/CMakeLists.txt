@@ -97,6 +97,7 @@ foreach(topic IN LISTS topics)
   add_e2e_test(${name} ${topic}_test.py)
 endforeach()
 
+add_e2e_classes(deploy/applications Hooks Shared Following)
 add_e2e_classes(agent/attempts SameDisk SkippedStore Mounts Followers Access OtherLimits)
 add_e2e_classes(agent/engine Commands Limits LimitsWithASmallStore Parts Resume OriginDown Mounts AsRoot)
 add_e2e_classes(agent/idle_lists Peers Requests Versions)

@@ -28,6 +28,20 @@ print(bucket.url, Hub(files).url, Storage(files).url, registry.url, flush=True)
 signal.pause()
 """
 
+NOTES = """#!/usr/bin/python3
+import os, sqlite3, sys
+os.chdir(os.path.dirname(__file__))
+print("VERSION", *sys.argv[1:], file=open("log/notes.log", "a"), flush=True)
+with sqlite3.connect(open(".env").read().strip().partition("=")[2]) as db:
+    if sys.argv[1] == "migrate":
+        db.execute("create table if not exists notes (text)")
+        print("migrated the database to VERSION")
+    elif sys.argv[1] == "add":
+        db.execute("insert into notes values (?)", sys.argv[2:])
+    else:
+        print("notes VERSION:", *(text for text, in db.execute("select text from notes")))
+"""
+
 
 def link_in(output):
     return re.search(r"p2p(-\w+)?://\S+", output)[0]
@@ -153,16 +167,20 @@ class Files(Examples):
         self.fetch_step(source, "there", "/srv/app")
 
     def test_deploy(self):
-        first = self.build("here", "app-1.4")
-        self.build("here", "app-1.5")
-        for path in ("app-1.4", "app-1.5"):
-            self.provide(path)
-            self.values["NEXT-LINK"] = self.values["LINK"]
+        for version, name in (("1.4", "LINK"), ("1.5", "NEXT-LINK")):
+            build = self.path("here", f"notes-{version}")
+            (build / "log").mkdir(parents=True)
+            (build / ".env").write_text("DATABASE=db/notes.sqlite\n")
+            (build / "manage.py").write_text(NOTES.replace("VERSION", version))
+            (build / "manage.py").chmod(0o755)
+            self.values[name] = link_in(self.daemon("here", f"p2p seed notes-{version}", "seeding"))
+
+        for _ in ("release", "add a note", "next release", "status"):
             self.step()
-        self.values["ID"] = self.path("web1", "/srv/app/current").readlink().name
+        self.values["ID"] = self.path("web1", "/srv/notes/current").readlink().name[:12]
         self.step()
-        self.step()
-        self.assert_files(first, self.path("web1", "/srv/app/current"))
+        self.assertEqual(self.step(), "notes 1.4: buy milk\n")
+        self.assertEqual(self.path("web1", "/srv/notes/shared/log/notes.log").read_text().count("migrate"), 2)
 
     def test_downloads(self):
         source = self.origins() / "model-1.bin"

@@ -82,12 +82,12 @@ class DeployRun {
       : options_(options), folder_(std::move(folder)) {}
 
   Status install(NamedRelease named) {
+    P2P_ASSIGN(release::DeployOptions how, options_.for_deployment());
     const bool must_fetch = !folder_.has(named.id);
     auto chosen = choose_backend(
         options_, net::Loop::now() + (must_fetch ? kAgentStartTimeout : Duration::zero()));
     if (!chosen && (must_fetch || chosen.error().code != ErrorCode::kUnreachable))
       return chosen.error();
-    release::DeployOptions how = options_.for_deployment();
     how.overwrite = options_.overwrite;
     how.needs_pin = options_.pin;
     how.prune = chosen.has_value();
@@ -106,14 +106,17 @@ class DeployRun {
     backend.own_engine = engine_.finder(link.members);
     may_linger_ = !backend.uses_agent;
     if (!may_linger_) warn_of_no_effect("--linger", "with an agent, which keeps seeding");
-    deployment_.emplace(loop_, thread_, folder_, backend, std::move(how), events());
+    release::DeployEvents handlers = events();
+    if (may_linger_)
+      handlers.on_moved = [this, backend, link](const ContentId&) { serve_again(backend, link); };
+    deployment_.emplace(loop_, thread_, folder_, backend, std::move(how), std::move(handlers));
     deployment_->install(link);
     return run();
   }
 
   Status roll_back(const ContentId& bad) {
-    deployment_.emplace(loop_, thread_, folder_, release::Backend(), options_.for_deployment(),
-                        events());
+    P2P_ASSIGN(release::DeployOptions how, options_.for_deployment());
+    deployment_.emplace(loop_, thread_, folder_, release::Backend(), std::move(how), events());
     deployment_->roll_back(bad);
     return run();
   }
@@ -136,6 +139,19 @@ class DeployRun {
     };
     events.on_done = [this](const Result<release::Outcome>& outcome) { on_done(outcome); };
     return events;
+  }
+
+  void serve_again(const release::Backend& backend, const Link& link) {
+    if (!fetched_) return;
+    Job job = backend.job_for(link);
+    job.request.link()->local_copy = {folder_.served_path(link.content), fetched_->manifest()->name,
+                                      folder_.manifest_of(link.content)};
+
+    // The engine forgets the old path in a task that the handle posts as it closes.
+    fetched_.reset();
+    loop_.post([this, job, own = backend.own_engine] {
+      if (deployment_) fetched_ = job.open(loop_, job.routes(loop_, own), {});
+    });
   }
 
   void show_fetched(const engine::FetchProgress& done) {
@@ -260,7 +276,9 @@ void add_deploy(CommandSpec& app, Run& run) {
   command->footer(
       "Example:\n"
       "  p2p deploy /srv/app release 'p2p://...#...' --then 'systemctl reload app'\n"
-      "  p2p deploy /srv/app status");
+      "  p2p deploy /srv/app release LINK --shared log --before './manage.py migrate'\n"
+      "  p2p deploy /srv/app status\n\n"
+      "The commands of --before and --then get P2P_RELEASE_PATH and P2P_PREVIOUS_RELEASE_PATH.");
 }
 
 }  // namespace p2p::cli

@@ -62,16 +62,25 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
 
 }  // namespace
 
-release::DeployOptions InstallOptions::for_deployment() const {
+Result<release::DeployOptions> InstallOptions::for_deployment() const {
   release::DeployOptions options{
       .keep = keep, .command = then, .timeout = from_seconds(timeout_seconds), .copy = copy};
   if (same_owner) options.restore = Restore::kAll;
+  options.before = before;
+  P2P_SET(options.shared, release::parse_shared_paths(shared));
   options.part = part;
   options.older.assign(older.begin(), older.end());
   return options;
 }
 
 void add_install_options(CommandSpec& command, InstallOptions& options) {
+  add_own_option(command, "--before COMMAND", &options.before,
+                 "Shell command to run in a new release before the switch, like a migration; if it "
+                 "fails, the current release stays");
+  add_own_option(command, "--shared PATH", &options.shared,
+                 "Make this path of each release a symlink into the folder's shared/. It starts as "
+                 "a copy from the release, or empty if it ends in '/'");
+
   const auto own_flags = std::ssize(command.flags);
   add_network_options(command, options);
   add_part_options(command, options.part,

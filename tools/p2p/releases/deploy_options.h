@@ -10,7 +10,8 @@
 namespace p2p::cli {
 
 struct InstallOptions : NetworkOptions {
-  std::string then;
+  std::string before, then;
+  std::vector<std::string> shared;
   unsigned keep = 3;
   double timeout_seconds = 30;
   CopyMode copy = CopyMode::kAuto;
@@ -18,15 +19,15 @@ struct InstallOptions : NetworkOptions {
   std::vector<std::string> older;
   PartPatterns part;
 
-  release::DeployOptions for_deployment() const;
+  Result<release::DeployOptions> for_deployment() const;
 };
 
 // Adds the flags that `fetch` has too, and lets them inherit its variables and configuration.
-// --same-owner inherits nothing: its variable is the command's own.
+// --before, --shared and --same-owner inherit nothing: their variables are the command's own.
 void add_install_options(CommandSpec& command, InstallOptions& options);
 
 // As choose_agent(), but waits until `deadline` for an agent that is named or whose systemd unit is
-// enabled: after a boot it may still be starting. The caller sets the engine.
+// enabled: after a boot it may still be starting. The caller sets `own_engine`.
 Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline);
 
 }  // namespace p2p::cli

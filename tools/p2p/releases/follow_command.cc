@@ -96,6 +96,7 @@ enum class FollowerEnd { kStopped, kAgentIsUp };
 
 Result<FollowerEnd> run_follower(const FollowOptions& options, const NameLink& link) {
   release::FollowerConfig config;
+  P2P_SET(config.deploy, options.for_deployment());
   P2P_ASSIGN(config.zone, parse_zone(options.zone));
   P2P_ASSIGN(config.trackers, parse_trackers(options.trackers));
   P2P_ASSIGN(auto folder, release::FollowedFolder::claim(options.into, link));
@@ -107,7 +108,6 @@ Result<FollowerEnd> run_follower(const FollowOptions& options, const NameLink& l
   const auto agent = config.backend.engine_agent();
   if (agent && config.zone.empty()) P2P_SET(config.zone, parse_zone(agent->status().zone));
   P2P_ASSIGN(config.open_session, name_sessions(options, agent));
-  config.deploy = options.for_deployment();
   config.deploy.command_options = {follower_child(), from_seconds(options.then_timeout_seconds),
                                    release::CommandOptions::Output::kCopy};
   config.deploy.restores = config.deploy.unpins_for_space = true;
@@ -144,7 +144,7 @@ Result<int> follow(const FollowOptions& options) {
   if (options.into.empty())
     return usage_error("--into FOLDER is required: it receives the releases");
   if (options.check.empty()) warn_of_no_effect("--check-interval", "without --check");
-  if (options.check.empty() && options.then.empty())
+  if (options.check.empty() && options.then.empty() && options.before.empty())
     for (const char* flag : {"--then-timeout", "--rollback-on-failure"})
       warn_of_no_effect(flag, "without --then or --check");
 
@@ -167,9 +167,9 @@ void add_follow(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--then COMMAND", options->then,
                   "Shell command to run after each switch; retried until it succeeds");
   // These have no host-wide variables, since such names are common in scripts.
-  add_own_option(
-      *command, "--then-timeout", &options->then_timeout_seconds,
-      "Stop the --then command after this time, and count it as failed; no limit by default")
+  add_own_option(*command, "--then-timeout", &options->then_timeout_seconds,
+                 "Stop a --before or --then command after this time, and count it as failed; no "
+                 "limit by default")
       ->time(seconds_from(0))
       ->group(FlagGroup::kHealth);
   add_own_option(*command, "--check COMMAND", &options->check,
@@ -197,7 +197,7 @@ void add_follow(CommandSpec& app, Run& run) {
   command->footer(
       "Example:\n  p2p follow 'p2p://app@...#...' --into /srv/app --then 'systemctl restart "
       "app'\n\n"
-      "The commands of --then and --check get P2P_RELEASE_NUMBER, P2P_RELEASE_PATH, "
+      "The commands of --before, --then and --check get P2P_RELEASE_NUMBER, P2P_RELEASE_PATH, "
       "P2P_PREVIOUS_RELEASE_NUMBER and P2P_PREVIOUS_RELEASE_PATH.");
 }
 

@@ -1,0 +1,302 @@
+#include "release/release_check.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <map>
+#include <utility>
+
+#include "content/hash_chunks.h"
+#include "crypto/digest.h"
+#include "net/log.h"
+#include "os/private_file.h"
+#include "os/state_file.h"
+#include "storage/files/file_set.h"
+#include "storage/records/hash_record.h"
+#include "storage/records/suspects.h"
+
+namespace p2p::release {
+namespace {
+
+namespace fs = std::filesystem;
+
+Digest record_key(const ContentId& id) { return Digest{id.bytes}; }
+
+void write_record(const fs::path& file, ByteView bytes) {
+  Status saved = make_folder(file.parent_path(), 0700);
+  if (saved) saved = write_private_file(file, std::string(text_of(bytes)), Replace::kYes);
+  if (!saved) net::log_warn(saved.error().message);
+}
+
+// Nothing if the saved manifest is missing or damaged.
+Result<std::optional<std::string>> saved_manifest(const ReleasesFolder& folder,
+                                                  const ContentId& id) {
+  P2P_ASSIGN(auto encoded, read_replaceable_file(folder.manifest_of(id), kMaxManifestBytes));
+  if (encoded && content_id_of(bytes_of(*encoded)) != id) encoded.reset();
+  return encoded;
+}
+
+// Nothing if it was not saved, or is damaged.
+Result<std::optional<HashRecord>> saved_stamps(const ReleasesFolder& folder, const ContentId& id,
+                                               const Manifest& manifest) {
+  P2P_ASSIGN(const auto text, read_replaceable_file(folder.stamps_of(id), kMaxManifestBytes));
+  auto record = decode_hash_record(text ? bytes_of(*text) : ByteView(), record_key(id));
+  const bool fits =
+      record && record->chunk_hashes.size() == manifest.chunk_hashes.size() &&
+      std::ssize(record->stamps) == std::ranges::count_if(manifest.entries, &p2p::Entry::is_file);
+  return fits ? std::optional(*std::move(record)) : std::nullopt;
+}
+
+// Python rewrites it whenever the time of its source differs, and whenever it is missing.
+bool is_cached_bytecode(const fs::path& path) {
+  return path.extension() == ".pyc" && path.parent_path().filename() == "__pycache__";
+}
+
+bool has_become_symlink(const fs::path& root, fs::path inner) {
+  for (std::error_code ignored; !inner.empty(); inner = inner.parent_path())
+    if (fs::is_symlink(root / inner, ignored)) return true;
+  return false;
+}
+
+enum class FileChange {
+  kNone,
+  kRecorded,  // by a hook
+  kHarmless,  // bytecode, or a symlink
+  kRewritten,
+  kMissing,
+};
+
+struct ReleaseFile {
+  std::size_t entry;
+  std::pair<ChunkIndex, ChunkIndex> chunks;
+  FileChange change;
+
+  void mark_chunks(Bitfield& set) const {
+    for (ChunkIndex chunk = chunks.first; chunk < chunks.second; ++chunk) set.set(chunk);
+  }
+};
+
+// A release's files, compared with their stamps.
+struct InstalledFiles {
+  std::shared_ptr<const Manifest> manifest;
+  std::optional<HashRecord> record;  // without it, all files count as rewritten
+  std::unique_ptr<FileSet> reader;
+  std::vector<ReleaseFile> files = {};
+
+  Bitfield chunks_with(FileChange change) const {
+    Bitfield chunks(manifest->layout().chunk_count());
+    for (const ReleaseFile& file : files)
+      if (file.change == change) file.mark_chunks(chunks);
+    return chunks;
+  }
+
+  void read_recorded_as_zeros() const {
+    FileSet::Substitutes zeros;
+    for (std::size_t i = 0; i < files.size(); ++i)
+      if (files[i].change == FileChange::kRecorded) zeros[i] = {};
+    reader->substitute(std::move(zeros));
+  }
+};
+
+Result<InstalledFiles> compare_files(const fs::path& root,
+                                     const std::shared_ptr<const Manifest>& manifest,
+                                     std::optional<HashRecord> record) {
+  InstalledFiles found{manifest, std::move(record)};
+  P2P_ASSIGN(found.reader, FileSet::open(manifest, root, FileSet::Mode::kRead));
+  P2P_ASSIGN(const std::vector<FileStamp> now, found.reader->present_stamps());
+
+  const auto change_of = [&](std::size_t file, const std::string& path) {
+    using enum FileChange;
+    if (found.record && found.record->stamps[file].inode == 0) return kRecorded;
+    if (found.record && found.record->stamps[file] == now[file]) return kNone;
+    if (is_cached_bytecode(path)) return kHarmless;
+    if (now[file] != FileStamp()) return kRewritten;
+    return has_become_symlink(root, path) ? kHarmless : kMissing;
+  };
+  const Layout layout = manifest->layout();
+  for (std::uint64_t i = 0, offset = 0; i < manifest->entries.size(); ++i) {
+    const p2p::Entry& entry = manifest->entries[i];
+    if (!entry.is_file()) continue;
+    found.files.push_back({i, layout.chunks_touching(offset, offset + entry.size_bytes),
+                           change_of(found.files.size(), entry.path)});
+    offset += entry.size_bytes;
+  }
+  return found;
+}
+
+// It has no files unless this user can read both records.
+Result<InstalledFiles> compare_with_records(const ReleasesFolder& folder, const ContentId& id) {
+  const auto manifest = load_release_manifest(folder, id).value_or(nullptr);
+  auto record = manifest ? saved_stamps(folder, id, *manifest).value_or({}) : std::nullopt;
+  if (!record) return InstalledFiles();
+  return compare_files(folder.path_of(id), manifest, std::move(record));
+}
+
+// An archive may have modes, such as 0000, that only root can read.
+Bitfield closed_chunks(const InstalledFiles& installed) {
+  const Manifest& manifest = *installed.manifest;
+  Bitfield chunks(manifest.layout().chunk_count());
+  if (!manifest.archive || geteuid() == 0) return chunks;
+
+  for (const ReleaseFile& file : installed.files)
+    if ((manifest.archive->entries[file.entry].mode & S_IRUSR) == 0) file.mark_chunks(chunks);
+  return chunks;
+}
+
+Status save_hook_changes(const ReleasesFolder& folder, const ContentId& id) {
+  P2P_ASSIGN(InstalledFiles installed, compare_with_records(folder, id));
+  const auto is_new = [](const ReleaseFile& file) { return file.change > FileChange::kRecorded; };
+  if (std::ranges::none_of(installed.files, is_new)) return {};
+
+  HashRecord& record = *installed.record;
+  const Layout layout = installed.manifest->layout();
+  Bitfield chunks(layout.chunk_count());
+  for (std::size_t i = 0; i < installed.files.size(); ++i) {
+    if (!is_new(installed.files[i])) continue;
+    installed.files[i].mark_chunks(chunks);
+    installed.files[i].change = FileChange::kRecorded;
+    record.stamps[i].inode = 0;
+  }
+
+  installed.read_recorded_as_zeros();
+  P2P_TRY(hash_readable_chunks(
+      layout, *installed.reader, chunks -= closed_chunks(installed), {},
+      [&](ChunkIndex chunk, const Digest& hash) { record.chunk_hashes[chunk] = hash; }));
+  write_record(folder.stamps_of(id), encode_hash_record(record, record_key(id)));
+  return {};
+}
+
+}  // namespace
+
+void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
+                           const Manifest& manifest) {
+  const auto saved = saved_manifest(folder, id);
+  if (!saved) return net::log_warn(saved.error().message);
+  if (!*saved) write_record(folder.manifest_of(id), encode_manifest(manifest));
+}
+
+void record_installation(const ReleasesFolder& folder, const ContentId& id,
+                         const std::shared_ptr<const Manifest>& manifest) {
+  save_release_manifest(folder, id, *manifest);
+  const auto files = FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead);
+  const auto stamps = files ? (*files)->take_stamps() : files.error();
+  if (!stamps) return net::log_warn(stamps.error().message);
+  write_record(folder.stamps_of(id), encode_hash_record({manifest->chunk_bytes, *stamps,
+                                                         manifest->chunk_hashes, manifest->cuts},
+                                                        record_key(id)));
+}
+
+bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id) {
+  const Suspects suspects = load_user_suspects();
+  if (suspects.empty()) return false;
+  // A partial install has no saved stamps.
+  const auto is_suspect = [&](const fs::path& path) {
+    const auto status = stat_at(AT_FDCWD, path, {});
+    return !status || (*status && suspects.contains(stamp_of(**status)));
+  };
+  std::error_code failure;
+  for (fs::recursive_directory_iterator each(folder.path_of(id), failure), end;
+       !failure && each != end; each.increment(failure))
+    if (is_suspect(each->path())) return true;
+  return is_suspect(folder.path_of(id)) || (failure && failure != std::errc::not_a_directory);
+}
+
+void record_hook_changes(const ReleasesFolder& folder, const ContentId& id) {
+  if (const Status saved = save_hook_changes(folder, id); !saved)
+    net::log_warn("cannot record what the hook has changed in release ", id.short_hex(), ": ",
+                  saved.error().message);
+}
+
+Result<std::shared_ptr<const Manifest>> load_release_manifest(const ReleasesFolder& folder,
+                                                              const ContentId& id) {
+  P2P_ASSIGN(const auto encoded, saved_manifest(folder, id));
+  if (!encoded) return {nullptr};
+  P2P_ASSIGN(Manifest decoded, decode_manifest(bytes_of(*encoded)));
+  return std::make_shared<const Manifest>(std::move(decoded));
+}
+
+bool has_changed_files(const ReleasesFolder& folder, const ContentId& id) {
+  const auto installed = compare_with_records(folder, id);
+  return !installed || std::ranges::any_of(installed->files, [](const ReleaseFile& file) {
+    return file.change >= FileChange::kRewritten;
+  });
+}
+
+Result<std::optional<fs::path>> find_unpublished(const ReleasesFolder& folder, const ContentId& id,
+                                                 const fs::path& inner) {
+  const fs::path root = folder.path_of(id), top = root / inner;
+  P2P_ASSIGN(const FileStatus status, stat_at(AT_FDCWD, top, {}));
+  if (!status) return {std::nullopt};
+
+  std::map<fs::path, FileStamp> files;
+  std::map<fs::path, fs::path> links;
+  const auto manifest = load_release_manifest(folder, id).value_or(nullptr);
+  if (const auto record =
+          manifest ? saved_stamps(folder, id, *manifest).value_or({}) : std::nullopt)
+    for (std::size_t file = 0; const p2p::Entry& entry : manifest->entries) {
+      file += entry.is_file();
+      if (!entry.path.starts_with(inner.native())) continue;
+      if (entry.is_file()) files[root / entry.path] = record->stamps[file - 1];
+      if (entry.kind == p2p::Entry::Kind::kSymlink) links[root / entry.path] = entry.target;
+    }
+
+  const auto is_published = [&](const fs::path& path) {
+    struct stat now {};
+    std::error_code ignored;
+    if (lstat(path.c_str(), &now) != 0) return false;
+    if (S_ISLNK(now.st_mode))
+      return links.contains(path) && links[path] == fs::read_symlink(path, ignored);
+    return !S_ISREG(now.st_mode) || (files.contains(path) && files[path] == stamp_of(now));
+  };
+  if (!S_ISDIR(status->st_mode)) return is_published(top) ? std::nullopt : std::optional(top);
+
+  std::error_code failure;
+  for (fs::recursive_directory_iterator each(top, failure), end; !failure && each != end;
+       each.increment(failure))
+    if (!is_published(each->path())) return {each->path()};
+  return failure ? std::optional(top) : std::nullopt;
+}
+
+Result<std::optional<fs::path>> check_release(const ReleasesFolder& folder, const ContentId& id) {
+  std::optional<fs::path> rewritten;
+  const auto manifest = load_release_manifest(folder, id);
+  if (!manifest && manifest.error().cause == Cause::kOutOfResources) return manifest.error();
+  // Several users may deploy to one folder, and only one of them can read its records.
+  if (!manifest || !*manifest) {
+    net::log_warn("release ", id.short_hex(), " is not verified: ",
+                  manifest ? "its manifest was not saved" : manifest.error().message);
+    return rewritten;
+  }
+
+  const fs::path root = folder.path_of(id);
+  const auto record = saved_stamps(folder, id, **manifest);
+  P2P_ASSIGN(const InstalledFiles installed,
+             compare_files(root, *manifest, record ? *record : std::nullopt));
+  Manifest expected = **manifest;
+  for (const ReleaseFile& file : installed.files)
+    if (file.change == FileChange::kMissing)
+      return corrupt_error(
+          system_error("find", root / expected.entries[file.entry].path, ENOENT).message);
+
+  Bitfield checked(expected.layout().chunk_count(), true);
+  checked -= closed_chunks(installed);
+  checked -= installed.chunks_with(FileChange::kHarmless);
+  if (installed.record) expected.chunk_hashes = installed.record->chunk_hashes;
+  installed.read_recorded_as_zeros();
+  P2P_ASSIGN(const Bitfield intact, check_chunks(expected, *installed.reader, checked, {}));
+
+  const Bitfield written = installed.chunks_with(FileChange::kRewritten);
+  for (ChunkIndex bad = checked.next_set_not_in(intact, 0); bad < intact.size();
+       bad = checked.next_set_not_in(intact, bad + 1)) {
+    if (!record || !written.test(bad))  // only its stamp shows that a file was rewritten
+      return corrupt_error("the data differs at or after " +
+                           installed.reader->path_of(bad).string());
+    if (!rewritten) rewritten = installed.reader->path_of(bad);
+  }
+  return rewritten;
+}
+
+}  // namespace p2p::release

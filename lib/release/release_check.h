@@ -1,0 +1,49 @@
+// Verifies a kept release before it becomes current again. Applications and hooks write into their
+// releases, which must not block a rollback. All of these block.
+//
+// FOLDER/.records/ID.stamps is a HashRecord of the installed files. A file that a hook has changed,
+// removed or replaced has the inode 0 there, and counts as zeros in the hashes of its chunks. So
+// the other files in those chunks are still verified.
+#pragma once
+
+#include <filesystem>
+#include <memory>
+#include <optional>
+
+#include "content/manifest.h"
+#include "release/releases_folder.h"
+
+namespace p2p::release {
+
+// Saves the manifest and the files' stamps of a release that was just fetched. Failures of these
+// three are only logged.
+void record_installation(const ReleasesFolder& folder, const ContentId& id,
+                         const std::shared_ptr<const Manifest>& manifest);
+void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
+                           const Manifest& manifest);
+// Call it when a hook has ended, with whatever result.
+void record_hook_changes(const ReleasesFolder& folder, const ContentId& id);
+
+// Null if it was not saved, or is damaged.
+Result<std::shared_ptr<const Manifest>> load_release_manifest(const ReleasesFolder& folder,
+                                                              const ContentId& id);
+
+// Whether one of its installed files was reported as corrupt; see storage/records/suspects.h.
+bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id);
+
+// Whether a file is missing or rewritten, and not by a hook. Reads no data, and is false for a
+// release without saved stamps.
+bool has_changed_files(const ReleasesFolder& folder, const ContentId& id);
+
+// A file at or below this path of the release that is not known to be as it was published.
+Result<std::optional<std::filesystem::path>> find_unpublished(const ReleasesFolder& folder,
+                                                              const ContentId& id,
+                                                              const std::filesystem::path& inner);
+
+// kCorrupt if a file is missing, or has changed without a write. It ignores added files, the
+// changes of hooks, Python's bytecode, and paths that have become symlinks. The result is the first
+// other file that was rewritten, if any. A release without a saved manifest is only logged.
+Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder& folder,
+                                                           const ContentId& id);
+
+}  // namespace p2p::release

@@ -1,0 +1,26 @@
+// Shared paths: those of a release that are symlinks into FOLDER/shared/, and so outlive it.
+// Nothing here overwrites or deletes data in that folder, or data that was not published.
+#pragma once
+
+#include <filesystem>
+#include <string>
+#include <vector>
+
+#include "release/releases_folder.h"
+
+namespace p2p::release {
+
+struct SharedPath {
+  std::filesystem::path path;  // relative and normal, without a final '/'
+  bool may_start_empty = false;
+};
+
+// From the values of --shared. kUsage for one that leaves the release, or lies within another.
+Result<std::vector<SharedPath>> parse_shared_paths(const std::vector<std::string>& texts);
+
+// Checks all paths before it changes any. Repeating it completes an interrupted call. Needs the
+// folder's lock, and blocks.
+Status link_shared_paths(ReleasesFolder& folder, const ContentId& id,
+                         const std::vector<SharedPath>& paths);
+
+}  // namespace p2p::release

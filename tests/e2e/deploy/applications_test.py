@@ -1,0 +1,221 @@
+"""Releases that hooks and applications write into, with shared paths and a hook before the switch."""
+
+import os
+import shutil
+
+from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, USAGE, flip_bytes
+from tests.kit.hosts import Host, Hosts, wait_release
+from tests.kit.waiting import wait_until
+
+SHARED = ("--shared", "log", "--shared", "config/.env", "--shared", "tmp/uploads/")
+BYTECODE = "__pycache__/app.cpython-311.pyc"
+
+
+class Applications(Hosts):
+    def setUp(self):
+        super().setUp()
+        self.web = Host(self, "web")
+        self.app = self.folder / "app"
+        self.current, self.shared = self.app / "current", self.app / "shared"
+        self.links = {}
+
+    def build(self, number):
+        """All its files share one chunk."""
+        folder = self.folder / f"build-{number}"
+        if not folder.exists():
+            for name in ("version", "server", "log/README", "config/.env", BYTECODE):
+                (folder / name).parent.mkdir(parents=True, exist_ok=True)
+                (folder / name).write_text(f"{number}\n")
+        return folder
+
+    def link(self, number):
+        if number not in self.links:
+            self.links[number] = self.seed(self.build(number))[1]
+        return self.links[number]
+
+    def deploy(self, action, number, *flags, code=OK):
+        process = self.web.start("deploy", self.app, action, self.link(number), *flags)
+        self.assertEqual(process.wait(), code, process.error_text())
+        return process.error_text()
+
+    def version(self):
+        return int((self.current / "version").read_text())
+
+    def two_releases(self, *flags):
+        """Returns the folder of the first."""
+        self.deploy("release", 1, *flags)
+        first = self.current.resolve()
+        self.deploy("release", 2, *flags)
+        return first
+
+
+class Hooks(Applications):
+    CHANGES = 'cd "$P2P_RELEASE_PATH" && rm -rf log && echo secret >config/.env'
+
+    def test_what_a_hook_has_changed_blocks_no_rollback(self):
+        self.two_releases("--then", self.CHANGES)
+        self.assertNotIn("warning", self.deploy("rollback", 2) + self.deploy("release", 1))
+        self.assertEqual(self.version(), 1)
+
+    def test_damage_in_the_same_chunk_is_still_corruption(self):
+        first = self.two_releases("--then", self.CHANGES)
+        flip_bytes(first / "server", [0])
+        self.assertIn("the data differs", self.deploy("rollback", 2, code=CORRUPT))
+        (first / "server").unlink()
+        self.assertIn("cannot find", self.deploy("rollback", 2, code=CORRUPT))
+        self.assertEqual(self.version(), 2)
+
+    def test_a_symlink_needs_no_record(self):
+        first = self.two_releases()
+        shutil.rmtree(first / "log")
+        (first / "log").symlink_to("../../shared/log")
+        self.deploy("rollback", 2)
+        self.assertEqual(self.version(), 1)
+
+    def test_hooks_get_both_paths(self):
+        hook = f'echo "$P2P_PREVIOUS_RELEASE_PATH>$P2P_RELEASE_PATH" >>{self.folder}/said'
+        first = self.two_releases("--before", hook, "--then", hook)
+        second = self.current.resolve()
+        self.deploy("rollback", 2, "--before", hook, "--then", hook)
+        self.assertEqual((self.folder / "said").read_text().split(), 2 * [f">{first}"] + 2 * [f"{first}>{second}"] + [f"{second}>{first}"])
+
+    def test_a_failed_before_changes_nothing_and_is_retried(self):
+        first = self.two_releases()
+        history = (self.app / "history").read_text()
+        flags = ("--keep", "1", "--before", "rm -f server && test -e ../../ready", "--then", f"touch {self.app}/then")
+        self.assertIn("--before command failed", self.deploy("release", 3, *flags, code=FAILED))
+        self.assertEqual((self.version(), (self.app / "history").read_text(), first.exists()), (2, history, True))
+        self.assertFalse((self.app / "then").exists())
+
+        (self.app / "ready").touch()
+        self.assertNotIn("corrupt", self.deploy("release", 3, *flags))
+        self.assertEqual((self.version(), first.exists()), (3, False))
+
+    def test_before_succeeds_once_for_each_installed_folder(self):
+        before = ("--before", "cat version >>../../ran")
+        self.deploy("release", 1)
+        first = self.current.resolve()
+        for action, number in (("release", 2), ("release", 2), ("rollback", 2), ("release", 2), ("release", 1), ("release", 2)):
+            self.deploy(action, number, *before)
+        self.assertEqual((self.app / "ran").read_text(), "2\n")
+
+        flip_bytes(first / "server", [0])
+        self.deploy("release", 1, "--before", "false", code=FAILED)
+        self.deploy("release", 1, *before)
+        self.assertEqual((self.app / "ran").read_text(), "2\n1\n")
+
+
+class Shared(Applications):
+    def test_shared_data_starts_from_the_release_and_outlives_it(self):
+        self.deploy("release", 1, *SHARED, "--before", "echo started >log/app.log")
+        self.assertEqual([os.readlink(self.current / name) for name in ("log", "config/.env")], ["../../shared/log", "../../../shared/config/.env"])
+        (self.current / "tmp/uploads/photo").write_text("photo")
+        for action, number in (("release", 2), ("release", 3), ("rollback", 3)):
+            self.assertNotIn("warning", self.deploy(action, number, *SHARED, "--keep", "2"))
+
+        kept = {"version": "2\n", "config/.env": "1\n", "log/README": "1\n", "log/app.log": "started\n", "tmp/uploads/photo": "photo"}
+        self.assertEqual({name: (self.current / name).read_text() for name in kept}, kept)
+
+    def test_a_write_to_shared_data_does_not_reach_the_store(self):
+        self.web.start_agent()
+        self.deploy("release", 1, *SHARED, "--copy", "link")
+        status = (self.shared / "config/.env").stat()
+        self.assertEqual((status.st_nlink, status.st_mode & 0o200), (1, 0o200))
+
+    def test_a_path_without_data_says_what_to_create(self):
+        self.assertIn(f"Create {self.shared}/secrets", self.deploy("release", 1, *SHARED, "--shared", "secrets", code=FAILED))
+        self.assertFalse(self.current.exists() or self.shared.exists())
+
+    def test_data_of_the_current_release_must_be_moved_first(self):
+        self.deploy("release", 1)
+        (self.current / "log/app.log").write_text("old")
+        self.assertIn(f"Move {self.current}/log to {self.shared}/log", self.deploy("release", 2, *SHARED, code=EXISTS))
+        (self.current / "log").rename(self.folder / "logs")
+        (self.current / "log").symlink_to(self.folder / "logs")
+        self.assertIn("is a symlink", self.deploy("release", 2, *SHARED, code=EXISTS))
+        self.assertEqual(self.version(), 1)
+
+        self.shared.mkdir(exist_ok=True)
+        (self.shared / "log").symlink_to(self.folder / "logs")
+        for action in ("release", "rollback"):
+            self.deploy(action, 2, *SHARED)
+            self.assertEqual((self.current / "log/app.log").read_text(), "old")
+
+    def test_a_link_deletes_no_unpublished_data(self):
+        first = self.two_releases()
+        (first / "log/app.log").write_text("old")
+        (self.shared / "log").mkdir(parents=True)
+        self.assertIn("unpublished data", self.deploy("rollback", 2, *SHARED))
+        self.assertEqual([path.read_text() for path in self.app.glob("releases/.*.replaced-*/app.log")], ["old"])
+
+    def test_a_path_must_stay_in_the_release(self):
+        (self.folder / "outside").mkdir()
+        (self.build(1) / "out").symlink_to(self.folder / "outside")
+        for path in ("/etc", "..", "log/../../x", ".", "out/x/", "out/x/y/", "version/x/", "log/README"):
+            with self.subTest(path):
+                self.deploy("release", 1, "--shared", "log", "--shared", path, code=USAGE)
+        self.assertEqual(os.listdir(self.folder / "outside"), [])
+        self.assertFalse(self.current.exists())
+
+    def test_a_lingering_deployment_serves_the_release_as_published(self):
+        self.start_cluster()
+        link = self.serve_link(self.build(1))[1]
+        self.web.start("deploy", self.app, "release", link, *SHARED, "--before", "echo x >config/.env", "--linger", "10m").first_line()
+        self.stop_seeder()
+        Host(self, "other").run("fetch", link, "-o", self.folder / "got")
+        self.assert_files(self.build(1), self.folder / "got")
+
+
+class Following(Applications):
+    ONLY_FIRST_WORKS = ("--rollback-on-failure", "--then", 'grep -qx 1 "$P2P_RELEASE_PATH/version"')
+
+    def follow_first(self, *flags):
+        """Its publisher is gone afterwards."""
+        self.start_cluster()
+        self.name = self.serve_name(self.build(1))[1]
+        self.follower = self.web.follow(self.name, self.app, *flags)
+        wait_release(self.follower, 1)
+        self.stop_seeder()
+
+    def wait_log(self, text, times=1):
+        wait_until(lambda: self.follower.error_text().count(text) >= times, text)
+
+    def test_a_follower_serves_the_release_as_published(self):
+        self.follow_first(*SHARED, "--before", "echo x >config/.env")
+        for name in ("running", "restarted"):
+            Host(self, name).run("fetch", self.name, "-o", self.folder / name / "got")
+            self.assert_files(self.build(1), self.folder / name / "got")
+            self.follower.stop()
+            self.follower = self.web.follow(self.name, self.app, *SHARED)
+
+    def test_a_failed_before_is_reported_and_the_next_release_follows(self):
+        self.follow_first("--before", 'echo "$P2P_PREVIOUS_RELEASE_NUMBER>$P2P_RELEASE_NUMBER" >../../ran; ! grep -qx 2 version')
+        self.serve_name(self.build(2))
+        wait_until(lambda: "--before command failed" in "".join(filter(None, self.releases())), "the report")
+        self.assertEqual(self.version(), 1)
+
+        self.serve_name(self.build(3))
+        wait_release(self.follower, 3)
+        self.assertEqual((self.app / "ran").read_text(), "1>3\n")
+
+    def releases(self):
+        process = self.publisher.start("releases", self.name)
+        process.wait()
+        return process.out
+
+    def test_a_rollback_to_rewritten_bytecode_needs_no_peer(self):
+        self.follow_first(*self.ONLY_FIRST_WORKS)
+        (self.current / BYTECODE).write_text("rewritten")
+        self.serve_name(self.build(2))
+        self.wait_log("release 1 of app is current", 2)
+        self.assertNotIn("Fetching it again", self.follower.error_text())
+
+    def test_a_corrupt_release_stays_corrupt_on_a_retry(self):
+        self.follow_first(*self.ONLY_FIRST_WORKS, "--stall-timeout", "5s")
+        (self.current / "server").unlink()
+        self.serve_name(self.build(2))
+        self.wait_log("is corrupt")
+        self.publisher.run("publish", "app", "--confirm", "--key", "publisher.key", *self.tracker_flags)
+        self.wait_log("is corrupt", 2)
+        self.assertNotIn("is not verified", self.follower.error_text())
+        self.assertEqual(self.version(), 2)
