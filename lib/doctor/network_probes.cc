@@ -22,6 +22,10 @@ namespace {
 
 using node::LookupClient;
 
+// Limits on the extra connections to each tracker, which detect a load balancer.
+constexpr int kBalancerProbes = 10;
+constexpr Duration kBalancerProbeTime = std::chrono::seconds(3);
+
 // A datagram socket can be connected to any address, and leaves from the address itself if that is
 // one of this host's.
 bool is_this_host(const IpAddress& address) {
@@ -133,6 +137,22 @@ class Prober {
   LookupClient client_;
   std::vector<Pending> pending_;
 };
+
+// Fills Contact::later_peers. `trackers` has a contact for each tracker of `setup`.
+Status probe_balancers(Prober& prober, const NetworkSetup& setup, std::vector<Contact>& trackers) {
+  const Time deadline = net::Loop::now() + std::min(setup.timeout, kBalancerProbeTime);
+  std::vector<std::vector<Contact>> later(trackers.size());
+  for (int round = 0; round < kBalancerProbes && net::Loop::now() < deadline; ++round) {
+    for (std::size_t i = 0; i < trackers.size(); ++i)
+      if (trackers[i].is_ok()) prober.add_owner(later[i], setup.trackers[i]);
+    P2P_TRY(prober.run());
+  }
+
+  for (std::size_t i = 0; i < trackers.size(); ++i)
+    for (const Contact& contact : later[i])
+      if (contact.is_ok()) trackers[i].later_peers.push_back(contact.peer);
+  return {};
+}
 
 // A name that is not resolved in time has no endpoints.
 Result<std::vector<std::vector<Endpoint>>> resolve_all(net::SteppedLoop& loop,
@@ -327,6 +347,7 @@ Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& s
     prober.add_owner(facts.trackers, tracker, connect_back);
   for (const HostPort& member : members) prober.add_owner(facts.members, member, connect_back);
   P2P_TRY(prober.run());
+  P2P_TRY(probe_balancers(prober, setup, facts.trackers));
   return facts;
 }
 

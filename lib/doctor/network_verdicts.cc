@@ -79,11 +79,36 @@ bool any_ok(const std::vector<Contact>& contacts) {
   return std::ranges::any_of(contacts, &Contact::is_ok);
 }
 
+// A tracker draws a new id at each start, so an id that returns after another one proves that two
+// processes share the address.
+bool is_load_balanced(const Contact& tracker) {
+  std::vector<PeerId> seen{tracker.peer};
+  for (const PeerId& id : tracker.later_peers) {
+    if (id == seen.back()) continue;
+    if (std::ranges::count(seen, id) > 0) return true;
+    seen.push_back(id);
+  }
+  return false;
+}
+
+// This is only a warning, since plain transfers work if the trackers share a store.
+Finding describe_load_balanced(const std::string& address) {
+  return FindingMaker{"tracker", address}(
+      Level::kWarning, "load_balanced",
+      StrCat(address,
+             " leads to several trackers, by a load balancer or round-robin DNS, so each tracker "
+             "sees only some hosts"),
+      "give each tracker its own address, and repeat --tracker on all hosts; a shared --store is "
+      "enough for transfers, but not for rollouts or replicas");
+}
+
 // An outage is no problem while another tracker or member stands in. A wrong key does not pass.
 Findings judge_trackers(const std::vector<Contact>& trackers, KeyState key, bool has_other_owner) {
   Findings findings;
   for (const Contact& tracker : trackers) {
-    Finding& finding = findings.emplace_back(describe(tracker, "tracker", key));
+    Finding& finding =
+        findings.emplace_back(is_load_balanced(tracker) ? describe_load_balanced(tracker.address)
+                                                        : describe(tracker, "tracker", key));
     if ((has_other_owner || any_ok(trackers)) && !finding.cause.starts_with("key_"))
       soften(finding);
   }

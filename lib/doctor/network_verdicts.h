@@ -43,6 +43,8 @@ struct Contact {
   std::optional<ConnectBack> connect_back = std::nullopt;
   Endpoint remote = {};  // if the handshake succeeded
   PeerId peer = {};      // likewise
+  // For a tracker: the ids that later connections reached, one after the other.
+  std::vector<PeerId> later_peers = {};
 
   bool is_ok() const { return outcome == Outcome::kOk; }
 };

@@ -382,3 +382,21 @@ TEST_CASE("a report shows control characters, and no secrets") {
   CHECK(text.find('\x1b') == std::string::npos);
   CHECK((text + nlohmann::json(finding).dump()).find(key) == std::string::npos);
 }
+
+TEST_CASE("a load balancer in front of trackers is told from restarts") {
+  // Each letter stands for the process that one connection reached.
+  const auto verdict_of = [](const std::string& processes) {
+    const auto id_of = [](char letter) {
+      return *PeerId::from_bytes(Bytes(PeerId::kSize, static_cast<Bytes::value_type>(letter)));
+    };
+    Contact contact{"tracker.example:7000"};
+    contact.peer = id_of(processes.front());
+    for (const char letter : processes.substr(1)) contact.later_peers.push_back(id_of(letter));
+    NetworkFacts facts;
+    facts.trackers = {contact};
+    return verdict(judge_network(facts), "tracker");
+  };
+  for (const char* single : {"a", "aaaa", "abbb", "aabc"}) CHECK(verdict_of(single) == "ok");
+  for (const char* several : {"aba", "abca", "abbccb"})
+    CHECK(verdict_of(several) == "warning load_balanced");
+}
