@@ -112,6 +112,9 @@ Result<int> track(const TrackerOptions& options) {
   print_listening(shown, options.json);
   net::log_info("tracking on " + local.to_string() +
                 (open ? ", open to all" : ", cluster key required") + "; stop with Ctrl-C");
+  if (options.listen.empty())
+    net::log_info(
+        "this port is random, and changes at each start; for a fixed one, pass --listen :7000");
   notify_service(ServiceState::kReady);
   loop.run();
   return kOk;
