@@ -1,11 +1,13 @@
 // p2p publish: adds a release to a name.
 #include <algorithm>
 #include <filesystem>
+#include <fstream>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
@@ -28,6 +30,9 @@
 
 namespace p2p::cli {
 namespace {
+
+// Maximum number of .pyc files whose header is read. They are spread evenly over the tree.
+constexpr std::size_t kMaxSampledBytecodeFiles = 64;
 
 struct PublishOptions {
   std::string name, key, note;
@@ -103,6 +108,31 @@ Status check_path(const std::string& path, const TreeOptions& tree) {
     return usage_error("everything in " + path +
                        " is excluded; refusing to publish an empty release");
   return {};
+}
+
+// PEP 552: the magic number ends in CR LF, and four bytes of flags follow. They are zero unless the
+// file is validated by its source's hash.
+bool is_timestamp_bytecode(const std::filesystem::path& file) {
+  std::string header(8, ' ');
+  std::ifstream(file, std::ios::binary).read(header.data(), std::ssize(header));
+  return header.ends_with(std::string_view("\r\n\0\0\0\0", 6));
+}
+
+void warn_of_timestamp_bytecode(const std::filesystem::path& root, const Manifest& manifest) {
+  std::vector<std::string_view> files;
+  for (const auto& entry : manifest.entries) {
+    if (!entry.is_file() || !entry.path.ends_with(".pyc")) continue;
+    if (absl::StrContains("/" + entry.path, "/__pycache__/")) files.push_back(entry.path);
+  }
+
+  const std::size_t samples = std::min(files.size(), kMaxSampledBytecodeFiles);
+  for (std::size_t i = 0; i < samples; ++i) {
+    if (!is_timestamp_bytecode(root / files[i * files.size() / samples])) continue;
+    return net::log_warn(root.string(),
+                         " has Python bytecode that depends on file times. Python will rewrite it, "
+                         "and hosts without an agent then cannot serve the release; pass --archive "
+                         "to keep the times, or --exclude __pycache__");
+  }
 }
 
 Result<std::optional<client::Client>> agent_for_publish(const PublishOptions& options) {
@@ -223,6 +253,10 @@ Result<int> seed_and_publish(const PublishOptions& options,
   if (deadline != kNever)
     seeding.copies.timeout_seconds =
         to_seconds(std::max<Duration>(deadline - net::Loop::now(), std::chrono::seconds(1)));
+  if (!seeding.tree.archive)
+    seeding.on_manifest = [&](const Manifest& manifest) {
+      warn_of_timestamp_bytecode(seeding.paths.front(), manifest);
+    };
   std::optional<Link> listed_link;
   seeding.on_link = [&](const Link& content) -> Status {
     const Release* const listed = publisher.releases().find_content(content.content);
@@ -254,6 +288,7 @@ Result<int> seed_and_publish(const PublishOptions& options,
           !removed && removed.error().cause != Cause::kNotFound)
         return removed.error();
     seeding.link = listed_link->to_string();
+    seeding.on_manifest = nullptr;
     seeded = seed(seeding);
   }
   // The refusal of a repeated dry run may have this prefix already.

@@ -201,6 +201,7 @@ class SeedRun {
   // Prints the link. Returns when the seeding has ended, or the agent or replicas have taken over.
   Result<int> finish() {
     const Link link = seeded_->link;
+    if (options_.on_manifest && callee_.agent) P2P_TRY(read_agents_manifest(link));
     if (!options_.on_link) P2P_TRY(print_link(link));
     if (wants_copies(options_)) P2P_TRY(replicate(link));
     if (options_.on_link) P2P_TRY(hand_over(link));
@@ -257,8 +258,37 @@ class SeedRun {
     keys_->set_on_change(
         [this](const Keyring& ring) { callee_.local->network().set_cluster_keys(ring); });
     const Manifest& manifest = *request.scan->manifest;
+    if (options_.on_manifest) options_.on_manifest(manifest);
     summary_ = absl::StrCat(manifest.name, ": ", format_bytes(manifest.layout().total_bytes),
                             " in ", counted(manifest.layout().chunk_count(), "chunk", "chunks"));
+    return {};
+  }
+
+  // Calls `on_manifest`. Fails only if the command is interrupted or the seeding ends meanwhile.
+  Status read_agents_manifest(const Link& link) {
+    const engine::Request request{.source = link, .demand = engine::Demand::kManifest};
+    if (!client::AgentEngine::supports(*callee_.agent, request)) return {};
+
+    bool is_open = false, is_interrupted = false;
+    engine::Events events;
+    events.on_open = [&] {
+      is_open = true;
+      loop_.stop();
+    };
+    events.on_complete = [this](const engine::FetchProgress&) { loop_.stop(); };
+    events.on_failed = [this](const Error&) { loop_.stop(); };
+    const auto usual_handler = std::exchange(on_signal_, [&](int) {
+      is_interrupted = true;
+      loop_.stop();
+    });
+
+    const auto lookup = engine_->open(request, std::move(events));
+    loop_.run();
+    on_signal_ = usual_handler;
+
+    if (is_interrupted) return interrupted_error("interrupted");
+    if (!seeded_) return seeded_.error();
+    if (is_open) options_.on_manifest(*lookup->manifest());
     return {};
   }
 

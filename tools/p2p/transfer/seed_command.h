@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "content/link.h"
+#include "content/manifest.h"
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/replicas/replica_call.h"
 #include "tools/p2p/transfer/seed_progress.h"
@@ -22,6 +23,8 @@ struct SeedOptions : NetworkOptions {
   bool rehash = false, json = false;
   bool is_piped = false;  // the path is a file that goes with this command
   CopiesOptions copies;   // if given, seeding ends once agents have them on disk
+  // Gets the file list before `on_link`, unless the agent fails to send it.
+  std::function<void(const Manifest&)> on_manifest = nullptr;
   // In place of printing the link: it is called once others can fetch by it, and the copies exist.
   std::function<Status(const Link&)> on_link = nullptr;
   bool is_pinned_by_caller = false;  // in `on_link`; the agent's seeding then ends with that pin
