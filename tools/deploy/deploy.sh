@@ -2,16 +2,18 @@
 # Installs p2p on many hosts and deploys releases to them over ssh, without Ansible. See docs/installation.md and docs/deploy.md.
 #
 #   deploy.sh HOSTS install [--package DEB-OR-RPM]... [--key FILE] [--agent AGENT.toml] [--tracker TRACKER.toml] [--images ADDR:PORT]
-#   deploy.sh HOSTS release FOLDER LINK-OR-PATH [--keep N] [--then COMMAND] [-- FETCH-FLAG...]
-#   deploy.sh HOSTS rollback FOLDER BAD [--then COMMAND]     BAD: the link, id or path of the release to roll back
+#   deploy.sh HOSTS release FOLDER LINK-OR-PATH [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FETCH-FLAG...]
+#   deploy.sh HOSTS rollback FOLDER BAD [--shared PATH]... [--before COMMAND] [--then COMMAND]     BAD: its link, id or path
 #   deploy.sh HOSTS status FOLDER
-#   deploy.sh HOSTS follow FOLDER NAME-LINK [--then COMMAND] [--keep N] [-- FOLLOW-FLAG...]     docs/names.md
+#   deploy.sh HOSTS follow FOLDER NAME-LINK [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FOLLOW-FLAG...]
 #
 # HOSTS is a file with one ssh destination per line (web-1, deploy@web-2); '#' starts a comment. The login must be root or have
 # passwordless sudo. A PATH is seeded by this host's agent, which keeps seeding it. Without an agent, `p2p seed` runs until all
 # hosts are done, configured by P2P_TRACKER, P2P_CLUSTER_KEY and so on. The link is printed first: release it again for hosts
 # that were down. `-` reads a link from stdin.
 #
+# BAD is the release to roll back; the short id from a summary is enough. For `follow`, see docs/names.md.
+# --shared, --before and --then are the flags of `p2p deploy` and `p2p follow`.
 # --package may be given twice, with a .deb and an .rpm: each host installs its own format.
 # --images points the hosts' container runtimes at the agent's registry mirror (`images` in AGENT.toml).
 #
@@ -100,7 +102,7 @@ link_of() {
 bundle() {
   cp "$HERE/$1" "$WORK/bundle/script.sh"
   printf '%s\n' "${2:-}" >"$WORK/bundle/stdin"
-  # A second bundle, for hosts whose p2p has no `deploy`, also holds this machine's binary.
+  # A second bundle, for hosts whose p2p lacks `deploy` or one of its flags, also holds this machine's binary.
   local program
   [[ $1 == release.sh ]] && program=$(command -v p2p) || return 0
   ln -s "$(readlink -f "$program")" "$WORK/script.sh.p2p"
@@ -150,7 +152,7 @@ on_versions() {
       link=$(link_of "$version") || die "cannot seed '$version' (see above)"
       echo "link: $link"
     fi
-  elif [[ $version == *[pP]2[pP]://* || ($command == rollback && $version =~ ^[0-9a-f]{64}$) ]]; then
+  elif [[ $version == *[pP]2[pP]://* || ($command == rollback && $version =~ ^[0-9a-f]{8,64}$) ]]; then
     link=$version
   else
     die "'$version' is neither a link nor an existing path"

@@ -2,7 +2,7 @@
 # Runs on a host with systemd: installs and starts the service follow-NAME, which follows a name. Ansible's follow.yml and
 # deploy.sh run it over ssh.
 #
-#   follow.sh FOLDER follow LINK [--then COMMAND] [--keep N] [-- FOLLOW-FLAG...]
+#   follow.sh FOLDER follow LINK [--shared PATH]... [--before COMMAND] [--then COMMAND] [--keep N] [-- FOLLOW-FLAG...]
 #
 #   LINK: the name's link; `-` reads it from stdin. The flags are those of `p2p follow`. The follower uses the host's agent if
 #   there is one, and otherwise the cluster key in /etc/p2p/cluster.key, if that exists.
@@ -25,7 +25,7 @@ die() {
 quoted() { printf " '%s'" "$(printf '%s' "$1" | sed "s/'/'\\\\''/g")"; }
 
 if [ $# -lt 3 ] || [ "$2" != follow ]; then
-  die 2 'usage: follow.sh FOLDER follow LINK [--then COMMAND] [--keep N] [-- FOLLOW-FLAG...]'
+  die 2 'usage: follow.sh FOLDER follow LINK [--shared PATH]... [--before COMMAND] [--then COMMAND] [--keep N] [-- FOLLOW-FLAG...]'
 fi
 FOLDER=$1
 LINK=$3
@@ -47,6 +47,12 @@ said=$(printf '%s\n' "$LINK" | p2p releases - --patience 1 2>&1 >/dev/null) || s
 words=$(quoted "$FOLDER")
 has_key=
 while [ $# -gt 0 ]; do
+  flag=${1%%=*}
+  case $flag in
+    --shared | --before) # checked before a working service is replaced
+      p2p follow --help | grep -q -e "$flag" || die 1 "p2p is too old for $flag: upgrade p2p on this host first"
+      ;;
+  esac
   [ "$1" != --cluster-key ] || has_key=yes
   [ "$1" = -- ] || words="$words$(quoted "$1")"
   shift

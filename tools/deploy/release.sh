@@ -2,13 +2,13 @@
 # Runs on a host: installs a release in FOLDER/releases/ID and points FOLDER/current at it. A wrapper around `p2p deploy`, which
 # the Ansible role and deploy.sh run over ssh.
 #
-#   release.sh FOLDER release LINK [--keep N] [--then COMMAND] [-- FETCH-FLAG...]
-#   release.sh FOLDER rollback BAD [--then COMMAND]    does nothing unless BAD (a link or an id) is current
+#   release.sh FOLDER release LINK [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FETCH-FLAG...]
+#   release.sh FOLDER rollback BAD [--shared PATH]... [--before COMMAND] [--then COMMAND]    does nothing unless BAD is current
 #   release.sh FOLDER status
 #   release.sh FOLDER serve LINK [-- SEED-FLAG...]     seeds that release while the caller runs, unless the host has an agent
 #
 #   LINK, BAD: `-` reads it from stdin, which keeps it out of the process list. N: how many releases to keep, including the
-#   current one; 3 by default. COMMAND: run by sh after a switch.
+#   current one; 3 by default. BAD: a link, an id, or at least its first 8 digits. The flags are those of `p2p deploy`.
 #
 # The last line of stdout is "released ID", "rolled back to ID", "unchanged ID" or, for status, "current ID". Exit codes are those
 # of `p2p fetch`, and 10 if the host's p2p is too old. deploy.sh then sends its own binary along, as SCRIPT.p2p.
@@ -23,10 +23,26 @@ usage() { die 2 "$1; usage: release.sh FOLDER release LINK [--keep N] [--then CO
 can_deploy() {
   version=$("$1" --version 2>/dev/null) || return 1
   case " $version" in *' 0.1.0'*) return 1 ;; esac
+  [ -z "$new_flag" ] || "$1" deploy --help | grep -q -e "$new_flag"
+}
+
+# Expands a short id in $link. p2p rejects a short id that this host does not know, but for a rollback that only means "unchanged".
+expand_short_id() {
+  case $link in *[!0-9a-f]*) return ;; esac
+  if [ ${#link} -lt 8 ] || [ ${#link} -ge 64 ]; then return; fi
+
+  current=$(readlink "$folder/current") || true
+  current=${current%/}
+  current=${current##*/}
+  if [ "${current#"$link"}" != "$current" ]; then
+    link=$current
+  else
+    link=$(printf '%-64s' "$link" | tr ' ' 0) # a full id that is not current either
+  fi
 }
 
 [ $# -ge 2 ] || usage "a folder and an action are required"
-folder=$1 action=$2 link='' keep=3 command=''
+folder=$1 action=$2 link='' keep=3 command='' before='' new_flag=''
 shift 2
 case $folder in
   /*) ;;
@@ -42,16 +58,26 @@ case $action in
   status) ;;
   *) usage "unknown action" ;;
 esac
-while [ $# -gt 0 ] && [ "$1" != -- ]; do
+unread=$# # each --shared moves behind the unread arguments
+while [ "$unread" -gt 0 ] && [ "$1" != -- ]; do
   case $1 in
     --keep) keep=${2:-} ;;
     --then) command=${2:-} ;;
-    *) usage "only --keep and --then may come before --" ;; # $1 may be a secret
+    --before)
+      before=${2:-}
+      [ -z "$before" ] || new_flag=$1
+      ;;
+    --shared)
+      new_flag=$1
+      [ "$action" = serve ] || set -- "$@" "--shared=${2:-}"
+      ;;
+    *) usage "only --keep, --shared, --before and --then may come before --" ;; # $1 may be a secret
   esac
-  [ $# -ge 2 ] || usage "$1 needs a value"
+  [ "$unread" -ge 2 ] || usage "$1 needs a value"
   shift 2
+  unread=$((unread - 2))
 done
-[ $# = 0 ] || shift
+[ "$unread" = 0 ] || shift
 for flag; do # as a flag of fetch, --json adds the totals, and leaves the last line as it is
   shift
   case $flag in
@@ -66,10 +92,13 @@ esac
 
 p2p=$(command -v p2p) || die 1 "p2p is not installed"
 if ! can_deploy "$p2p"; then
+  problem='this script needs p2p 0.2.0 or later'
+  [ -z "$new_flag" ] || problem="p2p is too old for $new_flag"
   p2p=$0.p2p # trusted only if it has the same owner as this script
   { [ "$(stat -c %u "$p2p" 2>&1)" = "$(stat -c %u "$0")" ] && can_deploy "$p2p"; } ||
-    die 10 "this script needs p2p 0.2.0 or later: upgrade p2p on this host first"
+    die 10 "$problem: upgrade p2p on this host first"
 fi
+if [ "$action" = rollback ]; then expand_short_id; fi
 
 case $action in
   status) exec "$p2p" deploy "$folder" status ;;
@@ -81,7 +110,7 @@ case $action in
     set -- "$p2p" --quiet seed "$path" --link - "$@"
     if setpriv --help 2>/dev/null | grep -q pdeathsig; then set -- setpriv --pdeathsig TERM "$@"; fi
     ;;
-  *) set -- "$p2p" deploy "$folder" "$action" - --keep "$keep" ${command:+"--then=$command"} "$@" ;;
+  *) set -- "$p2p" deploy "$folder" "$action" - --keep "$keep" ${before:+"--before=$before"} ${command:+"--then=$command"} "$@" ;;
 esac
 exec "$@" <<END
 $link

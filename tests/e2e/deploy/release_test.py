@@ -254,7 +254,7 @@ class OnAHost(Releases):
                                 ((self.app, "release", "p2p://short/x"), MALFORMED),
                                 ((self.app, "release", "a" * 64, "--keep", "0"), USAGE),
                                 ((self.app, "release", "a" * 64, "--keep", "00"), USAGE),
-                                ((self.app, "rollback", "a" * 12), MALFORMED),
+                                ((self.app, "rollback", "a" * 7), MALFORMED),
                                 ((self.app, "release", "a" * 64, "--keep"), USAGE),
                                 ((self.app, "rollback", "../../etc"), MALFORMED)):
             with self.subTest(arguments=arguments):

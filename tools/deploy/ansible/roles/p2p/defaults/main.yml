@@ -28,6 +28,10 @@ p2p_tracker_flags: {}
 
 # The number of releases to keep in p2p_folder/releases, including the current one.
 p2p_keep: 3
+# Paths of a release that become symlinks into p2p_folder/shared: ["log/", ".env"]. With a final slash, a missing folder is created.
+p2p_shared: []
+# A shell command that each host runs in a new release, before it switches: "./manage.py migrate".
+p2p_before: ""
 # A shell command that each host runs after it switches releases: "systemctl reload app".
 p2p_then: ""
 # More flags of `p2p fetch`: ["--copy", "link"] saves disk space by read-only hard links to the store.

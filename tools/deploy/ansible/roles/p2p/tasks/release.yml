@@ -3,9 +3,13 @@
 - name: Fetch the release and make it current
   ansible.builtin.command:
     argv: "{{ ['/usr/local/lib/p2p-release.sh', p2p_folder, 'release', '-', '--keep', p2p_keep | string]
+      + (['--shared'] | product([p2p_shared] | flatten | select) | flatten)
+      + (['--before', '$BEFORE_COMMAND'] if p2p_before else [])
       + (['--then', p2p_then] if p2p_then else []) + ['--'] + p2p_fetch_flags }}"
     # stdin keeps the link out of the process list.
     stdin: "{{ p2p_link | default(hostvars[(groups['p2p_publishers'] | default([]) + ['localhost'])[0]].p2p_published_link) }}"
+  # Ansible expands variables in argv once. This indirection leaves those within the command, such as $PWD, to its shell.
+  environment: "{{ {'BEFORE_COMMAND': p2p_before} if p2p_before else {} }}"
   register: p2p_released
   vars:
     ansible_no_target_syslog: true # keeps the link out of the log

@@ -3,8 +3,12 @@
 - name: Roll back to the previous release
   ansible.builtin.command:
     argv: "{{ ['/usr/local/lib/p2p-release.sh', p2p_folder, 'rollback', '-']
+      + (['--shared'] | product([p2p_shared] | flatten | select) | flatten)
+      + (['--before', '$BEFORE_COMMAND'] if p2p_before else [])
       + (['--then', p2p_then] if p2p_then else []) }}"
     stdin: "{{ p2p_bad }}"
+  # Ansible expands variables in argv once. This indirection leaves those within the command, such as $PWD, to its shell.
+  environment: "{{ {'BEFORE_COMMAND': p2p_before} if p2p_before else {} }}"
   register: p2p_rolled_back
   vars:
     ansible_no_target_syslog: true # keeps the link out of the log

@@ -1,0 +1,108 @@
+"""The deploy scripts and Ansible pass --shared and --before on unchanged, and a rollback takes a short id."""
+
+import json
+import shutil
+import subprocess
+import unittest
+
+from tests.e2e.deploy.release_test import DEPLOY, Releases
+from tests.kit.harness import FAILED, OK, USAGE
+from tests.kit.waiting import LONG_DEADLINE
+
+BEFORE = "echo \"it's 100%\" $PWD `id` \\ &\nwait"
+SHARED = ["log/", "it's a *"]
+FLAGS = ["--shared", SHARED[0], "--shared", SHARED[1], "--before", BEFORE]
+JOINED = [f"--before={BEFORE}", *(f"--shared={path}" for path in SHARED)]
+NAME = "p2p://app@key"
+
+
+class Scripts(Releases):
+    def setUp(self):
+        super().setUp()
+        (self.folder / "hosts").write_text("web-1\n")
+        self.program("programs/ssh-here", f'shift; PATH={self.folder}/remote:$PATH exec sh -c "$*"')
+        self.program("programs/sudo", 'shift; exec "$@"')
+        self.program("programs/systemctl", '[ "$2" != is-enabled ]')
+        self.env |= {"P2P_SSH": "ssh-here", "FOLLOW_ROOT": str(self.folder)}
+
+    def program(self, name, text):
+        path = self.folder / name
+        path.parent.mkdir(exist_ok=True)
+        path.unlink(missing_ok=True)
+        path.write_text(f"#!/bin/sh\n{text}\n")
+        path.chmod(0o755)
+
+    def mock_p2p(self, place, flags="--shared --before"):
+        """Its help lists `flags`, and it records the arguments of other calls."""
+        self.program(f"{place}/p2p", f'case "$*" in --version | *--help) echo "{flags}"; exit ;; esac\n'
+                                     f'printf "%s\\0" "$@" >>{self.folder}/{place}/arguments; read -r link; echo released')
+
+    def arguments(self, place):
+        return (self.folder / place / "arguments").read_text().split("\0")[:-1]
+
+    def deploy(self, action, *arguments, code=OK):
+        done = self.script("deploy.sh", "hosts", action, self.app, *arguments)
+        self.assertEqual(done.returncode, code, done.stdout + done.stderr)
+        return done.stdout + done.stderr
+
+    def test_a_rollback_takes_the_short_id_of_the_summary(self):
+        good, bad = (self.deploy("release", self.version(number)[1]).splitlines()[-1].split()[1].rstrip(":") for number in range(2))
+        for other in (good, "0123456789ab"):
+            self.assertIn(f"unchanged {bad}: 1 of 1", self.deploy("rollback", other))
+        self.deploy("rollback", bad[:7], code=USAGE)
+        self.assertIn(f"rolled back to {good}: 1 of 1", self.deploy("rollback", bad))
+        self.assertIn(f"unchanged {good}: 1 of 1", self.deploy("rollback", bad))
+
+    def test_the_flags_reach_deploy(self):
+        self.mock_p2p("programs")
+        for action in ("release", "rollback"):
+            self.deploy(action, "p2p://id", *FLAGS, "--", "--pin")
+            self.assertCountEqual(self.arguments("programs")[-4:], [*JOINED, "--pin"])
+        self.assertIn("needs a value", self.release("release", "p2p://id", *FLAGS, "--shared", code=USAGE))
+
+    def test_the_flags_reach_the_follower(self):
+        self.mock_p2p("programs")
+        self.deploy("follow", NAME, *FLAGS)
+        subprocess.run(["sh", self.folder / "etc/p2p/follow/app"], env=self.env, check=True, capture_output=True)
+        self.assertEqual(self.arguments("programs")[-len(FLAGS):], FLAGS)
+
+    def test_an_older_host_uses_the_temporary_binary_only_for_the_flags(self):
+        self.mock_p2p("programs")
+        self.mock_p2p("remote", flags="--then")
+        self.deploy("release", "p2p://id")
+        self.deploy("release", "p2p://id", *FLAGS)
+        plain = ["deploy", str(self.app), "release", "-", "--keep", "3"]
+        self.assertEqual(self.arguments("remote"), plain)
+        self.assertEqual(self.arguments("programs"), plain + JOINED)
+
+    def test_an_older_p2p_is_reported_before_anything_changes(self):
+        self.mock_p2p("programs", flags="--then")
+        for action in ("release", "follow"):
+            for flag in ("--shared", "--before"):
+                self.assertIn(f"too old for {flag}", self.deploy(action, NAME, flag, "x", code=FAILED))
+        self.assertFalse((self.folder / "etc").exists())
+
+    @unittest.skipUnless(shutil.which("ansible-playbook"), "ansible-playbook is not installed")
+    def test_ansible_passes_the_flags(self):
+        self.mock_p2p("programs")
+        playbooks = shutil.copytree(DEPLOY / "ansible", self.folder / "ansible")
+        for script in ("p2p-release.sh", "follow.sh"):
+            shutil.copy(self.folder / "programs/p2p", self.folder / script)
+        for path in playbooks.rglob("*.yml"):
+            path.write_text(path.read_text().replace("/usr/local/lib", str(self.folder)))
+        hosts = {"plain": {}, "flags": {"p2p_shared": SHARED, "p2p_before": BEFORE}}
+        variables = {"ansible_connection": "local", "ansible_become": False, "ansible_python_interpreter": "{{ ansible_playbook_python }}",
+                     "ansible_remote_tmp": str(self.folder), "p2p_folder": "/app", "p2p_link": "x", "p2p_bad": "x", "p2p_name_link": "x"}
+        (playbooks / "hosts.json").write_text(json.dumps({"p2p_hosts": {"hosts": hosts, "vars": variables}}))
+
+        done = subprocess.run(["ansible-playbook", "-i", "hosts.json", "--forks", "1", "release.yml", "rollback.yml", "follow.yml"],
+                              cwd=playbooks, env=self.env | {"ANSIBLE_HOME": str(self.folder)}, input="", capture_output=True, text=True,
+                              timeout=LONG_DEADLINE)
+        self.assertEqual(done.returncode, OK, done.stdout + done.stderr)
+        calls = ((["release", "-", "--keep", "3"], ["--"]), (["rollback", "-"], []), (["follow", "-", "--keep", "3"], []))
+        self.assertEqual(self.arguments("programs"),
+                         [word for head, tail in calls for flags in ([], FLAGS) for word in ("/app", *head, *flags, *tail)])
+
+
+if __name__ == "__main__":
+    unittest.main()
