@@ -13,6 +13,8 @@ set(topics
   clusters/trackers
   deploy/deploy
   deploy/release
+  deploy/pitfalls
+  deploy/script_flags
   downloads/url
   folders/tree
   folders/volumes

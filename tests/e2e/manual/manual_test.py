@@ -177,7 +177,7 @@ class Files(Examples):
 
         for _ in ("release", "add a note", "next release", "status"):
             self.step()
-        self.values["ID"] = self.path("web1", "/srv/notes/current").readlink().name[:12]
+        self.values["ID"] = self.path("web1", "/srv/notes/current").readlink().name
         self.step()
         self.assertEqual(self.step(), "notes 1.4: buy milk\n")
         self.assertEqual(self.path("web1", "/srv/notes/shared/log/notes.log").read_text().count("migrate"), 2)

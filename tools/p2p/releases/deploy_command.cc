@@ -49,17 +49,17 @@ Result<NamedRelease> read_release(const DeployCommandOptions& options,
   const std::string& argument = options.link;
   if (argument.empty()) return usage_error("the link or id of a release is missing");
   P2P_ASSIGN(const std::string text, read_link_text(argument));
-  if (const auto id = id_of_hex<ContentId>(std::string(absl::StripAsciiWhitespace(text))))
-    return NamedRelease{*id, std::nullopt};
+  const std::string bare(absl::StripAsciiWhitespace(text));
+  if (const auto id = id_of_hex<ContentId>(bare)) return NamedRelease{*id, std::nullopt};
 
   // Tables show only the first digits of an id.
-  const bool is_prefix = looks_like_id(text);
+  const bool is_prefix = looks_like_id(bare);
   if (is_prefix && folder.exists()) {
     P2P_ASSIGN(auto kept, folder.kept());
-    std::erase_if(kept, [&](const ContentId& id) { return !id.hex().starts_with(text); });
+    std::erase_if(kept, [&](const ContentId& id) { return !id.hex().starts_with(bare); });
     if (kept.size() == 1) return NamedRelease{kept.front(), std::nullopt};
   }
-  P2P_ASSIGN(const Link link, is_prefix ? link_or_content(text, options.agent) : read_link(text));
+  P2P_ASSIGN(const Link link, is_prefix ? link_or_content(bare, options.agent) : read_link(text));
   return NamedRelease{link.content, link};
 }
 
