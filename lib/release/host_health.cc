@@ -5,7 +5,7 @@ namespace p2p {
 void HostHealth::on_switch(bool leaves_fallback) {
   const bool inherits_flapping = leaves_fallback && has_relapsed_ && !is_broken_;
   inherited_checks_ = inherits_flapping ? kFailedChecks : 0;
-  checks_to_pass_ = 0;
+  checks_to_pass_ = failed_commands_ = 0;
 
   is_started_ = is_broken_ = false;
   restart_healthy_time();

@@ -33,6 +33,8 @@ class HostHealth {
   void on_release_deleted() { is_started_ = false; }
   // The current release is still checked until on_switch().
   void on_new_target() { failed_commands_ = 0; }
+  // Counts as a failed command, but says nothing about the current release.
+  void on_preparation_failed() { ++failed_commands_; }
   void on_switch(bool leaves_fallback);
   void on_command(bool has_succeeded);
   void on_check_passed();

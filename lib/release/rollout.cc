@@ -16,6 +16,11 @@ using TurnState = tracker::Turn::State;
 // Unlike Release::attempt(), it stays when concurrent publishers renumber the release.
 std::uint32_t turn_id(const Release& release) { return release.nonce + release.promotions; }
 
+// The unsigned difference matches the turn_id() of every promotion so far.
+bool took_turn(const HostMemory& memory, const Release& release) {
+  return memory.turn_attempt - release.nonce <= release.promotions;
+}
+
 // Returns HostReport::checked_ms for a host that has a check.
 std::uint32_t reported_check_age(const HostHealth& health, Time now) {
   if (!health.healthy_since() || !health.is_steady()) return HostReport::kCheckFails;
@@ -128,7 +133,10 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
   if (is_new_promotion(releases, memory,
                        !is_new && (is_unsigned_ || orders_.newest()->state != listed->state))) {
     const bool has_failed = std::erase(memory.rejected, listed->tag()) > 0;
-    if (is_target(*listed) && (has_failed || phase_ == Phase::kFailed)) target_.reset();
+    if (is_target(*listed) && (has_failed || phase_ == Phase::kFailed)) {
+      if (is_preparing()) abandon_switch();
+      target_.reset();
+    }
     suspected_at_ = kNever;
   }
   if (is_first && config_.legacy_uptime &&
@@ -138,6 +146,7 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
     health_.mark_newcomer(NewcomerReason::kFailingAtRollback);
 
   const std::vector<ReleaseTag> struck = orders_.adopt(rank, releases);
+  if (is_first) recover_switch();
   is_unsigned_ = listed->canary.has_value();
   if (is_first || watch_->outcome().attempt != listed->attempt()) {
     watch_.emplace(config_.host, *listed, memory.outcome, memory.canary_number != 0, now);
@@ -198,12 +207,15 @@ void HostRollout::follow_orders() {
   // A host that has the bytes risks nothing, and any release is better than none.
   const bool has_newest = runs(&newest) || (is_starting && is_target(newest));
   const bool has_alternative = orders_.current() || orders_.releases().fallback() != nullptr;
-  const bool avoids_newest = watch_->has_failed() && !has_newest && has_alternative;
+  // A host whose preparation has failed the release retries, since only its recovery ends that.
+  // It must not go without the fallback meanwhile.
+  const bool retries = orders_.has_rejected(newest) && runs_fallback() && health_.is_started();
+  const bool avoids_newest = watch_->has_failed() && !retries && !has_newest && has_alternative;
   const auto chosen = orders_.choose(is_due && !avoids_newest);
 
   // A host first finishes its start, or all starting hosts would skip the next release's queue.
   const bool needs_turn = chosen && !is_target(*chosen) && chosen->max_unavailable > 0;
-  if (needs_turn && is_starting && now_ < switched_at_ + kHostSilence) return;
+  if (needs_turn && is_starting && !is_preparing() && now_ < switched_at_ + kHostSilence) return;
 
   set_target(chosen);
   pass_gate();
@@ -220,6 +232,7 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
       actions_.push_back(RetainReleases{contents});
   }
   const bool is_same = chosen ? is_target(*chosen) : !target_;
+  if (!is_same && is_preparing()) abandon_switch();
   const std::optional<Release> before = std::exchange(target_, chosen);
   if (is_same) return;
   if (before && chosen && chosen->number < before->number && orders_.current() == before->content)
@@ -266,7 +279,7 @@ void HostRollout::on_staged(Time now) {
   advance(now);
   if (!target_) return;
   phase_ = Phase::kFetching;
-  gate_.enter(turn_limit(), now);
+  gate_.enter(turn_limit(), now, holds_turn());
   reconsider();
 }
 
@@ -287,6 +300,13 @@ bool HostRollout::does_fleet_allow_switch() const {
   return !health_.is_started() || fleet.may_skip_queue(sent_.report, *target_, now_);
 }
 
+// Whether the host has taken a turn for its target, and has yet to switch.
+bool HostRollout::holds_turn() const {
+  if (!target_ || runs(&*target_)) return false;
+  const HostMemory& memory = orders_.memory();
+  return memory.turn != TurnState::kNone && memory.turn_attempt == turn_id(*target_);
+}
+
 void HostRollout::pass_gate() {
   if (gate_.state() == SwitchGate::State::kIdle) return;
   if (gate_.limit() != turn_limit()) gate_.enter(turn_limit(), now_);
@@ -298,18 +318,48 @@ void HostRollout::pass_gate() {
     health_.mark_newcomer(NewcomerReason::kFailingAtSwitch);
 
   HostMemory& memory = orders_.memory();
-  orders_.on_switch(*target_);
   if (!is_rollback && is_serving()) {
     memory.turn = TurnState::kSwitching;
     memory.turn_attempt = turn_id(*target_);
   }
   gate_.leave();
   phase_ = Phase::kStarting;
-  switched_at_ = now_;
-  health_.on_switch(runs_fallback());
+  // After a switch by hand, the target still counts as current.
+  if (runs(&*target_)) record_switch(*target_);
   check_at_ = kNever;
   save_memory();
   actions_.emplace_back(SwitchRelease{});
+}
+
+void HostRollout::record_switch(const Release& release) {
+  orders_.on_switch(release);
+  health_.on_switch(runs_fallback());
+  switched_at_ = now_;
+}
+
+// The last run may have ended between a switch and saving it. Its turn then names the release.
+void HostRollout::recover_switch() {
+  const HostMemory& memory = orders_.memory();
+  if (memory.turn != TurnState::kSwitching) return;
+  if (!memory.installed || memory.installed->content == orders_.current()) return;
+
+  for (const Release& release : orders_.releases().releases)
+    if (runs(&release) && took_turn(memory, release)) return record_switch(release);
+}
+
+// The earlier release stays current, so its checks resume. As after a rollback, the host keeps its
+// turn for this release, and needs another for the next unless it is down.
+void HostRollout::abandon_switch() {
+  HostMemory& memory = orders_.memory();
+  const bool is_up = memory.age > 0 && !health_.is_broken();
+  if (is_up && memory.turn == TurnState::kSwitching) memory.turn = TurnState::kFailed;
+  check_at_ = now_;
+}
+
+void HostRollout::set_current(const ContentId& content) {
+  const Release* const listed = orders_.releases().find_content(content);
+  if (listed != nullptr && !runs(listed)) record_switch(*listed);
+  orders_.set_current(content);
 }
 
 bool HostRollout::on_current_lost(Time now) {
@@ -328,6 +378,7 @@ bool HostRollout::on_current_lost(Time now) {
 void HostRollout::on_switched(Time now) {
   advance(now);
   if (!target_) return;
+  if (is_preparing()) record_switch(*target_);
   orders_.on_switch(*target_);
   orders_.set_current(target_->content);
   if (phase_ == Phase::kFetching) phase_ = Phase::kStarting;
@@ -338,6 +389,7 @@ void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_cu
   advance(now);
   if (!target_) return;
   seen_.reset();
+  if (is_current && is_preparing()) record_switch(*target_);
   if (is_current) orders_.on_switch(*target_);
   orders_.set_current(is_current ? target_->content : orders_.current());
   if (is_current) health_.on_command(!failure);
@@ -363,7 +415,7 @@ void HostRollout::run_check() {
 
 void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
   advance(now);
-  if (!health_.is_started() || !config_.check_interval) return;
+  if (!health_.is_started() || !config_.check_interval || is_preparing()) return;
   check_at_ = now + *config_.check_interval;
 
   if (failure) {
@@ -413,6 +465,7 @@ void HostRollout::become_healthy() {
 }
 
 void HostRollout::fail(const Failure& failure, std::optional<Duration> retry) {
+  const bool was_preparing = is_preparing();
   phase_ = Phase::kFailed;
   failure_ = failure;
   // The output of a command is in the log already, but that of a check is not.
@@ -420,10 +473,15 @@ void HostRollout::fail(const Failure& failure, std::optional<Duration> retry) {
   actions_.push_back(RolloutNews{RolloutNews::Kind::kFailed, *target_,
                                  quotes ? failure.why + ": " + failure.output : failure.why, retry,
                                  runs(&*target_)});
-  if (!runs(&*target_)) return;
 
-  health_.mark_broken();
-  if (!health_.awaits_first_retry()) suspect();
+  if (was_preparing) {
+    health_.on_preparation_failed();
+    if (!health_.awaits_first_retry() && is_target(*orders_.newest())) suspect();
+    abandon_switch();
+  } else if (runs(&*target_)) {
+    health_.mark_broken();
+    if (!health_.awaits_first_retry()) suspect();
+  }
 }
 
 // The newest release has the bytes of its fallback, as a rollback does, and this host ran them
@@ -432,9 +490,7 @@ bool HostRollout::has_stayed() const {
   const Release* const newest = orders_.newest();
   if (!runs(newest) || newest->canary || !runs_fallback()) return false;
 
-  // The unsigned difference matches the turn_id() of every promotion so far.
-  const bool took_turn = orders_.memory().turn_attempt - newest->nonce <= newest->promotions;
-  return orders_.memory().age > 0 && !took_turn;
+  return orders_.memory().age > 0 && !took_turn(orders_.memory(), *newest);
 }
 
 // A failure on the fallback, or after the probation, says nothing about the release.
@@ -466,7 +522,7 @@ bool HostRollout::may_be_booting() const {
   return failed > 0 && failed * *config_.check_interval < kHostSilence;
 }
 
-// The current release has just failed. The next poll decides whether that is evidence.
+// The target has just failed. The next poll decides whether that is evidence.
 void HostRollout::suspect() {
   HostMemory& memory = orders_.memory();
   if (!is_on_trial() || orders_.has_rejected(*target_) || suspected_at_ != kNever) return;
@@ -595,7 +651,7 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
 bool HostRollout::fails_on_earlier_release() const {
   if (is_target(*orders_.newest())) return health_.is_broken() && !runs(orders_.newest());
 
-  const bool is_stuck_starting = phase_ == Phase::kStarting &&
+  const bool is_stuck_starting = phase_ == Phase::kStarting && !is_preparing() &&
                                  orders_.memory().turn == TurnState::kSwitching &&
                                  now_ > switched_at_ + kHostSilence;
   return health_.is_broken() || is_stuck_starting;
@@ -732,7 +788,7 @@ void HostRollout::report(bool has_stopped) {
   own.sequence = {orders_.memory().run, sent_.report.sequence.second + 1};
   if (has_stopped) own = as_stopped(own, action.shown);
   if (has_stopped && !own.has_rejected &&
-      (action.mark.turn.state == TurnState::kSwitching || left_alone_at_ != kNever))
+      (action.mark.turn.state == TurnState::kSwitching || holds_turn() || left_alone_at_ != kNever))
     action.mark.turn.serial = tracker::Turn::kStopped;
 
   // All hosts report a new record at once. Each has a phase of its own, so that they spread again.
@@ -744,8 +800,22 @@ void HostRollout::report(bool has_stopped) {
   actions_.push_back(std::move(action));
 }
 
+// A switch is saved in advance only if the next run could not tell it from a switch by hand,
+// because undoing it loses the previous installation and the age.
+HostMemory HostRollout::memory_to_save() const {
+  const HostMemory& memory = orders_.memory();
+  if (!is_preparing() || !memory.installed) return memory;
+  const bool goes_back = memory.previous && memory.previous->content == target_->content;
+  const bool is_recoverable = memory.turn == TurnState::kSwitching && took_turn(memory, *target_);
+  if (is_recoverable && !goes_back) return memory;
+
+  HostOrders switched = orders_;
+  switched.on_switch(*target_);
+  return switched.memory();
+}
+
 void HostRollout::save_memory() {
-  HostMemory memory = orders_.memory();
+  HostMemory memory = memory_to_save();
   memory.is_newcomer = health_.is_newcomer();
   if (memory.age > 0) memory.age -= (memory.age - 1) % kSavedAgeStep;
   // After a restart, it could no longer ask whether that was an outage.

@@ -5,6 +5,8 @@
 //   2. InstallRelease replaces any installation or prefetch in progress. If `current` has to
 //      change, call on_staged() once the release is on disk, and wait for SwitchRelease, which
 //      cancels a check. Then call on_switched() if a command runs, and on_installed().
+//      Until either call the host is preparing, as by --before. That may be slow, fail or be
+//      cancelled, and the earlier release stays current meanwhile.
 //   3. PrefetchRelease: respond with on_prefetched().
 //   4. RunCheck replaces a check in progress: respond with on_checked().
 //   5. PollReports: respond with on_report() for each report, then on_reports_end().
@@ -120,11 +122,12 @@ class HostRollout {
   void on_staged(Time now);
   // The release is current, and its command is running.
   void on_switched(Time now);
-  // `is_current`: the switch happened, even if its command failed.
+  // `is_current`: the switch happened, even if its command failed. Any failure after SwitchRelease
+  // counts as a failed command.
   void on_installed(const std::optional<Failure>& failure, bool is_current, Time now);
   void on_checked(const std::optional<Failure>& failure, Time now);
   // The content that is current after a cancelled installation.
-  void set_current(const ContentId& content) { orders_.set_current(content); }
+  void set_current(const ContentId& content);
   // Before on_timeout() and on_checked(), since an operator may have switched the host by hand.
   void see_current(const std::optional<ContentId>& content) { seen_ = content; }
   // The current release was deleted. False if none was known to be installed.
@@ -160,7 +163,12 @@ class HostRollout {
   bool is_serving() const { return orders_.current() && !health_.is_newcomer(); }
   std::uint32_t turn_limit() const;
   bool does_fleet_allow_switch() const;
+  bool holds_turn() const;
   void pass_gate();
+  bool is_preparing() const { return target_ && phase_ == Phase::kStarting && !runs(&*target_); }
+  void record_switch(const Release& release);
+  void recover_switch();
+  void abandon_switch();
   void run_check();
   void become_healthy();
   void fail(const Failure& failure, std::optional<Duration> retry);
@@ -186,6 +194,7 @@ class HostRollout {
   SendReport describe() const;
   // Sends a report if it differs from the last one, or if a heartbeat is due.
   void report(bool has_stopped = false);
+  HostMemory memory_to_save() const;
   void save_memory();
 
   RolloutConfig config_;

@@ -19,13 +19,13 @@ constexpr int kStillPolls = 10;
 
 }  // namespace
 
-void SwitchGate::enter(std::uint32_t limit, Time now) {
+void SwitchGate::enter(std::uint32_t limit, Time now, bool holds_turn) {
   limit_ = limit;
   moved_at_ = now;
   opens_at_ = limit == 0 ? now + kClaimTimeout : kNever;
   why_ = limit == 0 ? "it is unhealthy, and waits until the release is healthy on another host"
                     : absl::StrCat("it waits for its turn under --max-unavailable ", limit);
-  move_to(limit == 0 ? State::kClaiming : State::kWaiting, now);
+  move_to(limit == 0 || holds_turn ? State::kClaiming : State::kWaiting, now);
 }
 
 void SwitchGate::move_to(State state, Time poll_at) {

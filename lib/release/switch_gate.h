@@ -23,8 +23,8 @@ class SwitchGate {
  public:
   enum class State { kIdle, kWaiting, kClaiming, kOpen };
 
-  // `limit` 0: none.
-  void enter(std::uint32_t limit, Time now);
+  // `limit` 0: none. A host that `holds_turn` claims it again without queueing.
+  void enter(std::uint32_t limit, Time now, bool holds_turn = false);
   void leave() { move_to(State::kIdle, kNever); }
   // `may_go_on`: FleetView::may_spread(), or without a limit FleetView::may_skip_queue().
   void on_poll_end(const OwnersPoll& poll, bool may_go_on, Time now);

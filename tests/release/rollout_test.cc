@@ -24,6 +24,7 @@ struct Host {
       if (const auto* install = std::get_if<InstallRelease>(&*action)) {
         number = install->release.number;
         installing = install->release.content;
+        previous = install->previous;
       }
       if (const auto* retain = std::get_if<RetainReleases>(&*action)) retained = retain->contents;
       if (const auto* report = std::get_if<SendReport>(&*action)) sent = *report;
@@ -35,7 +36,10 @@ struct Host {
         core.on_reports_end(end, now);
       }
       has_switched |= std::holds_alternative<SwitchRelease>(*action);
-      if (std::holds_alternative<RunCheck>(*action)) core.on_checked(check_result, now);
+      if (const auto* check = std::get_if<RunCheck>(&*action)) {
+        checked = *check;
+        core.on_checked(check_result, now);
+      }
     }
     return number;
   }
@@ -52,6 +56,18 @@ struct Host {
     finish(Failure{"its command failed"});
     wait(kFirstReleaseRetry);
     return finish(Failure{"its command failed"});
+  }
+  void begin_before() {
+    gets_turns = true;
+    has_switched = false;
+    core.on_staged(now);
+    wait(1s);
+    REQUIRE(has_switched);
+    checked.reset();
+  }
+  void fail_before() {
+    core.on_installed(Failure{"its --before failed"}, false, now);
+    wait(0s);
   }
   void run_first_release() {
     take(list_of("p"));
@@ -85,6 +101,8 @@ struct Host {
   SendReport sent;
   HostMemory memory;
   ContentId installing;
+  std::optional<Installation> previous;
+  std::optional<RunCheck> checked;
   std::vector<ContentId> retained;
   std::optional<Failure> check_result;
   std::optional<std::vector<HostReport>> sample = std::vector<HostReport>();  // none: no response
@@ -782,4 +800,99 @@ TEST_CASE("a rollback pauses while canaries try the files that it leaves") {
   list.releases[3].content = content(2);
   CHECK(host.take(list) == 0);
   CHECK(host.hear(report_on(*list.newest(), 1, FollowerState::kFailed)) == 3);
+}
+
+TEST_CASE(
+    "a --before that fails twice is evidence, and its host keeps the turn until it recovers") {
+  ReleaseList list = list_of("pp");
+  list.releases.back().max_unavailable = 1;
+  Host host;
+  host.run_first_release();
+  host.take(list);
+  for (const bool is_retry : {false, true}) {
+    host.begin_before();
+    host.fail_before();
+    CHECK(host.wait(2 * kFirstReleaseRetry) == 2);
+    CHECK(host.sent.report.state == FollowerState::kFailed);
+    CHECK(host.sent.report.has_rejected == is_retry);
+    CHECK(host.sent.report.runs == 1);
+    CHECK(host.sent.mark.turn.state == tracker::Turn::State::kFailed);
+    // Other hosts would take either for an outage of the fallback.
+    CHECK_FALSE(host.sent.report.is_unconfirmed);
+    CHECK_FALSE(host.sent.report.is_failing);
+  }
+
+  host.begin_before();
+  host.finish();
+  CHECK(host.sent.report.state == FollowerState::kCurrent);
+  CHECK(host.sent.mark.turn.state == tracker::Turn::State::kNone);
+}
+
+TEST_CASE("a host that is shut down after one failed --before gives up its turn") {
+  Host host;
+  host.run_first_release();
+  host.take(list_of("pp"));
+  host.begin_before();
+  host.fail_before();
+  host.core.stop(host.now);
+  host.installs();
+  CHECK(host.sent.mark.turn.serial == tracker::Turn::kStopped);
+}
+
+TEST_CASE("a host remembers and checks its release after a --before that has not succeeded") {
+  Host host("", {}, {}, true);
+  host.run_first_release();
+  host.take(list_of("pp"));
+  host.finish();
+  host.take(list_of("ppp"));
+  host.begin_before();
+  host.wait(5min);
+  CHECK(host.sent.report.is_starting);
+  CHECK_FALSE(host.checked);
+
+  SECTION("a failure") { host.fail_before(); }
+  SECTION("a cancellation") { CHECK(host.take(list_of("pppp")) == 4); }
+  SECTION("a restart") {
+    host = Host("", content(2), host.memory, true);
+    CHECK(host.take(list_of("ppp")) == 3);
+  }
+  CHECK(host.previous.value().number == 2);
+  CHECK(host.checked.value().installed.number == 2);
+  CHECK(host.checked.value().previous.value().number == 1);
+  CHECK(host.memory.age > kSavedAgeStep);
+}
+
+TEST_CASE("a host records a switch that a restart or a cancellation has come too late for") {
+  Host host;
+  host.run_first_release();
+  host.take(list_of("pp"));
+  host.finish();
+  const ContentId next = content(GENERATE(1, 3));
+  ReleaseList list = list_of("ppp");
+  list.releases.back().content = next;
+  host.take(list);
+  host.begin_before();
+
+  list.add({.time = 4, .content = content(4), .nonce = 4});
+  SECTION("a restart") {
+    host = Host("", next, host.memory);
+    host.take(list);
+  }
+  SECTION("a cancellation") {
+    host.take(list);
+    host.core.set_current(next);
+    host.wait(kInstallHeartbeat);
+  }
+  CHECK(host.memory.installed.value().number == 3);
+  CHECK(host.memory.previous.value().number == 2);
+  CHECK(host.memory.age == 0);
+}
+
+TEST_CASE("a first release whose --before has failed is not the previous one of the next") {
+  Host host;
+  host.take(list_of("p"));
+  host.begin_before();
+  host.fail_before();
+  CHECK(host.take(list_of("pp")) == 2);
+  CHECK_FALSE(host.previous);
 }
