@@ -14,8 +14,9 @@ TEST_CASE("random rollout histories keep the invariants") {
     CAPTURE(seed);
     CHECK_NOTHROW(run_rollout_history(seed, counts));
   }
-  for (const std::uint64_t count : {counts.rewrites, counts.passed_stages, counts.rolled_out,
-                                    counts.failed_rollouts, counts.limited_switches})
+  for (const std::uint64_t count :
+       {counts.rewrites, counts.passed_stages, counts.rolled_out, counts.failed_rollouts,
+        counts.limited_switches, counts.failed_preparations})
     CHECK(count > 20);
 }
 
@@ -66,6 +67,56 @@ TEST_CASE("rare rollout histories keep the invariants") {
         68258, 633166, 716596,  // one passed check after a failed one is not health
         665988, 691476})        // a newcomer restarts in its turn
     CHECK_NOTHROW(check_script(draw_script(seed), scripts));
+}
+
+TEST_CASE("a failing --before stops a release within its stage and turn, and a slow one does not") {
+  using namespace std::chrono_literals;
+  using enum RolloutProgress::Outcome;
+  constexpr int kHosts = 5;
+  const std::string plan = GENERATE("all", "canary", "limit");
+  const bool rolls_back = GENERATE(false, true);
+  const bool signs = GENERATE(false, true);
+  const int seed = GENERATE(range(0, 12));
+  CAPTURE(plan, rolls_back, signs, seed);
+
+  const auto fleet = make_fleet(seed, 1, nullptr);
+  const auto order = [&](const ContentId& content,
+                         ListChange::Kind kind = ListChange::Kind::kPublish) {
+    ListChange change{kind};
+    change.release.content = content;
+    if (plan == "canary") change.release.canary = CanaryStage{200, "", 12};
+    if (plan == "limit") change.release.max_unavailable = 1;
+    fleet->order(change, signs);
+    for (const Time end = fleet->now() + 30min; fleet->outcome() == kRunning && fleet->now() < end;)
+      fleet->run_for(5s);
+    return fleet->outcome();
+  };
+  const auto running = [&](std::uint8_t number) {
+    return std::ranges::count(fleet->hosts(), fixtures::content(number), &HostFacts::current);
+  };
+  for (int host = 0; host < kHosts; ++host) fleet->add_host(rolls_back);
+  fleet->add_before(3min);
+  fleet->run_for(1s);
+  REQUIRE(order(fixtures::content(1)) == kRolledOut);
+
+  ContentId bad = fixtures::content(2);
+  bad.bytes.back() = static_cast<std::uint8_t>(Quality::kFailsBefore);
+  const auto has_tried = [&](const HostFacts& host) { return host.ever_prepared.contains(bad); };
+  if (seed % 3 != 0)
+    fleet->after(10s, [&] {
+      for (int host = 0; host < kHosts; ++host)
+        if (has_tried(fleet->hosts()[host])) fleet->stop_host(host, seed % 3 == 1, 2s);
+    });
+  CHECK(order(bad) == kFailed);
+  fleet->run_for(5min);
+  CHECK(running(1) == kHosts);
+  CHECK(std::ranges::count_if(fleet->hosts(), has_tried) == (plan == "all" ? kHosts : 1));
+
+  if (seed % 2 == 0) CHECK(order({}, ListChange::Kind::kRollBack) == kRolledOut);
+  for (int host = 0; host < kHosts; ++host) fleet->fail_next_command(host);
+  if (seed % 4 == 0 && plan != "all") fleet->fail_dependency(1min);
+  CHECK(order(fixtures::content(3)) == kRolledOut);
+  CHECK(running(3) == kHosts);
 }
 
 TEST_CASE("the rollout checker notices an early switch, a lost release and a host left behind") {

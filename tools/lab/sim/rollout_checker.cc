@@ -347,6 +347,10 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
         has_broken_judges(facts) || newest->has_waves())
       continue;
     if (runs == nullptr && host.current) continue;
+    // A newcomer cannot fail the release, so it goes on trying, as after a failed command.
+    const bool retries =
+        host.memory.is_newcomer && !host.rolls_back && host.running == newest->nonce;
+    if (retries && quality_of(newest->content) == Quality::kFailsBefore) continue;
     if (runs == nullptr || (runs->number < good->number && !is_at_limit))
       return absl::StrCat("host ", number, " is behind the last good release ", good->number);
     // A later release may have the bytes of the rollback that the host stays on.

@@ -18,11 +18,12 @@ namespace p2p::sim {
 // How a content behaves on every host. It is the last byte of the content's id.
 enum class Quality : std::uint8_t {
   kGood,
-  kFails,     // its command fails
-  kDegrades,  // its health check fails after a while
-  kKills,     // it takes the host down after a while
-  kPanics,    // it takes most hosts down while it starts
-  kFlaps,     // once a later stage has it, the first canary fails two of three checks
+  kFails,        // its command fails
+  kDegrades,     // its health check fails after a while
+  kKills,        // it takes the host down after a while
+  kPanics,       // it takes most hosts down while it starts
+  kFlaps,        // once a later stage has it, the first canary fails two of three checks
+  kFailsBefore,  // its --before fails, so it never becomes current
 };
 inline Quality quality_of(const ContentId& id) { return static_cast<Quality>(id.bytes.back()); }
 
@@ -37,6 +38,7 @@ struct HostFacts {
   std::optional<ContentId> current = {}, cloned_with = {};
   std::vector<ContentId> kept = {};
   std::set<ContentId> ever_run = {};
+  std::set<ContentId> ever_prepared = {};    // --before was started for these
   std::set<std::uint32_t> volunteered = {};  // nonces
   std::uint32_t running = 0;  // the nonce of the release that it was last told to install
   Time healthy_since = kNever, failed_since = kNever;

@@ -58,6 +58,7 @@ class RolloutWorld final : public ScriptedFleet {
     hosts_.back().boots_until = now_ + boot_time;
   }
   void fail_checks(double share) override { failing_share_ = share; }
+  void add_before(Duration longest) override { longest_before_ = longest; }
   void fail_next_command(std::size_t host) override { hosts_[host].fails_next_command = true; }
   void stop_host(std::size_t host, bool is_orderly, std::optional<Duration> restart_after) override;
   void stop_owner(std::size_t owner, bool loses_disk, Duration down_for) override;
@@ -236,6 +237,8 @@ class RolloutWorld final : public ScriptedFleet {
   void start_host(std::size_t host);
   void drain(std::size_t host);
   void install(std::size_t host, const InstallRelease& action);
+  void prepare(std::size_t host);
+  void check_installed(std::size_t host, const std::optional<Installation>& told) const;
   void switch_to(std::size_t host, const Release& release);
   void check(std::size_t host);
   bool fails_by_chance(std::size_t host);
@@ -287,6 +290,7 @@ class RolloutWorld final : public ScriptedFleet {
   std::uint16_t usual_permille_ = static_cast<std::uint16_t>(100 * (1 + random_.below(5)));
   double bad_share_ = random_.unit(), staged_share_ = 0.4 + 0.6 * random_.unit();
   Time data_outage_until_{}, dependency_outage_since_{}, dependency_outage_until_{};
+  std::optional<Duration> longest_before_;  // none: the hosts have no --before
   double failing_share_ = 0;
   std::optional<std::size_t> flapping_host_;
   bool has_faults_ = true, is_scripted_ = false;
@@ -651,13 +655,13 @@ void RolloutWorld::drain(std::size_t number) {
     if (const auto* installation = std::get_if<InstallRelease>(&*action)) {
       install(number, *installation);
     } else if (std::holds_alternative<SwitchRelease>(*action)) {
-      switch_to(number, host.staged);
-      run_command(number);
+      prepare(number);
     } else if (const auto* retain = std::get_if<RetainReleases>(&*action)) {
       host.retained = retain->contents;
     } else if (std::holds_alternative<CancelInstall>(*action)) {
       ++host.turn;
-    } else if (std::holds_alternative<RunCheck>(*action)) {
+    } else if (const auto* probe = std::get_if<RunCheck>(&*action)) {
+      check_installed(number, probe->installed);
       check(number);
     } else if (const auto* save = std::get_if<SaveMemory>(&*action)) {
       if (save->memory.outcome.stage == kFleetStage &&
@@ -698,6 +702,7 @@ void RolloutWorld::drain(std::size_t number) {
 // As release::Deployment does.
 void RolloutWorld::install(std::size_t number, const InstallRelease& action) {
   ++hosts_[number].turn;
+  if (facts_[number].current != action.release.content) check_installed(number, action.previous);
   // A host that is down anyway gives up its turn, to queue for the next release.
   if (RolloutModel::Host& model = model_.hosts[number];
       model.order != action.release.nonce && facts_[number].current)
@@ -713,6 +718,34 @@ void RolloutWorld::install(std::size_t number, const InstallRelease& action) {
       return host.core->on_installed(Failure{"no peer"}, false, now_);
     host.staged = action.release;
     facts_[number].current != content ? host.core->on_staged(now_) : run_command(number);
+  });
+}
+
+void RolloutWorld::check_installed(std::size_t number,
+                                   const std::optional<Installation>& told) const {
+  if (told && told->content != facts_[number].current)
+    throw RolloutViolation(
+        11, absl::StrCat("host ", number, " tells a hook that it runs release ", told->number));
+}
+
+// Runs --before unless the release is kept, and then switches.
+void RolloutWorld::prepare(std::size_t number) {
+  const auto activate = [this, number] {
+    switch_to(number, hosts_[number].staged);
+    run_command(number);
+  };
+  const ContentId content = hosts_[number].staged.content;
+  if (!longest_before_ || std::ranges::count(facts_[number].kept, content) > 0) return activate();
+
+  note("host ", number, " runs --before of release ", hosts_[number].staged.number);
+  facts_[number].ever_prepared.insert(content);
+  host_after(number, any_time(*longest_before_), [this, number, content, activate] {
+    Host& host = hosts_[number];
+    const bool fails = std::exchange(host.fails_next_command, false) ||
+                       quality_of(content) == Quality::kFailsBefore || fails_by_outage(number);
+    if (!fails) return activate();
+    ++counts_.failed_preparations;
+    host.core->on_installed(Failure{"its --before failed"}, false, now_);
   });
 }
 
@@ -908,6 +941,8 @@ ListChange RolloutWorld::draw_change() {
       if (contents_.size() > 1 && random_.chance(bad_share_))
         content.bytes.back() =
             static_cast<std::uint8_t>(std::max<std::uint64_t>(random_.below(5), 1));
+      if (longest_before_ && quality_of(content) != Quality::kGood && random_.chance(0.5))
+        content.bytes.back() = static_cast<std::uint8_t>(Quality::kFailsBefore);
       change.release.content = content;
     } else {
       change.release.content = contents_[random_.below(contents_.size())];
@@ -1190,6 +1225,7 @@ void RolloutWorld::inject_fleet_event() {
 
 void RolloutWorld::run() {
   if (is_mixed_) {
+    longest_before_.reset();
     machines_[2].version = Version::k724bd89;
     checker_.suspend();
   }
@@ -1275,7 +1311,9 @@ std::unique_ptr<ScriptedFleet> make_fleet(std::uint64_t seed, std::size_t owners
 }
 
 void run_rollout_history(std::uint64_t seed, RolloutCounts& counts, std::ostream* trace) {
-  RolloutWorld(seed, counts, trace).run();
+  RolloutWorld world(seed, counts, trace);
+  if (seed % 16 < 4) world.add_before(2min);
+  world.run();
 }
 
 }  // namespace p2p::sim

@@ -19,7 +19,7 @@ namespace p2p::sim {
 struct RolloutCounts {
   std::uint64_t commands = 0, failed_commands = 0, rewrites = 0, faults = 0, switches = 0;
   std::uint64_t passed_stages = 0, rolled_out = 0, failed_rollouts = 0;
-  std::uint64_t limited_switches = 0, forks = 0, upgrades = 0;
+  std::uint64_t limited_switches = 0, forks = 0, upgrades = 0, failed_preparations = 0;
 };
 
 // Adds to `counts`, and throws RolloutViolation. `trace`, if set, gets a line for each event.
@@ -42,6 +42,8 @@ class ScriptedFleet {
   virtual void add_slow_host(bool rolls_back, Duration boot_time) = 0;
   // This share of all checks fails from now on, but never two in a row.
   virtual void fail_checks(double share) = 0;
+  // From now on, all hosts have a --before that takes up to this time.
+  virtual void add_before(Duration longest) = 0;
   virtual void fail_next_command(std::size_t host) = 0;
   virtual void stop_host(std::size_t host, bool is_orderly,
                          std::optional<Duration> restart_after) = 0;
