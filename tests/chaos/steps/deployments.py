@@ -1,0 +1,134 @@
+"""The preparation of a release: a failing --before changes nothing, and --shared data outlasts every release."""
+
+import contextlib
+import os
+import signal
+import time
+
+from tests.chaos.data import content_id, noise, read_tree, remove, summary, write_tree
+from tests.chaos.host import HOSTS
+from tests.chaos.plan import step
+from tests.chaos.steps.outcomes import ROLLOUT_FAILED, disturb, expecting, ship_stable, tested_service
+from tests.chaos.steps.owners import require_pair, seeded
+from tests.chaos.steps.replicas import source_of
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, ORDERS, check, eventually, require
+from tests.kit.harness import FAILED, OK
+
+SHARED = ("--shared", "log", "--shared", "conf/env", "--shared", "uploads/")
+
+
+def state_of(folder):
+    """The current release, the history, and which of its releases are on disk."""
+    history = (folder / "history").read_text().split()
+    return os.readlink(folder / "current"), history, [each for each in history if (folder / "releases" / each).exists()]
+
+
+@contextlib.contextmanager
+def application(world, host):
+    """Yields a new folder, and the links of three releases that are in the host's store."""
+    other = require_pair(world, host)
+    require(b"--before" in host.run("deploy", "--help").out + host.run("deploy", "app", "release", "--help").out)
+    folder, links = world.new_path(host.folder), []
+    with contextlib.ExitStack() as stack:
+        for number in range(3):
+            tree = {"main.bin": noise(f"{folder.name} {number}", 1000), "log/published": b"%d" % number, "conf/env": b"%d" % number}
+            path = stack.enter_context(source_of(other, folder.name, tree))
+            links.append(stack.enter_context(seeded(other, path)))
+            stack.callback(host.run, "rm", links[-1])
+            host.transfer("fetch", links[-1], "--store-only", must=True)
+        stack.callback(remove, folder)
+        yield folder, links
+
+
+def kill_in_hook(host, hook, *arguments):
+    process = host.start(*arguments, hook, "kill -KILL $PPID").finish(DEADLINE)
+    check(process.code == -signal.SIGKILL and not process.killed, LIVENESS, "a deployment does not reach its hook", process)
+
+
+@step(0.4, host=HOSTS, how=("fails", "killed"), keep=("2", "1"))
+def deploy_with_failing_before(world, host, how, keep):
+    with application(world, host) as (folder, links):
+        runs = world.new_path(host.folder)
+        before = ["--before", f"cat conf/env >>{runs}"]
+        for link in links[:2]:
+            host.transfer("deploy", folder, "release", link, "--keep", "2", *before, must=True)
+
+        state, release = state_of(folder), ["deploy", folder, "release", links[2]]
+        if how == "killed":
+            kill_in_hook(host, "--before", *release, "--keep", keep)
+        else:
+            process = host.run(*release, "--keep", keep, "--before", "false", "--then", f"echo then >>{runs}")
+            check(process.code == FAILED, EXIT_CODE, f"exit code {process.code} in {world.step}", process)
+        check(state_of(folder) == state, DESTROYS, "a failed --before changes a deployment", f"{state} to {state_of(folder)}")
+
+        for link in (links[2], links[1]):
+            host.transfer("deploy", folder, "release", link, "--keep", "2", *before, must=True)
+        check(runs.read_text() == "012", ORDERS, "--before does not succeed once for each installed release", runs.read_text())
+
+
+@step(0.5, host=HOSTS, kill=("never", "before", "then", "10ms", "30ms", "100ms"))
+def deploy_with_shared_data(world, host, kill):
+    with application(world, host) as (folder, links):
+        expected = {"log/published": b"0", "conf/env": b"0"}
+
+        def use_data():
+            """Writes through the current release, as the application would."""
+            written = {f"{name}/{len(expected)}": b"data" for name in ("log", "uploads")}
+            write_tree(folder / "current", written)
+            expected.update(written)
+            found = read_tree(folder / "shared")
+            check(found == expected, DESTROYS, "shared data is lost or changed", f"{summary(found)} instead of {summary(expected)}")
+            check(read_tree(folder / "current/conf/env") == {"": b"0"}, BYTES, "a release does not see a shared file")
+
+        for link in links:
+            release = ["deploy", folder, "release", link, "--keep", "2", *SHARED]
+            if kill.endswith("ms"):
+                process = host.start(*release)
+                time.sleep(int(kill.removesuffix("ms")) / 1000)
+                host.check_exit(process.finish(0))
+            elif kill != "never":
+                kill_in_hook(host, f"--{kill}", *release)
+            if (folder / "current").exists():
+                use_data()
+            host.transfer(*release, must=True)
+            use_data()
+
+        host.succeed("deploy", folder, "rollback", content_id(links[2]))
+        check((folder / "current").resolve().name == content_id(links[1]), ORDERS, "a rollback misses the previous release")
+        use_data()
+
+        host.transfer("deploy", folder, "release", links[0], "--keep", "1", *SHARED, must=True)
+        check(not (folder / "releases" / content_id(links[1])).exists(), LIVENESS, "a release with shared paths is not pruned")
+        use_data()
+
+
+@step(0.3, plan=("baked", "waves", "limited", "all"), event=("none", "restart", "crash"), way_out=("fix", "rollback"))
+def ship_with_failing_before(world, plan, event, way_out):
+    service = tested_service(world)
+    require(service.has_before)
+    stable, number = ship_stable(service)
+    states = {each.host.disk: state_of(each.host.disk) for each in service.followers.values()}
+
+    def reached():
+        return [place for place, each in service.followers.items() if (service.unprepared / each.host.name).exists()]
+
+    remove(service.unprepared)
+    service.unprepared.mkdir()
+    with expecting(service, stable, number):
+        build = service.publish("first", plan, "unprepared", "--wait")
+        job = service.seeders[-1]
+        check(build and eventually(reached), LIVENESS, "no host runs --before", job)
+        disturb(service, event, reached()[0])
+        check(job.finish(2 * DEADLINE).code == ROLLOUT_FAILED, ORDERS, "a failing --before does not fail --wait", job)
+
+    most = {"all": len(states), "limited": 2}.get(plan, 1)
+    check(len(reached()) <= most, ORDERS, "--before runs outside its stage or turn", reached())
+    for folder, state in states.items():
+        check(state_of(folder) == state, DESTROYS, "a failed --before changes a follower's releases", f"{state} to {state_of(folder)}")
+
+    if way_out == "fix":
+        service.await_build(service.publish("first", plan))
+    else:
+        service.orders.give(stable)
+        job = service.machine("first").run("publish", "service", "--rollback", number, "--wait", "--key", service.key, *service.flags)
+        check(job.code == OK, LIVENESS, "a rollback fails after a failed --before", job)
