@@ -51,7 +51,8 @@ std::string why_ineffective(const std::string& command, const std::string& flag,
   } else if (command == "deploy") {
     // release.sh passes --keep to a rollback too.
     const std::string action = given("ACTION");
-    if (action != "release" && !(action == "rollback" && is_one_of(flag, {"--then", "--keep"})))
+    if (action != "release" &&
+        !(action == "rollback" && is_one_of(flag, {"--then", "--keep", "--before", "--shared"})))
       return "on " + action;
   } else if (command == "agent") {
     if (is_one_of(flag, {"--hub", "--no-remembered-tags"}) && !has("--images"))
