@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/fields.h"
+#include "base/hex_id.h"
 #include "content/checked_record.h"
 #include "content/object_list.h"
 #include "crypto/digest.h"
@@ -17,7 +18,21 @@ constexpr RecordKind kListingRecord{
     "listing of a mount", {'p', '2', 'p', 'l'}, 1, "of another location"};
 
 std::filesystem::path listing_path(const Catalog& catalog, const ContentId& content) {
-  return catalog.manifest_path(content).replace_filename("listing");
+  return catalog.folder() / "listings" / content.hex();
+}
+
+// An entry without data is removed when the engine stops, so its listing must outlast it.
+void remove_orphaned_listings(const Catalog& catalog) {
+  const auto oldest = std::filesystem::file_time_type::clock::now() - std::chrono::hours(24);
+  std::error_code failure, ignored;
+  for (std::filesystem::directory_iterator each(listing_path(catalog, {}).parent_path(), failure),
+       end;
+       !failure && each != end; each.increment(failure)) {
+    const auto id = id_of_hex<ContentId>(each->path().filename().string());
+    const bool has_entry = id && may_exist(catalog.manifest_path(*id).parent_path());
+    if (!has_entry && each->last_write_time(ignored) < oldest)
+      std::filesystem::remove(each->path(), ignored);
+  }
 }
 
 void listed_checksum_fields(auto& fields, auto& checksum) {
@@ -50,7 +65,8 @@ void save_listing(Cache& cache, const ContentId& content,
     const Bytes record =
         wrap_record(kListingRecord, chunk_digest(bytes_of(listing->location)).view(),
                     encode_listed_objects(listing->objects));
-    P2P_TRY(catalog.make_place(content));
+    remove_orphaned_listings(catalog);
+    P2P_TRY(make_folder(listing_path(catalog, content).parent_path(), 0700));
     return write_private_file(listing_path(catalog, content), std::string(text_of(record)),
                               Replace::kYes);
   });

@@ -1,4 +1,4 @@
-// The listing of a mounted bucket, in the folder of its cache entry. With it, a mount shows the
+// The listing of a mounted bucket, in the store. With it, a mount shows the
 // same objects after a restart of its engine, whatever has changed in the bucket.
 #pragma once
 
