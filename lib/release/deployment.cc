@@ -98,6 +98,11 @@ Deployment::~Deployment() {
     command_.reset();
     thread_.post(std::bind_front(record_hook_changes, folder_, id_));
   }
+  // A fetch that is already moving its files into place completes all the same.
+  if (fetch_ && fetch_->manifest())
+    thread_.post([folder = folder_, id = id_, manifest = fetch_->manifest()] {
+      save_release_manifest(folder, id, *manifest);
+    });
   thread_.post([lock = lock_] { *lock = Fd(); });
 }
 
@@ -300,6 +305,7 @@ Status Deployment::on_fetched(const engine::FetchProgress& progress) {
 }
 
 Status Deployment::on_fetch_failed(const Error& why) {
+  fetch_.reset();
   const Error failure = why.reworded(id_.short_hex(), " could not be fetched: ", why.message);
   if (is_only_rewritten_) {
     net::log_warn(failure.message + "; using the modified copy");
@@ -475,6 +481,8 @@ Status Deployment::run_hook(const std::string& script, std::string failure,
 
 // Failures from here on are warnings: the next deployment tries again.
 void Deployment::prune() {
+  if (replaced_ && goal_ != Goal::kPrefetch)
+    thread_.post(std::bind_front(warn_of_unshared_paths, folder_, *replaced_, id_));
   if (options_.prune) {
     auto obsolete = folder_.obsolete();
     obsolete ? obsolete_.swap(*obsolete) : net::log_warn(obsolete.error().message);

@@ -225,12 +225,8 @@ bool has_changed_files(const ReleasesFolder& folder, const ContentId& id) {
   });
 }
 
-Result<std::optional<fs::path>> find_unpublished(const ReleasesFolder& folder, const ContentId& id,
-                                                 const fs::path& inner) {
-  const fs::path root = folder.path_of(id), top = root / inner;
-  P2P_ASSIGN(const FileStatus status, stat_at(AT_FDCWD, top, {}));
-  if (!status) return {std::nullopt};
-
+IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
+                            const fs::path& inner) {
   std::map<fs::path, FileStamp> files;
   std::map<fs::path, fs::path> links;
   const auto manifest = load_release_manifest(folder, id).value_or(nullptr);
@@ -239,25 +235,18 @@ Result<std::optional<fs::path>> find_unpublished(const ReleasesFolder& folder, c
     for (std::size_t file = 0; const p2p::Entry& entry : manifest->entries) {
       file += entry.is_file();
       if (!entry.path.starts_with(inner.native())) continue;
-      if (entry.is_file()) files[root / entry.path] = record->stamps[file - 1];
-      if (entry.kind == p2p::Entry::Kind::kSymlink) links[root / entry.path] = entry.target;
+      if (entry.is_file()) files[entry.path] = record->stamps[file - 1];
+      if (entry.kind == p2p::Entry::Kind::kSymlink) links[entry.path] = entry.target;
     }
 
-  const auto is_published = [&](const fs::path& path) {
+  return [root = folder.path_of(id), files = std::move(files),
+          links = std::move(links)](const fs::path& path) {
+    if (std::error_code ignored; links.contains(path))
+      return links.at(path) == fs::read_symlink(root / path, ignored);
     struct stat now {};
-    std::error_code ignored;
-    if (lstat(path.c_str(), &now) != 0) return false;
-    if (S_ISLNK(now.st_mode))
-      return links.contains(path) && links[path] == fs::read_symlink(path, ignored);
-    return !S_ISREG(now.st_mode) || (files.contains(path) && files[path] == stamp_of(now));
+    return files.contains(path) && lstat((root / path).c_str(), &now) == 0 &&
+           files.at(path) == stamp_of(now);
   };
-  if (!S_ISDIR(status->st_mode)) return is_published(top) ? std::nullopt : std::optional(top);
-
-  std::error_code failure;
-  for (fs::recursive_directory_iterator each(top, failure), end; !failure && each != end;
-       each.increment(failure))
-    if (!is_published(each->path())) return {each->path()};
-  return failure ? std::optional(top) : std::nullopt;
 }
 
 Result<std::optional<fs::path>> check_release(const ReleasesFolder& folder, const ContentId& id) {
@@ -296,6 +285,8 @@ Result<std::optional<fs::path>> check_release(const ReleasesFolder& folder, cons
                            installed.reader->path_of(bad).string());
     if (!rewritten) rewritten = installed.reader->path_of(bad);
   }
+
+  if (record && !*record && intact.all()) record_installation(folder, id, *manifest);
   return rewritten;
 }
 

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <memory>
 #include <optional>
 
@@ -35,14 +36,16 @@ bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id);
 // release without saved stamps.
 bool has_changed_files(const ReleasesFolder& folder, const ContentId& id);
 
-// A file at or below this path of the release that is not known to be as it was published.
-Result<std::optional<std::filesystem::path>> find_unpublished(const ReleasesFolder& folder,
-                                                              const ContentId& id,
-                                                              const std::filesystem::path& inner);
+// Tells whether a file or symlink at or below `inner` is known to be as it was published. Paths are
+// relative to the release.
+using IsPublished = std::function<bool(const std::filesystem::path&)>;
+IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
+                            const std::filesystem::path& inner);
 
 // kCorrupt if a file is missing, or has changed without a write. It ignores added files, the
 // changes of hooks, Python's bytecode, and paths that have become symlinks. The result is the first
-// other file that was rewritten, if any. A release without a saved manifest is only logged.
+// other file that was rewritten, if any. A release without a saved manifest is only logged, and an
+// intact one without saved stamps gets them.
 Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder& folder,
                                                            const ContentId& id);
 

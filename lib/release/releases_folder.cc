@@ -162,6 +162,13 @@ Status ReleasesFolder::switch_to(const ContentId& id, std::size_t keep, bool has
   for (auto old = history.begin(); old != history.end() && history.size() >= keep;)
     old = std::ranges::count(retain, *old) > 0 ? old + 1 : history.erase(old);
   history.push_back(id);
+
+  std::error_code ignored;
+  if (const fs::path other = fs::read_symlink(path_ / kCurrent, ignored);
+      !other.empty() && !current())
+    net::log_warn("p2p has not installed ", other.string(),
+                  ", and neither deletes it nor rolls back to it; to return to it, point ",
+                  (path_ / kCurrent).string(), " there");
   return commit(history, has_command);
 }
 

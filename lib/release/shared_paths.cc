@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
+#include <fstream>
 #include <utility>
 
 #include "net/log.h"
@@ -85,17 +86,66 @@ Status link_published_files(const Manifest& manifest, const fs::path& release,
   return {};
 }
 
+// Returns a file or symlink at or below `path` that is not safe, or a folder that cannot be listed.
+// Paths are relative to `root`. Of symlinks, only `path` itself is followed.
+std::optional<fs::path> find_at_risk(const fs::path& root, const fs::path& path,
+                                     const IsPublished& is_safe) {
+  std::error_code failure;
+  const fs::file_status top = fs::status(root / path, failure);
+  if (top.type() == fs::file_type::not_found || fs::is_other(top)) return std::nullopt;
+  if (!fs::is_directory(top)) return is_safe(path) ? std::nullopt : std::optional(path);
+
+  for (fs::recursive_directory_iterator each(root / path, failure), end; !failure && each != end;
+       each.increment(failure)) {
+    const fs::file_status status = each->symlink_status(failure);
+    if (fs::is_directory(status) || fs::is_other(status)) continue;
+    if (fs::path file = each->path().lexically_relative(root); !is_safe(file)) return file;
+  }
+  return failure ? std::optional(path) : std::nullopt;
+}
+
+bool has_same_data(const fs::path& one, const fs::path& other) {
+  std::error_code ignored;
+  if (!fs::is_regular_file(one, ignored) || !fs::is_regular_file(other, ignored))
+    return fs::is_symlink(one, ignored) &&
+           fs::read_symlink(one, ignored) == fs::read_symlink(other, ignored);
+
+  using Byte = std::istreambuf_iterator<char>;
+  std::ifstream first(one), second(other);
+  try {
+    return first && second && std::equal(Byte(first), Byte(), Byte(second), Byte());
+  } catch (const std::ios_base::failure&) {
+    return false;
+  }
+}
+
+// Whether `copy` has the data of `file`, or a later version.
+bool supersedes(const fs::path& copy, const fs::path& file) {
+  std::error_code no_copy, no_file;
+  const bool is_later = fs::last_write_time(copy, no_copy) > fs::last_write_time(file, no_file);
+  // Provisioning may have made an empty one.
+  return (is_later && !no_copy && !no_file && !fs::is_empty(copy, no_copy)) ||
+         has_same_data(copy, file);
+}
+
+bool is_linked(const ReleasesFolder& folder, const fs::path& release, const fs::path& path) {
+  std::error_code ignored;
+  return fs::is_symlink(release / path, ignored) &&
+         fs::equivalent(release / path, folder.shared() / path, ignored);
+}
+
 class SharedLinker {
  public:
   SharedLinker(ReleasesFolder& folder, const ContentId& id) : folder_(folder), id_(id) {}
 
   Status run(std::vector<SharedPath> paths) {
-    std::erase_if(paths, [this](const SharedPath& each) { return is_linked(release_, each.path); });
-    if (paths.empty()) return {};
     for (const SharedPath& each : paths)
       if (const Status allowed = check(each); !allowed)
         return allowed.error().prefixed("cannot share " + each.path.string() + ": ");
 
+    std::erase_if(
+        paths, [this](const SharedPath& each) { return is_linked(folder_, release_, each.path); });
+    if (paths.empty()) return {};
     if (const Status kept = keep_published(paths); !kept)
       net::log_warn("only an agent can serve release ", id_.short_hex(),
                     " from this host: ", kept.error().message);
@@ -108,12 +158,6 @@ class SharedLinker {
   }
 
  private:
-  bool is_linked(const fs::path& release, const fs::path& path) const {
-    std::error_code ignored;
-    return fs::is_symlink(release / path, ignored) &&
-           fs::equivalent(release / path, folder_.shared() / path, ignored);
-  }
-
   Status check(const SharedPath& shared) const {
     P2P_TRY(check_way(shared.path));
     const fs::path data = folder_.shared() / shared.path;
@@ -121,7 +165,13 @@ class SharedLinker {
     if (std::error_code failure; existing && !fs::exists(data, failure) && !failure)
       return io_error(Cause::kNotFound, data.string(),
                       " is a dangling symlink; create or mount its target");
-    if (current_) P2P_TRY(check_current(shared.path, existing.has_value()));
+
+    if (const Status safe = check_current(shared.path, existing.has_value()); !safe) {
+      // A rollback must work when it is needed.
+      P2P_ASSIGN(const std::vector<ContentId> previous, folder_.previous());
+      if (!existing || std::ranges::count(previous, id_) == 0) return safe.error();
+      net::log_warn("sharing ", shared.path.string(), ", but ", safe.error().message);
+    }
     if (existing || shared.may_start_empty) return {};
 
     P2P_ASSIGN(const bool has_data, can_copy(shared.path));
@@ -140,30 +190,32 @@ class SharedLinker {
     }
   }
 
-  // The application must not lose sight of the data that it has written.
+  // The application must not lose sight of the data that it has written. Another tool may have
+  // installed the current release.
   Status check_current(const fs::path& path, bool is_shared_already) const {
-    const fs::path release = folder_.path_of(*current_);
-    if (is_linked(release, path)) return {};
-    const std::string old = folder_.path() / "current" / path, data = folder_.shared() / path;
+    std::error_code ignored;
+    const fs::path release = fs::canonical(folder_.path() / "current", ignored);
+    if (release.empty() || is_linked(folder_, release, path)) return {};
+    const std::string old = release / path, data = folder_.shared() / path;
 
-    std::error_code no_link;
-    if (const fs::path target = fs::read_symlink(release / path, no_link);
-        !no_link && !is_shared_already)
+    const auto current = folder_.current();
+    const IsPublished is_published = current ? published_files(folder_, *current, path) : nullptr;
+    const auto at_risk = find_at_risk(release, path, [&](const fs::path& file) {
+      if (is_published && is_published(file)) return true;
+      // A running application may have it open.
+      if (current == id_) return false;
+      return supersedes(folder_.shared() / file, release / file) ||
+             has_same_data(release_ / file, release / file);
+    });
+
+    if (fs::is_symlink(old, ignored) && (at_risk || !is_shared_already))
       return exists_error(
-          old, " is a symlink to ", target.string(), ", and ", data,
-          " is missing. Move or restore the data there, or make it a symlink to the data");
-
-    P2P_ASSIGN(const auto unpublished, find_unpublished(folder_, *current_, path));
-    if (!unpublished || !no_link) return {};
-    const std::string problem =
-        absl::StrCat("the current release has unpublished data there, such as ",
-                     unpublished->lexically_relative(release).string());
-    if (!is_shared_already || current_ == id_)
-      return exists_error(problem, ". Move ", old, is_shared_already ? "'s data to " : " to ", data,
-                          ", and put a symlink to that in its place");
-    net::log_warn("sharing ", path.string(), ", but ", problem, ". It stays in ", release.string(),
-                  " until that is deleted; copy what you need to ", data);
-    return {};
+          old, " is a symlink to ", fs::read_symlink(old, ignored).string(), ", whose data ", data,
+          " lacks. Move or restore the data there, or make it a symlink to the data");
+    if (!at_risk) return {};
+    return exists_error("the current release has unpublished data there, such as ",
+                        at_risk->string(), ". Move ", is_shared_already ? "the data of " : "", old,
+                        " to ", data, ", and put a symlink to that in its place");
   }
 
   Result<bool> can_copy(const fs::path& path) const {
@@ -211,10 +263,11 @@ class SharedLinker {
     P2P_ASSIGN(const FileStatus status, stat_at(AT_FDCWD, release_ / path, {}));
     if (!status) return make_link(path);
 
-    P2P_ASSIGN(const auto unpublished, find_unpublished(folder_, id_, path));
+    const bool has_own_data = !S_ISLNK(status->st_mode) &&
+                              find_at_risk(release_, path, published_files(folder_, id_, path));
     P2P_ASSIGN(const fs::path aside, folder_.set_aside(id_, path));
     P2P_TRY(make_link(path));
-    if (!unpublished || S_ISLNK(status->st_mode)) return remove_tree(aside);
+    if (!has_own_data) return remove_tree(aside);
     net::log_warn(path.string(), " of release ", id_.short_hex(),
                   " may have unpublished data, which is in ", aside.string(),
                   " until the release is deleted");
@@ -235,7 +288,6 @@ class SharedLinker {
   ReleasesFolder& folder_;
   const ContentId id_;
   const fs::path release_ = folder_.path_of(id_);
-  const std::optional<ContentId> current_ = folder_.current();
   // Null for a part of a release, or for another user's.
   const std::shared_ptr<const Manifest> manifest_ =
       load_release_manifest(folder_, id_).value_or(nullptr);
@@ -266,6 +318,23 @@ Result<std::vector<SharedPath>> parse_shared_paths(const std::vector<std::string
 Status link_shared_paths(ReleasesFolder& folder, const ContentId& id,
                          const std::vector<SharedPath>& paths) {
   return SharedLinker(folder, id).run(paths);
+}
+
+void warn_of_unshared_paths(const ReleasesFolder& folder, const ContentId& earlier,
+                            const ContentId& id) {
+  std::error_code failure, ignored;
+  for (fs::recursive_directory_iterator each(folder.shared(), failure), end;
+       !failure && each != end; each.increment(failure)) {
+    const fs::path path = each->path().lexically_relative(folder.shared());
+    if (fs::is_directory(fs::symlink_status(folder.path_of(earlier) / path, ignored))) continue;
+
+    each.disable_recursion_pending();
+    if (is_linked(folder, folder.path_of(earlier), path) &&
+        !fs::equivalent(folder.path_of(id) / path, each->path(), ignored))
+      net::log_warn("this release does not use ", each->path().string(),
+                    " as the last one did; to link it, deploy it again with --shared ",
+                    path.string());
+  }
 }
 
 }  // namespace p2p::release

@@ -23,4 +23,8 @@ Result<std::vector<SharedPath>> parse_shared_paths(const std::vector<std::string
 Status link_shared_paths(ReleasesFolder& folder, const ContentId& id,
                          const std::vector<SharedPath>& paths);
 
+// Names each shared path that only the earlier release has. Blocks.
+void warn_of_unshared_paths(const ReleasesFolder& folder, const ContentId& earlier,
+                            const ContentId& id);
+
 }  // namespace p2p::release

@@ -129,7 +129,7 @@ class Shared(Applications):
     def test_data_of_the_current_release_must_be_moved_first(self):
         self.deploy("release", 1)
         (self.current / "log/app.log").write_text("old")
-        self.assertIn(f"Move {self.current}/log to {self.shared}/log", self.deploy("release", 2, *SHARED, code=EXISTS))
+        self.assertIn(f"Move {self.current.resolve()}/log to {self.shared}/log", self.deploy("release", 2, *SHARED, code=EXISTS))
         (self.current / "log").rename(self.folder / "logs")
         (self.current / "log").symlink_to(self.folder / "logs")
         self.assertIn("is a symlink", self.deploy("release", 2, *SHARED, code=EXISTS))
@@ -140,6 +140,29 @@ class Shared(Applications):
         for action in ("release", "rollback"):
             self.deploy(action, 2, *SHARED)
             self.assertEqual((self.current / "log/app.log").read_text(), "old")
+
+    def test_data_that_arrives_after_a_failed_attempt_is_not_left_behind(self):
+        self.deploy("release", 1)
+        self.deploy("release", 2, *SHARED, "--before", "false", code=FAILED)
+        (self.current / "log/app.log").write_text("late")
+        for number in (2, 3):
+            self.assertIn("log/app.log", self.deploy("release", number, *SHARED, code=EXISTS))
+        shutil.copy2(self.current / "log/app.log", self.shared / "log")
+        self.deploy("release", 2, *SHARED)
+
+    def test_the_release_of_another_tool_counts_too(self):
+        other = shutil.copytree(self.build(1), self.app / "releases/20270101")
+        self.current.symlink_to(other)
+        (other / "log/app.log").write_text("old")
+        self.assertIn("log/app.log", self.deploy("release", 1, *SHARED, code=EXISTS))
+        (other / "log/app.log").unlink()
+        self.assertIn(f"has not installed {other}", self.deploy("release", 1, *SHARED))
+
+    def test_a_forgotten_flag_gets_a_warning_and_blocks_no_rollback(self):
+        self.deploy("release", 1, *SHARED)
+        self.assertIn("--shared config/.env", self.deploy("release", 2))
+        (self.current / "log/app.log").write_text("astray")
+        self.assertIn("log/app.log", self.deploy("rollback", 2, *SHARED))
 
     def test_a_link_deletes_no_unpublished_data(self):
         first = self.two_releases()
