@@ -58,6 +58,7 @@ one_host() {
   if ((status == HOST_TOO_OLD)) && [[ $bundle == bundle && -e $work/with-p2p.tar ]]; then
     one_host with-p2p "${@:2}"
   elif ((status == 0)) && [[ -s $work/told/$host ]]; then
+    sed -n "/^p2p [0-9:.]* warning: /s/^/$host: /p" "$work/said/$host" >&2
     sed "s/^/$host: /" "$work/told/$host" # a line, so that lines of several hosts do not mix
     tail -n 1 "$work/told/$host" | sed -E 's/([0-9a-f]{12})[0-9a-f]{52}/\1/' >"$work/done/$host"
   else

@@ -53,6 +53,10 @@ class Scripts(Releases):
         self.assertIn(f"rolled back to {good}: 1 of 1", self.deploy("rollback", bad))
         self.assertIn(f"unchanged {good}: 1 of 1", self.deploy("rollback", bad))
 
+    def test_a_warning_is_shown_after_a_success(self):
+        self.deploy("release", self.version(0)[1], "--shared", "uploads/")
+        self.assertRegex(self.deploy("release", self.version(1)[1]), "web-1: .*warning: .*--shared uploads")
+
     def test_the_flags_reach_deploy(self):
         self.mock_p2p("programs")
         for action in ("release", "rollback"):
