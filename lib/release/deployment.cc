@@ -18,6 +18,8 @@
 namespace p2p::release {
 namespace {
 
+using Before = ReleasesFolder::Before;
+
 // Two cover the fix for a bad release.
 constexpr std::size_t kReusedReleases = 2;
 // A rollback must not wait long for peers while it has a usable copy.
@@ -146,6 +148,14 @@ Status Deployment::begin_install(const Link& link) {
     replaced_ = previous.empty() ? std::nullopt : std::optional(previous.back());
   }
 
+  P2P_ASSIGN(const Before before, folder_.before(id_));
+  if (before == Before::kStarted && folder_.has(id_) && folder_.current() != id_) {
+    net::log_info("installing release ", id_.short_hex(),
+                  " anew, since its --before command has not succeeded");
+    P2P_ASSIGN(damaged_, folder_.set_aside(id_));
+    return fetch(link);
+  }
+
   // Fetching a part again verifies it.
   if (!folder_.has(id_) && (!has_part(folder_.path_of(id_), options_.part) ||
                             (!options_.restores && has_suspect_files(folder_, id_))))
@@ -156,6 +166,8 @@ Status Deployment::begin_install(const Link& link) {
       return intact ? on_staged() : repair(link, intact.error());
     });
 
+  if (!options_.before.empty() && before != Before::kDone && !options_.restores)
+    net::log_warn("--before does not run, since this release is current already");
   if (has_suspect_files(folder_, id_))
     return verify(std::bind_front(&Deployment::keep_current, this));
   // Applications write into their releases, so this is no failure.
@@ -238,10 +250,15 @@ Status Deployment::fetch(const Link& link) {
   std::vector<std::filesystem::path> latest(std::min(kept.size(), kReusedReleases));
   for (std::size_t i = 0; i < latest.size(); ++i)
     latest[i] = folder_.served_path(kept[kept.size() - 1 - i]);
-  if (!damaged_.empty()) latest = {damaged_};
+  if (!damaged_.empty())
+    latest = {may_exist(folder_.published_copy(id_)) ? folder_.published_copy(id_) : damaged_};
 
   client::Job job = backend_.job_for(link);
   engine::Request& request = job.request;
+  // If the old folder still has the data, no peer is needed.
+  if (const auto known =
+          damaged_.empty() ? nullptr : load_release_manifest(folder_, id_).value_or(nullptr))
+    request.link()->known_manifest = std::make_shared<const Bytes>(encode_manifest(*known));
   request.part = options_.part;
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
   request.timeout = options_.timeout;
@@ -284,10 +301,13 @@ engine::Routes Deployment::routes_for(const client::Job& job) {
 
 Status Deployment::on_fetched(const engine::FetchProgress& progress) {
   fetched_ = std::move(fetch_);
-  using enum ReleasesFolder::Before;
+  using enum Before;
   const auto record =
-      [id = id_, manifest = fetched_->manifest(),
+      [id = id_, damaged = damaged_, manifest = fetched_->manifest(),
        before = options_.before.empty() ? kUnused : kPending](ReleasesFolder& folder) -> Status {
+    // Each retry of a hook leaves a folder.
+    if (!damaged.empty() && folder.before(id).value_or(kUnused) == kStarted)
+      (void)remove_tree(damaged);
     // An earlier folder of this release may have left its records.
     const Status marked = folder.set_before(id, before);
     if (manifest && folder.has(id)) record_installation(folder, id, manifest);
@@ -313,6 +333,9 @@ Status Deployment::on_fetch_failed(const Error& why) {
     std::filesystem::rename(damaged_, folder_.path_of(id_), not_renamed);
     return not_renamed ? failure : on_staged();
   }
+  if (!damaged_.empty() && folder_.before(id_).value_or(Before::kStarted) != Before::kStarted)
+    net::log_warn("to use release ", id_.short_hex(), " as it is, remove ",
+                  folder_.manifest_of(id_).string());
   undo_unpinning([this, failure] { finish(failure); });
   return {};
 }
@@ -411,19 +434,26 @@ Status Deployment::prepare() {
 }
 
 Status Deployment::run_before() {
-  P2P_ASSIGN(const bool is_needed, options_.before.empty() ? false : folder_.needs_before(id_));
-  if (!is_needed) return switch_current();
+  if (options_.before.empty()) return switch_current();
+  P2P_ASSIGN(const Before state, folder_.before(id_));
+  P2P_ASSIGN(const std::vector<ContentId> kept, folder_.kept());
+  const bool has_run_without = state == Before::kUnused && std::ranges::count(kept, id_) > 0;
+  if (state == Before::kDone || has_run_without) return switch_current();
 
   // A release may be a single file.
-  constexpr char kEnter[] =
+  static constexpr char kEnter[] =
       R"(cd "$P2P_RELEASE_PATH" 2>/dev/null || { test -f "$P2P_RELEASE_PATH" && cd "${P2P_RELEASE_PATH%/*}"; } || exit; )";
-  const auto mark_done = [id = id_](ReleasesFolder& folder) {
-    return folder.set_before(id, ReleasesFolder::Before::kDone);
-  };
-  return run_hook(
-      kEnter + options_.before,
-      id_.hex() + " is not current, since its --before command failed: " + options_.before,
-      [this, mark_done] { return on_disk(mark_done, [this] { return switch_current(); }); });
+  return mark_before(Before::kStarted, [this] {
+    return run_hook(
+        kEnter + options_.before,
+        id_.hex() + " is not current, since its --before command failed: " + options_.before,
+        [this] { return mark_before(Before::kDone, [this] { return switch_current(); }); });
+  });
+}
+
+Status Deployment::mark_before(Before state, std::function<Status()> then) {
+  return on_disk([id = id_, state](ReleasesFolder& folder) { return folder.set_before(id, state); },
+                 std::move(then));
 }
 
 Status Deployment::switch_current() {

@@ -114,6 +114,7 @@ class Deployment {
   Status link_shared(std::function<Status(const Status& linked)> then);
   Status prepare();
   Status run_before();
+  Status mark_before(ReleasesFolder::Before state, std::function<Status()> then);
   Status switch_current();
   Status run_command();
   // `failure` begins the error if the hook fails.

@@ -31,8 +31,11 @@ constexpr const char* kCurrent = "current";
 constexpr const char* kNextCurrent = ".current.next";
 constexpr const char* kHistory = "history";
 constexpr const char* kCommandPending = ".then-pending";
-constexpr const char* kBeforePending = "before-pending";
-constexpr const char* kBeforeDone = "before-done";
+// If a crash has left two of them, the first counts.
+constexpr std::pair<ReleasesFolder::Before, const char*> kBeforeMarkers[] = {
+    {ReleasesFolder::Before::kStarted, "before-started"},
+    {ReleasesFolder::Before::kPending, "before-pending"},
+    {ReleasesFolder::Before::kDone, "before-done"}};
 constexpr const char* kLock = ".lock";
 // Subject to the umask: several users of one group may deploy to a folder.
 constexpr mode_t kFileMode = 0666;
@@ -124,21 +127,20 @@ fs::path ReleasesFolder::served_path(const ContentId& id) const {
   return may_exist(published_copy(id)) ? published_copy(id) : path_of(id);
 }
 
-Result<bool> ReleasesFolder::needs_before(const ContentId& id) const {
-  P2P_ASSIGN(const bool is_pending, path_exists(beside(id, kBeforePending)));
-  if (is_pending) return true;
-
-  P2P_ASSIGN(const bool is_done, path_exists(beside(id, kBeforeDone)));
-  P2P_ASSIGN(const std::vector<ContentId> history, kept());
-  return !is_done && std::ranges::count(history, id) == 0;
+Result<ReleasesFolder::Before> ReleasesFolder::before(const ContentId& id) const {
+  for (const auto& [state, marker] : kBeforeMarkers) {
+    P2P_ASSIGN(const bool is_marked, path_exists(beside(id, marker)));
+    if (is_marked) return state;
+  }
+  return Before::kUnused;
 }
 
 Status ReleasesFolder::set_before(const ContentId& id, Before state) {
-  const fs::path pending = beside(id, kBeforePending), done = beside(id, kBeforeDone);
-  if (state != Before::kUnused) P2P_TRY(touch(state == Before::kDone ? done : pending));
-  if (state != Before::kPending) P2P_TRY(remove_file(pending));
-  if (state != Before::kDone) P2P_TRY(remove_file(done));
-  return state == Before::kUnused ? Status() : sync_parent_folder(done);
+  for (const auto& [each, marker] : kBeforeMarkers)
+    if (each == state) P2P_TRY(touch(beside(id, marker)));
+  for (const auto& [each, marker] : kBeforeMarkers)
+    if (each != state) P2P_TRY(remove_file(beside(id, marker)));
+  return state == Before::kUnused ? Status() : sync_parent_folder(path_of(id));
 }
 
 Result<Fd> ReleasesFolder::lock() {
@@ -204,7 +206,8 @@ Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_co
   P2P_TRY(sync_parent_folder(next));
   if (std::rename(next.c_str(), (path_ / kCurrent).c_str()) != 0)
     return system_error("replace", path_ / kCurrent, errno);
-  (void)remove_file(beside(history.back(), kBeforePending));
+  if (before(history.back()).value_or(Before::kDone) != Before::kDone)
+    (void)set_before(history.back(), Before::kUnused);
   if (history.size() > 1) (void)point_at(next, history.end()[-2]);
   return sync_parent_folder(next);
 }

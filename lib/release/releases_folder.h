@@ -62,9 +62,9 @@ class ReleasesFolder {
   // previous(), then the current release if it is there.
   Result<std::vector<ContentId>> kept() const;
   bool is_command_pending() const;
-  // False once --before has succeeded in this very folder, and for a kept release that has been
-  // current without it.
-  Result<bool> needs_before(const ContentId& id) const;
+  // The state of --before in the present folder of a release.
+  enum class Before { kUnused, kPending, kStarted, kDone };
+  Result<Before> before(const ContentId& id) const;
 
   // Creates the folder if needed. kExists if it is locked, or if `current` is not a symlink.
   // The methods below need the lock.
@@ -77,7 +77,6 @@ class ReleasesFolder {
   // Makes the last of previous() current, and drops the current release from the history.
   Status roll_back(bool has_command);
   Status mark_command_done();
-  enum class Before { kUnused, kPending, kDone };
   Status set_before(const ContentId& id, Before state);
 
   // The contents that have files in releases/ but are not kept.

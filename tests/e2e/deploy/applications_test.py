@@ -82,7 +82,7 @@ class Hooks(Applications):
     def test_a_failed_before_changes_nothing_and_is_retried(self):
         first = self.two_releases()
         history = (self.app / "history").read_text()
-        flags = ("--keep", "1", "--before", "rm -f server && test -e ../../ready", "--then", f"touch {self.app}/then")
+        flags = ("--keep", "1", "--before", "rm server && mkdir made && test -e ../../ready", "--then", f"touch {self.app}/then")
         self.assertIn("--before command failed", self.deploy("release", 3, *flags, code=FAILED))
         self.assertEqual((self.version(), (self.app / "history").read_text(), first.exists()), (2, history, True))
         self.assertFalse((self.app / "then").exists())
@@ -90,6 +90,15 @@ class Hooks(Applications):
         (self.app / "ready").touch()
         self.assertNotIn("corrupt", self.deploy("release", 3, *flags))
         self.assertEqual((self.version(), first.exists()), (3, False))
+
+    def test_a_retry_needs_no_peer_while_the_published_files_are_intact(self):
+        self.random_file(self.build(1) / "large", 2 << 20)
+        seeder, self.links[1] = self.seed(self.build(1))
+        self.deploy("release", 1, *SHARED, "--before", "touch half && false", code=FAILED)
+        seeder.stop()
+        self.deploy("release", 1, *SHARED, "--stall-timeout", "5s")
+        self.assertEqual(list(self.app.glob("releases/*/half")), [])
+        self.assertIn("--before does not run", self.deploy("release", 1, "--before", "false"))
 
     def test_before_succeeds_once_for_each_installed_folder(self):
         before = ("--before", "cat version >>../../ran")
