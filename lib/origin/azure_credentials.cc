@@ -86,8 +86,40 @@ MetadataService azure_managed_identity() {
     service.retries_404 = is_in_azure();
     service.evidence = service.retries_404 ? kInCloud : kNone;
   }
-  if (!client.empty()) service.evidence = kRequired;
   return service;
+}
+
+CliLogin az_login() {
+  return {"Azure credentials from the login of az",
+          {"az", "account", "get-access-token", "--resource", kStorageResource, "--output", "json"},
+          parse_az_token};
+}
+
+// A busy service may well have the identity, so no other one stands in for it.
+bool lacks_identity(const FoundSource& found) {
+  if (found) return *found == nullptr;
+  return found.error().code == ErrorCode::kRefused || is_connection_failure(found.error());
+}
+
+// AZURE_CLIENT_ID selects a managed identity, but CI jobs also set it for `az login`. With it,
+// requests are never anonymous.
+FoundSource named_identity_or_login(const BucketUrl& url, const Caller& caller) {
+  using enum MetadataService::Evidence;
+  const MetadataService service = azure_managed_identity();
+  MetadataService required = service;
+  required.evidence = kRequired;
+  if (!is_in_path("az")) return metadata_source(required, url, caller);
+
+  // Without a sign of Azure, the service is awaited only after the login has failed too.
+  FoundSource identity =
+      metadata_source(service.evidence == kNone ? service : required, url, caller);
+  if (!lacks_identity(identity)) return identity;
+  FoundSource login = cli_source(az_login());
+  if (login) return login;
+
+  if (identity) identity = metadata_source(required, url, caller);
+  if (identity) return identity;
+  return identity.error().reworded(identity.error().message, "; ", login.error().message);
 }
 
 // The section [storage] of the Azure CLI's configuration.
@@ -181,13 +213,12 @@ Status add_azure_settings(const BucketUrl& url, bool is_anonymous, Caller& calle
   }
   P2P_ASSIGN(caller.credentials, azure_application(caller.certificates));
   if (caller.credentials) return {};
+  if (!first_variable({"AZURE_CLIENT_ID"}).empty()) {
+    P2P_ASSIGN(caller.credentials, named_identity_or_login(url, caller));
+    return {};
+  }
   P2P_ASSIGN(caller.credentials, metadata_source(azure_managed_identity(), url, caller));
-  if (!caller.credentials)
-    add_cli_login_if_needed(
-        {"Azure credentials from the login of az",
-         {"az", "account", "get-access-token", "--resource", kStorageResource, "--output", "json"},
-         parse_az_token},
-        url, caller);
+  if (!caller.credentials) add_cli_login_if_needed(az_login(), url, caller);
   return {};
 }
 

@@ -87,8 +87,10 @@ class GoogleBucket : public Bucket {
             ? advice_on_login(
                   "no Google credentials were used: set GOOGLE_APPLICATION_CREDENTIALS, or "
                   "run `gcloud auth login`")
-        : refusal.is_expiry ? "renew the Google credentials"
-                            : "the credentials need roles/storage.objectViewer";
+        : refusal.is_expiry
+            ? "renew the Google credentials: a user's file by `gcloud auth application-default "
+              "login`, or the login of gcloud by `gcloud auth login`"
+            : "the credentials need roles/storage.objectViewer";
     if (answer.status == 403 && has_header_named(caller_.headers, "x-goog-user-project"))
       refusal.advice += ", and serviceusage.services.use in the quota project";
     return refusal;

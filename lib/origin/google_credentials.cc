@@ -51,6 +51,17 @@ Result<Form> google_grant(const nlohmann::json& file, const std::string& token_u
               {"assertion", text + "." + absl::WebSafeBase64Escape(*signature)}};
 }
 
+std::string advice_on_renewal(const nlohmann::json& file) {
+  if (json_text(file, "type") == "service_account")
+    return "check this host's clock, or replace the key with one from `gcloud iam service-accounts "
+           "keys create`";
+
+  const bool is_named = !first_variable({"GOOGLE_APPLICATION_CREDENTIALS"}).empty();
+  return absl::StrCat(
+      "to renew them, run `gcloud auth application-default login`",
+      is_named ? ", and set GOOGLE_APPLICATION_CREDENTIALS to the file that it writes" : "");
+}
+
 Result<IssuedCredentials> token_by_file(const std::string& text,
                                         const std::shared_ptr<const std::string>& certificates,
                                         const std::stop_token& stop) {
@@ -58,7 +69,10 @@ Result<IssuedCredentials> token_by_file(const std::string& text,
   std::string url = json_text(file, "token_uri");
   if (url.empty()) url = "https://oauth2.googleapis.com/token";
   P2P_ASSIGN(const Form form, google_grant(file, url));
-  return exchange_for_token({.url = url, .certificates = certificates}, form, stop);
+
+  auto token = exchange_for_token({.url = url, .certificates = certificates}, form, stop);
+  if (token || token.error().code != ErrorCode::kRefused) return token;
+  return token.error().reworded(token.error().message, "; ", advice_on_renewal(file));
 }
 
 // The file is reread only after a refusal, so another user's login affects no running command.

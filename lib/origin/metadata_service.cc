@@ -72,9 +72,11 @@ FoundSource metadata_source(MetadataService service, const BucketUrl& url,
     access = probe_bucket(url, anonymous);
     if (access) return no_source();
   }
-  auto first = token_of(await_service(service, response), {header});
+  const auto last = await_service(service, response);
+  auto first = token_of(last, {header});
   if (first) return start_source(service.what, renew, *std::move(first));
-  const Error failure = credentials_error(service.what, first.error());
+  Error failure = credentials_error(service.what, first.error());
+  if (last && is_transient(last->answer.status)) failure.cause = Cause::kServerBusy;
   if (evidence == kRequired) return failure;
   // Without a refusal the bucket may be public: an agent may have another route to it.
   if (access.error().code != ErrorCode::kRefused) return no_source();

@@ -138,7 +138,11 @@ class GoogleStorage(AnyCloud, Clouds):
         host = self.caller()
         self.assert_fetches(host, self.url)
         login.write_text(json.dumps(self.cloud.user() | {"refresh_token": "revoked"}))
-        self.assert_refused(host.start("fetch", self.url), (REFUSED, "application_default_credentials.json: .* invalid_grant"))
+        self.assert_refused(host.start("fetch", self.url),
+                            (REFUSED, "application_default_credentials.json: .* invalid_grant.*application-default login`"))
+        self.cloud.accepts = lambda form: False
+        self.assert_refused(self.caller(GOOGLE_APPLICATION_CREDENTIALS=self.cloud.service_account()).start("fetch", self.url),
+                            (REFUSED, "gcloud iam service-accounts keys create"))
         self.assert_nowhere(Google.REFRESH_TOKEN, *self.cloud.tokens)
 
     def test_an_object_with_gzip_arrives_as_it_is_stored(self):

@@ -95,6 +95,14 @@ class Gcloud(LastResort, Clouds):
         self.cloud.tokens.append(name)
         return name + "\n"
 
+    def test_stale_credentials_name_the_command_that_renews_them(self):
+        file = self.folder / "adc.json"
+        file.write_text(json.dumps(self.cloud.user() | {"refresh_token": "revoked"}))
+        self.assert_refused(self.caller(GOOGLE_APPLICATION_CREDENTIALS=str(file)).start("fetch", self.url),
+                            (REFUSED, "`gcloud auth application-default login`, and set GOOGLE_APPLICATION_CREDENTIALS"))
+        self.cloud.expired.add("first-login")
+        self.assert_refused(self.caller().start("fetch", self.url), (REFUSED, "`gcloud auth login`"))
+
     def test_external_accounts_and_impersonation(self):
         file = self.folder / "adc.json"
         for kind in ("external_account", "external_account_authorized_user", "impersonated_service_account"):
@@ -116,6 +124,21 @@ class Az(LastResort, Clouds):
     def issue(self, name):
         self.cloud.tokens.append(name)
         return json.dumps({"accessToken": name, "expires_on": 4070908800})
+
+    def test_with_a_client_id_the_login_stands_in_only_for_a_missing_identity(self):
+        host = self.caller(AZURE_CLIENT_ID="ann", AZURE_TENANT_ID="tenant")
+        for self.cloud.has_identity in (True, False):
+            self.assert_fetches(host, self.url)
+            self.assertEqual(self.calls.exists(), not self.cloud.has_identity)
+
+        self.output.unlink()
+        self.cloud.is_public = True
+        self.assert_refused(host.start("fetch", self.url), (REFUSED, "managed identity: .* 400.*login of az: .*log in again"))
+
+    def test_the_login_does_not_stand_in_for_a_busy_identity(self):
+        self.cloud.respond_with_token = lambda request: request.reply(429, headers={"Retry-After": "3600"})
+        self.assert_refused(self.caller(AZURE_CLIENT_ID="ann").start("fetch", self.url), (UNREACHABLE, "managed identity"))
+        self.assertFalse(self.calls.exists())
 
     def test_its_configuration_names_the_account(self):
         (self.folder / "config").write_text(f"[storage]\naccount = acct\nkey = {Azure.KEY}\nservice_endpoint = {self.cloud.url}/acct\n")
