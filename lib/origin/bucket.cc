@@ -1,6 +1,7 @@
 #include "origin/bucket.h"
 
 #include <algorithm>
+#include <atomic>
 #include <set>
 
 #include "absl/strings/ascii.h"
@@ -15,6 +16,17 @@
 
 namespace p2p::origin {
 namespace {
+
+// The keys "a//b" and "a/./b" also become the path "a/b". Returns the prefixes of all such keys
+// that the stems would miss.
+std::vector<std::string> aliases_of(const std::vector<std::string>& stems) {
+  std::set<std::string> aliases;
+  for (const std::string& stem : stems)
+    for (std::size_t at = 0; at < stem.size(); ++at)
+      if (at == 0 || stem[at - 1] == '/')
+        aliases.insert({stem.substr(0, at) + "/", stem.substr(0, at) + "./"});
+  return {aliases.begin(), aliases.end()};
+}
 
 class Lister {
  public:
@@ -54,18 +66,91 @@ class Lister {
 
   Result<std::vector<Object>> list_prefix() {
     std::vector<Object> objects;
+    P2P_ASSIGN(Page first, get_page(url_.key, "", false));
+    P2P_ASSIGN(const bool exists, add_pages(url_.key, std::move(first), objects));
+    if (!exists) return usage_error(Cause::kNotFound, "there are no objects under " + url_.text());
+    P2P_TRY(check_objects(objects));
+    return objects;
+  }
+
+  // Empty if the whole prefix must be listed.
+  Result<std::vector<Object>> list_stems(const std::vector<std::string>& stems) {
+    P2P_ASSIGN(std::vector<Page> pages, get_first_pages(stems));
+    if (pages.empty() || may_have_aliases(stems)) return std::vector<Object>();
+
+    std::vector<Object> objects;
+    for (std::size_t i = 0; i < pages.size(); ++i) {
+      const std::size_t before = objects.size();
+      const auto added = add_pages(url_.key + stems[i], std::move(pages[i]), objects);
+      if (!added && added.error().code != ErrorCode::kMalformed) return added.error();
+      // Azure lists the marker of an empty folder only in the folder above.
+      if (!added || objects.size() == before) return std::vector<Object>();
+    }
+
+    P2P_TRY(check_objects(objects));
+    return objects;
+  }
+
+ private:
+  // One for each stem, or none if the server rejects a stem.
+  Result<std::vector<Page>> get_first_pages(const std::vector<std::string>& stems) {
+    std::vector<Result<Page>> responses(stems.size(), Page());
+    for_each_index(kObjectStoreConnections, stems.size(), [&](std::size_t i) {
+      responses[i] = get_page(url_.key + stems[i], "", false);
+      return responses[i].has_value();
+    });
+
+    std::vector<Page> pages;
+    for (Result<Page>& each : responses) {
+      if (!each && each.error().code == ErrorCode::kUnreachable) return each.error();
+      if (!each) return std::vector<Page>();
+      pages.push_back(*std::move(each));
+    }
+    return pages;
+  }
+
+  // Call it after a listing has succeeded, so that a rejection can only be about the alias.
+  bool may_have_aliases(const std::vector<std::string>& stems) {
+    const std::vector<std::string> aliases = aliases_of(stems);
+    std::atomic<bool> is_possible = false;
+    for_each_index(kObjectStoreConnections, aliases.size(), [&](std::size_t i) {
+      if (may_have_keys(url_.key + aliases[i])) is_possible = true;
+      return !is_possible;
+    });
+    return is_possible;
+  }
+
+  // A server that cannot store such keys rejects the alias as invalid, or lists its normal form.
+  // There is no retry, since another server may always fail on it.
+  bool may_have_keys(const std::string& alias) {
+    const auto document = get_document(
+        client_, bucket_.request(alias, bucket_.page_query(alias, true)), {}, options_.stop);
+    if (!document)
+      return document.error().code != ErrorCode::kUsage ||
+             document.error().cause != Cause::kUnknown;
+
+    const auto page = bucket_.parse_page(document->body);
+    if (document->answer.status != 200 || !page) return true;
+    return page->objects.empty() ? page->next.has_value()
+                                 : page->objects.front().path.starts_with(alias);
+  }
+
+  // Adds this page and all that follow. Returns whether they have any key.
+  Result<bool> add_pages(const std::string& prefix, Page page, std::vector<Object>& objects) {
     std::set<std::string> positions;
-    bool exists = false;
-    for (std::string position;;) {
-      P2P_ASSIGN(Page page, get_page(url_.key, position, false));
+    for (bool exists = false;;) {
       exists = exists || !page.objects.empty();
-      for (Object& object : page.objects) P2P_TRY(add(std::move(object), objects));
-      if (!page.next) break;
-      position = *page.next;
+      for (Object& object : page.objects) P2P_TRY(add(prefix, std::move(object), objects));
+      if (!page.next) return exists;
+
+      const std::string position = *page.next;
       if (position.empty() || !positions.insert(position).second)
         return malformed("the listing does not advance to its next page");
+      P2P_ASSIGN(page, get_page(prefix, position, false));
     }
-    if (!exists) return usage_error(Cause::kNotFound, "there are no objects under " + url_.text());
+  }
+
+  Status check_objects(std::vector<Object>& objects) {
     // The right to list does not include the right to read.
     const auto file = std::find_if(objects.begin(), objects.end(),
                                    [](const Object& each) { return !each.path.ends_with('/'); });
@@ -74,10 +159,9 @@ class Lister {
           !read && read.error().cause != Cause::kNotFound)
         return read.error();
     correct_empty_objects(objects);
-    return objects;
+    return {};
   }
 
- private:
   Result<Document> get(const Request& request) {
     const auto send = [&] {
       return request.is_listing ? get_document(client_, request, options_.timeout, options_.stop)
@@ -123,8 +207,8 @@ class Lister {
     });
   }
 
-  Status add(Object object, std::vector<Object>& objects) const {
-    if (!object.path.starts_with(url_.key))
+  Status add(const std::string& prefix, Object object, std::vector<Object>& objects) const {
+    if (!object.path.starts_with(prefix))
       return malformed("the listing has a key outside the prefix");
     object.path.erase(0, url_.key.size());
     if (object.path.empty()) return {};  // the marker of the folder itself
@@ -143,6 +227,24 @@ class Lister {
   const BucketUrl& url_;
   const ListOptions& options_;
 };
+
+Result<Listing> empty_listing(const BucketUrl& url, const Caller& caller,
+                              const ListOptions& options) {
+  P2P_ASSIGN(const auto bucket, open_bucket(url, caller));
+  bucket->on_refused = options.on_refused;
+  Listing listing{.request = bucket->request(url.key),
+                  .location = bucket->location(url.key),
+                  .name = last_segment(url.text()),
+                  .is_folder = url.is_prefix(),
+                  .needs_credentials = caller.credentials != nullptr || !caller.headers.empty(),
+                  .has_access_by_object = url.is_prefix(),
+                  .checksums = std::make_shared<ObjectChecksums>(bucket),
+                  .bucket = bucket};
+  static constexpr char kChecksumMode[] = "x-amz-checksum-mode";
+  if (url.store == Store::kS3 && !has_header_named(caller.headers, kChecksumMode))
+    listing.request.headers.emplace_back(kChecksumMode, "ENABLED");
+  return listing;
+}
 
 }  // namespace
 
@@ -286,22 +388,24 @@ Status probe_bucket(const BucketUrl& url, const Caller& caller, Duration retry_t
 Result<Listing> list_bucket(Client& client, const std::string& url, const Caller& caller,
                             const ListOptions& options) {
   P2P_ASSIGN(const BucketUrl parsed, parse_bucket_url(url));
-  P2P_ASSIGN(const auto bucket, open_bucket(parsed, caller));
-  bucket->on_refused = options.on_refused;
-  Listing listing{.request = bucket->request(parsed.key),
-                  .location = bucket->location(parsed.key),
-                  .name = last_segment(parsed.text()),
-                  .is_folder = parsed.is_prefix(),
-                  .needs_credentials = caller.credentials != nullptr || !caller.headers.empty(),
-                  .has_access_by_object = parsed.is_prefix(),
-                  .checksums = std::make_shared<ObjectChecksums>(bucket),
-                  .bucket = bucket};
-  static constexpr char kChecksumMode[] = "x-amz-checksum-mode";
-  if (parsed.store == Store::kS3 && !has_header_named(caller.headers, kChecksumMode))
-    listing.request.headers.emplace_back(kChecksumMode, "ENABLED");
+  P2P_ASSIGN(Listing listing, empty_listing(parsed, caller, options));
   Lister lister(client, listing, parsed, options);
   P2P_ASSIGN(listing.objects, parsed.is_prefix() ? lister.list_prefix() : lister.list_object());
   return listing;
+}
+
+Result<std::optional<Listing>> list_stems(Client& client, const std::string& url,
+                                          const Caller& caller,
+                                          const std::vector<std::string>& stems,
+                                          const ListOptions& options) {
+  P2P_ASSIGN(const BucketUrl parsed, parse_bucket_url(url));
+  if (!parsed.is_prefix()) return {std::nullopt};
+
+  P2P_ASSIGN(Listing listing, empty_listing(parsed, caller, options));
+  Lister lister(client, listing, parsed, options);
+  P2P_ASSIGN(listing.objects, lister.list_stems(stems));
+  if (listing.objects.empty()) return {std::nullopt};
+  return {std::move(listing)};
 }
 
 }  // namespace p2p::origin

@@ -88,6 +88,14 @@ class Bucket : public Authorizer, public std::enable_shared_from_this<Bucket> {
 // Checks the caller's settings.
 Result<std::shared_ptr<Bucket>> open_bucket(const BucketUrl& url, Caller caller);
 
+// As list_bucket() for a prefix, but requests only the paths that begin with one of the `stems`.
+// Those are sorted, and none begins with another. Returns nothing if a whole listing might have
+// another outcome, which includes a stem without a kept object. Blocks.
+Result<std::optional<Listing>> list_stems(Client& client, const std::string& url,
+                                          const Caller& caller,
+                                          const std::vector<std::string>& stems,
+                                          const ListOptions& options);
+
 inline constexpr Duration kBucketProbeTime = std::chrono::seconds(5);
 // Reads one byte of the object, or one entry of the prefix. A busy server is retried for
 // `retry_time`, and a silent one is given up after kBucketProbeTime. Blocks.
