@@ -45,6 +45,7 @@ set(topics
   object_stores/cloud_clients
   object_stores/object_store
   object_stores/origin_quirks
+  object_stores/ranges
   reference/completion
   reference/help
   reference/json
@@ -136,6 +137,7 @@ add_e2e_classes(object_stores/credentials Sources Besidee5ca2ea Beside2c84110 Be
 add_e2e_classes(object_stores/evidence Checksums Advice Refusals RememberedState Workers Besidee5ca2ea)
 add_e2e_classes(object_stores/live_objects Peers Changes Damage Missing Producers Resume AccessChecks Beside6581126 Besidee5ca2ea Beside2c84110 Beside9568d6f)
 add_e2e_classes(object_stores/logins Aws Gcloud Az Proxies)
+add_e2e_classes(object_stores/narrow_listing AtS3 AtGoogle AtAzure)
 add_e2e_classes(object_stores/origin_cost Requests Access Replicas Mounts Reports)
 add_e2e_classes(object_stores/sync Prefixes RightBytes Store Beside724bd89 Beside6581126 Besidee5ca2ea Beside2c84110 Beside9568d6f)
 add_e2e_classes(replicas/replicas Commands Origins Faults Gossip Beside95243c0 Beside724bd89 Beside6581126 Besidee5ca2ea Beside2c84110 Beside9568d6f)

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "base/random.h"
+#include "peer/origin_range_size.h"
 
 using namespace p2p;
 using namespace p2p::peer;
@@ -120,4 +121,32 @@ TEST_CASE("origin ranges deliver each byte once, whatever fails or changes") {
     CHECK(complete.all());
     CHECK(ranges.unleased_bytes() == 0);
   }
+}
+
+TEST_CASE("a paced range follows each connection's rate, and shrinks towards the end") {
+  CHECK(paced_range_bytes(0, 8, 1024 * kMiB) == kMinRangeBytes);
+  CHECK(paced_range_bytes(128 * kMiB, 8, 1024 * kMiB) == 16 * kMiB);
+  CHECK(paced_range_bytes(128 * kMiB, 8, 32 * kMiB) == 4 * kMiB);
+  CHECK(paced_range_bytes(1024 * kMiB, 1, 1024 * kMiB) == kMaxRangeBytes);
+}
+
+TEST_CASE("a bulk range grows as connections slow each other down") {
+  BulkRangeSize size(1024 * kMiB);
+  size.on_range_read(kMinRangeBytes - 1, std::chrono::milliseconds(1));
+  CHECK(size.bytes() == 0);
+
+  for (const auto& [seconds, mib] : {std::pair(1, 4U), {2, 8U}, {100, 16U}, {1, 4U}}) {
+    size.on_range_read(8 * kMiB, std::chrono::seconds(seconds));
+    CHECK(size.bytes() == mib * kMiB);
+  }
+}
+
+TEST_CASE("a bulk range leaves work for further connections, and has a maximum") {
+  const auto bytes_for = [](std::uint64_t blob_bytes) {
+    BulkRangeSize size(blob_bytes);
+    size.on_range_read(kMiB, std::chrono::milliseconds(1));
+    return size.bytes();
+  };
+  CHECK(bytes_for(kMinBulkRanges * kMiB) == kMiB);
+  CHECK(bytes_for(8192 * kMiB) == kMaxBulkRangeBytes);
 }

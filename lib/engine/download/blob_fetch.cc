@@ -103,6 +103,7 @@ void BlobFetch::tick(Time now, Duration timeout) {
     net::log_warn("peers are not delivering ", config_.shown_name, "; reading it from its origin");
   update_shortcut(now);
   update_reader();
+  if (reader_ && session_->swarm().has_incomplete_neighbour()) reader_->on_peer_waiting(now);
   if (reader_) reader_->tick(now);
 }
 

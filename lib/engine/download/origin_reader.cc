@@ -18,6 +18,7 @@
 #include "origin/object_checksums.h"
 #include "origin/read_file.h"
 #include "origin/retry.h"
+#include "peer/origin_range_size.h"
 #include "peer/origin_ranges.h"
 #include "peer/origin_window.h"
 
@@ -26,10 +27,8 @@ namespace {
 
 // About 40 s. A longer pause could outlast the stall timeout while the origin is back.
 constexpr origin::RetryLimits kRangeRetries{.tries = 16, .longest_pause = std::chrono::seconds(4)};
-// A range lasts about this long: long against a round trip, and short against the whole.
-// The last ones are shorter, so that the connections end together.
-constexpr double kRangeSeconds = 1, kLastRangeSeconds = 0.25;
-constexpr std::uint64_t kMinRangeBytes = kMiB, kMaxRangeBytes = 64 * kMiB;
+// Ranges stay short for this long after a read or a peer has waited, since it will probably again.
+constexpr Duration kBulkPause = std::chrono::seconds(3);
 // Stores bill each request, and send a checksum only with a whole object.
 constexpr std::uint64_t kMaxUnsplitBytes = 8 * kMiB;
 // A second connection cuts the first one's response, whose bytes in flight are lost.
@@ -56,6 +55,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
     peer::OriginRanges::Range range;
     bool is_open_ended = false;      // its request goes to the object's end, and the range grows
     std::uint64_t buffer_bytes = 0;  // that it fills at one time
+    bool is_bulk = false;            // see peer::BulkRangeSize
   };
 
   Job(net::Loop& its_loop, OriginReader& its_reader, Config its_config)
@@ -83,10 +83,11 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
     });
   }
   std::uint64_t range_bytes(double rate) const {
-    const double all = std::clamp(static_cast<double>(ranges.unleased_bytes()) / 2,
-                                  rate * kLastRangeSeconds, rate * kRangeSeconds);
-    return std::clamp(static_cast<std::uint64_t>(all) / window.size(), kMinRangeBytes,
-                      kMaxRangeBytes);
+    return peer::paced_range_bytes(rate, window.size(), ranges.unleased_bytes());
+  }
+  // The files of other origins get a SHA-256, which needs their bytes in order.
+  bool allows_bulk() const {
+    return config.listing->bucket && !awaited && net::Loop::now() >= next_bulk;
   }
   void set_wanted(Bitfield chunks) {
     wanted = std::move(chunks);
@@ -110,7 +111,9 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   }
 
   std::optional<Lease> lease() {
-    auto range = ranges.take(range_bytes(window.expected_rate()));
+    const std::uint64_t paced = range_bytes(window.expected_rate());
+    const std::uint64_t bulk = allows_bulk() ? bulk_size.bytes() : 0;
+    auto range = ranges.take(std::max(paced, bulk));
     if (!range) return std::nullopt;
     if (const std::uint64_t end = ranges.end_of(range->object);
         is_read_whole(config.listing->objects[range->object]) &&
@@ -129,7 +132,8 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
     }
 
     leased_buffer_bytes += bytes;
-    return Lease{*range, ranges.is_in_order() || (window.size() == 1 && connections <= 1), bytes};
+    const bool is_open_ended = ranges.is_in_order() || (window.size() == 1 && connections <= 1);
+    return Lease{*range, is_open_ended, bytes, bulk > paced};
   }
 
   const Config config;
@@ -147,6 +151,9 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   Bitfield spoiled{config.layout.chunk_count()};  // their chunks
   Status change;                                  // of the first
   peer::OriginWindow window;
+  peer::BulkRangeSize bulk_size{config.layout.total_bytes};
+  std::optional<ChunkIndex> awaited;  // the most urgent chunk
+  Time next_bulk = Time::min();
   bool has_ranges;                // by what the origin says
   bool has_served_range = false;  // that begins within an object
   unsigned connections = 0, other_etags = 0;
@@ -196,6 +203,7 @@ class OriginReader::Connection {
   }
   // These need the job's mutex.
   bool begin_slice();
+  void yield_awaited_chunk();
   void end_resolving();
   bool can_recover(const Error& failure);
   const origin::Object& object() const { return config_.listing->objects[lease_.range.object]; }
@@ -316,11 +324,14 @@ Status OriginReader::Connection::read_range() {
   request_end_ = lease_.is_open_ended ? start_ + object().bytes() : lease_.range.end;
   const bool has_changed = job_->changed.contains(lease_.range.object);
   lock.unlock();
+  const Time began = net::Loop::now();
   const Status read = has_changed    ? read_source({})
                       : place.source ? read_source(place)
                                      : read_origin(make_request());
   const Status stored = end_slice();
   lock.lock();
+  if (!has_changed && !place.source)
+    job_->bulk_size.on_range_read(position_ - lease_.range.first, net::Loop::now() - began);
   end_resolving();
   job_->ranges.give_back(position_, lease_.range.end);
   return stored ? read : stored;
@@ -439,6 +450,19 @@ Status OriginReader::Connection::count(ByteView bytes) {
   return {};
 }
 
+// A bulk range ends before a distant chunk that a read waits for, so another connection can take
+// it.
+void OriginReader::Connection::yield_awaited_chunk() {
+  if (!job_->awaited || job_->ranges.is_in_order()) return;
+  const std::uint64_t first = config_.layout.offset_of(*job_->awaited);
+  if (first >= lease_.range.end ||
+      first < position_ + job_->range_bytes(job_->window.expected_rate()))
+    return;
+
+  job_->ranges.give_back(first, std::exchange(lease_.range.end, first));
+  job_->tell(&OriginReader::open_connections);
+}
+
 // False if the rest of the response is of no use.
 bool OriginReader::Connection::begin_slice() {
   peer::OriginRanges& ranges = job_->ranges;
@@ -446,6 +470,8 @@ bool OriginReader::Connection::begin_slice() {
   if (lease_.is_open_ended)
     ranges.extend(lease_.range, position_ + std::max(job_->range_bytes(job_->window.rate()),
                                                      peer::kMaxOriginGap));
+  else if (lease_.is_bulk)
+    yield_awaited_chunk();
   if (position_ == lease_.range.end || !ranges.is_worth_reading(position_, request_end_))
     return false;
   const auto chunk = config_.layout.chunk_at(position_);
@@ -608,9 +634,16 @@ void OriginReader::set_wanted(Bitfield wanted) {
   job_->set_wanted(std::move(wanted));
 }
 
+void OriginReader::on_peer_waiting(Time now) {
+  const std::lock_guard lock(job_->mutex);
+  job_->next_bulk = now + kBulkPause;
+}
+
 void OriginReader::set_urgent(std::vector<ChunkIndex> chunks) {
   {
     const std::lock_guard lock(job_->mutex);
+    if (job_->awaited) job_->next_bulk = net::Loop::now() + kBulkPause;
+    job_->awaited = chunks.empty() ? std::nullopt : std::optional(chunks.front());
     job_->ranges.set_urgent(std::move(chunks));
   }
   open_connections();

@@ -2,7 +2,7 @@
 //
 // It begins with one plain GET, as any client would. Further connections read ranges of the same
 // version while they raise the rate. If the origin rejects them, the first connection does the
-// rest.
+// rest. The ranges of a bucket are longer while no read or peer waits.
 #pragma once
 
 #include <atomic>
@@ -67,6 +67,8 @@ class OriginReader {
   void set_wanted(Bitfield wanted);
   // Chunks that reads wait for, the most urgent first.
   void set_urgent(std::vector<ChunkIndex> chunks);
+  // Call it with each tick while a neighbour lacks chunks.
+  void on_peer_waiting(Time now);
   // Call it several times a second.
   void tick(Time now);
   // The chunks that have bytes of changed objects.
