@@ -125,6 +125,8 @@ class Announcer {
   void set_word(Bytes word, Time now);
   // How this follower stands; all owners are told at once.
   void set_report(FollowerReport report, Time now);
+  // Announces now, ahead of the interval. Not after stop().
+  void announce_to_all();
   // Says `stopped` to every connected owner, once; no timers after it, and every other input is
   // ignored (a connection that comes up late is left).
   void stop(Time now);
@@ -159,7 +161,6 @@ class Announcer {
   void on_watch(OwnerLink& link, const Watch& watch);
   void report(OwnerLink& link);
   void settle();
-  void announce_to_all();
   void connect(OwnerLink& link);
   void leave(OwnerLink& link);
   void announce(OwnerLink& link, Event event);

@@ -1,5 +1,8 @@
 #include "content/object_table.h"
 
+#include <algorithm>
+#include <span>
+
 #include "base/fields.h"
 
 namespace p2p {
@@ -27,6 +30,17 @@ void object_table_fields(auto& fields, auto& tables) {
 
 Bytes encode_object_tables(const std::vector<ObjectTable>& tables) {
   return FieldWriter::encode([&](FieldWriter& fields) { object_table_fields(fields, tables); });
+}
+
+std::vector<Bytes> encode_note_pages(std::vector<ObjectTable> tables) {
+  if (tables.empty()) return {};
+  std::ranges::stable_sort(std::span(tables).subspan(1), std::greater(), &ObjectTable::bytes);
+  if (tables.size() <= kFirstPageTables) return {encode_object_tables(tables)};
+
+  tables.resize(std::min(tables.size(), kMaxNoteTables));
+  const auto second = tables.begin() + kFirstPageTables;
+  return {encode_object_tables({tables.begin(), second}),
+          encode_object_tables({second, tables.end()})};
 }
 
 Result<std::vector<ObjectTable>> decode_object_tables(ByteView bytes) {

@@ -10,7 +10,9 @@
 namespace p2p {
 
 // These limits apply to one note. Its tables list the largest objects, at 45 bytes each.
-inline constexpr std::size_t kMaxNoteTables = 8, kMaxNoteObjects = 100'000;
+inline constexpr std::size_t kMaxNoteTables = 20'000, kMaxNoteObjects = 100'000;
+// Versions up to 0.6.0 read only the first page of a note, and accept no more tables.
+inline constexpr std::size_t kFirstPageTables = 8;
 
 struct ObjectTable {
   Sha256 digest;
@@ -27,6 +29,8 @@ struct ObjectTable {
 };
 
 Bytes encode_object_tables(const std::vector<ObjectTable>& tables);
+// The first page has the first table, and the largest of the others. No tables give no pages.
+std::vector<Bytes> encode_note_pages(std::vector<ObjectTable> tables);
 // Errors: kMalformed.
 Result<std::vector<ObjectTable>> decode_object_tables(ByteView bytes);
 

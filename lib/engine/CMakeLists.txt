@@ -35,6 +35,7 @@ add_library(p2p_engine STATIC
   download/stall_detector.cc
   entry_editor.cc
   fetch_progress.cc
+  heard_tables.cc
   http_body.cc
   idle_list.cc
   kept_hashes.cc
@@ -72,6 +73,8 @@ add_library(p2p_engine STATIC
   sync/url_listing.cc
   sync/url_lookup.cc
   sync/url_resolver.cc
+  table_maker.cc
+  topic.cc
   transfer.cc
   transfer_queries.cc
 )

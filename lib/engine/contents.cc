@@ -17,6 +17,7 @@
 #include "engine/network.h"
 #include "engine/siblings.h"
 #include "engine/stored_list.h"
+#include "engine/sync/url_blob.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
 #include "origin/url.h"
@@ -306,7 +307,7 @@ Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const
   std::vector<ContentId> blobs;
   for (const auto& [id, transfer] : transfers_)
     if (const EntryRecord& record = transfer->entry().record;
-        record.is_blob() && record.name == name)
+        record.is_blob() && (record.name == name || record.name == name + kChangedFiles))
       blobs.push_back(id);
   if (!blobs.empty()) return blobs;
 

@@ -56,12 +56,12 @@ struct Context {
   std::multimap<ContentId, std::string> replicas = {};
   Siblings* siblings = nullptr;
   CheckNotes* check_notes = nullptr;
-  std::map<ContentId, std::weak_ptr<SwarmTap>> taps = {};  // an open one hosts that swarm
+  std::map<ContentId, std::weak_ptr<SwarmTap>> taps = {};  // an open one may host that swarm
   Counters counters = {};
   Mismatches mismatches = {};
   std::stop_source stop = std::stop_source();
 
-  // Frees the swarm of this content, if a tap has it.
+  // Frees the swarm of this content, if a tap or a topic has it.
   void close_tap(const ContentId& id);
   // Somebody has asked to keep it in the store.
   bool is_kept(const EntryRecord& record) const {

@@ -213,10 +213,7 @@ Status LocalEngine::start() {
         if (const TargetCopy* const other = transfer->entry().record.target();
             other != nullptr && id != record.content && other->path == record.target()->path)
           transfer->check_files();
-    if (record.is_blob() && record.blob()->selection != 0) {
-      siblings_->update_offers();
-      check_notes_->update_offers();
-    }
+    if (record.is_blob() && record.blob()->selection != 0) check_notes_->update_offers();
   };
   P2P_TRY(network_->start(config_.is_daemon));
   network_->on_new_keys([this](const Keyring&) { contents_->on_keys_changed(); });
@@ -687,7 +684,7 @@ void LocalEngine::tick() {
   network_->tick();
   seeder_->tick();
   for (const auto& [id, transfer] : contents_->all()) transfer->tick();
-  siblings_->update_offers();
+  siblings_->tick();
   check_notes_->update_offers();
   if (suspects_) suspects_->tick();
   if (scrubber_) scrubber_->tick(limits().scrub_seconds);

@@ -11,9 +11,6 @@
 
 namespace p2p::engine {
 
-static_assert(kMaxContents <= node::kMaxHostedSwarms &&
-              kMaxBlobs + kMaxNotes + 2 * kMaxReplicaNotes <= node::kMaxHostedBlobs);
-
 void Notes::withdraw(const ContentId& id) {
   if (const auto note = notes_.extract(id)) context_.network.node().drop(note.mapped().swarm->id());
 }
@@ -47,7 +44,7 @@ void Notes::offer(const ContentId& id, Bytes note, const ContentId& content) {
 }
 
 void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers,
-                Wait wait, Bytes own_note) {
+                Wait wait) {
   if (const auto open = questions_.find(id); open != questions_.end()) {
     Question& question = open->second;
     if (!question.answer) return question.waiting.push_back(std::move(done));
@@ -68,18 +65,10 @@ void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>&
   question.asked = std::make_unique<node::PeerQuestion>(
       network.node(),
       node::QuestionConfig{id, swarm_id_of(id, psk), psk, network.owners_of(record),
-                           kQuestionTimeout, wait == Wait::kOnlyForKnownPeers, std::move(own_note)},
+                           kQuestionTimeout, wait == Wait::kOnlyForKnownPeers},
       [this, id, &question](const std::optional<Bytes>& answer) {
         context_.loop.post(question.lifetime.guard([this, id, answer] { on_answer(id, answer); }));
       });
-}
-
-void Notes::ask_others(const ContentId& id, OnAnswer done) {
-  Bytes own;
-  if (const auto note = notes_.find(id); note != notes_.end())
-    own = note->second.swarm->session().content()->encoded_manifest;
-  withdraw(id);  // the question needs its swarm
-  ask(id, std::move(done), {}, Wait::kOnlyForKnownPeers, std::move(own));
 }
 
 void Notes::on_answer(const ContentId& id, const std::optional<Bytes>& answer) {

@@ -37,10 +37,7 @@ class Notes {
   bool is_asking(const ContentId& id) const { return questions_.contains(id); }
   // Asks the peers at the engine's trackers and at these.
   void ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers = {},
-           Wait wait = Wait::kForNewPeers, Bytes own_note = {});
-  // Asks the known peers for a note that this host may offer too. Its own note answers their
-  // questions until this one ends, and is then withdrawn.
-  void ask_others(const ContentId& id, OnAnswer done);
+           Wait wait = Wait::kForNewPeers);
   // A note that cannot be verified, from peers whose claims are accepted (engine/access.h).
   // `subject` is for the log.
   void ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done,

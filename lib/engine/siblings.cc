@@ -1,49 +1,33 @@
 #include "engine/siblings.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "base/transformed.h"
-#include "crypto/digest.h"
 #include "engine/access.h"
-#include "engine/cache/cache.h"
-#include "engine/cache/evictor.h"
+#include "engine/cache/limits.h"
 #include "engine/network.h"
 #include "engine/sync/url_blob.h"
-#include "net/jobs.h"
 #include "origin/url.h"
 
 namespace p2p::engine {
 namespace {
 
-ContentId note_id_of(const std::string& topic) {
-  return ContentId{Hasher::derive("p2p 1 objects").update(bytes_of(topic)).finish().bytes};
+static_assert(kMaxContents <= node::kMaxHostedSwarms &&
+              kMaxBlobs + kMaxNotes + 2 * kMaxReplicaNotes + 2 * kMaxOfferedTopics + kMaxSurveys +
+                      kMaxTaps <=
+                  node::kMaxHostedBlobs);
+
+bool serves_objects(const Transfer* transfer) {
+  if (transfer == nullptr || transfer->swarm() == nullptr) return false;
+  const StoredBlob* const blob = transfer->entry().record.blob();
+  const bool has_table = blob != nullptr && blob->kind >= BlobKind::kUrl;
+  return has_table && transfer->entry().manifest_or_sample() != nullptr;
 }
 
-bool is_offered_folder(const Transfer& transfer, const Network& network) {
-  const CacheEntry& entry = transfer.entry();
-  const Manifest* const manifest = entry.manifest_or_sample();
-  const bool is_folder = manifest != nullptr && manifest->root == Manifest::Root::kFolder;
-  if (!entry.record.is_blob() || !is_folder) return false;
-  return transfer.swarm() != nullptr && entry.record.psk == network.public_psk();
-}
-
-// Empty if no table has an object.
-Bytes note_of(const std::vector<TableMaker>& entries, const std::vector<ObjectTable>& taps) {
-  std::vector<ObjectTable> tables;
-  std::size_t space = kMaxNoteObjects;
-  const auto add = [&](ObjectTable table) {
-    if (table.offsets.empty() || table.offsets.size() > space || tables.size() == kMaxNoteTables)
-      return;
-    space -= table.offsets.size();
-    tables.push_back(std::move(table));
-  };
-
-  add(entries.front().make(space));
-  for (const ObjectTable& tap : taps) add(tap);
-  for (std::size_t i = 1; i < entries.size() && space > 0; ++i) add(entries[i].make(space));
-  return tables.empty() ? Bytes() : encode_object_tables(tables);
+bool is_folder_entry(const CacheEntry& entry) {
+  return entry.manifest_or_sample()->root == Manifest::Root::kFolder;
 }
 
 }  // namespace
@@ -64,125 +48,179 @@ std::vector<std::string> topics_of(const std::string& name) {
   return topics;
 }
 
-TableMaker::TableMaker(const Context& context, const Transfer& transfer)
-    : list_(context.cache.get(), transfer.entry()), is_complete_(transfer.entry().is_complete()) {
-  const CacheEntry& entry = transfer.entry();
-  const StoredBlob& blob = *entry.record.blob();
-  head_ = {blob.digest,
-           blob.kind,
-           entry.record.bytes,
-           blob.edition,
-           entry.is_complete() ? 0 : entry.started_ms,
-           blob.is_public};
-  if (const Download* const download = transfer.last_download(); download && download->blob())
-    ids_ = download->blob()->ids();
+bool Siblings::can_share() const {
+  return accepts_claims(context_.network.config()) && context_.network.can_find_peers({});
 }
 
-std::vector<Digest> TableMaker::keys() const {
-  if (ids_) return transformed(*ids_, &FileId::key);
-  const auto index = is_complete_ ? list_.index() : nullptr;
-  return index ? transformed(*index, &IndexedFile::key) : std::vector<Digest>();
-}
-
-ObjectTable TableMaker::make(std::size_t most_objects) const {
-  ObjectTable table = head_;
-  const std::vector<Digest> keys = this->keys();
-  const auto manifest = list_.manifest().value_or(nullptr);
-  if (!manifest || keys.size() != manifest->entries.size()) return table;
-  std::vector<std::tuple<std::uint64_t, std::size_t, std::uint64_t>> files;  // size, entry, offset
-  for (std::uint64_t i = 0, offset = 0; i < keys.size(); ++i) {
-    const std::uint64_t size = manifest->entries[i].size_bytes;
-    if (size > 0 && keys[i] != Digest()) files.emplace_back(size, i, offset);
-    offset += size;
-  }
-  if (files.size() > most_objects) {
-    std::ranges::sort(files, std::greater());
-    files.resize(most_objects);
-  }
-  for (const auto& [size, number, offset] : files) table.offsets.emplace_back(keys[number], offset);
-  return table;
-}
-
-void Siblings::update_offers() {
-  if (!accepts_claims(context_.network.config()) || !context_.network.can_find_peers({})) return;
-  std::vector<const Transfer*> folders;
-  for (const auto& [id, transfer] : contents_.all())
-    if (is_offered_folder(*transfer, context_.network)) folders.push_back(transfer.get());
-  std::ranges::stable_sort(folders, std::greater(),
-                           [](const Transfer* each) { return each->entry().record.added; });
-  std::map<std::string, Offer> offers;
-  for (const Transfer* const folder : folders)
-    if (const auto topics = topics_of(folder->entry().record.name);
-        !topics.empty() && (offers.size() < kMaxOfferedTopics || offers.contains(topics.front())))
-      offers[topics.front()].entries.push_back(folder);
-  // Hosts that help with a download, or have yet another listing, then find its sources too.
+void Siblings::tick() {
+  for (const Topic::Scope scope : std::exchange(unranked_, {})) rank_offers(scope);
+  release_taps();
   std::erase_if(context_.taps, [](const auto& each) { return each.second.expired(); });
-  for (const auto& [id, each] : context_.taps)
-    if (auto tap = each.lock(); tap->is_open() && offers.contains(tap->topic()))
-      offers[tap->topic()].taps.push_back(std::move(tap));
-  std::erase_if(offered_, [&](const auto& each) {
-    if (!offers.contains(each.first)) notes_.withdraw(note_id_of(each.first));
-    return !offers.contains(each.first);
+  std::erase_if(surveyed_, std::not_fn(&Topic::is_surveying));
+
+  for (const ContentId& id : std::set(searched_)) {
+    const std::shared_ptr<Topic>& topic = topics_.at(id);
+    const bool has_search = topic.use_count() > 1;
+    if (has_search || !topic->expire(net::Loop::now())) continue;
+    searched_.erase(id);
+    drop_if_unused(id);
+  }
+}
+
+// ---- topics ----
+
+std::shared_ptr<Topic> Siblings::topic(Topic::Scope scope, const std::string& prefix) {
+  const ContentId id = Topic::id_of(scope, prefix);
+  std::shared_ptr<Topic>& topic = topics_[id];
+  if (!topic) topic = std::make_shared<Topic>(context_, contents_, notes_, scope, id);
+  return topic;
+}
+
+void Siblings::drop_if_unused(const ContentId& topic) {
+  if (topics_.at(topic)->entries().empty() && !searched_.contains(topic)) topics_.erase(topic);
+}
+
+void Siblings::leave_swarm(const ContentId& id) {
+  if (const auto found = topics_.find(id); found != topics_.end()) found->second->leave_swarm();
+}
+
+// A single object needs no other single one, since their hosts meet in its own swarm.
+Siblings::Topics Siblings::topics_to_search(const CacheEntry& entry) {
+  file_changes();
+  const std::vector<std::string> prefixes = topics_of(entry.record.name);
+  Topics topics;
+  topics.reserve(prefixes.size() + 1);
+  for (const std::string& prefix : prefixes)
+    topics.push_back(topic(Topic::Scope::kFolders, prefix));
+  if (!prefixes.empty() && is_folder_entry(entry))
+    topics.push_back(topic(Topic::Scope::kBelow, prefixes.front()));
+
+  for (const auto& each : topics) searched_.insert(each->id());
+  return topics;
+}
+
+void Siblings::survey(const std::shared_ptr<Topic>& topic) {
+  std::erase_if(surveyed_, std::not_fn(&Topic::is_surveying));
+  if (surveyed_.size() == kMaxSurveys) return;
+  surveyed_.insert(topic);
+  topic->survey();
+}
+
+// ---- offers ----
+
+// A fetch without a store ends too soon to be worth the announces for the prefixes above it.
+std::vector<ContentId> Siblings::topics_to_offer(const CacheEntry& entry) {
+  std::vector<ContentId> topics;
+  for (const std::string& prefix : topics_of(entry.record.name)) {
+    if (topics.empty() && is_folder_entry(entry))
+      topics.push_back(topic(Topic::Scope::kFolders, prefix)->id());
+    else if (context_.cache)
+      topics.push_back(topic(Topic::Scope::kBelow, prefix)->id());
+  }
+  return topics;
+}
+
+void Siblings::on_changed(const ContentId& entry) {
+  changed_.insert(entry);
+  change_timer_.arm(net::Loop::now());
+}
+
+void Siblings::file_changes() {
+  std::set<ContentId> touched;
+  for (const ContentId& id : std::exchange(changed_, {})) {
+    const CacheEntry* const entry =
+        serves_objects(contents_.get(id)) ? contents_.entry(id) : nullptr;
+    if (const auto filed = filed_.find(id); filed != filed_.end()) {
+      if (entry != nullptr && entry->is_complete() == filed->second.is_complete) continue;
+      for (const ContentId& topic : filed->second.topics) {
+        topics_.at(topic)->remove(id);
+        touched.insert(topic);
+      }
+      filed_.erase(filed);
+    }
+
+    if (entry == nullptr) continue;
+    const Filed& filed = filed_[id] = {topics_to_offer(*entry), entry->is_complete()};
+    for (const ContentId& topic : filed.topics) {
+      topics_.at(topic)->add(entry->record);
+      touched.insert(topic);
+    }
+  }
+
+  for (const ContentId& topic : touched) {
+    if (can_share()) update_offer(*topics_.at(topic));
+    drop_if_unused(topic);
+  }
+}
+
+void Siblings::update_offer(Topic& topic) {
+  std::set<ContentId>& offered = offered_[topic.scope()];
+  const bool is_full = offered.size() == kMaxOfferedTopics;
+  if (is_full && topic.has_shared_entries() != offered.contains(topic.id()))
+    unranked_.insert(topic.scope());
+
+  if (!topic.has_shared_entries())
+    offered.erase(topic.id());
+  else if (!is_full)
+    offered.insert(topic.id());
+  topic.set_offered(offered.contains(topic.id()));
+}
+
+// Among equals an offered topic stays, which saves two announces.
+void Siblings::rank_offers(Topic::Scope scope) {
+  std::set<ContentId>& offered = offered_[scope];
+  std::vector<Topic*> ranked;
+  for (const auto& [id, topic] : topics_)
+    if (topic->scope() == scope && topic->has_shared_entries()) ranked.push_back(topic.get());
+  std::ranges::sort(ranked, {}, [&](const Topic* each) {
+    return std::pair(each->rank(), offered.contains(each->id()));
   });
-  for (const auto& [topic, each] : offers) offer(topic, each);
+
+  for (std::size_t left = ranked.size(); Topic* const topic : ranked) {
+    const bool is_offered = left-- <= kMaxOfferedTopics;
+    const bool has_changed =
+        is_offered ? offered.insert(topic->id()).second : offered.erase(topic->id()) > 0;
+    if (has_changed) topic->set_offered(is_offered);
+  }
 }
 
-void Siblings::offer(const std::string& topic, const Offer& offer) {
-  const ContentId id = note_id_of(topic);
-  if (notes_.is_asking(id)) return;
-  std::vector<std::pair<ContentId, bool>> blobs;
-  for (const Transfer* const each : offer.entries)
-    blobs.emplace_back(each->entry().record.content, each->entry().is_complete());
-  for (const auto& tap : offer.taps) blobs.emplace_back(tap->table().content(), false);
-  Offered& offered = offered_[topic];
-  const bool is_same = std::exchange(offered.blobs, blobs) == blobs;
-  if (is_same && notes_.is_offering(id)) return;
+// ---- taps ----
 
-  std::vector<TableMaker> makers;
-  for (std::size_t i = 0; i < std::min(offer.entries.size(), kMaxNoteTables); ++i)
-    makers.emplace_back(context_, *offer.entries[i]);
-  if (is_same && offered.awaits_lists && !makers.front().is_loaded()) return;
-  const auto make = std::bind_front(
-      note_of, makers, transformed(offer.taps, [](const auto& tap) { return tap->table(); }));
-
-  const auto publish = [this, id, topic, blobs](Bytes note) {
-    const auto current = offered_.find(topic);
-    if (current == offered_.end() || current->second.blobs != blobs) return;
-    current->second.awaits_lists &= note.empty();
-    if (notes_.is_asking(id)) return current->second.blobs.clear();  // it is made again later
-    note.empty() ? notes_.withdraw(id) : notes_.offer(id, std::move(note));
-  };
-  offered.awaits_lists = !std::ranges::all_of(makers, &TableMaker::is_loaded);
-  if (!offered.awaits_lists) return publish(make());
-  net::run_job(context_.loop, context_.cache->catalog()->folder(), net::Loop::Job::kSearch, make,
-               lifetime_.guard(publish));
-}
-
-void Siblings::ask(const std::string& topic, std::function<void(std::vector<ObjectTable>)> done) {
-  notes_.ask_others(note_id_of(topic),
-                    [this, done = std::move(done)](const std::optional<Bytes>& note) {
-                      auto tables = note ? decode_object_tables(*note) : Error{};
-                      done(tables ? *std::move(tables) : std::vector<ObjectTable>());
-                      update_offers();
-                    });
-}
-
-std::shared_ptr<SwarmTap> Siblings::tap(ObjectTable table, const std::string& topic,
-                                        const net::BandwidthLimits& limits) {
+std::shared_ptr<SwarmTap> Siblings::tap(const HeardTable& heard) {
+  const ObjectTable& table = *heard.table;
   const ContentId id = table.content();
-  if (auto tap = context_.taps[id].lock(); tap && tap->is_open())
-    return tap->table().edition == table.edition && tap->table().bytes == table.bytes ? tap
-                                                                                      : nullptr;
+  if (auto tap = context_.taps[id].lock(); tap && tap->is_open()) {
+    if (tap->table()->edition != table.edition || tap->table()->bytes != table.bytes)
+      return nullptr;
+    tap->set_table(heard);
+    return tap;
+  }
   if (contents_.get(id) != nullptr || notes_.is_asking(id)) return nullptr;
+  if (table.bytes == 0 || table.bytes > kMaxBlobBytes) return nullptr;
 
-  const bool has_valid_size = table.bytes != 0 && table.bytes <= kMaxBlobBytes;
-  const bool has_too_many_swarms = context_.taps.size() > kMaxTaps ||
-                                   contents_.all().size() + kMaxTaps > kMaxContents + kMaxBlobs;
-  if (!has_valid_size || has_too_many_swarms) return nullptr;
-
-  auto tap = std::make_shared<SwarmTap>(context_, std::move(table), topic, limits);
+  auto tap = std::make_shared<SwarmTap>(context_, heard);
   context_.taps[id] = tap;
   return tap;
+}
+
+bool Siblings::admit(const std::shared_ptr<SwarmTap>& tap) {
+  release_taps();
+  if (joined_.size() == kMaxTaps) {
+    std::ranges::sort(joined_, {}, &SwarmTap::used_at);
+    if (std::ranges::none_of(joined_, &SwarmTap::leave_if_idle)) return false;
+    release_taps();
+  }
+  joined_.push_back(tap);
+  return true;
+}
+
+void Siblings::release_taps() {
+  for (const auto& tap : joined_) {
+    if (tap->is_open()) continue;
+    const ContentId failed = tap->table()->content();
+    for (const ContentId& topic : searched_) topics_.at(topic)->heard().forget(failed);
+  }
+  std::erase_if(joined_, std::not_fn(&SwarmTap::has_joined));
 }
 
 }  // namespace p2p::engine

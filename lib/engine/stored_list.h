@@ -17,6 +17,7 @@ class StoredList {
   // `cache` may be null.
   StoredList(Cache* cache, const CacheEntry& entry);
 
+  bool has_index() const { return index_ || loads_index_; }
   // Unless this is true, the following two may block.
   bool is_loaded() const { return !loads_manifest_ && !loads_index_; }
   // Null if the entry has none.

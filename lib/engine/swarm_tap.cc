@@ -7,11 +7,15 @@
 
 #include "base/units.h"
 #include "engine/network.h"
+#include "engine/siblings.h"
 
 namespace p2p::engine {
 namespace {
 
-constexpr Duration kTapTick = std::chrono::milliseconds(500);
+constexpr Duration kTapTick = std::chrono::milliseconds(100);
+// The next single object may need the same swarm, but its peers have few slots.
+constexpr Duration kTapLingerTime = std::chrono::seconds(1);
+constexpr Duration kLoneTapTimeout = std::chrono::seconds(1);
 constexpr std::uint64_t kTapReadAheadBytes = 2 * kMiB, kMaxTapBytes = 64 * kMiB;
 
 }  // namespace
@@ -38,6 +42,7 @@ class SwarmTap::Window : public ChunkReader, public ChunkWriter {
 
   Status take(std::uint64_t offset, MutableBytes out, const std::stop_token& stop) {
     if (offset > layout_.total_bytes || out.size() > layout_.total_bytes - offset) return Error{};
+    will_read(offset, out.size());
     while (!out.empty()) {
       const auto chunk = layout_.chunk_at(offset);
       const std::size_t first = layout_.within_chunk(offset);
@@ -65,6 +70,14 @@ class SwarmTap::Window : public ChunkReader, public ChunkWriter {
   bool is_awaited() {
     const std::lock_guard lock(mutex_);
     return !awaited_.empty();
+  }
+  // False if a read is waiting.
+  bool clear() {
+    const std::lock_guard lock(mutex_);
+    if (!awaited_.empty()) return false;
+    wanted_.clear();
+    arrived_.clear();
+    return true;
   }
   void close() {
     const std::lock_guard lock(mutex_);
@@ -95,7 +108,7 @@ class SwarmTap::Window : public ChunkReader, public ChunkWriter {
          next <= last && next < unrequested_.size() && wanted_.size() < capacity() / 2;
          next = unrequested_.next_set(next)) {
       unrequested_.reset(next);
-      wanted_.insert(next);
+      if (std::ranges::count(arrived_, next, &Arrived::chunk) == 0) wanted_.insert(next);
     }
     if (on_need_ && wanted_.size() > before) on_need_();
     const auto waiting = awaited_.insert(chunk);
@@ -122,70 +135,121 @@ class SwarmTap::Window : public ChunkReader, public ChunkWriter {
   std::list<Arrived> arrived_;  // the oldest first
 };
 
-SwarmTap::SwarmTap(Context& context, ObjectTable table, std::string topic,
-                   const net::BandwidthLimits& limits)
+SwarmTap::SwarmTap(Context& context, HeardTable heard)
     : context_(context),
-      table_(std::move(table)),
-      topic_(std::move(topic)),
-      window_(std::make_shared<Window>(Layout{table_.bytes, blob_chunk_bytes(table_.bytes)},
-                                       [&loop = context.loop, steer = lifetime_.guard([this] {
-                                         this->steer();
-                                       })] { loop.post(steer); })),
+      heard_(std::move(heard)),
+      window_(std::make_shared<Window>(Layout{table()->bytes, blob_chunk_bytes(table()->bytes)},
+                                       [&loop = context.loop, task = lifetime_.guard([this] {
+                                         on_need();
+                                       })] { loop.post(task); })),
       source_(std::make_shared<ObjectSource>(ObjectSource::Kind::kPeers,
                                              std::bind_front(&Window::take, window_))),
-      timer_(context.loop, [this] { tick(); }) {
-  Network& network = context.network;
-  EntryRecord record{.content = table_.content(), .psk = network.public_psk()};
-  record.kind = StoredBlob{table_.digest, table_.kind, std::nullopt, table_.edition};
-  node::SessionConfig config = network.session_config(record);
-  config.keeps_chunks = false;
-  node::SessionHandlers handlers;
-  handlers.on_source_failed = [](const Error&) {};
-  swarm_ = &network.node().host(std::move(config), std::move(handlers));
+      timer_(context.loop, [this] { tick(); }) {}
 
-  const auto manifest = std::make_shared<const Manifest>(blob_manifest(table_.bytes));
-  const Layout layout = manifest->layout();
-  const auto io =
-      std::make_shared<net::ContentIo>(net::ContentIo{manifest, layout, window_, window_});
-  io->proofs = std::make_shared<ChunkProofs>(record.content, layout.chunk_count());
-  node::SwarmSession& session = swarm_->session();
-  session.set_manifest_known();
-  session.set_limits(limits);
-  session.set_reading({}, true);
-  session.start(io, Bitfield(layout.chunk_count()));
-  network.node().announce(*swarm_, network.owners_of(record));
-  timer_.arm(net::Loop::now() + kTapTick);
+EntryRecord SwarmTap::record() const {
+  return {.content = table()->content(),
+          .psk = context_.network.public_psk(),
+          .kind = StoredBlob{table()->digest, table()->kind, std::nullopt, table()->edition}};
 }
 
 void SwarmTap::will_read(std::uint64_t offset, std::uint64_t bytes) {
   window_->will_read(offset, bytes);
 }
 
+void SwarmTap::on_need() {
+  used_at_ = net::Loop::now();
+  has_joined() ? steer() : tick();
+}
+
+void SwarmTap::join() {
+  node::SessionConfig config = context_.network.session_config(record());
+  config.keeps_chunks = false;
+  node::SessionHandlers handlers;
+  handlers.on_source_failed = [](const Error&) {};
+  handlers.on_alone = [this] { listing_ = Listing::kAlone; };
+  swarm_ = &context_.network.node().host(std::move(config), std::move(handlers));
+  listing_ = Listing::kNone;
+  received_bytes_ = 0;
+  progressed_ = net::Loop::now();
+
+  const auto manifest = std::make_shared<const Manifest>(blob_manifest(table()->bytes));
+  const Layout layout = manifest->layout();
+  const auto io =
+      std::make_shared<net::ContentIo>(net::ContentIo{manifest, layout, window_, window_});
+  io->proofs = std::make_shared<ChunkProofs>(table()->content(), layout.chunk_count());
+  node::SwarmSession& session = swarm_->session();
+  session.set_manifest_known();
+  steer();
+  session.start(io, Bitfield(layout.chunk_count()));
+
+  // Trackers limit the rate of announces, so a single object gets one only if its sender is slow.
+  session.add_candidates({heard_.sender}, true);
+  if (table()->offsets.size() > 1) announce();
+}
+
+void SwarmTap::announce() {
+  listing_ = Listing::kAnnounced;
+  context_.network.node().announce(*swarm_, context_.network.owners_of(record()));
+}
+
 void SwarmTap::steer() {
-  if (is_open()) swarm_->session().set_reading(window_->wanted(), true);
+  swarm_->session().set_limits(limits_);
+  swarm_->session().set_reading(window_->wanted(), true);
+}
+
+Duration SwarmTap::timeout() const {
+  const node::SwarmSession& session = swarm_->session();
+  const bool needs_chunks_now = table()->started != 0 && !waits_for_download_;
+  const bool is_informed = !session.dialing() && !session.peer_samples().empty();
+  const auto is_nowhere = [&](ChunkIndex i) { return session.swarm().next_nowhere(i) == i; };
+  if (needs_chunks_now && is_informed && std::ranges::all_of(window_->wanted(), is_nowhere))
+    return Duration::zero();
+
+  if (session.has_connections() || session.dialing()) return kTapTimeout;
+  const bool is_gone = listing_ == Listing::kAlone && !session.ever_joined();
+  return is_gone ? Duration::zero() : kLoneTapTimeout;
 }
 
 void SwarmTap::tick() {
+  if (!is_open() || context_.is_stopping()) return close();
   const Time now = net::Loop::now();
-  const node::SwarmSession& session = swarm_->session();
-  const std::uint64_t before = std::exchange(received_bytes_, session.received_bytes());
-  if (received_bytes_ > before || !window_->is_awaited()) progressed_ = now;
-  const bool has_peer = session.neighbours() > 0 || session.dialing();
-  if (now - progressed_ >= (has_peer ? kTapTimeout : 2 * kTapTick)) return close();
-  steer();
+  const bool is_awaited = window_->is_awaited();
+  if (is_awaited) used_at_ = now;
+  if (now - used_at_ >= kTapLingerTime && leave_if_idle()) return;
+
   timer_.arm(now + kTapTick);
+  if (!has_joined()) return context_.siblings->admit(shared_from_this()) ? join() : void();
+
+  const std::uint64_t before = std::exchange(received_bytes_, swarm_->session().received_bytes());
+  if (received_bytes_ > before || !is_awaited)
+    progressed_ = now;
+  else if (now - progressed_ >= timeout())
+    return close();
+  if (is_awaited && listing_ == Listing::kNone) announce();
+  steer();
 }
 
-void Context::close_tap(const ContentId& id) {
-  if (const auto found = taps.extract(id))
-    if (const auto tap = found.mapped().lock()) tap->close();
+bool SwarmTap::leave_if_idle() {
+  if (!window_->clear()) return false;
+  leave();
+  return true;
+}
+
+void SwarmTap::leave() {
+  timer_.arm(kNever);
+  if (has_joined()) context_.network.node().drop(std::exchange(swarm_, nullptr)->id());
 }
 
 void SwarmTap::close() {
   source_->has_failed = true;
   window_->close();
-  timer_.arm(kNever);
-  if (is_open()) context_.network.node().drop(std::exchange(swarm_, nullptr)->id());
+  leave();
+}
+
+void Context::close_tap(const ContentId& id) {
+  if (siblings != nullptr) siblings->leave_swarm(id);
+  if (const auto found = taps.extract(id))
+    if (const auto tap = found.mapped().lock()) tap->close();
 }
 
 }  // namespace p2p::engine

@@ -13,6 +13,7 @@
 #include "content/zeros.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
+#include "engine/siblings.h"
 #include "engine/sync/check_notes.h"
 #include "net/jobs.h"
 #include "net/log.h"
@@ -47,6 +48,11 @@ Status check_access(const Manifest& manifest, const std::filesystem::path& root)
 
 bool serves_data(const node::HostedSwarm* swarm) {
   return swarm != nullptr && swarm->session().running() && !swarm->session().is_unloaded();
+}
+
+// They look at the entry later, so a call in unhost() also covers the step that follows it.
+void tell_siblings(Context& context, const EntryRecord& record) {
+  if (context.siblings != nullptr && record.is_blob()) context.siblings->on_changed(record.content);
 }
 
 // Opens the chunks of a download that has ended. Blocks.
@@ -665,6 +671,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   }
   edit_.seal(
       std::exchange(inherited_verification_, {}).value_or(context_.store_time().value_or(0)));
+  tell_siblings(context_, entry_.record);
   if (context_.on_sealed) context_.on_sealed(entry_.record);
   if (context_.cache) context_.cache->remove_damaged(edit_);
   if (context_.cache)
@@ -745,6 +752,7 @@ void Transfer::serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifes
     node::start_offer(context_.network.node(), *swarm_, std::move(io),
                       context_.network.owners_of(entry_.record));
   stage_.begin(Step::kServing);
+  tell_siblings(context_, entry_.record);
   if (is_reloaded && entry_.record.is_blob()) context_.check_notes->update_offers();
   update();
   if (consumers_.any(awaits_result)) check_stamps();
@@ -854,6 +862,7 @@ void Transfer::unhost() {
   edit_.end_download();
   is_saved_complete_ &= entry_.is_complete();
   swarm_ = nullptr;
+  tell_siblings(context_, entry_.record);
 }
 
 void Transfer::fail(Problem problem, const Error& why) {

@@ -10,6 +10,7 @@ add_library(p2p_node STATIC
   member_state.cc
   name_handover.cc
   node.cc
+  note_exchange.cc
   observer.cc
   own_address.cc
   owner_connections.cc

@@ -77,6 +77,7 @@ void AnnounceClient::join(tracker::OwnerNumber number) {
   if (owner.place != 0) return connections_.remind(owner.place);
   PlaceHandlers handlers;
   handlers.on_open = [this, number] {
+    owners_.at(number).unanswered = 0;
     announcer_.on_owner_connected(number, net::Loop::now());
     drain();
   };
@@ -99,9 +100,12 @@ void AnnounceClient::on_message(tracker::OwnerNumber owner, const tracker::Messa
     if (on_reports_) on_reports_(state.address.where, *reports);
     return;
   }
-  if (const auto* refusal = std::get_if<tracker::Refusal>(&message))
+  if (const auto* refusal = std::get_if<tracker::Refusal>(&message)) {
     state.last_failure = state.address.where.to_string() + ": " + refusal->text;
+    state.unanswered = 0;
+  }
   if (const auto* handout = std::get_if<tracker::Handout>(&message)) {
+    if (handout->interval != Duration::zero() && state.unanswered > 0) --state.unanswered;
     state.named_peers |= !handout->peers.empty();
     if (!std::exchange(state.announced, true))
       net::log_debug("announce to " + state.address.where.to_string() + ": accepted");
@@ -118,6 +122,21 @@ bool AnnounceClient::knows_nobody() const {
     if (!owner.failed) return false;
   }
   return ranked_.empty();
+}
+
+bool AnnounceClient::has_response() const {
+  for (const tracker::OwnerNumber number : ranked_) {
+    const OwnerState& owner = owners_.at(number);
+    if (owner.announced) return owner.unanswered == 0;
+    if (!owner.failed) return false;
+  }
+  return true;
+}
+
+void AnnounceClient::announce_now() {
+  if (stopped_) return;
+  announcer_.announce_to_all();
+  drain();
 }
 
 void AnnounceClient::on_lost(tracker::OwnerNumber owner, const Error& why) {
@@ -246,6 +265,7 @@ void AnnounceClient::drain() {
         leave(at->second);
       }
     } else if (auto* send = std::get_if<tracker::SendToOwner>(&*action)) {
+      ++owners_.at(send->owner).unanswered;
       connections_.send(owners_.at(send->owner).place, std::move(send->message));
     } else if (const auto* due = std::get_if<tracker::ReportTo>(&*action)) {
       report(due->owner);

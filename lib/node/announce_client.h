@@ -45,6 +45,8 @@ class AnnounceClient {
   void set_on_news(std::function<void()> on_news) { on_news_ = std::move(on_news); }
   // The best owner that answers has never named a peer, or there is no owner.
   bool knows_nobody() const;
+  // The best owner that works has responded to all announces, or none works.
+  bool has_response() const;
 
   // Follows a name: see Announcer::set_word(). `on_word` hears what each owner answers: a later
   // word, an empty one where it has none, or nothing from an owner that keeps no names.
@@ -64,6 +66,7 @@ class AnnounceClient {
 
   void set_progress(std::uint16_t have_permille, bool complete);
   void set_wanted(std::size_t peers, bool starving);
+  void announce_now();
   void stop();
 
   // How each owner stands, for the person: the last failure, or with `needs_peers` that it knows of
@@ -90,6 +93,7 @@ class AnnounceClient {
     bool announced = false;  // on this connection: it has answered by a handout
     bool keeps_names = false;
     bool failed = false, answered = false, refused = false, named_peers = false;
+    unsigned unanswered = 0;  // announces on this connection
     std::string last_failure;
   };
 

@@ -175,7 +175,7 @@ void Node::refresh_announcers() {
 // Asked once for each connection.
 HostedSwarm* Node::dialler_of(net::ConnectionId id) {
   for (auto& [swarm_id, swarm] : swarms_)
-    if (swarm.session().owns(id)) return &swarm;
+    if (swarm.peer_handler().owns(id)) return &swarm;
   return nullptr;
 }
 
@@ -220,7 +220,7 @@ void Node::on_opened(net::ConnectionId id, const net::Opened& opened) {
   if (connection.to_owner) return owners_.on_opened(id, opened);
   connection.swarm = dialler_of(id);
   if (!connection.swarm) return close(id, connection, "the swarm is no longer active");
-  connection.swarm->session().on_opened(id, opened);
+  connection.swarm->peer_handler().on_opened(id, opened);
 }
 
 void Node::on_received(net::ConnectionId id, const net::WireMessage& message) {
@@ -269,9 +269,9 @@ void Node::hand_on(net::ConnectionId id, OpenConnection& connection,
   const auto& said = std::get<peer::Message>(message);
   if (!connection.swarm && !find_swarm(id, connection, said)) return;
   // Of our own dials only the session's are to peers.
-  if (from.outbound && !connection.swarm->session().owns(id))
+  if (from.outbound && !connection.swarm->peer_handler().owns(id))
     return close(id, connection, "swarm message on an announce connection");
-  connection.swarm->session().on_message(id, from, said);
+  connection.swarm->peer_handler().on_message(id, from, said);
 }
 
 // By the first message of one who connected. False: there is none, or it is not for him.
@@ -318,7 +318,7 @@ void Node::on_closed(net::ConnectionId id, const Error& why) {
   if (!closed && why.code != ErrorCode::kUnreachable)
     net::log_debug("connection failed: " + why.message);
   if (owner_service_) owner_service_->on_closed(id);
-  if (swarm) swarm->session().on_closed(id, why);
+  if (swarm) swarm->peer_handler().on_closed(id, why);
 }
 
 void Node::close_silent() {

@@ -14,8 +14,7 @@ PeerQuestion::PeerQuestion(Node& node, const QuestionConfig& config,
                         .swarm = config.swarm,
                         .psk = config.psk,
                         .listen_port = node.transport().local().port,
-                        .may_read_origin = false,
-                        .interim_note = config.own_note};
+                        .may_read_origin = false};
   SessionHandlers handlers;
   handlers.on_manifest = [this](Bytes encoded) { end(std::move(encoded)); };
   handlers.on_source_failed = [](const Error&) {};

@@ -17,7 +17,6 @@ struct QuestionConfig {
   LinkOwners owners;
   Duration time{0};
   bool ends_if_alone = false;  // as soon as the owners know no peer
-  Bytes own_note = {};         // the answer to peers that ask meanwhile
 };
 
 class PeerQuestion {

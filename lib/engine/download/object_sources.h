@@ -44,15 +44,25 @@ class ObjectSources {
     if (object >= places_.size()) places_.resize(object + 1);
     places_[object] = std::move(place);
   }
+  // The spare takes over as soon as the object's source fails.
+  void set_spare(std::size_t object, ObjectPlace place) {
+    const std::lock_guard lock(mutex_);
+    if (object >= spares_.size()) spares_.resize(object + 1);
+    spares_[object] = std::move(place);
+  }
   // Never a source that has failed.
   ObjectPlace find(std::size_t object) const {
     const std::lock_guard lock(mutex_);
-    const ObjectPlace place = object < places_.size() ? places_[object] : ObjectPlace();
-    return place.source && !place.source->has_failed ? place : ObjectPlace();
+    for (const auto* const places : {&places_, &spares_}) {
+      ObjectPlace place = object < places->size() ? (*places)[object] : ObjectPlace();
+      if (place.source && !place.source->has_failed) return place;
+    }
+    return {};
   }
   void clear() {
     const std::lock_guard lock(mutex_);
     places_.clear();
+    spares_.clear();
   }
 
   // Counts the bytes of an object that were taken from complete sources. clear() keeps them.
@@ -71,7 +81,7 @@ class ObjectSources {
 
  private:
   mutable std::mutex mutex_;  // guards the rest
-  std::vector<ObjectPlace> places_;
+  std::vector<ObjectPlace> places_, spares_;
   std::vector<std::uint64_t> checked_bytes_;
 };
 

@@ -1,14 +1,16 @@
 #include "engine/download/sibling_search.h"
 
 #include <algorithm>
+#include <cstdlib>
+#include <ranges>
 
 #include "base/transformed.h"
 #include "content/verified_chunks.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
-#include "engine/download/old_search.h"
 #include "engine/network.h"
 #include "engine/siblings.h"
+#include "engine/table_maker.h"
 #include "net/jobs.h"
 
 namespace p2p::engine {
@@ -16,6 +18,23 @@ namespace {
 
 constexpr Duration kFirstSearchPause = std::chrono::seconds(1);
 constexpr Duration kMaxSearchPause = std::chrono::minutes(1);
+// In a crowded topic each survey meets other hosts, so the pause stays short for this many.
+constexpr unsigned kCrowdSurveys = 60;
+constexpr Duration kCrowdSearchPause = std::chrono::milliseconds(2500);
+// For less, the origin's response costs about as much as the access check that it replaces.
+constexpr std::uint64_t kMinBorrowedBytes = std::uint64_t{16} * 1024;
+
+// After a first peer has responded, the others have this long until the origin is read.
+Duration slow_peer_time() {
+  static const bool kWaitsForAll = std::getenv("P2P_TEST_WAIT_FOR_NOTES") != nullptr;
+  return kWaitsForAll ? node::kSurveyTimeout : std::chrono::milliseconds(150);
+}
+
+bool is_worth_borrowing(const Manifest& manifest, auto objects) {
+  std::uint64_t bytes = 0;
+  for (const std::size_t object : objects) bytes += manifest.entries[object].size_bytes;
+  return bytes >= kMinBorrowedBytes;
+}
 
 // Null if the entry cannot be read now. It stays in use as long as the result.
 std::shared_ptr<ObjectSource> open_entry(net::Loop& loop, Transfer& transfer) {
@@ -74,31 +93,45 @@ SiblingSearch::SiblingSearch(Context& context, const CacheEntry& entry, FileIds 
       session_(session),
       sources_(std::move(sources)),
       on_ready_(std::move(on_ready)),
-      topics_(topics_of(entry.record.name)),
-      pause_(kFirstSearchPause) {}
+      topics_(context.siblings->topics_to_search(entry)),
+      pause_(kFirstSearchPause),
+      wait_timer_(context.loop, [this] { resume(); }) {}
 
 bool SiblingSearch::update(Time now) {
   if (topics_.empty()) return true;
-  if (std::erase_if(taps_, [](const auto& tap) { return !tap->is_open(); }) > 0) next_search_ = now;
-  if (questions_ > 0 || now < next_search_) return is_ready_;
+  for (const auto& [id, tap] : taps_)
+    if (!tap->is_open() && tried_.insert(id).second) next_search_ = now;
+  const bool is_waiting = phase_ == Phase::kUnloadedLists || phase_ == Phase::kPeers;
+  if (!is_waiting && now >= next_search_) search(now);
+
+  if (phase_ == Phase::kPeers) {
+    const bool has_all = now - first_survey_ >= slow_peer_time() && use_peers();
+    if (has_all || now >= end_of_wait()) phase_ = Phase::kReady;
+    wait_timer_.arm(phase_ == Phase::kPeers ? end_of_wait() : kNever);
+  }
+  if (phase_ == Phase::kReady && surveys_ > 0) use_peers();
+  return phase_ == Phase::kReady;
+}
+
+void SiblingSearch::resume() {
+  if (phase_ != Phase::kReady && update(net::Loop::now())) on_ready_();
+}
+
+void SiblingSearch::search(Time now) {
   Wanted objects = wanted();
   first_search_ = std::min(first_search_, now);
-  if (context_.is_daemon && !search_store(objects, now - first_search_ < kMaxSearchPause))
-    return is_ready_;
-  if (!std::exchange(has_searched_unloaded_, true) && search_unloaded(objects)) return false;
+  if (context_.cache && !search_store(objects, now - first_search_ < kMaxSearchPause)) return;
+  if (!std::exchange(has_searched_unloaded_, true) && search_unloaded(objects)) return;
+
+  const bool is_shared =
+      context_.siblings->can_share() && entry_.record.psk == context_.network.public_psk();
+  if (is_shared && is_worth_borrowing(*entry_.manifest, std::views::values(objects)))
+    ask_peers(now);
+  else
+    phase_ = Phase::kReady;
+
   next_search_ = now + pause_;
   pause_ = std::min(2 * pause_, kMaxSearchPause);
-  const Network& network = context_.network;
-  if (bytes_of(objects) < kMinSearchedBytes || entry_.record.psk != network.public_psk() ||
-      !accepts_claims(network.config()) || !network.can_find_peers({}))
-    return is_ready_ = true;
-  questions_ = topics_.size();
-  for (const std::string& topic : topics_)
-    context_.siblings->ask(topic, lifetime_.guard([this](std::vector<ObjectTable> tables) {
-      use_peers(std::move(tables));
-      if ((--questions_ == 0 || wanted().empty()) && !std::exchange(is_ready_, true)) on_ready_();
-    }));
-  return is_ready_;
 }
 
 SiblingSearch::Wanted SiblingSearch::wanted() const {
@@ -114,12 +147,6 @@ SiblingSearch::Wanted SiblingSearch::wanted() const {
   return objects;
 }
 
-std::uint64_t SiblingSearch::bytes_of(const Wanted& objects) const {
-  std::uint64_t bytes = 0;
-  for (const auto& [key, object] : objects) bytes += entry_.manifest->entries[object].size_bytes;
-  return bytes;
-}
-
 bool SiblingSearch::is_usable(const ObjectTable& table) const {
   const EntryRecord& own = entry_.record;
   const ContentId id = table.content();
@@ -127,9 +154,24 @@ bool SiblingSearch::is_usable(const ObjectTable& table) const {
          std::pair(table.started, id) < std::pair(entry_.started_ms, own.content);
 }
 
+// ---- this host ----
+
+// A store may have thousands of single objects, and none of them needs a look at the others.
+std::vector<Transfer*> SiblingSearch::stored_candidates() const {
+  const Contents& contents = context_.siblings->contents();
+  if (!is_single() || !FileId::is_of_version(ids_->front().key))
+    return transformed(contents.all(), [](const auto& each) { return each.second.get(); });
+
+  std::vector<Transfer*> folders;
+  for (const auto& topic : topics_)
+    for (const ContentId& id : topic->entries())
+      if (Transfer* const folder = contents.get(id)) folders.push_back(folder);
+  return folders;
+}
+
 // False if it may wait, and an earlier download of the objects is still opening its files.
 bool SiblingSearch::search_store(Wanted& wanted, bool may_wait) {
-  for (const auto& [id, transfer] : context_.siblings->contents().all()) {
+  for (Transfer* const transfer : stored_candidates()) {
     const EntryRecord& other = transfer->entry().record;
     if (wanted.empty() || !other.is_blob() || transfer->swarm() == nullptr) continue;
     const TableMaker maker(context_, *transfer);
@@ -143,59 +185,127 @@ bool SiblingSearch::search_store(Wanted& wanted, bool may_wait) {
     if (table.offsets.empty() || !is_usable(table)) continue;
     if (may_wait && transfer->step() == Step::kFetching && !transfer->consumers().is_readable())
       return false;
-    if (const auto source = open_entry(context_.loop, *transfer)) assign(table, source, wanted);
+
+    const auto source = open_entry(context_.loop, *transfer);
+    if (!source) continue;
+    tried_.insert(table.content());
+    source->is_complete = table.started == 0;
+    for (const auto& [key, offset] : table.offsets)
+      while (const auto object = wanted.extract(key))
+        sources_->set(object.mapped(), {source, offset});
   }
   return true;
 }
 
 // False if there is nothing to wait for.
 bool SiblingSearch::search_unloaded(const Wanted& wanted) {
-  if (wanted.empty()) return false;
+  if (wanted.empty() || stored_candidates().empty()) return false;
   std::vector<FileSource> sources = context_.siblings->contents().sources_for(entry_.record, true);
   std::erase_if(sources, [](const FileSource& source) { return source.is_loaded(); });
   if (sources.empty()) return false;
 
-  ++questions_;
+  phase_ = Phase::kUnloadedLists;
   net::run_job(context_.loop, context_.cache->catalog()->folder(), net::Loop::Job::kSearch,
                std::bind_front(places_in, std::move(sources), wanted),
                lifetime_.guard([this](const Places& places) {
-                 --questions_;
+                 phase_ = Phase::kStore;
                  for (const auto& [object, place] : places) sources_->set(object, place);
-                 if (update(net::Loop::now())) on_ready_();
+                 resume();
                }));
   return true;
 }
 
-void SiblingSearch::use_peers(std::vector<ObjectTable> tables) {
-  Wanted objects = wanted();
-  // The peer has forwarded some tables, and those that are complete are the quickest.
-  std::stable_partition(tables.begin(), tables.end(),
-                        [](const ObjectTable& each) { return each.started == 0; });
-  for (const ObjectTable& table : tables) {
-    // As in allow_sharing(): anyone can state the digest of a private file.
-    if (!is_usable(table) ||
-        (table.kind == BlobKind::kListing && !table.is_public && entry_.record.blob()->is_public))
-      continue;
-    Wanted common;
-    for (const auto& [key, offset] : table.offsets)
-      if (const auto found = objects.find(key); found != objects.end()) common.insert(*found);
-    if (bytes_of(common) < kMinSearchedBytes) continue;
-    if (const auto tap =
-            context_.siblings->tap(table, topics_.front(), session_.bandwidth()->limits()))
-      assign(table, taps_.emplace_back(tap)->source(), objects, tap.get());
+// ---- peers ----
+
+// Single objects come in thousands, so they share the recent surveys.
+void SiblingSearch::ask_peers(Time now) {
+  const bool is_first = surveys_++ == 0;
+  if (is_first) first_survey_ = now;
+  if (phase_ == Phase::kStore) phase_ = Phase::kPeers;
+  used_pages_.reset();
+
+  for (const auto& topic : topics_) {
+    if (topic->is_due(now) || (is_first && !is_single())) context_.siblings->survey(topic);
+    if (topic->is_crowded() && surveys_ < kCrowdSurveys) pause_ = kCrowdSearchPause;
+    watch(*topic);
   }
 }
 
-void SiblingSearch::assign(const ObjectTable& table, const std::shared_ptr<ObjectSource>& source,
-                           Wanted& wanted, SwarmTap* tap) {
-  tried_.insert(table.content());
-  source->is_complete = table.started == 0;
-  for (const auto& [key, offset] : table.offsets)
-    while (const auto object = wanted.extract(key)) {
-      sources_->set(object.mapped(), {source, offset});
-      if (tap != nullptr)
-        tap->will_read(offset, entry_.manifest->entries[object.mapped()].size_bytes);
+void SiblingSearch::watch(Topic& topic) {
+  if (phase_ != Phase::kPeers || !topic.is_surveying()) return;
+  topic.watch(lifetime_.guard([this, &topic] {
+    watch(topic);
+    resume();
+  }));
+}
+
+// It waits for one note of each prefix's folders, however far their hosts are. A dead or slow peer
+// beside those adds only slow_peer_time().
+Time SiblingSearch::end_of_wait() const {
+  bool is_pending = false;
+  Time answered = Time::min();
+  for (const auto& topic : topics_) {
+    if (is_single() && topic->is_refreshing()) continue;
+    is_pending |= topic->is_surveying();
+    if (topic->scope() == Topic::Scope::kFolders)
+      answered = std::max(answered, topic->answered_at());
+  }
+
+  const Time latest = first_survey_ + node::kSurveyTimeout;
+  return is_pending ? std::min(answered, latest) + slow_peer_time() : first_survey_;
+}
+
+// Complete blobs are the quickest, and those with the most objects save connections.
+std::vector<TableMatch> SiblingSearch::matches_for(const Wanted& wanted) const {
+  std::vector<TableMatch> matches;
+  for (const auto& topic : topics_)
+    for (TableMatch& match :
+         topic->heard().find(wanted, is_single() ? Time::min() : first_survey_)) {
+      const ObjectTable& table = *match.heard.table;
+      // As in allow_sharing(): anyone can state the digest of a private file.
+      const bool is_private = table.kind == BlobKind::kListing && !table.is_public;
+      if (is_private && entry_.record.blob()->is_public) continue;
+      if (is_usable(table) && is_worth_borrowing(*entry_.manifest, std::views::keys(match.offsets)))
+        matches.push_back(std::move(match));
     }
+
+  std::ranges::sort(matches, std::greater(), [](const TableMatch& each) {
+    return std::pair(each.heard.table->started == 0, each.offsets.size());
+  });
+  return matches;
+}
+
+// True if the notes since the last call have all the missing objects.
+bool SiblingSearch::use_peers() {
+  std::uint64_t pages = 0;
+  for (const auto& topic : topics_) pages += topic->heard_pages();
+  if (std::exchange(used_pages_, pages) == pages || pages == 0) return false;
+
+  const Wanted objects = wanted();
+  std::map<std::size_t, std::shared_ptr<SwarmTap>> chosen;
+  std::set<std::size_t> spared;
+  for (const auto& [heard, offsets] : matches_for(objects)) {
+    const auto tap = context_.siblings->tap(heard);
+    if (!tap) continue;
+    const bool is_complete = heard.table->started == 0;
+    tap->source()->is_complete = is_complete;
+    tap->set_limits(session_.bandwidth()->limits());
+    // The download of a folder may take hours to reach one object.
+    if (!is_single()) tap->wait_for_download();
+    if (taps_.empty() && !is_single()) topics_.front()->forward(tap);
+
+    const std::size_t before = chosen.size() + spared.size();
+    for (const auto& [object, offset] : offsets) {
+      if (chosen.emplace(object, tap).second) {
+        sources_->set(object, {tap->source(), offset});
+        tap->will_read(offset, entry_.manifest->entries[object].size_bytes);
+      } else if (is_complete && chosen[object] != tap && spared.insert(object).second) {
+        sources_->set_spare(object, {tap->source(), offset});
+      }
+    }
+    if (chosen.size() + spared.size() > before) taps_[heard.table->content()] = tap;
+  }
+  return chosen.size() == objects.size();
 }
 
 }  // namespace p2p::engine

@@ -1,11 +1,12 @@
 // SiblingSearch: for a download that is to read its origin, finds the objects in other blobs: those
-// of this host first, then those of peers. It goes on searching, less and less often, since hosts
-// that start at the same moment do not see each other.
+// of this host first, then those of peers. It goes on searching, less and less often, since other
+// hosts may start later, or have been left out of a survey.
 #pragma once
 
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <vector>
 
@@ -19,6 +20,10 @@ struct ObjectTable;
 }
 
 namespace p2p::engine {
+
+class Topic;
+class Transfer;
+struct TableMatch;
 
 class SiblingSearch {
  public:
@@ -35,14 +40,21 @@ class SiblingSearch {
   // By file key: the missing objects that only the origin has so far.
   using Wanted = std::multimap<Digest, std::size_t>;
 
+  enum class Phase { kStore, kUnloadedLists, kPeers, kReady };  // of the first search
+
+  bool is_single() const { return entry_.manifest->root != Manifest::Root::kFolder; }
   Wanted wanted() const;
-  std::uint64_t bytes_of(const Wanted& objects) const;
   bool is_usable(const ObjectTable& table) const;
+  void search(Time now);
+  std::vector<Transfer*> stored_candidates() const;
   bool search_store(Wanted& wanted, bool may_wait);
   bool search_unloaded(const Wanted& wanted);
-  void use_peers(std::vector<ObjectTable> tables);
-  void assign(const ObjectTable& table, const std::shared_ptr<ObjectSource>& source, Wanted& wanted,
-              SwarmTap* tap = nullptr);
+  void ask_peers(Time now);
+  Time end_of_wait() const;
+  void watch(Topic& topic);
+  void resume();
+  std::vector<TableMatch> matches_for(const Wanted& wanted) const;
+  bool use_peers();
 
   Context& context_;
   const CacheEntry& entry_;
@@ -50,13 +62,16 @@ class SiblingSearch {
   const node::SwarmSession& session_;
   const std::shared_ptr<ObjectSources> sources_;
   const std::function<void()> on_ready_;
-  const std::vector<std::string> topics_;
-  std::set<ContentId> tried_;
-  std::vector<std::shared_ptr<SwarmTap>> taps_;
-  std::size_t questions_ = 0;
-  bool is_ready_ = false, has_searched_unloaded_ = false;
+  const std::vector<std::shared_ptr<Topic>> topics_;
+  std::set<ContentId> tried_;  // entries of this host, and failed taps
+  std::map<ContentId, std::shared_ptr<SwarmTap>> taps_;
+  Phase phase_ = Phase::kStore;
+  bool has_searched_unloaded_ = false;
+  unsigned surveys_ = 0;
+  std::optional<std::uint64_t> used_pages_;  // see Topic::heard_pages()
   Duration pause_;
-  Time first_search_ = kNever, next_search_ = Time::min();
+  Time first_search_ = kNever, first_survey_ = kNever, next_search_ = Time::min();
+  net::Timer wait_timer_;
   net::Lifetime lifetime_;
 };
 

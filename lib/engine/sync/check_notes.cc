@@ -8,7 +8,7 @@
 #include "engine/contents.h"
 #include "engine/network.h"
 #include "engine/notes.h"
-#include "engine/siblings.h"
+#include "engine/table_maker.h"
 #include "net/jobs.h"
 #include "origin/url.h"
 

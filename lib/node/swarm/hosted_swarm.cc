@@ -41,6 +41,17 @@ void HostedSwarm::announce(const LinkOwners& owners, GossipService* gossip) {
   for (const Secret& psk : session_.psks()) add_listing(psk);
 }
 
+void HostedSwarm::seek_peers(std::size_t count) {
+  sought_peers_ = count;
+  if (count == 0) return;
+  refresh(nullptr);
+  for (AnnounceClient& announcer : announcers_) announcer.announce_now();
+}
+
+bool HostedSwarm::has_responses() const {
+  return std::ranges::all_of(announcers_, &AnnounceClient::has_response);
+}
+
 void HostedSwarm::on_keys_changed() {
   own_entry_.reset();
   if (!announced_at_) return;
@@ -115,9 +126,12 @@ AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<Owne
   AnnounceClient& added = announcers_.emplace_back(
       loop_, owners_, ranked, std::move(config),
       random_.fork("announcer " + std::to_string(announcers_.size())),
-      [this](const std::vector<tracker::PeerRecord>& found) { session_.add_found(found); });
+      [this](const std::vector<tracker::PeerRecord>& found) { peer_handler_->add_found(found); });
   added.set_on_report([this](bool trusted) { return report(trusted); });
-  added.set_on_news([this] { tell_whether_alone(); });
+  added.set_on_news([this] {
+    tell_whether_alone();
+    peer_handler_->on_announced();
+  });
   listing.clients.push_back(&added);
   return added;
 }
@@ -148,6 +162,11 @@ void HostedSwarm::refresh(OwnerService* own_table) {
   for (Listing& listing : listings_) update_seeders(listing);
   const bool starving = session_.hunger() == peer::Hunger::kStarved && !session_.is_ramping();
   for (AnnounceClient& announcer : announcers_) {
+    if (sought_peers_ > 0) {
+      announcer.set_progress(0, false);
+      announcer.set_wanted(sought_peers_, true);
+      continue;
+    }
     if (session_.running())
       announcer.set_progress(permille_of(session_.swarm().have()), session_.swarm().complete());
     announcer.set_wanted(session_.wanted(), starving);
@@ -177,7 +196,7 @@ void HostedSwarm::tell_whether_alone() {
 
 void HostedSwarm::stop() {
   stop_announcing();
-  session_.stop();
+  peer_handler_->stop();
 }
 
 void HostedSwarm::stop_announcing() {

@@ -62,10 +62,18 @@ class HostedSwarm {
   SwarmSession& session() { return session_; }
   const SwarmSession& session() const { return session_; }
   PayloadBytes payload() const;
+  // The session, unless another handler is set before announce(). That must outlive this.
+  PeerHandler& peer_handler() { return *peer_handler_; }
+  void set_peer_handler(PeerHandler& handler) { peer_handler_ = &handler; }
 
   // Announces it at the owners and, if `gossip` is not null, at the members that the hash table
   // names. `gossip` must outlive this. Once.
   void announce(const LinkOwners& owners, GossipService* gossip);
+  // Requests this many peers now. Owners give none to a complete host, so it is announced as
+  // incomplete until the count is 0 again.
+  void seek_peers(std::size_t count);
+  // See AnnounceClient::has_response().
+  bool has_responses() const;
   // The transport's cluster keys have changed.
   void on_keys_changed();
   // The members have changed.
@@ -110,6 +118,8 @@ class HostedSwarm {
   OwnerConnections& owners_;
   Random random_;
   SwarmSession session_;
+  PeerHandler* peer_handler_ = &session_;
+  std::size_t sought_peers_ = 0;
   std::optional<LinkOwners> announced_at_;  // from announce() to stop_announcing()
   GossipService* gossip_ = nullptr;
   std::list<AnnounceClient> announcers_;

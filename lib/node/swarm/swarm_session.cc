@@ -6,7 +6,6 @@
 #include "crypto/digest.h"
 #include "net/jobs.h"
 #include "net/log.h"
-#include "net/message_part.h"
 #include "os/resources.h"
 
 namespace p2p::node {
@@ -503,9 +502,7 @@ void SwarmSession::on_message(net::ConnectionId id, const net::Opened& from,
   } else if (!neighbour.joined) {
     say_bye(id, {peer::ByeReason::kViolation, "message before Join"});
   } else if (const auto* request = std::get_if<peer::ManifestRequest>(&message)) {
-    swarm_ ? transport_.send_manifest_part(id, request->offset)
-           : send(id, net::part_of<peer::ManifestPart>(config_.interim_note, request->offset,
-                                                       peer::kMaxManifestPartBytes));
+    swarm_ ? transport_.send_manifest_part(id, request->offset) : send(id, peer::ManifestPart());
   } else if (const auto* part = std::get_if<peer::ManifestPart>(&message)) {
     manifest_bytes_ += part->data.size();
     if (!swarm_) manifest_fetch_.on_part(id, *part, net::Loop::now());

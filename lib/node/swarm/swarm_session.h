@@ -14,6 +14,7 @@
 #include "net/loop.h"
 #include "net/transport.h"
 #include "node/swarm/outline_service.h"
+#include "node/swarm/peer_handler.h"
 #include "node/swarm/session_scheduler.h"
 #include "peer/extra_connections.h"
 #include "peer/manifest_fetch.h"
@@ -42,7 +43,6 @@ struct SessionConfig {
   std::uint64_t edition = 0;    // see peer::Join
   // False: the writer passes each chunk on, which then leaves the chunks of set_reading().
   bool keeps_chunks = true;
-  Bytes interim_note = {};  // the response to a request for the manifest before start()
 };
 
 // A neighbour that lacks some of the content.
@@ -100,13 +100,13 @@ std::string problem_text(const std::string& who, peer::Problem problem, ChunkInd
 // To one who joins in another version of the protocol.
 peer::Bye other_version_bye();
 
-class SwarmSession {
+class SwarmSession final : public PeerHandler {
  public:
   // Dials with the transport's psk of the config. Fetches the manifest unless start() is called
   // right away.
   SwarmSession(net::Loop& loop, net::Transport& transport, SessionScheduler& scheduler,
                SessionConfig config, SessionHandlers handlers, Random random);
-  ~SwarmSession();
+  ~SwarmSession() override;
 
   // The secrets that admit a peer now. The swarm has another id under each.
   std::vector<Secret> psks() const { return transport_.cluster_keys().equivalents(config_.psk); }
@@ -122,7 +122,7 @@ class SwarmSession {
   // For reads from its origin.
   const std::shared_ptr<net::Bandwidth>& bandwidth() const { return bandwidth_; }
   // Peers that a tracker or member has listed. Incomplete ones are also seekers: see PeerBook.
-  void add_found(const std::vector<tracker::PeerRecord>& found);
+  void add_found(const std::vector<tracker::PeerRecord>& found) override;
   // `wanted`: see Swarm().
   void start(std::shared_ptr<const net::ContentIo> io, Bitfield have, Bitfield wanted = {});
   // For a session that is done and has no connections: frees what start() was given. The content
@@ -174,14 +174,17 @@ class SwarmSession {
   void on_chunk_composed(ChunkIndex chunk, bool fits);
 
   // Events of our own dials, and of connections that speak the swarm family.
-  bool owns(net::ConnectionId id) const { return dials_.contains(id) || neighbours_.contains(id); }
-  void on_opened(net::ConnectionId id, const net::Opened& opened);
-  void on_message(net::ConnectionId id, const net::Opened& from, const peer::Message& message);
+  bool owns(net::ConnectionId id) const override {
+    return dials_.contains(id) || neighbours_.contains(id);
+  }
+  void on_opened(net::ConnectionId id, const net::Opened& opened) override;
+  void on_message(net::ConnectionId id, const net::Opened& from,
+                  const peer::Message& message) override;
   void on_transfer(const net::Event& event);
-  void on_closed(net::ConnectionId id, const Error& why);
+  void on_closed(net::ConnectionId id, const Error& why) override;
 
   // Says Bye to everybody.
-  void stop();
+  void stop() override;
 
   bool running() const { return swarm_.has_value(); }
   // What start() was given; null before.
