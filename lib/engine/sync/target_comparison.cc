@@ -3,7 +3,11 @@
 #include <map>
 #include <utility>
 
+#include "base/units.h"
+#include "content/object_table.h"
 #include "engine/access.h"
+#include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
 #include "engine/contents.h"
 #include "engine/sync/checksum_comparison.h"
 #include "os/disk_space.h"
@@ -13,8 +17,21 @@
 namespace p2p::engine {
 namespace {
 
+// A whole version needs new chunk hashes, and so a pass over all its objects. From this many
+// unchanged bytes on, the store gets only the changed objects.
+constexpr std::uint64_t kMinLentBytes = 16 * kMiB;
+// A version that is spread over more entries is stored whole again, which lets those be evicted.
+constexpr std::size_t kMaxLenders = 64;
+
+// The entries that have some of a target's objects.
+struct Lenders {
+  std::set<std::filesystem::path> data;
+  std::size_t listed_objects = 0;
+};
+
 // Those of `which` that no source has.
-Bitfield missing_in(const std::vector<FileSource>& sources, const FileIds& ids, Bitfield which) {
+Bitfield missing_in(const std::vector<FileSource>& sources, const FileIds& ids, Bitfield which,
+                    Lenders& lenders) {
   std::multimap<Digest, ChunkIndex> missing;
   for (ChunkIndex i = which.next_set(0); i < which.size() && !sources.empty();
        i = which.next_set(i + 1))
@@ -22,9 +39,14 @@ Bitfield missing_in(const std::vector<FileSource>& sources, const FileIds& ids, 
   for (const FileSource& source : sources) {
     if (missing.empty()) break;
     const auto index = source.is_loaded() ? source.index : source.index_loader();
+    const std::size_t before = missing.size();
     for (std::size_t i = 0; index && i < index->size(); ++i)
       if (const Digest& key = (*index)[i].key; source.offers(key))
         while (const auto found = missing.extract(key)) which.reset(found.mapped());
+
+    if (missing.size() == before) continue;
+    lenders.data.insert(source.data);
+    lenders.listed_objects += index->size();
   }
   return which;
 }
@@ -44,17 +66,60 @@ std::optional<std::filesystem::path> place_of_deletions(const SyncScope& scope) 
   return target && target->placement.deletes ? std::optional(scope.spool_folder()) : std::nullopt;
 }
 
+// The changed objects alone might fit into the store. But the agent would then lose track of the
+// target, which has its only copy of the others.
+bool skips_store_again(const SyncScope& scope, const BlobSource& blob) {
+  const Evictor* const evictor = scope.context.evictor;
+  const bool may_skip = scope.request.expects_full_store && scope.request.demand == Demand::kNow;
+  if (!may_skip || evictor == nullptr || blob.selection == 0) return false;
+  const CacheEntry* const same = scope.contents.entry(blob_id(blob.digest, blob.blob_kind()));
+  if (same != nullptr && same->is_complete()) return false;
+
+  bool has_only_copy = false;
+  std::uint64_t needed = blob.bytes;
+  for (const auto& [id, transfer] : scope.contents.all()) {
+    const EntryRecord& record = transfer->entry().record;
+    if (record.is_blob() && record.blob()->selection == blob.selection)
+      has_only_copy |= record.target() != nullptr;
+    else if (scope.context.is_kept(record))
+      needed += transfer->entry().counted_bytes();
+  }
+
+  const std::uint64_t limit = evictor->limits().max_bytes;
+  const auto disk = evictor->disk();
+  const bool lacks_space = (limit > 0 && needed > limit) || (disk && blob.bytes > disk->free_bytes);
+  return has_only_copy && lacks_space;
+}
+
+// They count as used, or they would be evicted before the changes that build on them.
+void touch_lenders(SyncScope& scope, const std::set<std::filesystem::path>& data) {
+  if (data.empty()) return;
+  for (const auto& [id, transfer] : scope.contents.all())
+    if (data.contains(scope.context.cache->data_of(transfer->entry().record)))
+      transfer->edit().touch(scope.context.store_time());
+}
+
 struct ComparisonJob {
   Result<Comparison> operator()() {
     P2P_ASSIGN(const Bitfield held,
                source.compare(with_weak_checksums(objects, *listing), options.stop));
-    const Bitfield uncached = missing_in(stored, objects.ids, held);
+    Lenders lenders;
+    const Bitfield uncached = missing_in(stored, objects.ids, held, lenders);
     Comparison found{held, uncached.none()};
 
     std::uint64_t lacking_bytes = 0;
     for (ChunkIndex i = held.next_clear(0); i < held.size(); i = held.next_clear(i + 1))
       lacking_bytes += listing->objects[i].bytes();
     found.may_delete_first = deletes_at && is_tight_disk(*deletes_at, lacking_bytes);
+
+    const std::uint64_t held_bytes = objects.manifest->layout().total_bytes - lacking_bytes;
+    const bool is_mostly_held = held_bytes >= std::max(kMinLentBytes, lacking_bytes);
+    const bool fits_note = lenders.data.size() <= kMaxLenders &&
+                           lenders.listed_objects + held.size() - held.count() <= kMaxNoteObjects;
+    if (may_store_changes && is_mostly_held && fits_note) {
+      found.is_cached = false;
+      found.lenders = std::move(lenders.data);
+    }
 
     if (!found.is_cached && serves_target && source.only_copy_at.is_absolute())
       hash_target(uncached, found);
@@ -89,12 +154,16 @@ struct ComparisonJob {
   std::shared_ptr<origin::Client> client;
   origin::ListOptions options;
   OnSuspects on_suspects;
+  bool may_store_changes = false;
 };
 
 }  // namespace
 
 void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects,
                     bool serves_target, std::function<void(const Result<Comparison>&)> done) {
+  if (skips_store_again(scope, blob))
+    return done(limit_error("the store has no space for ", blob.name).on(Side::kStore));
+
   EntryRecord wanted{.kind = StoredBlob{.kind = blob.blob_kind(), .is_public = !blob.is_closed}};
   wanted.name = blob.name;
   wanted.bytes = blob.bytes;
@@ -106,12 +175,16 @@ void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects
   ComparisonJob job{scope.source,          std::move(objects), blob.listing,
                     find_stored(),         serves_target,      place_of_deletions(scope),
                     scope.context.origins, scope.options(),    scope.context.on_suspects};
+  // Hosts without a cluster key share a hub's files only as a whole version.
+  job.may_store_changes =
+      blob.listing->bucket && !scope.request.pin && !scope.consumer.wants_only_copy();
   const std::size_t stored = job.stored.size();
   scope.run(std::move(job),
-            [find_stored, stored, done = std::move(done)](Result<Comparison> found) {
+            [&scope, find_stored, stored, done = std::move(done)](Result<Comparison> found) {
               // The command may have had entries evicted for its target.
               if (found && !found->held.none() && find_stored().size() < stored)
                 found->is_cached = false;
+              if (found) touch_lenders(scope, found->lenders);
               done(found);
             });
 }

@@ -3,23 +3,29 @@
 #pragma once
 
 #include <functional>
+#include <set>
 
 #include "engine/sync/sync_scope.h"
 
 namespace p2p::engine {
 
 struct Comparison {
-  Bitfield held;           // the objects that the target has
-  bool is_cached = false;  // the cache has all of those too, or `held_files` has the others
+  Bitfield held;  // the objects that the target has
+  // The cache has all of those too, or `held_files` has the others, and a whole version is worth
+  // the pass over them.
+  bool is_cached = false;
   std::shared_ptr<const FileSource> held_files = nullptr;
   std::vector<ChunkIndex> damaged = {};  // held objects whose files fail their checksums
   bool is_unchecked = false;             // the target's files were to be served, but cannot be
   // The disk is so full that the update may delete files before it downloads.
   bool may_delete_first = false;
+  // The data of the entries that go on serving the held objects, in place of a whole version.
+  std::set<std::filesystem::path> lenders = {};
 };
 
 // Calls UrlSource::compare. `serves_target`: the target is to become this host's only copy of the
-// blob, so the files that no entry has are hashed.
+// blob, so the files that no entry has are hashed. Fails as a full store does if the update is to
+// skip the store again.
 void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects,
                     bool serves_target, std::function<void(const Result<Comparison>&)> done);
 
