@@ -9,7 +9,7 @@ using namespace p2p;
 TEST_CASE("object tables decode to what was encoded, and damage is refused or has its own bytes") {
   for (std::uint64_t seed = 0; seed < 500; ++seed) {
     Random random(seed);
-    std::vector<ObjectTable> tables(1 + random.below(kMaxNoteTables));
+    std::vector<ObjectTable> tables(1 + random.below(kFirstPageTables));
     for (ObjectTable& table : tables) {
       table = {{},
                random.chance(0.5) ? BlobKind::kUrl : BlobKind::kListing,
@@ -42,4 +42,19 @@ TEST_CASE("a note has a limited number of tables and objects, and only of folder
   CHECK(is_valid({table}));
   table.offsets.emplace_back();
   CHECK_FALSE(is_valid({table}));
+}
+
+TEST_CASE("the first page of a note has the first table and the largest others") {
+  CHECK(encode_note_pages({}).empty());
+  CHECK(encode_note_pages(std::vector<ObjectTable>(kFirstPageTables)).size() == 1);
+
+  std::vector<ObjectTable> tables(kMaxNoteTables + 1);
+  for (std::size_t i = 0; i < tables.size(); ++i) tables[i].bytes = i;
+  const std::vector<Bytes> pages = encode_note_pages(tables);
+  REQUIRE(pages.size() == 2);
+  const auto first = *decode_object_tables(pages[0]);
+  REQUIRE(first.size() == kFirstPageTables);
+  CHECK(first[0] == tables.front());
+  CHECK(first[1] == tables.back());
+  CHECK(decode_object_tables(pages[1])->size() == kMaxNoteTables - kFirstPageTables);
 }

@@ -15,6 +15,7 @@ p2p_test(engine
   recovery_test.cc
   fetch_wait_test.cc
   file_ledger_test.cc
+  heard_tables_test.cc
   idle_list_test.cc
   local_engine_test.cc
   older_test.cc

@@ -8,6 +8,7 @@ p2p_test(node
   link_owners_test.cc
   member_test.cc
   node_test.cc
+  note_exchange_test.cc
   segment_index_cache_test.cc
   owner_connections_test.cc
   reuse_fetch_test.cc

@@ -119,13 +119,13 @@ class Peers(Live):
         self.assertLess(self.s3.sent - before, CHUNK)
 
     def test_parts_of_a_prefix_come_from_a_peer_unless_they_are_small(self):
-        self.put("small", os.urandom(100_000))
+        self.put("small", os.urandom(16_000))
         self.holder()
         objects = {name: data for name, data in self.files.items() if name.startswith("d/")}
         for arguments, files, reads in (((PREFIX, "--only", "[12].bin"), {name: objects[name] for name in ("d/1.bin", "d/2.bin")}, 0),
                                         ((PREFIX + "d/",), {name[2:]: data for name, data in objects.items()}, 0),
                                         ((PREFIX + "d/3.bin",), {".": objects["d/3.bin"]}, 0),
-                                        ((PREFIX + "small",), {".": self.files["small"]}, 100_000)):
+                                        ((PREFIX + "small",), {".": self.files["small"]}, 16_000)):
             with self.subTest(arguments=arguments):
                 host = self.host(agent=True)
                 self.assert_reads(host, *arguments, "-o", host.got, reads=reads)

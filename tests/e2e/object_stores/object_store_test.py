@@ -26,7 +26,7 @@ class ObjectStore(Hosts):
     def setUp(self):
         super().setUp()
         self.env = {name: value for name, value in self.env.items() if not name.startswith(("AWS_", "HF_", "HUGGING_", "SSL_CERT_"))}
-        self.env |= {"HOME": str(self.folder), "AWS_EC2_METADATA_DISABLED": "true"}
+        self.env |= {"HOME": str(self.folder), "AWS_EC2_METADATA_DISABLED": "true", "P2P_TEST_WAIT_FOR_NOTES": "1"}
         self.files = {"big.bin": os.urandom(3 * MIB + 1), "empty": b"", **{name: os.urandom(1000) for name in ODD_NAMES}}
         self.size = sum(map(len, self.files.values()))
         self.count = 0

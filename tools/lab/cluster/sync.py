@@ -10,6 +10,11 @@
   log        a prefix with a log that is rewritten twice a second, over a link of 100 Mbit/s
   again      a host copies 1,000 objects of 1 KiB out of its store again
   urls       3 hosts each fetch the same 100 URLs of 64 KiB
+  pinned     one host has 24 objects of 1 MiB pinned, and 4 fetch their shards by --only, in three jobs
+  epochs     4 hosts fetch their shards of 40 objects of 1 MiB, which are then dealt anew
+  staggered  4 hosts sync 24 objects of 1 MiB in turn, twice, and an object is added before each sync
+  skipped    a copy of 12 objects of 2 MiB has skipped the store, one is replaced, and a new host syncs
+  unshared   the time to fetch an object that none of 4 peers has
   histories  no figures: in random histories of a prefix, compares p2p with s5cmd, and on small disks with p2p without an agent
 
 Needs root, nginx, and minio, s5cmd and hf, which it installs from conda-forge if micromamba is there.
@@ -34,6 +39,7 @@ from tools.lab.cluster.s3 import BUILD, start_agents
 from tools.lab.cluster.s3_testbed import BUCKET, MIB, SERVER, TIMEOUT_S, Load, S3Testbed, find_tools, read_tree
 from tools.lab.cluster.sync_histories import compare_histories
 from tools.lab.cluster.sync_origin import ORDERS, measure_again, measure_log, measure_readme, measure_urls
+from tools.lab.cluster.sync_sharing import measure_epochs, measure_pinned, measure_skipped, measure_staggered, measure_unshared
 from tools.lab.cluster.testbed import Command, Failed, executable, positive, run_lab
 
 NIGHTS, IDLE_S = 30, 3
@@ -41,6 +47,9 @@ ROWS = {"agents": Load(20, 40, hosts=3, uses_agents=True), "alone": Load(20, 40)
         "nightly": Load(20_000, 20_000 / 1024, uses_agents=True),
         "hub": Load(1, 1, uses_agents=True), "readme": Load(20, 40, hosts=3, uses_agents=True),
         "log": Load(20, 40, mbit=100, uses_agents=True), "again": Load(1000, 1000 / 1024, uses_agents=True),
+        "pinned": Load(24, 24, hosts=5, uses_agents=True), "epochs": Load(40, 40, hosts=4, uses_agents=True),
+        "staggered": Load(24, 24, hosts=4, uses_agents=True), "unshared": Load(12, 12, hosts=5, uses_agents=True),
+        "skipped": Load(12, 24, hosts=2, uses_agents=True, flags=("--max-size", "12MiB")),
         "urls": Load(100, 100 / 16, hosts=3, uses_agents=True), "histories": Load(1, 1, hosts=2, uses_agents=True)}
 
 
@@ -143,6 +152,8 @@ def run(options: argparse.Namespace) -> int:
                 continue
             with bed.trial():
                 {"hub": measure_hub, "readme": measure_readme, "log": measure_log, "again": measure_again,
+                 "pinned": measure_pinned, "epochs": measure_epochs, "staggered": measure_staggered,
+                 "skipped": measure_skipped, "unshared": measure_unshared,
                  "nightly": measure_nightly, "histories": compare_histories}.get(row, measure_prefix)(bed, options)
     return 0
 
