@@ -10,6 +10,7 @@
 #include "engine/contents.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
+#include "origin/url.h"
 #include "storage/download/partial_folder.h"
 
 namespace p2p::engine {
@@ -17,6 +18,9 @@ namespace {
 
 // Each reservation examines all entries, so spare space is reserved in large steps.
 constexpr std::uint64_t kGrowthBytes = 64 * 1024 * 1024;
+// For the same reason, a new blob frees space for one more like it for each this many entries.
+constexpr std::size_t kEntriesPerBatchedBlob = 128;
+constexpr std::uint64_t kMaxBatchedBlobBytes = kMiB;
 // On-demand reads leave an eighth of their disk space free, and at most this much.
 constexpr std::uint64_t kMaxDiskMargin = 256 * 1024 * 1024;
 // Recently used entries may take a fifth of the reserve. Of the default, that leaves 16 % free.
@@ -47,7 +51,10 @@ std::uint64_t evictable_bytes(Transfer& transfer) {
 
 const char* advice_on_less(const CacheEntry& entry) {
   if (!entry.record.is_blob()) return "; a mount fits with --on-demand";
-  return entry.listed_entries() > 1 ? "; or select fewer files with --only" : "";
+  if (entry.listed_entries() <= 1) return "";
+  return origin::scheme_traits(entry.record.name).is_object_store
+             ? "; or select fewer files with --only, or mount with --on-demand"
+             : "; or select fewer files with --only";
 }
 
 // Takes back space that is reserved for on-demand reads, down to this size of the entry.
@@ -126,6 +133,7 @@ bool Evictor::needs_lower_reserve() {
 void Evictor::set_limits(const CacheLimits& limits) {
   const std::uint64_t ceiling = limits.min_free.is_default ? limits_.min_free.ceiling : UINT64_MAX;
   limits_ = limits;
+  batch_bytes_ = 0;
   limits_.min_free.ceiling = ceiling;
 }
 
@@ -139,7 +147,9 @@ void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
   auto on_measured = [this, needed_bytes, then = std::move(then)](const Measurement& now) {
     measured_ = now;
     // Finding the links costs a system call for each entry, and matters only for evictions.
-    needed_bytes > 0 && has_spare_disk(needed_bytes) ? then() : find_links(then);
+    const bool fits =
+        fits_in_batch(needed_bytes) || (needed_bytes > 0 && has_spare_disk(needed_bytes));
+    fits ? then() : find_links(then);
   };
   run_job(
       thread_,
@@ -293,9 +303,32 @@ SpaceNeed Evictor::need_for(const CacheEntry& entry, std::uint64_t bytes) const 
   return need;
 }
 
+bool Evictor::fits_in_batch(std::uint64_t bytes) const {
+  return bytes > 0 && bytes <= batch_bytes_ && batch_bytes_ <= free_bytes().value_or(UINT64_MAX);
+}
+
 Status Evictor::reserve(EntryEditor& edit, std::uint64_t bytes) {
   const CacheEntry& entry = edit.entry();
   if (bytes <= entry.reserved_bytes && bytes > 0) return {};
+  if (fits_in_batch(bytes) && !entry.has_damaged) {
+    batch_bytes_ -= bytes;
+    edit.set_reserved(bytes);
+    return {};
+  }
+
+  const bool is_small_blob = entry.record.is_blob() && bytes <= kMaxBatchedBlobBytes;
+  batch_bytes_ = is_small_blob ? bytes * (contents_.all().size() / kEntriesPerBatchedBlob) : 0;
+  if (batch_bytes_ > 0 && reserve_exactly(edit, bytes + batch_bytes_)) {
+    edit.set_reserved(bytes);
+    return {};
+  }
+
+  batch_bytes_ = 0;
+  return reserve_exactly(edit, bytes);
+}
+
+Status Evictor::reserve_exactly(EntryEditor& edit, std::uint64_t bytes) {
+  const CacheEntry& entry = edit.entry();
   if (has_spare_disk(bytes) &&
       (limits_.max_bytes == 0 || contents_.stored_bytes() + bytes <= limits_.max_bytes)) {
     edit.set_reserved(bytes);
@@ -337,6 +370,7 @@ bool Evictor::give_up_more(EntryEditor& edit) {
 }
 
 Status Evictor::grow(EntryEditor& edit, std::uint64_t taken, std::uint64_t wanted) {
+  batch_bytes_ = 0;
   const CacheEntry& entry = edit.entry();
   const std::uint64_t chunk_bytes = entry.manifest->chunk_bytes;
   const std::uint64_t margin = read_margin(entry);
@@ -424,11 +458,15 @@ Status Evictor::admit(bool is_blob) {
     return count < most;
   };
   if (contents_.all().size() < most || has_space()) return {};
+
+  const std::vector<Kept> all = kept(View::kSizes);
+  const RetentionLimits counts{0, 0, retention().max_contents, kMaxBlobs};
   SpaceNeed need;
   ++(is_blob ? need.blobs : need.contents);
-  if (const auto victims =
-          free_space(kept(View::kSizes), {0, 0, retention().max_contents, kMaxBlobs}, need))
-    evict(*victims, " to stay within the limit on the number of contents");
+  auto victims =
+      is_blob ? free_space(all, counts, {.blobs = most / kEntriesPerBatchedBlob}) : std::nullopt;
+  if (!victims) victims = free_space(all, counts, need);
+  if (victims) evict(*victims, " to stay within the limit on the number of contents");
   if (has_space()) return {};
   return limit_error("the agent has reached its limit of ", most,
                      is_blob ? " image blobs" : " contents",
@@ -437,6 +475,7 @@ Status Evictor::admit(bool is_blob) {
 }
 
 void Evictor::enforce_limits() {
+  batch_bytes_ = 0;
   evict(to_remove(kept(View::kSizes), retention()), "");
   evict(to_limit_overhead(kept(View::kSizes), limits_.max_bytes),
         " for the file lists of later versions");
@@ -467,6 +506,7 @@ bool Evictor::fits_with_copy(const CacheEntry& entry, std::uint64_t missing_byte
 }
 
 bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes) {
+  batch_bytes_ = 0;
   const auto space = disk();
   if (!space || space->device != device || bytes > space->total_bytes) return false;
   const auto victims =

@@ -79,6 +79,8 @@ class Evictor {
  private:
   enum class View { kSizes, kDisk, kDiskAtBest };
   std::vector<Kept> kept(View view, const CacheEntry* except = nullptr) const;
+  Status reserve_exactly(EntryEditor& edit, std::uint64_t bytes);
+  bool fits_in_batch(std::uint64_t bytes) const;
   void find_links(std::function<void()> then);
   // Whether this much more fits on the disk, with the reserve intact.
   bool has_spare_disk(std::uint64_t bytes) const;
@@ -103,6 +105,8 @@ class Evictor {
     std::uint64_t freed_bytes = 0;  // by removals until then
   };
   Measurement measured_;
+  // Space that the last reservation has freed for the next ones. Any other use of space ends it.
+  std::uint64_t batch_bytes_ = 0;
   bool is_checking_reserve_ = false, is_below_reserve_ = false;
   net::JobThreads thread_;
   net::Lifetime lifetime_;
