@@ -37,10 +37,10 @@ void ReadAhead::on_read(std::uint64_t offset, std::size_t bytes, Time now) {
 
 std::vector<ChunkIndex> ReadAhead::next(const Bitfield& have, Time now) const {
   std::vector<ChunkIndex> chunks;
+  Bitfield known = have;
   const auto add = [&](std::uint64_t chunk) {
     const auto missing = static_cast<ChunkIndex>(chunk);
-    if (!have.test(missing) && std::find(chunks.begin(), chunks.end(), missing) == chunks.end())
-      chunks.push_back(missing);
+    if (known.set(missing)) chunks.push_back(missing);
   };
   for (auto reader = readers_.rbegin(); reader != readers_.rend(); ++reader) {
     if (now - reader->read_at > kGone) break;

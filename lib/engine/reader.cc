@@ -324,9 +324,9 @@ Reader::Need Reader::need(bool read_ahead) {
             std::exchange(used_, {}),
             !waiting_.empty(),
             !waiting_.empty() || now < last_wake_ + kPressingTime};
+  Bitfield added(have_.size());
   const auto add = [&](ChunkIndex chunk) {
-    if (chunk < have_.size() && std::ranges::find(need.chunks, chunk) == need.chunks.end())
-      need.chunks.push_back(chunk);
+    if (chunk < have_.size() && added.set(chunk)) need.chunks.push_back(chunk);
   };
   for (const auto& [read, one] : waiting_) {
     if (now - one.since < config_.priority_delay) continue;
