@@ -81,6 +81,11 @@ Status check_version(const Client& client, const engine::Request& request) {
                        "--copy none",
                        request.part_of_content().empty() ? "" : " with --only or --except",
                        "; restart it with this version");
+  // On-demand mounts of buckets came with the key `mounted`.
+  if (fetch.url && request.demand == engine::Demand::kOnRead && !client.knows("fetch", "mounted"))
+    return usage_error(Cause::kUnsupported,
+                       "the agent on this host runs an older version of p2p that does not support "
+                       "--on-demand for a bucket; restart it with this version");
   fetch.options.trackers.clear();
   fetch.options.present.clear();  // only a hint
   fetch.local_copy.reset();       // it serves from its store instead

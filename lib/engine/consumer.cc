@@ -21,7 +21,9 @@ class Consumer::LocalHandle : public Handle {
   std::optional<SwarmId> swarm() const override { return consumer_->swarm_; }
   std::shared_ptr<const Manifest> manifest() const override { return consumer_->manifest_; }
   const Part* part() const override { return consumer_->part ? &*consumer_->part : nullptr; }
-  std::shared_ptr<ByteSource> bytes() override { return consumer_->reader_; }
+  std::shared_ptr<ByteSource> bytes() override {
+    return consumer_->object_reads ? consumer_->object_reads : consumer_->reader_;
+  }
 
   void interrupt() override {
     if (const auto notify = consumer_->on_interrupt) return notify();
@@ -63,7 +65,7 @@ bool Consumer::awaits_access() const {
 
 bool Consumer::outlasts_changes() const {
   const auto* const blob = std::get_if<BlobSource>(&request.source);
-  return blob != nullptr && blob->read_directly;
+  return listed || (blob != nullptr && blob->read_directly);
 }
 
 void Consumer::post(std::function<void(const Events&)> deliver) {
@@ -83,7 +85,7 @@ void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manife
     renamed->name = blob->file_name;
     manifest_ = std::move(renamed);
   }
-  if (request.reads && request.demand != Demand::kManifest)
+  if (request.reads && request.demand != Demand::kManifest && !object_reads)
     reader_ = std::make_shared<Reader>(
         Reader::Config{manifest_->layout(), net::Loop::now, std::move(on_need),
                        blob && !has_handle_ ? kMirrorPriorityDelay : Duration::zero(), !has_handle_,
@@ -92,6 +94,15 @@ void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manife
   post([reader = reader_](const Events& events) {
     if (events.on_open) events.on_open();
   });
+}
+
+void Consumer::set_demand(Demand demand) {
+  if (!is_waiting() || std::exchange(request.demand, demand) == demand) return;
+  if (const auto notify = on_demand_changed) notify();
+}
+
+void Consumer::report_checked() {
+  if (on_checked) post([then = std::exchange(on_checked, nullptr)](const Events&) { then(); });
 }
 
 FetchProgress Consumer::with_earlier(FetchProgress now) const {

@@ -13,6 +13,8 @@
 
 namespace p2p::engine {
 
+struct ListedObject;
+
 // If all hosts fetched a blob in order, they would have little to exchange. So the mirrors' reads
 // get priority only when their clients need to see progress.
 inline constexpr Duration kMirrorPriorityDelay = std::chrono::seconds(3);
@@ -44,6 +46,8 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   bool is_active() const;
   // It reads what others fetch, as a client of the agent's HTTP server does.
   bool is_guest() const { return !has_handle_ && request.demand == Demand::kOnRead; }
+  // For a URL; see on_demand/mounted_listing.h.
+  bool mounts_listing() const { return request.demand == Demand::kOnRead && !listed; }
   // See BlobSource::access.
   bool awaits_access() const;
   // It reads the unchanged objects of a prefix even after others have changed.
@@ -56,6 +60,9 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
 
   void open(const SwarmId& swarm, std::shared_ptr<const Manifest> manifest,
             std::function<void()> on_need);
+  // Has no effect once it is complete or has failed.
+  void set_demand(Demand demand);
+  void report_checked();
   void report(FetchProgress progress);
   void report(const FetchWait& wait);
   FetchProgress with_earlier(FetchProgress now) const;
@@ -68,7 +75,7 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   ContentId content;
   FetchProgress earlier;  // of the attempts that have failed
   // Set while it belongs to a transfer, or its URL is resolved.
-  std::function<void()> on_close, on_interrupt;
+  std::function<void()> on_close, on_interrupt, on_demand_changed;
   std::function<void(const Error&)> on_abandon;
   std::function<void(Error&)> on_source_changed;  // before such a failure, which it may reword
   // Logs and counts a failure of this request. Null if that is done, or is not wanted.
@@ -82,6 +89,13 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   bool has_pinned = false;  // the operator had no pin before this request
   // Delivered when the download, which was cancelled for this consumer, has stopped writing.
   std::optional<Error> pending_failure;
+
+  // For the on-demand mount of a bucket: takes the place of the reader.
+  std::shared_ptr<ByteSource> object_reads;
+  // For a request of such a mount: takes the place of the URL's lookup.
+  std::shared_ptr<const ListedObject> listed;
+  // An event: the blob's download needs no further check, but is not synced yet. May be null.
+  std::function<void()> on_checked;
 
  private:
   class LocalHandle;

@@ -14,7 +14,7 @@ namespace {
 constexpr unsigned kMaxStreamedMismatches = 2;
 
 void disconnect(Consumer& consumer) {
-  consumer.on_close = consumer.on_interrupt = nullptr;
+  consumer.on_close = consumer.on_interrupt = consumer.on_demand_changed = nullptr;
   consumer.on_abandon = nullptr;
   if (consumer.reader()) consumer.reader()->close(interrupted_error("interrupted"));
 }
@@ -183,8 +183,10 @@ void Consumers::add_chunk(ChunkIndex chunk) {
 
 void Consumers::set_checked() {
   assurance_.is_trusted = nullptr;
-  for (const auto& consumer : all_)
+  for (const auto& consumer : all_) {
     if (consumer->reader()) consumer->reader()->set_checked();
+    consumer->report_checked();
+  }
 }
 
 void Consumers::close_unchecked_readers(const Error& why) {
@@ -221,6 +223,7 @@ Reader::Need Consumers::need(bool on_demand) {
 std::vector<ChunkIndex> Consumers::evictable() const {
   if (!any() || have_.all() || entry_.record.is_pinned()) return {};
   if (entry_.record.target() != nullptr || !entry_.manifest) return {};
+  if (entry_.record.is_blob()) return {};  // it can be checked only as a whole
   Bitfield needed =
       entry_.record.hole_bytes > 0 ? zero_chunks(*entry_.manifest) : Bitfield(have_.size());
   for (const auto& consumer : all()) {

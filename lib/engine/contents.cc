@@ -105,6 +105,12 @@ class SearchBudget {
   std::set<std::string> seen_;
 };
 
+// The location of such a file is part of its key, so no other one can stand in for it.
+bool is_file_of_url(const CacheEntry& entry) {
+  const bool is_file = entry.manifest && entry.manifest->root == Manifest::Root::kFile;
+  return is_file && entry.record.is_blob() && entry.record.blob()->kind == BlobKind::kUrl;
+}
+
 // It may be loading its list.
 bool is_served(const Transfer& transfer) {
   return transfer.step() == Step::kServing ||
@@ -147,7 +153,7 @@ void Contents::restore(Left left) {
                                       : ". Fetch it again by its link, or remove it");
   } else if (entry.record.is_transient && !entry.record.is_pinned()) {
     remove(entry.record.content);
-  } else if (context_.is_daemon) {
+  } else if (context_.is_daemon || origin::scheme_traits(entry.record.name).is_object_store) {
     const auto& catalog = context_.cache->catalog();
     if (entry.record.is_seeded()) {
       context_.cache->remove_data(entry);  // of an unfinished copy
@@ -206,6 +212,7 @@ void Contents::change_access(Transfer& transfer, const Link& link) {
 }
 
 Transfer& Contents::add(const ContentId& id, std::shared_ptr<Storage> storage, EntryKind kind) {
+  may_have_objects_.insert(id);
   return *(transfers_[id] = std::make_unique<Transfer>(
                context_, std::move(storage), id, std::move(kind), [this, id] { remove(id); }));
 }
@@ -229,7 +236,8 @@ Result<Transfer*> Contents::entry_for(const ContentId& id, Request& request) {
 
 bool Contents::take_over_files(EntryEditor& edit, const Request& request) {
   const BlobSource& blob = std::get<BlobSource>(request.source);
-  if (blob.selection == 0 || request.demand != Demand::kNow) return false;
+  const bool wants_all = request.demand == Demand::kNow || request.demand == Demand::kBackground;
+  if (blob.selection == 0 || !wants_all) return false;
   const CacheEntry* largest = nullptr;
   for (const auto& [id, transfer] : transfers_) {
     if (!may_take_over(*transfer, request)) continue;
@@ -253,6 +261,7 @@ void Contents::remove(ContentId id, OnDone done) {
   const CacheEntry entry = transfer.entry();
   transfer.consumers().fail(interrupted_error("the content was removed from the agent's store"));
   transfers_.erase(id);
+  may_have_objects_.erase(id);
   context_.counters.removed += !entry.record.is_seeded() && !entry.record.is_transient;
   if (context_.cache) return context_.cache->remove(entry, std::move(done));
   if (done) context_.loop.post([done] { done({}); });
@@ -339,11 +348,31 @@ std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const
   return std::nullopt;
 }
 
+// An on-demand mount stores thousands of single objects, which must not each visit all the others.
+std::vector<const Transfer*> Contents::candidates_for(const EntryRecord& record) const {
+  const CacheEntry* const own = entry(record.content);
+  const bool is_object =
+      own != nullptr && is_file_of_url(*own) && origin::scheme_traits(record.name).is_object_store;
+
+  std::vector<const Transfer*> candidates;
+  if (!is_object) {
+    for (const auto& [id, transfer] : transfers_) candidates.push_back(transfer.get());
+    return candidates;
+  }
+
+  std::erase_if(may_have_objects_, [this](const ContentId& id) {
+    return entry(id) == nullptr || is_file_of_url(*entry(id));
+  });
+  for (const ContentId& id : may_have_objects_) candidates.push_back(get(id));
+  return candidates;
+}
+
 std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool with_targets) const {
   std::vector<const CacheEntry*> served;
-  for (const auto& [id, transfer] : transfers_) {
-    if (!context_.cache || id == record.content || !is_served(*transfer)) continue;
+  for (const Transfer* const transfer : candidates_for(record)) {
     const CacheEntry& entry = transfer->entry();
+    if (!context_.cache || entry.record.content == record.content || !is_served(*transfer))
+      continue;
     if (entry.record.in_store() || (with_targets && entry.record.target() != nullptr))
       served.push_back(&entry);
   }

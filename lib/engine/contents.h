@@ -3,6 +3,7 @@
 
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -63,9 +64,12 @@ class Contents {
 
  private:
   void restore(Left left);
+  std::vector<const Transfer*> candidates_for(const EntryRecord& record) const;
 
   Context& context_;
   std::map<ContentId, std::unique_ptr<Transfer>> transfers_;
+  // All entries, less those that candidates_for() has found to be single files of a URL.
+  mutable std::set<ContentId> may_have_objects_;
 };
 
 }  // namespace p2p::engine

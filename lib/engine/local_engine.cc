@@ -14,6 +14,7 @@
 #include "engine/cache/scrubber.h"
 #include "engine/cache/store_suspects.h"
 #include "engine/network.h"
+#include "engine/on_demand/mounted_listing.h"
 #include "engine/seeder.h"
 #include "engine/siblings.h"
 #include "engine/sync/check_notes.h"
@@ -263,9 +264,11 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   const Request& request = consumer->request;
   if (const Status valid = check_request(request); !valid) return consumer->fail(valid.error());
   if (std::holds_alternative<UrlSource>(request.source)) {
-    const auto list = [this, consumer] {
-      urls_->resolve(consumer, [this, consumer] { attach(consumer); });
+    const auto on_resolved = [this, consumer] {
+      if (!consumer->mounts_listing() || !consumer->is_waiting()) return attach(consumer);
+      mount_listing(*context_, *consumer, std::bind_front(&LocalEngine::resolve, this));
     };
+    const auto list = [this, consumer, on_resolved] { urls_->resolve(consumer, on_resolved); };
     // The target may be an only copy that was renamed, whose entry must go first.
     return consumer->wants_only_copy() && request.compares() ? seeder_->check_paths(list) : list();
   }
@@ -365,7 +368,8 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     return blob == nullptr || !config_.is_daemon || context_->cache->is_removing(id);
   };
   transfer->attach(consumer, is_added && !may_have_old_data());
-  if (blob != nullptr && context_->cache && request.demand == Demand::kBackground)
+  const bool is_mount = request.demand == Demand::kBackground && !consumer->listed;
+  if (blob != nullptr && context_->cache && is_mount)
     save_listing(*context_->cache, id, blob->listing);
   return {};
 }

@@ -103,10 +103,14 @@ Status check_request(const Request& request, bool is_blob) {
         "--detach cannot be used with credentials, headers or a query, since the agent would have "
         "to store them to resume after a restart; pass --no-sign-request for a public URL, or use "
         "--store-only");
-  if (request.demand == Demand::kOnRead)
+
+  const bool has_objects = url != nullptr && origin::scheme_traits(url->url).is_object_store;
+  if (request.demand == Demand::kOnRead && (!has_objects || url->sha256))
     return usage_error(
-        "--on-demand needs a link: a file at a URL can be verified only as a whole. To mount some "
-        "files of a prefix or a repository, pass --only");
+        "--on-demand needs a link, or a bucket's URL without --sha256: other files can be verified "
+        "only as a whole. To mount some files of a repository, pass --only");
+  if (request.demand == Demand::kOnRead && (request.pin || request.detach))
+    return usage_error("an on-demand request for a bucket can be neither pinned nor detached");
   return {};
 }
 

@@ -131,7 +131,7 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   const bool wants_data = request.demand != Demand::kManifest;
   const bool needs_work = wants_data || entry_.manifest_or_sample() == nullptr;
   const bool has_new_peers = needs_work && choice_.adopt(request);
-  consumer->on_close = [this] { update(); };
+  consumer->on_close = consumer->on_demand_changed = [this] { update(); };
   consumer->on_interrupt = [this, &self = *consumer] {
     if (self.is_waiting() && stage_.is(Step::kFetching)) return download_->interrupt(self);
     if (self.is_waiting() && download_ && self.request.target) return;  // it is in place already

@@ -148,8 +148,9 @@ void AttemptDriver::on_open() {
   describe_as(*inner_);
   if (auto* const stored = std::get_if<StoredSource>(&request_.source))
     stored->text = content_.hex();
-  if (request_.url() != nullptr && request_.demand == Demand::kBackground)
-    request_.url()->mounted = content_;
+  const bool is_mount =
+      request_.demand == Demand::kBackground || request_.demand == Demand::kOnRead;
+  if (request_.url() != nullptr && is_mount) request_.url()->mounted = content_;
   if (is_durable()) request_.older = nullptr;
 
   progress_ = events_.on_open ? Progress::kInUse : Progress::kOpen;

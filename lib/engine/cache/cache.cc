@@ -133,7 +133,7 @@ void Cache::save(const CacheEntry& entry, OnDone done) {
   if (entry.is_unknown || (!keeps_records_ && !entry.record.is_blob()))
     return change(nullptr, std::move(done));
   EntryRecord record = entry.record;
-  if (!keeps_records_) record.psk = Secret::random();
+  if (!keeps_records_ && record.psk != open_blob_key()) record.psk = Secret::random();
   change([record](const Catalog& catalog) { return catalog.save(record); }, std::move(done));
 }
 
@@ -192,7 +192,8 @@ void Cache::remove(const CacheEntry& entry, OnDone done) {
 }
 
 void Cache::index(const CacheEntry& entry, FileIds ids) {
-  if (!keeps_records_ || entry.record.is_seeded()) return;
+  // The next mount of a bucket looks for its objects in the entries of earlier listings.
+  if ((!keeps_records_ && !entry.record.is_blob()) || entry.record.is_seeded()) return;
   const auto made = std::make_shared<std::shared_ptr<const FileIndex>>();
   change(
       [made, record = entry.record, list = StoredList(this, entry),

@@ -96,7 +96,8 @@ void BlobFetch::tick(Time now, Duration timeout) {
   if (awaits_access() && !is_checking_access_ && needs_peers()) check_access();
 
   const bool was_bypassing = bypasses_peers();
-  fallback_->update({peer_chunks_, reading() || is_checking_access_,
+  const bool needs_nothing = undemanded_ && urgent_.empty();
+  fallback_->update({peer_chunks_, reading() || is_checking_access_ || needs_nothing,
                      !session_->swarm().next_nowhere(0), session_->swarm().is_deferred(), timeout},
                     now);
   if (bypasses_peers() && !was_bypassing && !failure_)
@@ -119,16 +120,33 @@ void BlobFetch::set_urgent(const std::vector<ChunkIndex>& chunks, bool is_waitin
   if (reader_) reader_->set_urgent(urgent_);
 }
 
+void BlobFetch::set_on_demand(bool is_on_demand) {
+  bool has_changed = is_on_demand != undemanded_.has_value();
+  if (!is_on_demand) {
+    undemanded_.reset();
+  } else {
+    if (has_changed) undemanded_.emplace(layout_.chunk_count(), true);
+    for (const ChunkIndex chunk : urgent_) has_changed |= undemanded_->reset(chunk);
+  }
+  if (!has_changed || !fallback_) return;
+
+  if (!reader_) return update_reader();
+  reader_->set_wanted(wanted());
+  reader_->set_urgent(urgent_);  // opens the connections
+}
+
 // Programs can read at random places only if they need not wait for the check of the whole.
 void BlobFetch::update_shortcut(Time now) {
   if (!fallback_ || config_.awaits_check) return;
   if (!is_waiting_ || urgent_.empty()) return shortcut_.update(std::nullopt, now);
   const peer::Swarm& swarm = session_->swarm();
   const ChunkIndex chunk = urgent_.front();
-  shortcut_.update(
-      peer::OriginShortcut::Wait{layout_.offset_of(chunk), swarm.next_nowhere(chunk) == chunk,
-                                 layout_.offset_of(swarm.next_nowhere(0).value_or(0))},
-      now);
+  // The host whose turn it is may read on demand too, and then even the next chunk is far.
+  const std::uint64_t lead = undemanded_ ? peer::kMinShortcutBytes : 0;
+  shortcut_.update(peer::OriginShortcut::Wait{layout_.offset_of(chunk) + lead,
+                                              swarm.next_nowhere(chunk) == chunk,
+                                              layout_.offset_of(swarm.next_nowhere(0).value_or(0))},
+                   now);
 }
 
 bool BlobFetch::bypasses_peers() const {
@@ -136,7 +154,9 @@ bool BlobFetch::bypasses_peers() const {
 }
 
 // The chunks to read from the origin.
-Bitfield BlobFetch::wanted() const {
+Bitfield BlobFetch::wanted() const { return undemanded_ ? due() -= *undemanded_ : due(); }
+
+Bitfield BlobFetch::due() const {
   const peer::Swarm& swarm = session_->swarm();
   if (bypasses_peers()) return Bitfield(layout_.chunk_count(), true) -= swarm.have();
   Bitfield chunks(layout_.chunk_count());

@@ -65,6 +65,8 @@ class BlobFetch {
   void on_chunk(ChunkIndex chunk);
   // Chunks that reads wait for or come to next, the most urgent first.
   void set_urgent(const std::vector<ChunkIndex>& chunks, bool is_waiting);
+  // Call it after set_urgent(). While it is true, only chunks that have been urgent are read.
+  void set_on_demand(bool is_on_demand);
   // Call it several times a second. `timeout` is the shortest of the waiting requests.
   void tick(Time now, Duration timeout);
   // Nothing more is read from the origin.
@@ -117,6 +119,7 @@ class BlobFetch {
   void on_read(ChunkIndex chunk);
   void on_end(const Status& read);
   bool bypasses_peers() const;
+  Bitfield due() const;
   Bitfield wanted() const;
 
   Context& context_;
@@ -136,6 +139,7 @@ class BlobFetch {
   std::optional<BlobCheck> check_;
   std::shared_ptr<const ReusePlan> reuse_;  // reads the shared files
   std::vector<ChunkIndex> urgent_;
+  std::optional<Bitfield> undemanded_;  // see set_on_demand()
   peer::OriginShortcut shortcut_;
   Reading reading_ = Reading::kNothing;
   const std::shared_ptr<ObjectSources> sources_ = std::make_shared<ObjectSources>();

@@ -22,6 +22,24 @@ constexpr std::size_t kPartWindow = 256;
 // A larger manifest would stall all other transfers for over a tenth of a second.
 constexpr std::size_t kMaxDecodedOnLoopBytes = 8 * kMiB;
 constexpr Duration kTargetTimeout = std::chrono::seconds(10);
+// An object that is read on demand comes in aligned blocks, so that few reads cost a request.
+constexpr std::uint64_t kOnDemandBlockBytes = 2 * kMiB;
+// See tick_interval().
+constexpr Duration kQuickTickInterval = std::chrono::milliseconds(5);
+
+bool is_for_mounted_object(const Consumer& consumer) { return consumer.listed != nullptr; }
+
+// Adds the missing chunks of the blocks that `chunks` touch.
+void fill_blocks(std::vector<ChunkIndex>& chunks, const Layout& layout, Bitfield have) {
+  const auto step =
+      static_cast<ChunkIndex>(std::max<std::uint64_t>(kOnDemandBlockBytes / layout.chunk_bytes, 1));
+  for (const ChunkIndex chunk : chunks) have.set(chunk);
+  for (const ChunkIndex chunk : std::vector(chunks)) {
+    const ChunkIndex first = chunk - chunk % step, end = std::min(first + step, have.size());
+    for (ChunkIndex other = first; other < end; ++other)
+      if (have.set(other)) chunks.push_back(other);
+  }
+}
 
 bool offers_origin(const Consumer& consumer) {
   const auto* const blob = std::get_if<BlobSource>(&consumer.request.source);
@@ -130,7 +148,7 @@ Download::Download(Context& context, const Storage& storage, EntryEditor& edit,
   }
   if (const auto waiting = consumers.all(&Consumer::awaits_access); !waiting.empty())
     unchecked_ = waiting.front();
-  tick_timer_.arm(net::Loop::now() + kProgressInterval);
+  tick_timer_.arm(net::Loop::now() + tick_interval());
   if (Bytes manifest = known_manifest(entry_, consumers, blob_.get()); !manifest.empty()) {
     swarm_->session().set_manifest_known();
     on_manifest(std::move(manifest));
@@ -462,6 +480,8 @@ void Download::steer() {
   const bool on_demand =
       !reservation_.selection().whole && (selected_.size() == 0 || parts.size() == 0);
   Reader::Need need = consumers_.need(on_demand);
+  const bool is_sampled = on_demand && consumers_.any(is_for_mounted_object);
+  if (is_sampled) fill_blocks(need.chunks, meter_.layout(), consumers_.have());
   if (on_demand) need.chunks.resize(reservation_.fit(need));
   if (on_demand && parts.size() > 0) {
     const std::size_t most = need.chunks.size() + kPartWindow;
@@ -474,9 +494,17 @@ void Download::steer() {
   session.set_priority(priority_of(consumers_, need));
   const bool only = on_demand || need.is_pressing;
   if (blob_) blob_->set_urgent(need.chunks, only);
+  if (blob_) blob_->set_on_demand(is_sampled);
   if (blob_ && blob_->is_origin_only()) return session.set_reading({}, true);
   session.set_reading(need.chunks, only);
   if (repeats_) repeats_->set_reading(std::move(need.chunks), only);
+}
+
+// Only a tick notices that a peer has the data, and begins the access check. A program that reads
+// small objects one after another would wait for that each time.
+Duration Download::tick_interval() const {
+  if (!unchecked_ || !unchecked_->listed || blob_->reading()) return kProgressInterval;
+  return std::clamp(net::Loop::now() - unchecked_->since, kQuickTickInterval, kProgressInterval);
 }
 
 void Download::tick() {
@@ -501,7 +529,7 @@ void Download::tick() {
   for (const auto& consumer : consumers_.all())
     if (!disk_.is_closed()) apply_timeout(*consumer);
   if (disk_.is_closed()) return;
-  tick_timer_.arm(now + kProgressInterval);
+  tick_timer_.arm(now + tick_interval());
   if (phase_ == Phase::kManifest) return;
   report_progress();
   complete_parts();
@@ -538,6 +566,7 @@ StallDetector::Observation Download::observe() const {
 void Download::apply_timeout(Consumer& consumer) {
   if (consumer.is_guest() && !entry_.is_repairing && consumers_.any(&Consumer::wants_files)) return;
   if (outdated_ && !consumer.outlasts_changes()) return give_up(consumer, *outdated_);
+  if (outdated_) consumer.report_checked();
 
   const Duration timeout = consumer.request.timeout;
   const bool may_fail =

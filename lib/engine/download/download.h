@@ -90,6 +90,7 @@ class Download {
   void add_own_older(const Bitfield& settled);
   void start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse);
   void on_chunk(ChunkIndex chunk);
+  Duration tick_interval() const;
   void tick();
   StallDetector::Observation observe() const;
   void apply_timeout(Consumer& consumer);

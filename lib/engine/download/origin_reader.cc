@@ -31,6 +31,8 @@ constexpr origin::RetryLimits kRangeRetries{.tries = 16, .longest_pause = std::c
 constexpr Duration kBulkPause = std::chrono::seconds(3);
 // Stores bill each request, and send a checksum only with a whole object.
 constexpr std::uint64_t kMaxUnsplitBytes = 8 * kMiB;
+// A program that reads through an object needs more than a short range, whatever the rate so far.
+constexpr std::uint64_t kReadAheadRangeBytes = 4 * kMiB;
 // A second connection cuts the first one's response, whose bytes in flight are lost.
 constexpr std::uint64_t kMinSplitBytes = 16 * kMiB;
 // Connections beyond the window, for chunks that a read waits for.
@@ -110,6 +112,12 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
                                                             config.listing->first_connections);
   }
 
+  bool is_read_ahead(const peer::OriginRanges::Range& range) const {
+    if (!config.listing->bucket || config.listing->is_folder || !has_had_reads) return false;
+    const ChunkIndex unwanted = wanted.next_clear(config.layout.chunk_at(range.first));
+    return config.layout.offset_of(unwanted) >= range.first + kReadAheadRangeBytes;
+  }
+
   std::optional<Lease> lease() {
     const std::uint64_t paced = range_bytes(window.expected_rate());
     const std::uint64_t bulk = allows_bulk() ? bulk_size.bytes() : 0;
@@ -119,6 +127,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
         is_read_whole(config.listing->objects[range->object]) &&
         ranges.is_worth_reading(range->end, end))
       ranges.extend(*range, end);
+    if (is_read_ahead(*range)) ranges.extend(*range, range->first + kReadAheadRangeBytes);
 
     // Connections to small objects share a chunk's buffer, so each counts only with its own bytes.
     const std::uint64_t chunk_bytes = config.layout.chunk_bytes;
@@ -160,6 +169,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   const std::shared_ptr<net::BufferPool> pool = std::make_shared<net::BufferPool>();
   std::map<ChunkIndex, net::BufferRef> buffers;
   std::uint64_t leased_buffer_bytes = 0, max_buffer_bytes = 0;
+  bool has_had_reads = false;
   bool keeps_redirects = true, has_reused_redirect = false;
   bool awaits_redirects = config.listing->has_request_quota;
   // Objects with a request whose redirect their other ranges wait for.
@@ -645,6 +655,7 @@ void OriginReader::set_urgent(std::vector<ChunkIndex> chunks) {
     if (job_->awaited) job_->next_bulk = net::Loop::now() + kBulkPause;
     job_->awaited = chunks.empty() ? std::nullopt : std::optional(chunks.front());
     job_->ranges.set_urgent(std::move(chunks));
+    job_->has_had_reads |= job_->ranges.has_urgent_work();
   }
   open_connections();
 }

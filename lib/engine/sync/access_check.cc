@@ -87,8 +87,15 @@ Result<bool> AccessCheck::may_read_any(const std::vector<std::size_t>& objects,
 Status AccessCheck::check(std::size_t object, const std::stop_token& stop) {
   if (!is_pending(object)) return {};
   const origin::Listing& listing = *config_.listing;
-  P2P_TRY(probe_object(*config_.client, listing, listing.objects[object], {config_.timeout, stop}));
-  on_read(object);
+  const origin::ListOptions options{config_.timeout, stop};
+  Status read = probe_object(*config_.client, listing, listing.objects[object], options);
+  if (read) on_read(object);
+  if (read || !config_.accepts_replaced || read.error().cause != Cause::kSourceChanged) return read;
+
+  // The listing must not learn the checksum of the other version.
+  P2P_TRY(
+      probe_object(*config_.client, {listing.request}, {listing.objects[object].path}, options));
+  allow(object, State::kAllowedBefore);
   return {};
 }
 

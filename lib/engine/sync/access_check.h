@@ -35,6 +35,8 @@ class AccessCheck {
     std::vector<origin::BucketUrl> uniform_prefixes;  // see EngineConfig
     Duration timeout;
     unsigned connections;
+    // The right to read an object's present version also counts for the listed one.
+    bool accepts_replaced = false;
   };
 
   explicit AccessCheck(Config config);

@@ -23,7 +23,7 @@ std::filesystem::path listing_path(const Catalog& catalog, const ContentId& cont
 
 // An entry without data is removed when the engine stops, so its listing must outlast it.
 void remove_orphaned_listings(const Catalog& catalog) {
-  const auto oldest = std::filesystem::file_time_type::clock::now() - std::chrono::hours(24);
+  const auto oldest = std::filesystem::file_time_type::clock::now() - kSavedListingTime;
   std::error_code failure, ignored;
   for (std::filesystem::directory_iterator each(listing_path(catalog, {}).parent_path(), failure),
        end;

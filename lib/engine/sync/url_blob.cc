@@ -218,6 +218,11 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
   return blob;
 }
 
+std::shared_ptr<const Manifest> manifest_of(const BlobSource& blob) {
+  return blob.folder ? blob.folder
+                     : std::make_shared<const Manifest>(blob_manifest(blob.bytes, blob.file_name));
+}
+
 void date_blob(BlobSource& blob) {
   blob.digest = sha256_of(bytes_of(absl::StrCat(blob.digest.hex(), "\n", blob.edition)));
 }

@@ -28,6 +28,9 @@ BlobSource public_blob(const UrlSource& source, const std::string& url, std::uin
 // Hosts get the same blob for the same objects. kUsage if an object's name is no valid path.
 Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing);
 
+// Without chunk hashes.
+std::shared_ptr<const Manifest> manifest_of(const BlobSource& blob);
+
 // Makes the objects' times part of the id. Version 0.2 does not share such a blob, so this is only
 // for ETags that do not look like hashes, or that were seen with other times.
 void date_blob(BlobSource& blob);

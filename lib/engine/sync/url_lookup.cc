@@ -92,7 +92,8 @@ void UrlLookup::recall() {
 void UrlLookup::list(bool may_wait) {
   origin::ListOptions options = scope_.options();
   if (!may_wait) options.timeout = {};
-  options.checks_access = !source_.compare && origin::scheme_traits(source_.url).is_object_store;
+  const bool needs_all_objects = !source_.compare && !scope_.consumer.mounts_listing();
+  options.checks_access = needs_all_objects && origin::scheme_traits(source_.url).is_object_store;
   options.on_refused = std::bind_front(&AllowedReads::forget, allowed_);
 
   auto client = scope_.context.origins;

@@ -6,6 +6,7 @@
 #include "content/unmatched_patterns.h"
 #include "engine/access.h"
 #include "engine/network.h"
+#include "engine/on_demand/listed_object.h"
 #include "engine/sync/access_check.h"
 #include "engine/sync/direct_reads.h"
 #include "engine/sync/saved_listing.h"
@@ -27,11 +28,6 @@ std::uint64_t selection_of(const UrlSource& source, const PartPatterns& part) {
       absl::StrCat(display_name(source.url), "\n", source.caller ? source.caller->endpoint : "",
                    "\n", absl::StrJoin(part.only, "\n"), "\n\n", absl::StrJoin(part.except, "\n"));
   return get_u64(chunk_digest(bytes_of(text)).bytes.data()) | 1;
-}
-
-std::shared_ptr<const Manifest> manifest_of(const BlobSource& blob) {
-  return blob.folder ? blob.folder
-                     : std::make_shared<const Manifest>(blob_manifest(blob.bytes, blob.file_name));
 }
 
 // An update that needs no data may still delete files, and create empty ones.
@@ -89,6 +85,10 @@ class UrlResolver::Resolution {
 
   void start() {
     consumer_->on_close = [this] { scope_.stop(); };
+    if (consumer_->listed)
+      return identify(std::make_shared<origin::Listing>(consumer_->listed->listing),
+                      &Resolution::on_listed_object);
+
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
     if (source_.is_retry) resume_attempts();
 
@@ -141,7 +141,8 @@ class UrlResolver::Resolution {
 
     const auto listing = std::make_shared<origin::Listing>(std::move(found.listing));
     if (!attempts_->is_first()) return spool_changes(listing);
-    if (source_.mounted && is_mount() && context_.cache) return restore_listing(listing);
+    if (source_.mounted && (is_mount() || consumer_->mounts_listing()) && context_.cache)
+      return restore_listing(listing);
     warn_of_hidden_data(*consumer_, *listing);
     identify(listing, &Resolution::on_whole_blob);
   }
@@ -190,6 +191,7 @@ class UrlResolver::Resolution {
   }
 
   void on_whole_blob(BlobSource blob) {
+    if (consumer_->mounts_listing()) return on_mounted_listing(std::move(blob));
     if (blob.listing->bucket) {
       attempts_->on_listed(blob.listing);
       expect_changes();
@@ -201,6 +203,24 @@ class UrlResolver::Resolution {
     if (blob.is_alone && scope_.can_find_peers())
       net::log_info(blob.name, " is not shared with peers: ", why_alone);
     source_.compare ? compare(blob) : check_access(std::move(blob));
+  }
+
+  // Its id must not depend on the store, since the mount compares it after a restart.
+  void on_mounted_listing(BlobSource blob) {
+    if (!blob.has_version())
+      return end(usage_error("--on-demand needs a version of each object, but the listing of ",
+                             blob.name, " lacks ETags; mount it without that flag"));
+    if (const std::string why = why_not_shared(blob, context_.network.config());
+        !why.empty() && scope_.can_find_peers())
+      net::log_info(blob.name, " is not shared with peers: ", why);
+
+    date_blob(blob);
+    end(blob);
+  }
+
+  void on_listed_object(BlobSource blob) {
+    choose_entry(blob);
+    check_access(std::move(blob));
   }
 
   void on_narrowed_blob(BlobSource blob) {
@@ -328,7 +348,7 @@ class UrlResolver::Resolution {
 
   // ---- access ----
 
-  bool is_mount() const { return request_.demand == Demand::kBackground; }
+  bool is_mount() const { return request_.demand == Demand::kBackground && !consumer_->listed; }
 
   bool comes_from_origin(const BlobSource& blob) const {
     return (blob.is_alone || !scope_.can_find_peers()) && stored(blob) == nullptr;
@@ -336,14 +356,20 @@ class UrlResolver::Resolution {
 
   // No data of another caller or a peer can reach this request.
   bool is_private_download(const BlobSource& blob) const {
-    return !context_.is_daemon && comes_from_origin(blob);
+    if (context_.is_daemon || consumer_->listed) return false;
+    const bool has_earlier_mounts =
+        context_.cache && blob.listing->bucket && !resolver_.contents_.all().empty();
+    return !has_earlier_mounts && comes_from_origin(blob);
   }
 
   // Whether the download will use this caller's credentials, and a late refusal does no harm.
   bool may_leave_to_download(const BlobSource& blob) const {
     if (may_delete_first_ || !attempts_->missing().empty()) return false;
     if (is_private_download(blob)) return true;
-    if (source_.retry_key == 0) return false;  // it may pass on bytes as they arrive
+    // Other requests may pass on bytes as they arrive.
+    const bool waits_for_end =
+        consumer_->listed ? consumer_->listed->is_checked_first : source_.retry_key != 0;
+    if (!waits_for_end) return false;
 
     const Transfer* const same = stored(blob);
     return same == nullptr || (same->step() == Step::kIdle && !same->entry().is_complete() &&
@@ -360,7 +386,7 @@ class UrlResolver::Resolution {
     if (blob.listing->has_access_by_object && request_.demand != Demand::kManifest)
       blob.access = std::make_shared<AccessCheck>(AccessCheck::Config{
           context_.origins, blob.listing, blob.ids, resolver_.allowed_, resolver_.uniform_prefixes_,
-          scope_.options().timeout, scope_.connections()});
+          scope_.options().timeout, scope_.connections(), consumer_->listed != nullptr});
     attempts_->on_compared(held, blob.access);
     if (!blob.access) return end(blob);
 

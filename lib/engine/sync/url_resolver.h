@@ -11,6 +11,8 @@
 // Then the blob's Transfer takes over: OriginReader and peers bring the chunks, and BlobCheck
 // verifies the objects. If one has changed, the request fails, SyncLedger decides whether that is
 // final, and the command's AttemptDriver begins the next attempt.
+//
+// An on-demand mount ends after phase 3, and each of its objects takes only phases 3 and 5.
 #pragma once
 
 #include <functional>

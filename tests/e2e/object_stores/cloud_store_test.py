@@ -76,6 +76,16 @@ class AnyCloud:
         self.assert_has(self.folder / "at", self.files)
         mount.stop()
 
+    @needs_fuse
+    def test_mount_on_demand(self):
+        host = self.caller(agent=True)
+        mount = host.mount(self.url, self.folder / "at", "--on-demand")
+        self.assertEqual(self.cloud.sent, 0)
+        self.assert_has(self.folder / "at", self.files)
+        fetched = host.run("fetch", self.url + "big.bin", "--store-only", "--json").json_lines()[-1]
+        self.assertEqual([entry["id"] for entry in host.run("list", "--json").json_lines() if entry["name"].endswith("big.bin")], [fetched["id"]])
+        mount.stop()
+
     def test_damaged_bytes_fail_the_checksum(self):
         self.cloud.damaged["data/a b.txt"] = bytes(1000)
         host = self.caller()

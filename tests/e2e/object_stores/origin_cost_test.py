@@ -216,7 +216,7 @@ class Mounts(Cluster):
     def test_a_prefix_that_does_not_fit_gets_advice_that_works(self):
         host = self.member("ann", "--max-size", "1MiB")
         self.assert_refused(refused := host.start_mount(PREFIX, self.folder / "at", "--agent", host.env["P2P_AGENT"]), (LIMIT, "--only"))
-        self.assertNotIn("--on-demand", refused.error_text())
+        self.assertIn("--on-demand", refused.error_text())
         host.mount(PREFIX, self.folder / "at", "--only", "1.bin")
 
 

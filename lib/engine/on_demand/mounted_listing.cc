@@ -1,0 +1,133 @@
+#include "engine/on_demand/mounted_listing.h"
+
+#include <algorithm>
+#include <deque>
+#include <stop_token>
+#include <utility>
+
+#include "engine/cache/cache.h"
+#include "engine/sync/saved_listing.h"
+#include "engine/sync/url_blob.h"
+#include "origin/bucket.h"
+#include "origin/object_checksums.h"
+
+namespace p2p::engine {
+namespace {
+
+constexpr Duration kQueuePoll = std::chrono::milliseconds(10);
+
+// Equals the listing of the object's own URL in all that names its blob.
+origin::Listing listing_of_one(const origin::Listing& all, std::size_t index) {
+  origin::Object object = all.objects[index];
+  const origin::Request request = all.request_for(object);
+  object.path.clear();
+  return {.request = request,
+          .location = all.bucket->location(request.key),
+          .name = origin::last_segment(request.key),
+          .needs_credentials = all.needs_credentials,
+          .objects = {std::move(object)},
+          .checksums = std::make_shared<origin::ObjectChecksums>(all.bucket),
+          .bucket = all.bucket};
+}
+
+// Takes the calls of any thread to the loop.
+struct PostedReads final : ByteSource {
+  void read(Read number, std::uint64_t offset, std::size_t bytes, Done done) override {
+    on_read(std::shared_ptr<ObjectRead>(new ObjectRead{number, offset, bytes, std::move(done)}));
+  }
+  void cancel(Read number) override { on_cancel(number); }
+
+  std::function<void(const std::shared_ptr<ObjectRead>&)> on_read;
+  std::function<void(const Read&)> on_cancel;
+};
+
+class MountedListing {
+ public:
+  MountedListing(Context& context, Consumer& consumer, Submit submit)
+      : mount_{context, consumer, std::move(submit)},
+        on_engine_stop_(context.stop.get_token(),
+                        [&] { consumer.fail(context.stopping_error()); }) {
+    for (std::uint64_t end = 0; const origin::Object& object : blob_.listing->objects)
+      ends_.push_back(end += object.bytes());
+    histories_.resize(ends_.size());
+
+    const auto reads = std::make_shared<PostedReads>();
+    reads->on_read =
+        inbox_.sender<std::shared_ptr<ObjectRead>>(std::bind_front(&MountedListing::read, this));
+    reads->on_cancel =
+        inbox_.sender<ByteSource::Read>(std::bind_front(&MountedListing::cancel, this));
+    consumer.object_reads = reads;
+    consumer.content = blob_id(blob_.digest, blob_.blob_kind());
+
+    // The mount appears only when it would survive a crash of the engine.
+    save();
+    context.cache->change(nullptr, lifetime_.guard([this](const Status&) {
+      if (mount_.consumer.is_waiting()) mount_.consumer.open({}, manifest_of(blob_), nullptr);
+    }));
+  }
+
+ private:
+  void save() {
+    save_listing(*mount_.context.cache, mount_.consumer.content, blob_.listing);
+    save_timer_.arm(net::Loop::now() + kSavedListingTime / 4);
+  }
+
+  void read(const std::shared_ptr<ObjectRead>& read) {
+    const auto end = std::ranges::upper_bound(ends_, read->offset);
+    if (end == ends_.end() || read->bytes > *end - read->offset)
+      return mount_.fail(read, usage_error("read past the end of an object"));
+
+    const auto index = static_cast<std::size_t>(end - ends_.begin());
+    if (!open_.contains(index) && !try_to_open(index)) {
+      if (queued_.empty()) queue_timer_.arm(net::Loop::now() + kQueuePoll);
+      return queued_.push_back(read);
+    }
+
+    read->offset -= *end - blob_.listing->objects[index].bytes();
+    open_.at(index).read(read);
+  }
+
+  bool try_to_open(std::size_t index) {
+    if (!queued_.empty()) return false;
+    if (open_.size() == kMaxOpenObjects)
+      std::erase_if(open_, [](const auto& each) { return each.second.is_idle(); });
+    if (open_.size() == kMaxOpenObjects) return false;
+
+    open_.try_emplace(index, mount_, listing_of_one(*blob_.listing, index), histories_[index],
+                      [this, index] { open_.erase(index); });
+    return true;
+  }
+
+  void read_queued() {
+    for (const auto& each : std::exchange(queued_, {})) read(each);
+  }
+
+  void cancel(ByteSource::Read number) {
+    std::erase_if(queued_, [number](const auto& each) { return each->number == number; });
+    for (auto& [index, object] : open_) object.cancel(number);
+  }
+
+  OpenObject::Mount mount_;
+  const BlobSource& blob_ = std::get<BlobSource>(mount_.consumer.request.source);
+  std::vector<std::uint64_t> ends_;  // of the objects, within the content
+  std::vector<OpenObject::History> histories_;
+
+  std::map<std::size_t, OpenObject> open_;
+  std::deque<std::shared_ptr<ObjectRead>> queued_;
+
+  const std::stop_callback<std::function<void()>> on_engine_stop_;
+  net::Timer queue_timer_{mount_.context.loop, [this] { read_queued(); }};
+  net::Timer save_timer_{mount_.context.loop, [this] { save(); }};
+  net::Inbox inbox_{mount_.context.loop};
+  net::Lifetime lifetime_;
+};
+
+}  // namespace
+
+void mount_listing(Context& context, Consumer& consumer, Submit submit) {
+  P2P_CHECK(context.cache != nullptr);
+  const auto mounted = std::make_shared<MountedListing>(context, consumer, std::move(submit));
+  consumer.on_close = [mounted, &consumer] { consumer.on_close = nullptr; };
+}
+
+}  // namespace p2p::engine
