@@ -14,23 +14,6 @@ namespace {
 
 constexpr Duration kMaxTurnPause = std::chrono::milliseconds(200);
 
-// Polls until `is_over`. False if the holder makes no progress for the timeout, which may be zero
-// for none.
-// If a stalled holder resumes later, it or its successor may fail with kExists.
-Result<bool> await_holder(const FetchTurn& turn, Duration timeout,
-                          const std::function<bool()>& is_over) {
-  std::int64_t heartbeat = turn.heartbeat();
-  Time heard = net::Loop::now();
-  for (net::SteppedLoop loop; !is_over();) {
-    const Time now = net::Loop::now();
-    if (std::exchange(heartbeat, turn.heartbeat()) != turn.heartbeat()) heard = now;
-    if (timeout > Duration::zero() && now - heard > timeout + kTurnHeartbeatInterval) return false;
-    P2P_TRY(loop.run_until(now + kMaxTurnPause * Secret::random().view()[0] / 256,
-                           [] { return false; }));
-  }
-  return true;
-}
-
 Result<AlreadyFetched> look_up_place(Job job, const NetworkOptions& options) {
   const engine::Target target = *std::exchange(job.request.target, std::nullopt);
   job.request.older = nullptr;
@@ -58,6 +41,31 @@ Result<std::optional<AlreadyFetched>> compare_result(Job job, const NetworkOptio
 
 }  // namespace
 
+Result<bool> await_holder(const FetchTurn& turn, Duration timeout,
+                          const std::function<bool()>& is_over) {
+  std::int64_t heartbeat = turn.heartbeat();
+  Time heard = net::Loop::now();
+  for (net::SteppedLoop loop; !is_over();) {
+    const Time now = net::Loop::now();
+    if (std::exchange(heartbeat, turn.heartbeat()) != turn.heartbeat()) heard = now;
+    if (timeout > Duration::zero() && now - heard > timeout + kTurnHeartbeatInterval) return false;
+    P2P_TRY(loop.run_until(now + kMaxTurnPause * Secret::random().view()[0] / 256,
+                           [] { return false; }));
+  }
+  return true;
+}
+
+std::string variant_of(const engine::UrlSource* url) {
+  std::string variant;
+  if (url != nullptr && url->sha256) absl::StrAppend(&variant, " ", url->sha256->hex());
+  // A header or a login may select other bytes at the same URL.
+  if (url != nullptr && url->caller)
+    absl::StrAppend(
+        &variant, " ", url->caller->endpoint, " ",
+        origin::identity_of(*url->caller, {url->caller->login, url->caller->default_login}).hex());
+  return variant;
+}
+
 std::unique_ptr<FetchTurn> turn_for(const Job& job, const std::string& source_text) {
   const engine::Target& target = *job.request.target;
   const auto* const link = job.request.link();
@@ -65,14 +73,8 @@ std::unique_ptr<FetchTurn> turn_for(const Job& job, const std::string& source_te
   const std::string source = link != nullptr  ? link->content.hex()
                              : url != nullptr ? url->url
                                               : source_text;
-  std::string variant =
-      absl::StrCat(static_cast<int>(target.placement.restore), " ", target.placement.allocates);
-  if (url != nullptr && url->sha256) absl::StrAppend(&variant, " ", url->sha256->hex());
-  // A header or a login may select other bytes at the same URL.
-  if (url != nullptr && url->caller)
-    absl::StrAppend(
-        &variant, " ", url->caller->endpoint, " ",
-        origin::identity_of(*url->caller, {url->caller->login, url->caller->default_login}).hex());
+  const std::string variant = absl::StrCat(static_cast<int>(target.placement.restore), " ",
+                                           target.placement.allocates, variant_of(url));
   return std::make_unique<FetchTurn>(target.output.value_or("."), source, job.request.part,
                                      variant);
 }

@@ -12,6 +12,14 @@
 
 namespace p2p::cli {
 
+// Polls until `is_over`. False if the holder makes no progress for the timeout, which may be zero
+// for none.
+// If a stalled holder resumes later, it or its successor may fail with kExists.
+Result<bool> await_holder(const FetchTurn& turn, Duration timeout,
+                          const std::function<bool()>& is_over);
+// The settings that decide which bytes a URL gives. Empty for null.
+std::string variant_of(const engine::UrlSource* url);
+
 // The job must have a target. `source_text` is the source as the user has given it.
 std::unique_ptr<FetchTurn> turn_for(const Job& job, const std::string& source_text);
 

@@ -1,4 +1,5 @@
 // p2p mount and p2p umount: a content as a folder, at once.
+#include <algorithm>
 #include <cstdlib>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -16,6 +17,7 @@
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/transfer/concurrent_mount.h"
 #include "tools/p2p/transfer/fetch_progress.h"
 
 namespace p2p::cli {
@@ -31,6 +33,7 @@ struct MountCommandOptions : NetworkOptions {
 };
 
 constexpr std::size_t kShownIdDigits = 12;
+constexpr Duration kUnmountPoll = std::chrono::milliseconds(250);
 
 Result<std::filesystem::path> cache_folder(const std::string& given) {
   if (!given.empty()) return std::filesystem::path(given);
@@ -45,8 +48,12 @@ Result<std::filesystem::path> cache_folder(const std::string& given) {
 class MountRun {
  public:
   MountRun(const MountCommandOptions& options, const Job& job, std::filesystem::path folder,
-           mount::MountOptions how)
-      : options_(options), job_(job), folder_(std::move(folder)), how_(std::move(how)) {}
+           mount::MountOptions how, MountTurn& turn)
+      : options_(options),
+        job_(job),
+        folder_(std::move(folder)),
+        how_(std::move(how)),
+        turn_(turn) {}
 
   Status run() {
     P2P_ASSIGN(const auto min_free, engine::DiskReserve::parse(options_.min_free));
@@ -69,6 +76,7 @@ class MountRun {
   Result<engine::Engine*> own_engine(const engine::DiskReserve& min_free) {
     if (!cache_) {
       P2P_ASSIGN(const std::filesystem::path folder, cache_folder(options_.cache));
+      if (job_.agent) warn_of_own_cache(folder);
       cache_.emplace(
           loop_, folder, job_.request.source, [this, min_free](engine::EngineConfig config) {
             config.limits.min_free = min_free;
@@ -76,6 +84,13 @@ class MountRun {
           });
     }
     return cache_->find_engine();
+  }
+
+  void warn_of_own_cache(const std::filesystem::path& folder) const {
+    const bool could_be_on_demand = !options_.on_demand && !job_.is_blob;
+    net::log_warn(
+        "this mount keeps its data in ", folder.string(), ", outside the agent's store",
+        could_be_on_demand ? ". To download only what programs read, pass --on-demand" : "");
   }
 
   engine::Events events() {
@@ -103,6 +118,8 @@ class MountRun {
     if (!mounted) return end(mounted.error());
     mount_ = *std::move(mounted);
     was_mounted_ = true;
+    turn_.on_mounted();
+    join_timer_.arm(net::Loop::now() + kJoinTime);
     line_.wipe();
     net::log_info(handle_->manifest()->name, " is mounted at ", folder_.string(),
                   "; unmount with Ctrl-C or `p2p umount`");
@@ -118,6 +135,7 @@ class MountRun {
     if (!handle_) return;
     outcome_ = outcome;
     if (was_mounted_) notify_service(ServiceState::kStopping);
+    turn_.end_joining();
     mount_.reset();
     handle_.reset();
     cache_ ? cache_->stop([this] { loop_.stop(); }) : loop_.stop();
@@ -127,8 +145,10 @@ class MountRun {
   const Job& job_;
   const std::filesystem::path folder_;
   mount::MountOptions how_;
+  MountTurn& turn_;
   FetchLine line_;
   net::Loop loop_;
+  net::Timer join_timer_{loop_, [this] { turn_.end_joining(); }};
   std::optional<client::MountCache> cache_;
   std::unique_ptr<engine::Handle> handle_;
   std::unique_ptr<mount::TreeMount> mount_;
@@ -168,6 +188,32 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
   return {};
 }
 
+// Lasts as long as the other process's mount, which a signal to this one leaves alone.
+Result<int> join_mount(const MountCommandOptions& options) {
+  std::error_code failure;
+  const std::filesystem::path folder = std::filesystem::canonical(options.folder, failure);
+  if (failure) return system_error("find", options.folder, failure.value());
+
+  net::Loop loop;
+  on_interrupt(loop, [&] { loop.stop(); });
+  net::log_info("the same source is mounted at ", folder.string(),
+                " by another process; unmount with `p2p umount`");
+  if (options.json)
+    print_json_event({{"event", "mounted"}, {"path", folder.string()}, {"joined", true}});
+  notify_service(ServiceState::kReady);
+
+  // It reads only the table of mounts: a request to the folder could make `umount` fail as busy.
+  net::Timer poll(loop, [&] {
+    if (std::ranges::count(mount::mounted_folders(), folder) > 0)
+      return poll.arm(net::Loop::now() + kUnmountPoll);
+    if (options.json) print_json({{"event", "unmounted"}, {"path", folder.string()}});
+    loop.stop();
+  });
+  poll.arm(net::Loop::now());
+  loop.run();
+  return kOk;
+}
+
 Result<int> mount_link(const MountCommandOptions& options) {
   engine::Request request{
       .part = options.part,
@@ -186,11 +232,15 @@ Result<int> mount_link(const MountCommandOptions& options) {
   mount::MountOptions how{.allow_others = options.allow_others};
   if (options.same_owner) how.restore = Restore::kAll;
   P2P_TRY(mount::TreeMount::check_host(how));
+  MountTurn turn(options.folder, job, how);
+  P2P_ASSIGN(const MountTurn::Role role, turn.take());
+  if (role == MountTurn::Role::kJoiner) return join_mount(options);
+
   bool was_stale = false;
   P2P_ASSIGN(const std::filesystem::path folder, mount::make_ready(options.folder, was_stale));
   if (was_stale) net::log_info("removed a stale mount whose process had died");
 
-  P2P_TRY(MountRun(options, job, folder, how).run());
+  P2P_TRY(MountRun(options, job, folder, how, turn).run());
   if (options.json) print_json({{"event", "unmounted"}, {"path", folder.string()}});
   return kOk;
 }
