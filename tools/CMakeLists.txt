@@ -72,6 +72,7 @@ add_executable(p2p
   p2p/store/image_references.cc
   p2p/store/store_commands.cc
   p2p/transfer/concurrent_fetch.cc
+  p2p/transfer/concurrent_mount.cc
   p2p/transfer/cp_command.cc
   p2p/transfer/cp_host_command.cc
   p2p/transfer/cp_run.cc

@@ -42,6 +42,8 @@ add_library(p2p_engine STATIC
   local_engine.cc
   network.cc
   notes.cc
+  on_demand/mounted_listing.cc
+  on_demand/open_object.cc
   places.cc
   read_ahead.cc
   reader.cc

@@ -18,6 +18,7 @@ p2p_test(engine
   heard_tables_test.cc
   idle_list_test.cc
   local_engine_test.cc
+  object_demand_test.cc
   older_test.cc
   rate_history_test.cc
   read_ahead_test.cc

@@ -28,6 +28,7 @@ LABS = {
     "images": ["images.py", "--hosts=2", "--layers=2", "--layer-mib=8"],
     "clients": ["image_clients.py"],
     "s3": ["s3.py", "--hosts=2", "--mib=4", "--objects=3", "--rounds=1"],
+    "mount": ["mount.py", "--mib=6", "--objects=12", "--rounds=1"],
     "fast": ["fast.py", "--mib=32", "--rounds=1"],
     "sync": ["sync.py", "agents", "histories", "--rounds=1", "--histories=5"],
     "replicas": ["replicas.py", "--hosts=5", "--mib=4", "--grace=2", "--rounds=1", "--contents=5", "--interval=2"],

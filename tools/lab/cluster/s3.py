@@ -56,10 +56,10 @@ COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "copies": "copies
            "cpu_s": "CPU, s", "agent_mib": "agent, MiB", "cpu_idle": "CPU idle"}
 
 
-def start_agents(bed: S3Testbed, binary: str) -> dict[str, list[object]]:
+def start_agents(bed: S3Testbed, binary: str, with_tracker: bool = False) -> dict[str, list[object]]:
     """Returns the flags by which each host's command reaches its agent."""
     flags: list[object] = []
-    if len(bed.hosts) > 1:
+    if with_tracker or len(bed.hosts) > 1:
         key, address = bed.work / "cluster.key", f"{bed.network.address(TRACKER)}:{TRACKER_PORT}"
         bed.output_of(Command(TRACKER, [binary, "keygen", "-o", key]))
         (bed.folder / f"{TRACKER}.log").unlink(missing_ok=True)

@@ -162,7 +162,7 @@ class S3Testbed(Testbed):
 
         sampler = threading.Thread(target=sample)
         touch_free_memory(self.load.size * len(self.hosts))
-        requests, before = self._requests(), os.times()
+        requests, before = self.requests(), os.times()
         sent, (idle, ticks) = self.network.counters()[SERVER][0], cpu_times()
         sampler.start()
         try:
@@ -173,7 +173,7 @@ class S3Testbed(Testbed):
         after, (idle_after, ticks_after) = os.times(), cpu_times()
         figures = {"last_s": last_s, "copies": (self.network.counters()[SERVER][0] - sent) / self.load.size,
                    "cpu_s": after.children_user + after.children_system - before.children_user - before.children_system,
-                   "requests": self._requests() - requests,
+                   "requests": self.requests() - requests,
                    "connections": max(connections), "cpu_idle": (idle_after - idle) / max(1, ticks_after - ticks)}
         if self.load.mbit < FAST_MBIT:
             figures["last_by_bound"] = last_s / (self.load.size * 8 / (self.load.mbit * 1e6))
@@ -203,7 +203,7 @@ class S3Testbed(Testbed):
         bundle.write_bytes(SYSTEM_BUNDLE.read_bytes() + public.read_bytes())
         self._environment["SSL_CERT_FILE"] = str(bundle)
 
-    def _requests(self) -> float:
+    def requests(self) -> float:
         lines = (self._get("/minio/metrics/v3/api/requests") or "").splitlines()
         if not (counts := [float(line.split()[-1]) for line in lines if line.startswith("minio_api_requests_total")]):
             raise Failed("this MinIO does not count its requests; it needs version 3 of the metrics")

@@ -1,0 +1,318 @@
+"""Mounts of a bucket that fetch each object when it is read, and what all mounts of a bucket share."""
+
+import concurrent.futures
+import errno
+import io
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tarfile
+import unittest
+import unittest.mock
+import zlib
+
+from tests.e2e.mount.mount_test import BLOCK, read_some, setUpModule  # noqa: F401
+from tests.e2e.object_stores.object_store_test import ObjectStore
+from tests.kit import object_stores
+from tests.kit.harness import CORRUPT, EXISTS, OK, USAGE
+from tests.kit.hosts import MIB, files_in, needs_fuse, wait_mounted
+from tests.kit.waiting import DEADLINE, wait_until
+
+PREFIX = "s3://bucket/set/"
+SHARD = MIB // 4
+LARGE = 33 * MIB  # above kMaxCheckedFirstBytes
+MAX_OPEN_OBJECTS = 128
+WORKER = """
+import mmap, pathlib, sys, tarfile, zlib
+for path in map(pathlib.Path, sys.argv[1:]):
+    with tarfile.open(path) as archive, open(path, "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as mapped:
+        print(zlib.crc32(mapped))
+        assert all(member.name == str(zlib.crc32(archive.extractfile(member).read())) for member in archive)
+"""
+
+
+class CountingS3(object_stores.S3):
+    def __init__(self):
+        super().__init__({})
+        self.requests = []  # the names of objects
+        self.etags = {}
+        self.headers_of = lambda key: {"Server": "AmazonS3", "ETag": self.etags[key]}
+
+    def respond(self, request):
+        if "list-type" not in request.query:
+            self.requests.append(request.decoded.rpartition("/")[2])
+        super().respond(request)
+
+
+@needs_fuse
+class Mounts(ObjectStore):
+    def setUp(self):
+        super().setUp()
+        self.s3, self.files, self.etag_of = self.own(CountingS3()), {}, object_stores.etag_of
+        self.enterContext(unittest.mock.patch.object(object_stores, "etag_of", lambda _: ""))  # it would hash for each request
+        for number in range(8):
+            self.put(str(number), os.urandom(SHARD))
+
+    def put(self, name, data):
+        key = f"set/{name}"
+        self.s3.etags[key], self.s3.times[key] = self.etag_of(data), self.s3.times.get(key, 1e9) + 1
+        self.files[name] = self.s3.files[key] = data
+
+    def caller(self, *flags, agent=True):
+        host = self.host()
+        if agent:
+            host.start_agent("--min-free", "0", *self.network_flags, *flags)
+        host.at = self.folder / f"at{self.count}"
+        host.env |= {"AWS_ENDPOINT_URL": self.s3.url, "AWS_REGION": self.s3.REGION, **({} if agent else {"P2P_MIN_FREE": "0"})}
+        return self.log_in(host, "ann")
+
+    @staticmethod
+    def mounted(host, flags=("--on-demand",)):
+        host.mounting = host.mount(PREFIX, host.at, *flags)
+        return host
+
+    def assert_reads(self, host, names, files=None):
+        for name in names:
+            self.assertTrue((host.at / name).read_bytes() == (files or self.files)[name], name)
+
+    def assert_fails(self, host, name, reason):
+        with self.assertRaises(OSError) as caught:
+            (host.at / name).read_bytes()
+        self.assertEqual(caught.exception.errno, errno.EIO)
+        host.mounting.wait_line(host.mounting.err, lambda line: PREFIX + name in line and reason in line)
+
+    def assert_sent(self, count):
+        """Apart from the single bytes of access checks."""
+        self.assertAlmostEqual(self.s3.sent, count, delta=100)
+
+    @staticmethod
+    def wait_stored(host, count):
+        wait_until(lambda: len(list(host.folder.glob("**/contents/*/index"))) >= count, "the stored objects")
+
+
+class Reads(Mounts):
+    def test_only_a_read_requests_an_object(self):
+        self.put("deep/what?#+ %41", b"odd")
+        self.put("empty", b"")
+        for agent in (False, True):
+            self.s3.requests.clear()
+            host = self.mounted(self.caller(agent=agent))
+            self.assertEqual({str(path.relative_to(host.at)): path.stat().st_size for path in files_in(host.at)},
+                             {name: len(data) for name, data in self.files.items()})
+            self.assertEqual(self.s3.requests, [])
+            self.assert_reads(host, ["3", "deep/what?#+ %41", "empty"])
+            self.assertEqual(self.s3.requests, ["3", "what?#+ %41"])
+            self.assertEqual(host.mounting.stop(), OK)
+        self.assert_nowhere(self.s3.secret_of("ann"), self.s3.token_of("ann"))
+
+    def test_an_object_is_the_entry_of_its_key(self):
+        host = self.mounted(self.caller())
+        self.assert_reads(host, "3")
+        host.run("fetch", PREFIX + "3", "--store-only")
+        host.mount(PREFIX + "3", self.folder / "one", "--on-demand")
+        self.assert_has(self.folder / "one", {"3": self.files["3"]})
+        self.assertEqual([entry["name"] for entry in host.run("list", "--json").json_lines()], [PREFIX + "3"])
+        self.assert_sent(SHARD)
+        self.assert_refused(host.start_mount(PREFIX + "3", self.folder / "other", "--on-demand", "--sha256", "0" * 64), (USAGE, "--sha256"))
+
+    def test_a_footer_costs_little_and_the_rest_follows_when_it_is_read(self):
+        self.put("large", os.urandom(LARGE))
+        host = self.mounted(self.caller())
+        for offset in (0, LARGE - BLOCK):
+            self.assertEqual(read_some(host.at / "large", offset), self.files["large"][offset:offset + BLOCK])
+        wait_until(lambda: not host.listed()[PREFIX + "large"]["in_use"], "the release of the object")
+        self.assertNotIn("failed", host.agent.error_text())
+        self.assertLess(self.s3.sent, 5 * MIB)
+        self.assert_reads(host, ["large"])
+        self.wait_stored(host, 1)
+
+    def test_eight_processes_read_more_than_fits(self):
+        for name in list(self.files):
+            with tarfile.open(fileobj=(packed := io.BytesIO()), mode="w") as archive:
+                for data in (os.urandom(SHARD // 5) for _ in range(4)):
+                    member = tarfile.TarInfo(str(zlib.crc32(data)))
+                    member.size = len(data)
+                    archive.addfile(member, io.BytesIO(data))
+            self.put(name, packed.getvalue())
+        host, names = self.mounted(self.caller("--max-size", "1MiB")), list(self.files)
+
+        def work(first):
+            order = names[first:] + names[:first]
+            sums = subprocess.check_output([sys.executable, "-S", "-c", WORKER, *(host.at / name for name in order)], timeout=DEADLINE)
+            self.assertEqual(list(map(int, sums.split())), [zlib.crc32(self.files[name]) for name in order])
+
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            list(pool.map(work, range(8)))
+        self.assertLessEqual(sum(entry["bytes"] for entry in host.listed().values()), MIB)
+
+    def test_reads_beyond_the_limit_of_open_objects_wait(self):
+        names = [f"small/{number}" for number in range(MAX_OPEN_OBJECTS + 5)]
+        for name in names:
+            self.put(name, name.encode())
+        host = self.mounted(self.caller())
+        self.s3.hold_at(0)
+        with concurrent.futures.ThreadPoolExecutor(len(names)) as pool:
+            reads = pool.map(lambda name: self.assert_reads(host, [name]), names)
+            wait_until(lambda: len(host.listed()) >= MAX_OPEN_OBJECTS, "the requests")
+            count = len(host.listed())
+            self.s3.release()
+            list(reads)
+        self.assertEqual(count, MAX_OPEN_OBJECTS)
+
+    def test_a_store_of_many_objects_stays_within_its_limit(self):
+        """From kEntriesPerBatchedBlob entries on, it evicts for several objects at once."""
+        names = [f"small/{number}" for number in range(140)]
+        for name in names:
+            self.put(name, os.urandom(MIB // 130))
+        host = self.mounted(self.caller("--max-size", "1MiB"))
+        self.assert_reads(host, names[:130])
+        for name in names[130:]:
+            self.assert_reads(host, [name])
+            self.assertIn(len(host.listed()), (128, 129, 130))
+
+    @unittest.skipUnless(os.geteuid() == 0, "a small disk needs root")
+    def test_the_disk_keeps_its_reserve(self):
+        for name in list(self.files):
+            self.put(name, os.urandom(MIB))
+        host = self.caller(agent=False)
+        (disk := host.folder / "cache").mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=7M", "none", disk], check=True)
+        self.addCleanup(subprocess.run, ["umount", "-l", disk], check=True)
+        self.assert_has(self.mounted(host, ["--on-demand", "--min-free", "3MiB"]).at, self.files)
+        wait_until(lambda: shutil.disk_usage(disk).free >= 3 * MIB, "the reserve")
+
+
+class Failures(Mounts):
+    def test_an_object_fails_only_its_own_reads(self):
+        self.put("big", os.urandom(2 * MIB))
+        self.put("large", bytes(range(256)) * (LARGE // 256))
+        self.s3.denied["ann"] = {"set/0"}
+        host = self.mounted(self.caller("--max-size", "1MiB"))
+        self.put("1", os.urandom(SHARD))
+        del self.s3.files["set/2"]
+        self.s3.files["set/3"] = os.urandom(SHARD)
+        for name, reason in {"big": "--max-size", "large": "--max-size", "0": "AccessDenied", "1": "changed", "2": "gone", "3": "checksum"}.items():
+            self.assert_fails(host, name, reason)
+        self.assert_reads(host, "4567")
+
+    def test_wrong_bytes_of_a_large_object_end_the_mount(self):
+        self.put("large", bytes(range(256)) * (LARGE // 256))
+        self.s3.files["set/large"] = b"x" + self.files["large"][1:]
+        host = self.mounted(self.caller())
+        with self.assertRaises(OSError):
+            (host.at / "large").read_bytes()
+        self.assert_refused(host.mounting, (CORRUPT, "large.*checksum"))
+
+    def test_the_listing_survives_restarts_of_the_agent(self):
+        host, listed = self.mounted(self.caller()), dict(self.files)
+        for name, how in (("0", signal.SIGKILL), ("1", signal.SIGTERM)):
+            host.agent.stop(how)
+            self.put(f"new{name}", b"new")
+            self.put("7", os.urandom(SHARD))
+            host.restart_agent()
+            self.assert_reads(host, name)
+        self.assertEqual(sorted(os.listdir(host.at)), sorted(listed))
+        self.assert_fails(host, "7", "changed")
+
+    def test_a_restart_before_the_first_chunk(self):
+        for flags in ((), ("--on-demand",)):
+            host, respond = self.caller(), self.s3.respond
+
+            def withhold(request):
+                is_read = "list-type" not in request.query and request.headers["Range"] != "bytes=0-0"
+                return (self.s3.holding.set(), request.reply(503)) if is_read else respond(request)
+
+            self.s3.holding.clear()
+            with concurrent.futures.ThreadPoolExecutor(1) as pool:
+                with unittest.mock.patch.object(self.s3, "respond", withhold):
+                    read = pool.submit(self.assert_reads, self.mounted(host, flags), "0")
+                    self.assertTrue(self.s3.holding.wait(DEADLINE))
+                    host.agent.stop()
+                self.put(f"new{self.count}", b"new")
+                host.restart_agent()
+                read.result()
+            self.assertEqual(host.mounting.stop(), OK)
+
+    def test_a_fallback_names_its_folder_and_the_flag(self):
+        host = self.mounted(self.caller("--max-size", "1MiB"), ())
+        self.assertRegex(host.mounting.error_text(), f"{host.folder}/cache/p2p/mounts.*--on-demand")
+        self.assert_has(host.at, self.files)
+
+
+class Sharing(Mounts):
+    def test_hosts_share_objects_also_after_a_change(self):
+        self.start_cluster(key=True)
+        first, second, listed = self.mounted(self.caller()), self.mounted(self.caller()), dict(self.files)
+        self.assert_reads(first, "012")
+        self.wait_stored(first, 3)
+        self.put("2", os.urandom(SHARD))
+        self.assert_reads(second, "012", listed)
+        self.assert_sent(3 * SHARD)
+
+    def test_hosts_read_different_parts_of_a_large_object(self):
+        self.start_cluster(key=True)
+        self.put("large", os.urandom(LARGE))
+        hosts = [self.mounted(self.caller()) for _ in range(2)]
+        for host, offset in zip(hosts, (LARGE - BLOCK, 0)):
+            self.assertEqual(read_some(host.at / "large", offset), self.files["large"][offset:offset + BLOCK])
+        self.assertLess(self.s3.sent, 5 * MIB)
+
+    def test_a_refused_caller_gets_nothing_from_the_store_or_a_peer(self):
+        self.start_cluster(key=True)
+        first = self.caller()
+        for name in "012":
+            first.run("fetch", PREFIX + name, "--store-only")
+        self.s3.denied["eve"] = {"set/0", "set/1"}
+        hosts = [self.mounted(self.log_in(host, "eve")) for host in (first, self.caller())]
+        self.put("1", os.urandom(SHARD))
+        del self.s3.files["set/2"]
+        for host in hosts:
+            for name, reason in {"0": "AccessDenied", "1": "AccessDenied", "2": "gone"}.items():
+                self.assert_fails(host, name, reason)
+
+    def test_a_remount_reads_only_the_changed_object(self):
+        for agent in (False, True):
+            host = self.caller(agent=agent)
+            for flags, objects, entries in (((), 8, 1), ((), 1, 2), (("--on-demand",), 1, 10), (("--on-demand",), 1, 11), ((), 1, 12)):
+                with self.subTest(agent=agent, entries=entries):
+                    self.s3.sent = 0
+                    self.put("5", os.urandom(SHARD))
+                    self.assert_has(self.mounted(host, flags).at, self.files)
+                    self.wait_stored(host, entries)
+                    self.assertEqual(host.mounting.stop(), OK)
+                    self.assert_sent(objects * SHARD)
+
+    def test_a_remount_reuses_an_unfinished_download(self):
+        host, respond = self.caller(), self.s3.respond
+
+        def replace_at_read(request):
+            if request.decoded.endswith("/0") and request.headers["Range"] != "bytes=0-0":
+                self.put("0", os.urandom(SHARD + 1000))
+            respond(request)
+
+        with unittest.mock.patch.object(self.s3, "respond", replace_at_read):
+            self.assert_reads(self.mounted(host, ()), "1234567")
+            self.assertEqual(host.mounting.stop(), OK)
+        wait_until(lambda: not host.listed()[PREFIX]["in_use"], "the end of the download")
+        self.s3.sent = 0
+        self.assert_has(self.mounted(host, ()).at, self.files)
+        self.assertLess(self.s3.sent, 2 * SHARD)
+
+    def test_ranks_get_one_mount(self):
+        for agent, flags in ((True, ["--on-demand"]), (False, [])):
+            host = self.caller(agent=agent)
+            ranks = list(map(wait_mounted, [host.start_mount(PREFIX, host.at, *flags) for _ in range(4)]))
+            joiners = [rank for rank in ranks if "by another process" in rank.error_text()]
+            self.assertEqual(len(joiners), 3)
+            self.assertEqual(joiners[0].stop(), OK)
+            self.assert_has(host.at, self.files)
+            self.assert_refused(host.start_mount(PREFIX, host.at, *flags, "--only", "1"), (EXISTS, "already mounted"))
+            host.run("umount", host.at)
+            self.assertEqual([rank.wait() for rank in ranks], [OK] * 4)
+            self.assertEqual(os.listdir(host.at), [])
+
+
+if __name__ == "__main__":
+    unittest.main()
