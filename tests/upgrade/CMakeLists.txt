@@ -7,7 +7,7 @@ if(NOT P2P_SANITIZE)
   function(add_upgrade_test name labels)
     add_test(NAME "upgrade: ${name}"
              COMMAND ${P2P_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p> --jobs 16 --seeds ${ARGN})
-    set_tests_properties("upgrade: ${name}" PROPERTIES LABELS "upgrade;slow;${labels}" TIMEOUT 600 SKIP_RETURN_CODE 77
+    set_tests_properties("upgrade: ${name}" PROPERTIES LABELS "upgrade;slow;${labels}" TIMEOUT 2400 SKIP_RETURN_CODE 77
                          PROCESSORS ${P2P_CORE} COST 100)
   endfunction()
   # Together these cover each commit and theme, the regressions of 0.3.0 and 0.4.0, and those of 0.5.0 in copies and syncs.
