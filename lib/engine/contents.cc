@@ -313,10 +313,12 @@ Result<ContentId> Contents::find(const std::string& given) const {
 
 Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const {
   const std::string name = origin::without_sas(text);
+  const auto is_named = [&](const EntryRecord& record) {
+    return record.name == name || (context_.stores_changes && record.name == name + kChangedFiles);
+  };
   std::vector<ContentId> blobs;
   for (const auto& [id, transfer] : transfers_)
-    if (const EntryRecord& record = transfer->entry().record;
-        record.is_blob() && (record.name == name || record.name == name + kChangedFiles))
+    if (const EntryRecord& record = transfer->entry().record; record.is_blob() && is_named(record))
       blobs.push_back(id);
   if (!blobs.empty()) return blobs;
 

@@ -50,6 +50,7 @@ struct Context {
   std::shared_ptr<Cache> cache = nullptr;
   Evictor* evictor = nullptr;
   std::function<void(const EntryRecord&)> on_sealed = nullptr;
+  bool stores_changes = false;               // see EngineConfig
   OnSuspects on_suspects = report_suspects;  // for worker threads
   std::shared_ptr<OriginHost> origin_host = nullptr;
   // The owners for which the cluster keeps a content on this host; see LocalEngine::keep().

@@ -180,6 +180,7 @@ LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
           std::make_unique<UrlResolver>(*context_, *contents_, *notes_, config_.uniform_prefixes)),
       tick_timer_(loop, [this] { tick(); }),
       drain_timer_(loop, [this] { drain(); }) {
+  context_->stores_changes = config_.stores_changes;
   context_->siblings = siblings_.get();
   context_->check_notes = check_notes_.get();
   context_->origin_host =

@@ -44,6 +44,8 @@ struct EngineConfig {
   std::shared_ptr<origin::Client> origins = std::make_shared<origin::Client>();
   // A caller who has just read one object below one of these may have all that it can list there.
   std::vector<origin::BucketUrl> uniform_prefixes = {};
+  // An update from a bucket may store its changed objects in place of a whole version.
+  bool stores_changes = false;
 };
 
 // Callbacks run on the loop, never within the call. An OnDone reports success when the change

@@ -176,8 +176,8 @@ void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects
                     find_stored(),         serves_target,      place_of_deletions(scope),
                     scope.context.origins, scope.options(),    scope.context.on_suspects};
   // Hosts without a cluster key share a hub's files only as a whole version.
-  job.may_store_changes =
-      blob.listing->bucket && !scope.request.pin && !scope.consumer.wants_only_copy();
+  const bool needs_whole = scope.request.pin || scope.consumer.wants_only_copy();
+  job.may_store_changes = scope.context.stores_changes && blob.listing->bucket && !needs_whole;
   const std::size_t stored = job.stored.size();
   scope.run(std::move(job),
             [&scope, find_stored, stored, done = std::move(done)](Result<Comparison> found) {

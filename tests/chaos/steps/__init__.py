@@ -1,12 +1,9 @@
 """Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
 
 from tests.chaos.data import ITEMS
-from tests.chaos.steps import (access, busy, changes, copies, deployments, disk, doubts, fetch, fleet, hostile, idle_lists, imports,  # noqa: F401
-                               messages, mounts, names, objects, only_copies, outages, outcomes, owners, prefixes, refusals, registries, replicas,
-from tests.chaos.steps import bucket_mounts  # noqa: F401
-from tests.chaos.steps import (access, busy, changes, copies, disk, doubts, fetch, fleet, hostile, idle_lists, imports, messages,  # noqa: F401
-                               mounts, names, objects, only_copies, outages, outcomes, owners, prefixes, refusals, registries, replicas,
-                               rollouts, scrub, store, system_disks, targets, updates, volumes, web, workers)
+from tests.chaos.steps import (access, bucket_mounts, busy, changes, copies, deployments, disk, doubts, fetch, fleet,  # noqa: F401
+                               hostile, idle_lists, imports, messages, mounts, names, objects, only_copies, outages, outcomes, owners, prefixes,
+                               refusals, registries, replicas, rollouts, scrub, store, system_disks, targets, updates, volumes, web, workers)
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 

@@ -145,9 +145,16 @@ class Syncs(Shards):
             self.sync(holder, reads=reads)
             self.sync(self.host(), *self.network_flags, reads=0)
 
-    def test_the_store_gets_only_the_changes_of_a_large_prefix_and_serves_the_rest(self):
+    def test_the_store_gets_a_whole_version_by_default(self):
         self.put("large", os.urandom(MIN_LENT_BYTES))
         self.sync(holder := self.host(agent=True))
+        self.put("d/0.bin", os.urandom(SHARD))
+        self.sync(holder, reads=SHARD)
+        self.assertIn(self.total(), [row["bytes"] for row in holder.run("list", "--json").json_lines()])
+
+    def test_the_store_gets_only_the_changes_of_a_large_prefix_and_serves_the_rest(self):
+        self.put("large", os.urandom(MIN_LENT_BYTES))
+        self.sync(holder := self.host().start_agent(*self.network_flags, "--store-changes"))
         self.put("d/0.bin", os.urandom(SHARD))
         self.sync(holder, reads=SHARD)
         self.sync(self.host(), *self.network_flags, reads=0)

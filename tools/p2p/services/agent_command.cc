@@ -55,6 +55,7 @@ struct AgentDaemonOptions : NetworkOptions {
   std::string store, socket, max_size, http, metrics, grants;
   std::string min_free = engine::kDefaultMinFree;
   std::vector<std::string> http_hosts, operators, uniform_access;
+  bool stores_changes = false;
   bool refuses_legacy_grants = false;
   double max_idle_seconds = 0, scrub_seconds = engine::kDefaultScrubSeconds;
   std::string replica_space;
@@ -194,6 +195,7 @@ nlohmann::json fixed_settings(const AgentDaemonOptions& options) {
           {"no-remembered-tags", options.images.forgets_tags},
           {"serve-private", options.images.private_registries},
           {"uniform-access", options.uniform_access},
+          {"store-changes", options.stores_changes},
           {"http-host", options.http_hosts},
           {"threads", options.threads},
           {"gossip", options.gossip.gossip},
@@ -258,6 +260,7 @@ Status AgentDaemon::start() {
   P2P_ASSIGN(store_, store_of(options_, store_claim_));
   config.cache = store_;
   P2P_ASSIGN(config.limits, policy_of(options_));
+  config.stores_changes = options_.stores_changes;
   P2P_ASSIGN(config.uniform_prefixes, uniform_prefixes_of(options_));
   if (!config.uniform_prefixes.empty() && options_.cluster_key.empty())
     return usage_error("--uniform-access needs --cluster-key");
@@ -521,6 +524,10 @@ void add_agent(CommandSpec& app, Run& run) {
       "A bucket or prefix whose objects all have the same permissions. A caller who has just read "
       "one gets all that it can list, without a request for each. Needs --cluster-key")
       ->group(FlagGroup::kOrigin);
+  add_own_option(*command, "--store-changes", &options->stores_changes,
+                 "For an update from a bucket, store only the changed objects instead of a whole "
+                 "new version, which takes a pass over all of them")
+      ->group(FlagGroup::kStore);
   add_zone_option(*command, *options);
   add_threads_option(*command, *options);
   command->footer(
