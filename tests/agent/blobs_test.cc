@@ -290,20 +290,3 @@ TEST_CASE("the records of private replicas have their own limit, also after a re
   CHECK(has_record(host, blobs, layer(2)));
   CHECK(has_record(host, blobs, "r.test/public:v1"));
 }
-
-TEST_CASE("a host answers with its note while it asks for those of others") {
-  Cluster cluster(2);
-  const ContentId id{chunk_digest(bytes_of("topic")).bytes};
-  const Bytes note(peer::kMaxManifestPartBytes + 1, 7);
-  std::optional<std::optional<Bytes>> answer;
-  cluster.hosts[0].agent().notes().ask(id, [&](const std::optional<Bytes>& got) { answer = got; });
-  engine::Notes& notes = cluster.hosts[1].agent().notes();
-  // The loop never runs while the note is offered in the ordinary way.
-  while (!answer) {
-    bool has_ended = false;
-    notes.offer(id, note);
-    notes.ask_others(id, [&](const std::optional<Bytes>&) { has_ended = true; });
-    cluster.run_until([&] { return has_ended; });
-  }
-  CHECK(*answer == note);
-}

@@ -10,7 +10,7 @@ using Action = SeedPlan::Action;
 
 TEST_CASE("a seed keeps what the entry of its content has") {
   net::Loop loop;
-  Network network(loop, {.listen = p2p::test::any_port()});
+  Network network(loop, {.listen = *Endpoint::parse("127.0.0.1:0")});
   REQUIRE(network.start(false).has_value());
   SeedRequest request;
   const Manifest manifest = blob_manifest(1, "app");
