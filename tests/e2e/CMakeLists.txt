@@ -140,7 +140,7 @@ add_e2e_classes(object_stores/live_objects Peers Changes Damage Missing Producer
 add_e2e_classes(object_stores/logins Aws Gcloud Az Proxies)
 add_e2e_classes(object_stores/narrow_listing AtS3 AtGoogle AtAzure)
 add_e2e_classes(object_stores/origin_cost Requests Access Replicas Mounts Reports)
-add_e2e_classes(object_stores/sharing Selections Keys Syncs Beside9568d6f)
+add_e2e_classes(object_stores/sharing Selections Keys Syncs Limits Beside9568d6f)
 add_e2e_classes(object_stores/sync Prefixes RightBytes Store Beside724bd89 Beside6581126 Besidee5ca2ea Beside2c84110 Beside9568d6f)
 add_e2e_classes(replicas/replicas Commands Origins Faults Gossip Beside95243c0 Beside724bd89 Beside6581126 Besidee5ca2ea Beside2c84110 Beside9568d6f)
 add_e2e_classes(replicas/replicas_images Public AirGap Private Logins)

@@ -7,7 +7,7 @@ import unittest
 
 from tests.e2e.object_stores.live_objects_test import Live
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES
-from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
 from tests.kit.harness import OK
 from tests.kit.hosts import MIB
 from tests.kit.ports import free_port
@@ -15,6 +15,7 @@ from tests.kit.waiting import wait_until
 
 SHARD = 20_000
 FIRST_PAGE_TABLES, MAX_TAPS, MIN_LENT_BYTES = 8, 64, 16 * MIB
+MAX_LENDERS, MAX_OFFERED_TOPICS = 64, 256
 
 
 class Shards(Live):
@@ -49,6 +50,12 @@ class Selections(Shards):
         names, hosts = self.put_shards(16), [self.host(agent=True) for _ in range(4)]
         self.deal({host: names[4 * number:][:4] for number, host in enumerate(hosts)}, reads=16 * SHARD)
         self.deal({host: names[number::4] for number, host in enumerate(hosts)}, reads=0)
+
+    def test_shards_are_found_by_gossip(self):
+        self.tracker_flags = ("--gossip", first := f"127.0.0.1:{free_gossip_port()}")
+        self.sync(self.host(agent=True))
+        self.tracker_flags = ("--join", first)
+        self.deal({self.host(agent=True): ["d/1.bin"]}, reads=0)
 
     def test_a_frozen_peer_does_not_hide_the_others(self):
         frozen, holder = self.host(agent=True), self.host(agent=True)
@@ -162,6 +169,30 @@ class Syncs(Shards):
         holder.run("pin", PREFIX)
         rows = holder.run("list", "--json").json_lines()
         self.assertEqual(sorted((row["bytes"], row["pinned"]) for row in rows), [(SHARD, True), (self.total() - SHARD + OBJECT, True)])
+
+
+class Limits(Shards):
+    def test_the_newest_of_too_many_prefixes_is_offered(self):
+        holder, names = self.host(agent=True), [f"day={number}/" for number in range(MAX_OFFERED_TOPICS + 1)]
+        for name in names:
+            self.put(name + "part", os.urandom(SHARD))
+            holder.run("fetch", PREFIX + name, "--store-only")
+
+        def borrows():
+            host, before = self.host(), self.s3.sent
+            host.run("fetch", PREFIX + names[-1] + "part", "-o", host.got, *self.network_flags)
+            return self.s3.sent - before < PROBES
+
+        wait_until(borrows, "the holder has ranked its prefixes")
+
+    def test_a_version_that_is_spread_over_too_many_entries_is_stored_whole(self):
+        self.put("large", os.urandom(MIN_LENT_BYTES))
+        holder = self.host().start_agent(*self.network_flags, "--store-changes")
+        for night in range(MAX_LENDERS + 2):
+            self.put(f"night-{night}", os.urandom(SHARD))
+            holder.run("fetch", PREFIX, "-o", holder.got, "--update")
+        whole = [row["bytes"] for row in holder.run("list", "--json").json_lines() if row["bytes"] > MIN_LENT_BYTES]
+        self.assertEqual((len(whole), max(whole)), (2, self.total()))
 
 
 class Beside9568d6f(Versions, Shards):
