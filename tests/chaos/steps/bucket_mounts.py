@@ -12,7 +12,7 @@ from tests.chaos.steps.fetch import VIA
 from tests.chaos.steps.prefixes import WORKERS, Bucket, can_fetch
 from tests.chaos.steps.system_disks import own_agent
 from tests.chaos.verdict import BYTES, DEADLINE, LIVENESS, SILENT, check, eventually, require
-from tests.kit.harness import OK
+from tests.kit.harness import EXISTS, OK
 
 SIZES = {"a.bin": 2 * CHUNK + 10, "b.bin": CHUNK, "log": 100, "z/last.bin": CHUNK + 1}
 
@@ -26,6 +26,9 @@ def mounted(host, via, bucket, flags, ranks=1):
     try:
         for process in processes:
             eventually(lambda: process.code is not None or "is mounted at" in process.err)
+        if "--on-demand" not in flags:  # a rank that starts after the folder has appeared is refused
+            processes = [process for process in processes if process.code != EXISTS] or processes
+        for process in processes:
             check("is mounted at" in process.err, LIVENESS, "the mount of a bucket fails", process)
         yield point, processes
 

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import tarfile
+import threading
 import unittest
 import unittest.mock
 import zlib
@@ -38,11 +39,13 @@ class CountingS3(object_stores.S3):
         super().__init__({})
         self.requests = []  # the names of objects
         self.etags = {}
+        self.gate = threading.Lock()  # holds back all responses
         self.headers_of = lambda key: {"Server": "AmazonS3", "ETag": self.etags[key]}
 
     def respond(self, request):
-        if "list-type" not in request.query:
-            self.requests.append(request.decoded.rpartition("/")[2])
+        with self.gate:
+            if "list-type" not in request.query:
+                self.requests.append(request.decoded.rpartition("/")[2])
         super().respond(request)
 
 
@@ -303,7 +306,15 @@ class Sharing(Mounts):
     def test_ranks_get_one_mount(self):
         for agent, flags in ((True, ["--on-demand"]), (False, [])):
             host = self.caller(agent=agent)
-            ranks = list(map(wait_mounted, [host.start_mount(PREFIX, host.at, *flags) for _ in range(4)]))
+            with self.s3.gate:
+                ranks = [host.start_mount(PREFIX, host.at, *flags) for _ in range(4)]
+                wait_until(lambda: sum("waiting for another" in rank.error_text() for rank in ranks) == 3, "three ranks wait")
+            ranks = list(map(wait_mounted, ranks))
+            late = host.start_mount(PREFIX, host.at, *flags)
+            if flags:
+                self.assertEqual(wait_mounted(late).stop(), OK)
+            else:
+                self.assert_refused(late, (EXISTS, "already mounted"))
             joiners = [rank for rank in ranks if "by another process" in rank.error_text()]
             self.assertEqual(len(joiners), 3)
             self.assertEqual(joiners[0].stop(), OK)

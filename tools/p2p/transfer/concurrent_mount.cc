@@ -6,7 +6,6 @@
 #include "absl/strings/str_join.h"
 #include "mount/mount_point.h"
 #include "net/log.h"
-#include "origin/url.h"
 #include "tools/p2p/transfer/concurrent_fetch.h"
 
 namespace p2p::cli {
@@ -36,8 +35,8 @@ bool has_live_mount(const std::filesystem::path& folder) {
   return mount::look_at(folder) == mount::Standing::kMounted;
 }
 
-bool names_bucket(const engine::UrlSource* url) {
-  return url != nullptr && origin::scheme_traits(url->url).is_object_store;
+bool is_url_on_demand(const engine::Request& request) {
+  return request.url() != nullptr && request.demand == engine::Demand::kOnRead;
 }
 
 }  // namespace
@@ -46,7 +45,7 @@ MountTurn::MountTurn(const std::filesystem::path& folder, const Job& job,
                      const mount::MountOptions& how)
     : folder_(folder),
       timeout_(job.request.timeout),
-      may_join_(names_bucket(job.request.url()) || !has_live_mount(folder)),
+      may_join_(is_url_on_demand(job.request) || !has_live_mount(folder)),
       starting_(lock_place_of(folder), "", {}, ""),
       joinable_(lock_place_of(folder), key_of_mount(job.request, how), {}, "") {}
 

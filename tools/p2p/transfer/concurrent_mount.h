@@ -10,8 +10,8 @@
 
 namespace p2p::cli {
 
-// A bucket appears sooner than all ranks have started, so they may join it for this long. A later
-// command is refused, since it expects a new listing.
+// A bucket appears sooner than all ranks have started, so they may join one on demand for this
+// long. Other mounts cannot be joined once they have appeared, since scripts rely on that refusal.
 inline constexpr Duration kJoinTime = std::chrono::minutes(1);
 
 // Order of calls: take(); for the owner, then on_mounted(), and end_joining() after kJoinTime.

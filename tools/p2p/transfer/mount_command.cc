@@ -76,7 +76,7 @@ class MountRun {
   Result<engine::Engine*> own_engine(const engine::DiskReserve& min_free) {
     if (!cache_) {
       P2P_ASSIGN(const std::filesystem::path folder, cache_folder(options_.cache));
-      if (job_.agent) warn_of_own_cache(folder);
+      if (job_.agent || bypasses_agent_unasked()) warn_of_own_cache(folder);
       cache_.emplace(
           loop_, folder, job_.request.source, [this, min_free](engine::EngineConfig config) {
             config.limits.min_free = min_free;
@@ -84,6 +84,11 @@ class MountRun {
           });
     }
     return cache_->find_engine();
+  }
+
+  bool bypasses_agent_unasked() const {
+    const bool is_asked = !options_.cache.empty() || options_.agent.never;
+    return job_.request.url() != nullptr && !is_asked && agent_listens(options_.agent);
   }
 
   void warn_of_own_cache(const std::filesystem::path& folder) const {
