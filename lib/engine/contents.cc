@@ -291,6 +291,8 @@ Result<ContentId> Contents::find(const std::string& given) const {
       found.push_back(&record);
     else if (record.is_blob() && record.name.ends_with("/" + text))
       advice = "; a download is named by its URL, like " + record.name;
+    else if (record.is_blob() && record.name == text + kChangedFiles)
+      advice = absl::StrCat(", only the changed files of its updates; ", kHowToStoreWhole);
   }
   if (found.size() == 1) return found.front()->content;
   if (found.empty())

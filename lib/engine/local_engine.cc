@@ -23,6 +23,7 @@
 #include "engine/sync/url_resolver.h"
 #include "engine/transfer_queries.h"
 #include "net/log.h"
+#include "origin/url.h"
 
 namespace p2p::engine {
 namespace {
@@ -551,6 +552,13 @@ void LocalEngine::change_all(const std::string& content, OnChanged done,
 }
 
 void LocalEngine::set_pinned(const std::string& content, const PinChange& change, OnChanged done) {
+  // The entries with the unchanged objects may have been evicted.
+  const std::string url = origin::without_sas(content);
+  if (change.pinned && context_->stores_changes && find_all(url + kChangedFiles))
+    return refuse([done](const Status& why) { done(why.error()); },
+                  usage_error("the store has only the changes of some updates of ", url, "; ",
+                              kHowToStoreWhole));
+
   change_all(content, std::move(done),
              [&](const ContentId& id, OnDone then) { set_pinned(id, change, std::move(then)); });
 }

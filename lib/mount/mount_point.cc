@@ -131,7 +131,8 @@ Result<fs::path> make_ready(const fs::path& folder, bool& was_repaired) {
   const Standing standing = look_at(place);
   if (standing == Standing::kMounted)
     return exists_error(Cause::kInUse, "a content is already mounted at ", folder.string(),
-                        "; run `p2p umount` on it, or choose another folder");
+                        "; use that mount, choose another folder, or run `p2p umount` on it once "
+                        "no program needs it");
   was_repaired = standing == Standing::kDead;
   if (was_repaired) P2P_TRY(unmount_place(place, true));
   if (mkdir(place.c_str(), 0755) == 0) return place;

@@ -140,6 +140,10 @@ bool OpenObject::may_wait_for_space() {
   const Duration waited = now - *lacks_space_since_, timeout = mount_.consumer.request.timeout;
   if (timeout > Duration::zero() && waited > timeout + kObjectIdleTime) return false;
 
+  if (waited > kObjectIdleTime / 2 && !std::exchange(mount_.has_warned_of_space, true))
+    mount_.consumer.warn(
+        "the files that programs read at one time exceed the store, so reads wait and objects may "
+        "be downloaded repeatedly; raise --max-size, free disk space, or open fewer files");
   timer_.arm(now + std::clamp(waited, kFirstSpacePause, kLongestSpacePause));
   return true;
 }

@@ -46,6 +46,7 @@ class OpenObject {
     Consumer& consumer;
     const Submit submit;
     net::JobThreads answers{context.loop, 1};
+    bool has_warned_of_space = false;
 
     void fail(const std::shared_ptr<ObjectRead>& read, const Error& why) {
       answers.post([read, why] { read->answer(why); });

@@ -19,6 +19,8 @@ std::string display_name(const std::string& url);
 
 // Ends the name of a blob that has only the objects that a target lacks.
 inline constexpr char kChangedFiles[] = " (changed files)";
+inline constexpr char kHowToStoreWhole[] =
+    "to keep a whole version, fetch the URL with --store-only --pin";
 // The name of an entry without that, and without the patterns of a replica.
 std::string url_of_name(const std::string& name);
 

@@ -150,6 +150,18 @@ class Reads(Mounts):
             list(pool.map(work, range(8)))
         self.assertLessEqual(sum(entry["bytes"] for entry in host.listed().values()), MIB)
 
+    def test_a_store_that_is_too_small_for_the_open_files_is_reported(self):
+        names = ["first", "second"]
+        for name in names:
+            self.put(name, os.urandom(3 * SHARD))
+        host = self.mounted(self.caller("--max-size", "1MiB"))
+        self.s3.hold_at(0)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            reads = pool.map(lambda name: self.assert_reads(host, [name]), names)
+            host.mounting.wait_line(host.mounting.err, lambda line: "raise --max-size" in line)
+            self.s3.release()
+            list(reads)
+
     def test_reads_beyond_the_limit_of_open_objects_wait(self):
         names = [f"small/{number}" for number in range(MAX_OPEN_OBJECTS + 5)]
         for name in names:

@@ -8,7 +8,7 @@ import unittest
 from tests.e2e.object_stores.live_objects_test import Live
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES
 from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
-from tests.kit.harness import OK
+from tests.kit.harness import OK, USAGE
 from tests.kit.hosts import MIB
 from tests.kit.ports import free_port
 from tests.kit.waiting import wait_until
@@ -166,9 +166,11 @@ class Syncs(Shards):
         self.sync(holder, reads=SHARD)
         self.sync(self.host(), *self.network_flags, reads=0)
 
-        holder.run("pin", PREFIX)
+        self.assert_refused(holder.start("pin", PREFIX), (USAGE, "--store-only --pin"))
+        self.assert_reads(holder, PREFIX, "--store-only", "--pin", reads=0)
         rows = holder.run("list", "--json").json_lines()
-        self.assertEqual(sorted((row["bytes"], row["pinned"]) for row in rows), [(SHARD, True), (self.total() - SHARD + OBJECT, True)])
+        self.assertEqual(sorted((row["bytes"], row["pinned"]) for row in rows),
+                         [(SHARD, False), (self.total(), True), (self.total() - SHARD + OBJECT, False)])
 
 
 class Limits(Shards):
