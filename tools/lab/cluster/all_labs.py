@@ -1,5 +1,5 @@
 #!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
-"""Runs every lab but `guest`, `large` and `soak` at its smallest size, one after the other, and prints a table of the results.
+"""Runs every lab but `guest` and `large` at its smallest size, one after the other, and prints a table of the results.
 
 This shows that the labs and what they test still work; figures at these sizes mean little. Needs root.
 Exit code 0: all passed. 1: a lab failed. 77: none failed, but one could not run here.
@@ -32,6 +32,7 @@ LABS = {
     "fast": ["fast.py", "--mib=32", "--rounds=1"],
     "sync": ["sync.py", "agents", "histories", "--rounds=1", "--histories=5"],
     "replicas": ["replicas.py", "--hosts=5", "--mib=4", "--grace=2", "--rounds=1", "--contents=5", "--interval=2"],
+    "year": ["year.py", "--count=20", "--idle=1"],
     "follow": ["follow.py", "--hosts=4", "--kills=20"],
     "deploy": ["deploy.py", "--hosts=3"],
     "kubernetes": ["kube.py", "install", "public", "model", "uninstall"],

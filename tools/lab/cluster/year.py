@@ -1,0 +1,211 @@
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../../tests/env.sh" python3 -B "$0" "$@"'
+"""Runs a year of work as fast as it can, on two agents with a tracker and a cluster key. It measures after a tenth and at the end.
+
+  builds     CI imports 3,000 images, each with its own tag and layer and 20 common layers; both hosts keep all
+  releases   CI publishes 3,000 releases in which one file changes, and a host follows them
+  syncs      both hosts sync a prefix 365 times, in which one object is replaced, one added and one deleted
+
+A figure is that of the busier agent, of the follower, or of the tracker. An operation's time is a median, of one at a time.
+Only the first agent restarts, which ends when it responds. The other processes run all year.
+
+Needs root, and minio and s5cmd, which it installs from conda-forge if micromamba is there.
+Exit code 1: a command failed, a copy is wrong, or a target is missed. 77: the lab cannot run here.
+"""
+
+import argparse
+import os
+import pathlib
+import statistics
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.kit.saved_images import docker_files, layer, tar
+from tools.lab.cluster import network
+from tools.lab.cluster.comparison import Figures
+from tools.lab.cluster.s3 import BUILD, cpu_s, start_agents
+from tools.lab.cluster.s3_testbed import BUCKET, MIB, SERVER, TRACKER, Load, S3Testbed, find_tools, read_tree
+from tools.lab.cluster.testbed import Command, Failed, executable, positive, run_lab
+
+FOLLOWER = "follower"
+FILES, FILE_BYTES, COMMON_LAYERS, TIMED_OPERATIONS = 100, 20_000, 20, 9
+AGENT_FLAGS = ("--min-free=0", "--replica-space=100GiB", "--images=127.0.0.1:7949", "--registry=p2p.invalid")
+OPERATION, IDLE_CPU = "one more operation, s", "agent idle, % of a core"
+MAX_SLOWDOWN, MAX_IDLE_PERCENT = 1.5, 1
+
+
+class Work:
+    """One kind of operation, which is repeated all year."""
+
+    COUNT, AT_ONCE = 3000, 1
+
+    def __init__(self, bed: S3Testbed, binary: str) -> None:
+        self.bed, self.binary = bed, binary
+        self.flags = start_agents(bed, binary)
+
+    def run(self, host: str, *words: object) -> str:
+        return self.bed.output_of(Command(host, [self.binary, *words, *self.flags[host]]))
+
+    def prepare(self, number: int) -> None:
+        raise NotImplementedError
+
+    def operate(self, number: int) -> None:
+        raise NotImplementedError
+
+    def is_right(self) -> bool:
+        raise NotImplementedError
+
+    def step(self, number: int) -> float:
+        self.prepare(number)
+        began = time.monotonic()
+        self.operate(number)
+        return time.monotonic() - began
+
+
+class Builds(Work):
+    AT_ONCE = 8
+
+    def __init__(self, bed: S3Testbed, binary: str) -> None:
+        super().__init__(bed, binary)
+        self.common = [layer(100) for _ in range(COMMON_LAYERS)]
+        self.digests: dict[int, str] = {}
+
+    def prepare(self, number: int) -> None:
+        (self.bed.work / f"{number}.tar").write_bytes(tar(docker_files([*self.common, layer(100)])))
+
+    def operate(self, number: int) -> None:
+        archive = self.bed.work / f"{number}.tar"
+        self.digests[number] = self.run(self.bed.hosts[0], "images", "import", archive, "--as", f"p2p.invalid/app:{number}", "--copies=2").strip()
+        archive.unlink()
+
+    def is_right(self) -> bool:
+        return all(self.digests[number] in self.run(self.bed.hosts[1], "images", "fetch", f"p2p.invalid/app:{number}")
+                   for number in (0, max(self.digests)))
+
+
+class Releases(Work):
+    def __init__(self, bed: S3Testbed, binary: str) -> None:
+        super().__init__(bed, binary)
+        self.key, self.current = bed.work / "publisher.key", bed.work / "app/current"
+        bed.output_of(Command(SERVER, [binary, "keygen", "--publisher", "-o", self.key]))
+        bed.start(FOLLOWER, bed.hosts[1], binary, "follow", self.publish(), "--into", self.current.parent, *self.flags[bed.hosts[1]])
+
+    def publish(self) -> str:
+        return self.run(self.bed.hosts[0], "publish", "app", self.bed.sources, "--key", self.key).split()[0]
+
+    def prepare(self, number: int) -> None:
+        (self.bed.sources / "version").write_text(f"{number:09}")
+
+    def operate(self, number: int) -> None:
+        self.publish()
+        version = self.current / "version"
+        self.bed.wait_until(FOLLOWER, lambda: version.exists() and int(version.read_text()) == number, timeout_s=120, pause_s=0.005)
+
+    def is_right(self) -> bool:
+        return read_tree(self.current.resolve()) == read_tree(self.bed.sources)
+
+
+class Syncs(Work):
+    COUNT, PREFIX = 365, f"s3://{BUCKET}/data/"
+
+    def prepare(self, number: int) -> None:
+        """The prefix keeps its size, so that only its history grows."""
+        changes = {"latest": os.urandom(FILE_BYTES), f"night-{number}": os.urandom(FILE_BYTES), f"night-{number - 1}": None}
+        self.bed.change_objects(self.PREFIX, changes)
+        for name, data in changes.items():
+            (self.bed.sources / name).unlink(missing_ok=True)
+            if data:
+                (self.bed.sources / name).write_bytes(data)
+
+    def operate(self, number: int) -> None:
+        for host in self.bed.hosts:
+            self.run(host, "fetch", self.PREFIX, "-o", self.bed.copy_on(host), "--update", "--delete")
+
+    def is_right(self) -> bool:
+        return all(read_tree(self.bed.copy_on(host)) == read_tree(self.bed.sources) for host in self.bed.hosts)
+
+
+ROWS: dict[str, type[Work]] = {"builds": Builds, "releases": Releases, "syncs": Syncs}
+
+
+def idle_figures(bed: S3Testbed, seconds: float) -> Figures:
+    kinds = {"agent": bed.hosts, **{name: [name] for name in (TRACKER, FOLLOWER) if name in bed.processes}}
+    pids = {name: process.pid for name, process in bed.processes.items()}
+    time.sleep(seconds / 4)
+    cpu, traffic = {name: cpu_s(pid) for name, pid in pids.items()}, bed.network.counters()
+    time.sleep(seconds)
+
+    figures = {"host idle, kB/s": max(sum(bed.network.counters()[host]) - sum(traffic[host]) for host in bed.hosts) / seconds / 1000}
+    for kind, names in kinds.items():
+        figures[f"{kind} idle, % of a core"] = max(cpu_s(pids[name]) - cpu[name] for name in names) / seconds * 100
+        figures[f"{kind} memory, MiB"] = max(bed.memory_mib(name, "RssAnon") for name in names)
+        figures[f"{kind} descriptors"] = max(len(os.listdir(f"/proc/{pids[name]}/fd")) for name in names)
+    for kind, folders in (("store", map(bed.store_on, bed.hosts)), ("state", bed.folder.glob("state-*"))):
+        figures[f"{kind} on disk, MiB"] = max((int(network.run("du", "-sk", str(folder)).split()[0]) / 1024 for folder in folders), default=0)
+    return figures
+
+
+def restart_s(work: Work, host: str) -> float:
+    bed, process = work.bed, work.bed.processes[host]
+    assert isinstance(process.args, list)
+    began = time.monotonic()
+    process.terminate()
+    process.wait()
+    bed.start(host, host, *process.args)
+    bed.wait_until(host, lambda: bed.run_on(host, work.binary, "status", *work.flags[host]).returncode == 0, timeout_s=300)
+    return time.monotonic() - began
+
+
+def run_period(work: Work, numbers: range, idle_s: float) -> Figures:
+    with ThreadPoolExecutor(work.AT_ONCE) as pool:
+        list(pool.map(work.step, numbers[:-TIMED_OPERATIONS]))
+    figures = idle_figures(work.bed, idle_s)
+    figures[OPERATION] = statistics.median(map(work.step, numbers[-TIMED_OPERATIONS:]))
+
+    figures["restart, s"] = restart_s(work, work.bed.hosts[0])
+    work.bed.wait_until(TRACKER, lambda: work.run(work.bed.hosts[1], "hosts").count(" up ") == len(work.bed.hosts))
+    if not work.is_right():
+        raise Failed(f"a copy is wrong after {numbers.stop} operations")
+    return figures
+
+
+def run(options: argparse.Namespace) -> int:
+    tools, misses = find_tools(options.tools), []
+    load = Load(objects=FILES, mib=FILES * FILE_BYTES / MIB, hosts=2, flags=AGENT_FLAGS)
+    for row in options.rows or ROWS:
+        count = options.count or ROWS[row].COUNT
+        tenth = max(1, count // 10)
+        with S3Testbed(load, tools, options.folder, options.keep_logs / row if options.keep_logs else None) as bed:
+            bed.start_server()
+            with bed.trial():
+                work = ROWS[row](bed, options.binary)
+                early, late = (run_period(work, numbers, options.idle) for numbers in (range(tenth), range(tenth, max(count, 2))))
+
+        print(f"{row:<30}{tenth:>10}{count:>10}", *(f"  {key:<28}{early[key]:>10.2f}{late[key]:>10.2f}" for key in late), sep="\n", flush=True)
+        if late[OPERATION] > MAX_SLOWDOWN * early[OPERATION]:
+            misses.append(f"{row}: an operation takes {late[OPERATION] / early[OPERATION]:.1f} times as long")
+        if late[IDLE_CPU] >= MAX_IDLE_PERCENT:
+            misses.append(f"{row}: an idle agent takes {late[IDLE_CPU]:.1f} % of a core")
+
+    if misses and not options.count:
+        raise Failed("; ".join(misses))
+    return 0
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("rows", nargs="*", metavar="ROW", help="all by default")
+    parser.add_argument("--binary", type=executable, default=str(BUILD / "release/bin/p2p"))
+    parser.add_argument("--tools", type=pathlib.Path, default=BUILD / "s3-tools", metavar="FOLDER", help="conda environment with the programs")
+    parser.add_argument("--count", type=positive(int), help="operations in each row; the targets then do not apply")
+    parser.add_argument("--idle", type=positive(float), default=60, help="seconds of each idle period (default: %(default)s)")
+    parser.add_argument("--folder", default="/dev/shm", help="for sources, stores and copies (default: %(default)s)")
+    parser.add_argument("--keep-logs", type=pathlib.Path, metavar="FOLDER", help="keep the logs of each row in a subfolder")
+    options = parser.parse_intermixed_args()
+    if unknown := set(options.rows) - set(ROWS):
+        parser.error(f"there is no row {', '.join(sorted(unknown))}")
+    return run_lab("year", lambda: run(options))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
