@@ -301,12 +301,11 @@ engine::Routes Deployment::routes_for(const client::Job& job) {
 
 Status Deployment::on_fetched(const engine::FetchProgress& progress) {
   fetched_ = std::move(fetch_);
-  using enum Before;
-  const auto record =
-      [id = id_, damaged = damaged_, manifest = fetched_->manifest(),
-       before = options_.before.empty() ? kUnused : kPending](ReleasesFolder& folder) -> Status {
+  const auto record = [id = id_, damaged = damaged_, manifest = fetched_->manifest(),
+                       before = options_.before.empty() ? Before::kUnused : Before::kPending](
+                          ReleasesFolder& folder) -> Status {
     // Each retry of a hook leaves a folder.
-    if (!damaged.empty() && folder.before(id).value_or(kUnused) == kStarted)
+    if (!damaged.empty() && folder.before(id).value_or(Before::kUnused) == Before::kStarted)
       (void)remove_tree(damaged);
     // An earlier folder of this release may have left its records.
     const Status marked = folder.set_before(id, before);

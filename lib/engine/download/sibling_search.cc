@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <ranges>
 
 #include "base/transformed.h"
 #include "content/verified_chunks.h"
@@ -30,9 +29,11 @@ Duration slow_peer_time() {
   return kWaitsForAll ? node::kSurveyTimeout : std::chrono::milliseconds(150);
 }
 
-bool is_worth_borrowing(const Manifest& manifest, auto objects) {
+// The pairs have an object's number at this index.
+template <std::size_t Index>
+bool is_worth_borrowing(const Manifest& manifest, const auto& pairs) {
   std::uint64_t bytes = 0;
-  for (const std::size_t object : objects) bytes += manifest.entries[object].size_bytes;
+  for (const auto& each : pairs) bytes += manifest.entries[std::get<Index>(each)].size_bytes;
   return bytes >= kMinBorrowedBytes;
 }
 
@@ -125,7 +126,7 @@ void SiblingSearch::search(Time now) {
 
   const bool is_shared =
       context_.siblings->can_share() && entry_.record.psk == context_.network.public_psk();
-  if (is_shared && is_worth_borrowing(*entry_.manifest, std::views::values(objects)))
+  if (is_shared && is_worth_borrowing<1>(*entry_.manifest, objects))
     ask_peers(now);
   else
     phase_ = Phase::kReady;
@@ -265,7 +266,7 @@ std::vector<TableMatch> SiblingSearch::matches_for(const Wanted& wanted) const {
       // As in allow_sharing(): anyone can state the digest of a private file.
       const bool is_private = table.kind == BlobKind::kListing && !table.is_public;
       if (is_private && entry_.record.blob()->is_public) continue;
-      if (is_usable(table) && is_worth_borrowing(*entry_.manifest, std::views::keys(match.offsets)))
+      if (is_usable(table) && is_worth_borrowing<0>(*entry_.manifest, match.offsets))
         matches.push_back(std::move(match));
     }
 
