@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
+#include "content/import_registry.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {
@@ -14,6 +15,9 @@ namespace {
 
 constexpr const char* kServesAll = R"(capabilities = ["pull", "resolve"])";
 constexpr const char* kServesDigests = R"(capabilities = ["pull"])";
+// An empty list has "referrers" where that exists. The parser of containerd up to 2.1, which
+// earlier versions of Docker and nerdctl use for the same file, rejects the word itself.
+constexpr const char* kServesImports = "capabilities = [] # all, including referrers";
 // A table's name must be unique, so the mirror's second entry spells out the default path.
 constexpr const char* kFallbackSuffix = "/v2";
 
@@ -216,6 +220,20 @@ Status leave_tags_to_cache(RuntimeFiles& files, const fs::path& path, const std:
                      "http://" + setup.mirror + kFallbackSuffix);
 }
 
+// Docker 29.1 asks for the referrers of an attested image, and an import has no other host for
+// that.
+Status offer_referrers(RuntimeFiles& files, const fs::path& folder, RuntimeNotes& notes) {
+  P2P_ASSIGN(const TomlText toml, read_toml(files, folder / kHostsFile));
+  if (folder.filename() == kImportRegistry)
+    replace_capabilities(files, folder / kHostsFile, toml, kServesAll, kServesImports);
+  else  // all capabilities would draw the pushes to other registries
+    notes.lines.push_back(
+        "for attested imports with Docker 29.1 or later, add \"referrers\" to the mirror's "
+        "capabilities in " +
+        toml.shown());
+  return {};
+}
+
 // The folder "host_5000_" is that of "host:5000".
 std::string registry_of_folder(std::string name) {
   if (!name.ends_with('_')) return name;
@@ -350,6 +368,8 @@ Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
       P2P_TRY(add_to_hosts(files, folder, setup.mirror));
       for (const std::string& registry : registries)
         P2P_TRY(leave_tags_to_cache(files, folder / kHostsFile, registry, setup, notes));
+      if (roots[0] == kDockerHostsRoot && std::ranges::count(registries, kImportRegistry) > 0)
+        P2P_TRY(offer_referrers(files, folder, notes));
     } else {
       P2P_TRY(take_out_of_folder(files, folder));
       note_skipped(notes, absl::StrJoin(registries, ", "), restriction);
