@@ -1,6 +1,7 @@
 #include "images/import/saved_image.h"
 
 #include <algorithm>
+#include <array>
 #include <nlohmann/json.hpp>
 #include <set>
 
@@ -45,29 +46,55 @@ Error wrong_layer_count() {
   return corrupt_error("its manifest and its config list different numbers of layers");
 }
 
+enum class LayerCompression { kNone, kGzip, kZstd };
+
+struct SavedLayer {
+  SpooledFile file;
+  LayerCompression compression;
+};
+
+struct MediaTypes {
+  const char *manifest, *config;
+  std::array<const char*, 3> layers;  // by LayerCompression
+};
+constexpr MediaTypes kDockerTypes{
+    "docker.distribution.manifest.v2+json",
+    "docker.container.image.v1+json",
+    {"docker.image.rootfs.diff.tar", "docker.image.rootfs.diff.tar.gzip"}};
+constexpr MediaTypes kOciTypes{
+    "oci.image.manifest.v1+json",
+    "oci.image.config.v1+json",
+    {"oci.image.layer.v1.tar", "oci.image.layer.v1.tar+gzip", "oci.image.layer.v1.tar+zstd"}};
+
+std::string vendor_type(const std::string& type) { return "application/vnd." + type; }
+
 nlohmann::json descriptor_of(const SpooledFile& file, const std::string& type) {
-  return {{"mediaType", "application/vnd.docker." + type},
-          {"digest", digest_text(file.digest)},
-          {"size", file.bytes}};
+  return {
+      {"mediaType", vendor_type(type)}, {"digest", digest_text(file.digest)}, {"size", file.bytes}};
 }
 
-// Docker's own layers are uncompressed. Those of kaniko, crane and Jib have gzip.
-Result<nlohmann::json> describe_layer(const SpooledTar& tar, const Sha256& diff_id,
-                                      const nlohmann::json& path) {
+// A stream may begin with a skippable frame; see RFC 8878, section 3.1.
+bool is_zstd_magic(const std::string& start) {
+  return start == "\x28\xb5\x2f\xfd" ||
+         (start.ends_with("\x2a\x4d\x18") && (start[0] & 0xf0) == 0x50);
+}
+
+// Docker's own layers are uncompressed. Those of kaniko, crane and Jib have gzip or zstd.
+Result<SavedLayer> find_layer(const SpooledTar& tar, const Sha256& diff_id,
+                              const nlohmann::json& path) {
   if (const SpooledFile* const plain = tar.find(diff_id))
-    return {descriptor_of(*plain, "image.rootfs.diff.tar")};
+    return SavedLayer{*plain, LayerCompression::kNone};
   const SpooledFile* const file = path.is_string() ? tar.find(path.get<std::string>()) : nullptr;
   if (file == nullptr) return corrupt_error("it lacks the layer ", digest_text(diff_id));
 
-  constexpr std::string_view kGzipMagic = "\x1f\x8b";
-  P2P_ASSIGN(const std::string start, tar.text_of(*file, kGzipMagic.size()));
-  if (start != kGzipMagic)
-    return corrupt_error("the layer ", digest_text(diff_id), " does not match its digest");
-  return {descriptor_of(*file, "image.rootfs.diff.tar.gzip")};
+  P2P_ASSIGN(const std::string start, tar.text_of(*file, sizeof(std::uint32_t)));
+  if (start.starts_with("\x1f\x8b")) return SavedLayer{*file, LayerCompression::kGzip};
+  if (is_zstd_magic(start)) return SavedLayer{*file, LayerCompression::kZstd};
+  return corrupt_error("the layer ", digest_text(diff_id), " does not match its digest");
 }
 
 // `entry` is from manifest.json. The result has Docker's schema 2, since Podman ignores the
-// HEALTHCHECK in the config of an OCI manifest.
+// HEALTHCHECK in the config of an OCI manifest. But only OCI has a media type for zstd.
 Result<BlobInfo> add_docker_manifest(SpooledTar& tar, const nlohmann::json& entry) {
   const std::filesystem::path path = json_text(entry, "Config");
   const SpooledFile* const config = tar.find(path.string());
@@ -78,12 +105,20 @@ Result<BlobInfo> add_docker_manifest(SpooledTar& tar, const nlohmann::json& entr
   P2P_ASSIGN(const std::vector<Sha256> diff_ids, read_diff_ids(tar, *config));
   const nlohmann::json& paths = json_member(entry, "Layers");
   if ((paths.is_array() ? paths.size() : 0) != diff_ids.size()) return wrong_layer_count();
+  std::vector<SavedLayer> layers(diff_ids.size());
+  for (std::size_t i = 0; i < layers.size(); ++i)
+    P2P_SET(layers[i], find_layer(tar, diff_ids[i], paths[i]));
+
+  const bool has_zstd =
+      std::ranges::count(layers, LayerCompression::kZstd, &SavedLayer::compression) > 0;
+  const MediaTypes& types = has_zstd ? kOciTypes : kDockerTypes;
   nlohmann::json manifest = {{"schemaVersion", 2},
-                             {"mediaType", "application/vnd.docker.distribution.manifest.v2+json"},
-                             {"config", descriptor_of(*config, "container.image.v1+json")},
+                             {"mediaType", vendor_type(types.manifest)},
+                             {"config", descriptor_of(*config, types.config)},
                              {"layers", nlohmann::json::array()}};
-  for (std::size_t i = 0; i < diff_ids.size(); ++i)
-    P2P_SET(manifest["layers"][i], describe_layer(tar, diff_ids[i], paths[i]));
+  for (const auto& [file, compression] : layers)
+    manifest["layers"].push_back(
+        descriptor_of(file, types.layers.at(static_cast<std::size_t>(compression))));
   P2P_ASSIGN(const SpooledFile added, tar.add(SpooledTar::input_of(bytes_of(json_line(manifest)))));
   return BlobInfo{added.digest, added.bytes};
 }
