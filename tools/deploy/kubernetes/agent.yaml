@@ -132,6 +132,7 @@ spec:
           env:
             - {name: NODE_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: XDG_STATE_HOME, value: /var/lib/p2p/state}
+            - {name: TMPDIR, value: /var/lib/p2p} # for the archive of an import
             - {name: SSL_CERT_FILE, value: /config/ca.crt}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - name: no_proxy

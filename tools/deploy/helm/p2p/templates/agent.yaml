@@ -116,6 +116,9 @@ spec:
           env:
             - {name: NODE_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: XDG_STATE_HOME, value: /var/lib/p2p/state}
+            {{- if not (.Values.agent.extraEnv | toJson | contains "\"TMPDIR\"") }}
+            - {name: TMPDIR, value: /var/lib/p2p} # for the archive of an import
+            {{- end }}
             - {name: SSL_CERT_FILE, value: /config/ca.crt}
             {{- if $drains }}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
