@@ -9,6 +9,7 @@ add_library(p2p_os STATIC
   mounts.cc
   on_threads.cc
   private_file.cc
+  removal_guard.cc
   remove_tree.cc
   rooted.cc shared_memory.cc
   service_notify.cc

@@ -1,4 +1,4 @@
-// A private temporary folder that is removed with its owner.
+// A private temporary folder that is removed with its owner, also if the process is killed.
 #pragma once
 
 #include <filesystem>
@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/result.h"
+#include "os/removal_guard.h"
 
 namespace p2p {
 
@@ -28,6 +29,7 @@ class TemporaryFolder {
 
  private:
   std::filesystem::path place_, path_;
+  const RemovalGuard guard_{path_};
 };
 
 }  // namespace p2p
