@@ -19,6 +19,7 @@ target_link_libraries(p2p_replica_core PUBLIC p2p_content p2p_tracker)
 add_library(p2p_replica STATIC
   holder_service.cc
   import_steps.cc
+  import_summary.cc
   list_service.cc
   items.cc
   planner_links.cc

@@ -9,6 +9,7 @@
 #include "node/member_state.h"
 #include "node/node.h"
 #include "replica/holder_file.h"
+#include "replica/import_summary.h"
 #include "replica/ledger.h"
 #include "replica/status_json.h"
 
@@ -196,6 +197,7 @@ std::string PlannerService::page_json() const {
   hosts.resize(std::min(hosts.size(), kMaxShownHosts));
   json["agents"] = nlohmann::json::array();
   for (const HostRow& row : hosts) json["agents"].push_back(row_of(row));
+  json["imports"] = summarize_imports(planner_->ledger());
   return json_line(json);
 }
 

@@ -11,6 +11,7 @@ from tests.e2e.replicas.replicas_images_test import Registry
 from tests.e2e.support import browser
 from tests.kit.harness import OK, EndToEnd, Proxy
 from tests.kit.ports import free_port
+from tests.kit.saved_images import docker_files, layer, tar
 from tests.kit.waiting import DEADLINE
 
 # Where pictures of the page go, for a person to look at; none by default.
@@ -226,6 +227,24 @@ class PageTest(EndToEnd):
         for text, contents, hosts in (("APP3 team", ["r.test/team/app3:v1"], 0), ("rack-1", [], 2)):
             self.browser.run("filter.value = arguments[0]; filter.dispatchEvent(new Event('input'))", text)
             self.assertEqual((titles(), len(self.browser.run(CELLS, "hosts"))), (contents, hosts))
+        self.assert_no_trouble()
+
+    def test_imports_stand_under_their_tags_and_earlier_digests_are_folded(self):
+        flags = ("--tracker", self.tracker_with_page("--cluster-key", self.key), "--cluster-key", self.key)
+        agent = self.start("agent", "--store", "store", "--socket", "a", "--listen", "127.0.0.1:0", *flags, "--min-free=0", "--replica-space=9MiB")
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        app, digests = "p2p.invalid/app", []
+        for tag in ("main", "main", "main", "next"):
+            (self.folder / "app.tar").write_bytes(tar(docker_files([layer()])))
+            digests.append(self.run_p2p("images", "import", "app.tar", "--as", f"{app}:{tag}", "--copies=1", "--agent", "a").first_line())
+
+        self.open()
+        self.browser.wait_until("return document.body.innerText.includes('2 earlier digests')")
+        self.shot("imports-desktop")
+        for text, titles in ((app, [f"{app}:next", f"{app}:main", app]), ("main", [f"{app}:main"]), (digests[3], [f"{app}:next"]),
+                             (digests[0][7:19], [f"{app}@{digests[0]}"])):
+            self.browser.run("filter.value = arguments[0]; filter.dispatchEvent(new Event('input'))", text)
+            self.assertEqual([row[0].split()[0] for row in self.browser.run(CELLS, "swarms")], titles)
         self.assert_no_trouble()
 
     def open_canned(self, agents, short=(), endpoints=()):

@@ -251,15 +251,46 @@ function imageRow(name, blobs) {
 
 const urgencyOf = (row) => row.no_source ? 3 : row.slow ? 2 : Math.sign(row.fetching);
 
-function contentsOf({ swarms, others = [] }) {
+// Takes the blobs of imports out of `images`. An import has a row under its tags, also if the tracker has not sent its swarms.
+// The idle digests of a repository that no tag names share one row.
+function importRows(imports, images) {
+  const rows = [], earlier = new Map();
+  imports.forEach(({ name, tags, bytes, complete }, age) => {
+    const names = [name, ...tags], [repository, digest] = name.split('@');
+    const blobs = names.flatMap((each) => images.get(each) || []);
+    for (const each of names) images.delete(each);
+
+    const swarms = blobs.length ? imageRow(name, blobs) : { id: name, fetching: 0, completion: null, curve: [] };
+    const row = { ...swarms, name: tags.join(', ') || name, ids: [name, digest, digest.slice(7)], repository, age, complete,
+      note: `${bytesText(bytes)}, ${digest.slice(0, 19)}` };
+    if (tags.length || urgencyOf(row) || row.ids.slice(1).some(isTyped) || typedText() === name) rows.push(row);
+    else if (earlier.has(repository)) earlier.get(repository).push(row);
+    else earlier.set(repository, [row]);
+  });
+
+  for (const [repository, folded] of earlier) {
+    rows.push({ ...folded[0], name: repository, ids: [], age: imports.length, note: count(folded.length, 'earlier digest', 'earlier digests'),
+      complete: Math.min(...folded.map((row) => row.complete)) });
+  }
+  return rows;
+}
+
+// The imports of a repository stand together, the newest first.
+const byName = (a, b) => (a.repository || a.name).localeCompare(b.repository || b.name) || (a.age || 0) - (b.age || 0);
+
+function contentsOf({ swarms, others = [], replicas: { imports = [] } }) {
   const rows = [], images = new Map();
   for (const swarm of [...swarms, ...others.map((other) => ({ completion: other.fetching ? 0 : null, curve: [], ...other }))]) {
     const image = imageOf(swarm.name);
     if (image) images.set(image, [...images.get(image) || [], swarm]);
     else rows.push({ ...swarm, ids: [swarm.id] });
   }
+  // Withdrawn digests remain as swarms while agents cache them.
+  const requested = new Set(imports.map(({ name }) => name));
+  const cached = [...images].filter(([name]) => /^p2p\.invalid\/.*@/.test(name) && !requested.has(name));
+  rows.push(...importRows([...imports, ...cached.map(([name, blobs]) => ({ ...imageRow(name, blobs), tags: [] }))], images));
   for (const [name, blobs] of images) rows.push(imageRow(name, blobs));
-  return rows.sort((a, b) => urgencyOf(b) - urgencyOf(a) || b.fetching - a.fetching || !a.name - !b.name || a.name.localeCompare(b.name));
+  return rows.sort((a, b) => urgencyOf(b) - urgencyOf(a) || b.fetching - a.fetching || !a.name - !b.name || byName(a, b));
 }
 
 function summaryText(contents, { agents = [], agent_count: hosts, short_count: short }) {
@@ -295,7 +326,7 @@ function fillSwarmRow(row, swarm) {
   const [head, share, curve, peers, rate, limit] = row.children;
   const blobs = swarm.ids.length > 1 ? ` in ${swarm.ids.length} blobs` : '';
   setText(head.querySelector('a'), titleOf(swarm));
-  setText(head.querySelector('small'), swarm.chunks ? bytesText(swarm.bytes) + blobs : swarm.name ? '' : 'size unknown');
+  setText(head.querySelector('small'), swarm.note || (swarm.chunks ? bytesText(swarm.bytes) + blobs : swarm.name ? '' : 'size unknown'));
   share.querySelector('i').hidden = swarm.completion === null;
   if (swarm.completion === null) {
     setText(share.querySelector('span'), 'seeded');
@@ -325,9 +356,11 @@ function drawList(data) {
   drawContents(contents.filter((row) => matches(row.name, ...row.ids.filter(isTyped))), data.swarm_count - data.swarms.length - (data.others?.length || 0));
 }
 
+const typedText = () => element('filter').value.trim();
+
 // Short words occur in most ids by chance.
 function isTyped(id) {
-  const text = element('filter').value.trim();
+  const text = typedText();
   return text.length >= 4 && id.startsWith(text);
 }
 
