@@ -125,6 +125,7 @@ add_e2e_classes(guarantees/state_files Table Store Cluster Tracker Member Follow
 add_e2e_classes(guarantees/suspects Links Urls)
 add_e2e_classes(images/import Archives Tags Trust Beside2c84110 Beside9568d6f)
 add_e2e_classes(images/import_runtimes Runtimes)
+add_e2e_classes(images/import_recipes Recipes)
 add_e2e_classes(images/private_images Scope Outages Containerd PlainStorage Besidee5ca2ea Beside2c84110 Beside9568d6f)
 add_e2e_classes(images/stored_images References)
 add_e2e_classes(kubernetes/kubernetes Manifests Models Setup Drain Chart Controller Volumes Image)
