@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "base/id.h"
@@ -44,7 +45,19 @@ struct ImportedTag {
 };
 // An error has Cause::kNotFound only if the tag certainly does not exist.
 using OnImportedTag = std::function<void(const Result<ImportedTag>&)>;
-using ResolveImport = std::function<void(const std::string& name, const OnImportedTag& done)>;
+
+// All that the cluster keeps of one repository. A partial listing is an error.
+struct ImportedRepository {
+  std::set<std::string> tags;
+  std::set<Sha256> digests;  // of manifests, configs and layers
+};
+using OnImportedRepository = std::function<void(const Result<ImportedRepository>&)>;
+
+// Both take a name with its registry.
+struct ImportLookups {
+  std::function<void(const std::string& tag, const OnImportedTag& done)> resolve;
+  std::function<void(const std::string& repository, const OnImportedRepository& done)> list;
+};
 
 class Blobs {
  public:

@@ -15,11 +15,12 @@ struct RequestRow {
   // Only an imported image has these.
   std::string digest = {};
   std::int64_t imported = 0;
+  std::string renewal = {};  // of a tag that no present operator has signed: the command to run
   friend void json_fields(auto& f, RequestRow& r) {
     P2P_KEYS(kRequired, id, name, zone, state, reason, bytes, all, expires, wanted, complete,
              fetching, down);
     P2P_KEYS(kOptional, owner, content);
-    P2P_KEYS(kSparse, digest, imported);
+    P2P_KEYS(kSparse, digest, imported, renewal);
   }
 };
 
@@ -42,6 +43,16 @@ struct ReplicateResult : RequestRow {
     P2P_KEYS(kOptional, other_owners);
     P2P_KEYS(kSparse, replaced);
   }
+};
+
+// The events "withdrawn" and "done" of "replicate" with `keep`.
+struct PrunedDigest {
+  std::string name;
+  friend void json_fields(auto& f, PrunedDigest& r) { P2P_KEYS(kRequired, name); }
+};
+struct PruneResult {
+  std::uint64_t exempt = 0;  // untagged digests whose requests are not as an import left them
+  friend void json_fields(auto& f, PruneResult& r) { P2P_KEYS(kRequired, exempt); }
 };
 
 // The event "request" of "replicas" and "hosts".

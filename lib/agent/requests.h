@@ -220,6 +220,10 @@ struct ReplicateRequest {
   bool is_seed = false;
   std::string own_signer = {};  // takes its place if only this one is an operator
   bool has_cuts = false;        // the manifest of `link` has version 4
+  // For an import without `stored`: the imported tag or digest that has the items.
+  std::string source = {};
+  // If set, the op prunes the imported repository `name` instead; see replica/import_pruner.h.
+  std::optional<std::uint64_t> keep = std::nullopt;
 
   friend void json_fields(auto& f, ReplicateRequest& r) {
     bool all = r.copies == UINT32_MAX;
@@ -231,6 +235,7 @@ struct ReplicateRequest {
     f("operator", r.is_by_operator, Presence::kSparse);
     P2P_KEYS(kOptional, zone, purge, wait, trackers, bytes, name, text, image, resolved);
     P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed, own_signer, has_cuts);
+    P2P_KEYS(kSparse, source, keep);
   }
 };
 

@@ -32,6 +32,18 @@ Finding judge_short_request(const agent::RequestRow& request) {
       "see `p2p replicas` and `p2p hosts`");
 }
 
+Findings judge_tags(const std::vector<agent::ListedRequest>& requests) {
+  Findings findings;
+  for (const agent::RequestRow& request : requests)
+    if (!request.renewal.empty())
+      findings.push_back(
+          {"replicas", Level::kProblem, "unsigned_tag", request.name,
+           request.name + " cannot be pulled, since no present operator has signed it",
+           absl::StrCat("if ", request.digest, " is the right image, run `", request.renewal,
+                        "` as an operator")});
+  return findings;
+}
+
 Findings judge_planners(const std::vector<agent::ClusterSummary::Planner>& planners) {
   Findings findings;
   for (const auto& planner : planners)
@@ -64,6 +76,7 @@ Findings judge_replicas(const agent::ClusterListing& listing) {
         {"replicas", Level::kOk, "", "",
          "all copies of " + counted(requests.size(), "replica request") + " are complete"});
   append_some(findings, std::move(short_requests), "requests", "p2p replicas");
+  append_some(findings, judge_tags(requests), "tags", "p2p replicas");
   for (const agent::ListedAgent& host : hosts)
     if (host.state == "up" && host.space_bytes != 0 && !host.problem.empty())
       troubled_hosts.push_back({"replicas", Level::kWarning, "host_problem", host.name,

@@ -24,6 +24,7 @@ add_library(p2p_images STATIC
   source.cc
   store_scan.cc
   stored_images.cc
+  tag_page.cc
   tokens.cc
   upstream.cc
   waiting.cc

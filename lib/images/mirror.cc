@@ -9,8 +9,10 @@
 #include "absl/strings/str_cat.h"
 #include "agent/service_status.h"
 #include "base/json.h"
+#include "crypto/sha256.h"
 #include "engine/network.h"
 #include "images/route.h"
+#include "images/tag_page.h"
 #include "images/tokens.h"
 #include "net/log.h"
 #include "origin/url.h"
@@ -20,6 +22,8 @@ namespace {
 
 inline constexpr char kRegistryVersionHeader[] = "Docker-Distribution-Api-Version";
 inline constexpr char kRegistryVersion[] = "registry/2.0";
+constexpr char kReferrersType[] = "application/vnd.oci.image.index.v1+json";
+constexpr std::string_view kReferrersPath = "referrers/";
 constexpr Duration kRecheckTick = std::chrono::seconds(1);
 
 // `code`: an error code of the distribution specification.
@@ -107,17 +111,80 @@ class RegistryCall {
 
   void answer() {
     if (!registry_ && !is_import_) return refuse(not_listed(route_.name));
-    if (is_import_ && route_.kind == Route::Kind::kOther)
-      return send_registry_error(call_.reply, 404, "UNSUPPORTED",
-                                 "imported images have no lists here; see `p2p replicas`");
+    if (is_import_ && route_.kind == Route::Kind::kOther) return send_import_list();
     // Only a runtime's pull has another way to the registry.
     if (route_.kind == Route::Kind::kOther) return forward(Wait::kFull);
     auto refused = route_.kind == Route::Kind::kBlob ? send_blob() : send_manifest();
     if (!refused) return;
+    if (is_absent_import())
+      return refuse({Refusal::kAbsent, route_.name.to_string() +
+                                           " is not part of any imported image; check `p2p "
+                                           "replicas`, and that the archive had this platform"});
     refused->should_forward ? forward(wait_) : refuse(*std::move(refused));
   }
 
  private:
+  std::string full_repository() const {
+    return route_.name.registry + "/" + route_.name.repository;
+  }
+
+  // A failed search proves nothing, since the holders may be down. The planners know.
+  bool is_absent_import() const {
+    if (!is_import_ || !route_.name.digest || call_.stop.stop_requested()) return false;
+    const auto listed = parts_.waiting->list_imports(full_repository());
+    return listed && !listed->digests.contains(*route_.name.digest);
+  }
+
+  void send_import_list() {
+    if (route_.rest == "tags/list") return send_imported_tags();
+    if (route_.rest.starts_with(kReferrersPath))
+      return send_imported_referrers(route_.rest.substr(kReferrersPath.size()));
+    send_registry_error(call_.reply, 404, "UNSUPPORTED",
+                        "imported images have only tags and SHA-256 digests");
+  }
+
+  void send_imported_tags() {
+    const auto listed = parts_.waiting->list_imports(full_repository());
+    if (!listed)
+      return send_registry_error(call_.reply, 502, "UNAVAILABLE", listed.error().message);
+    if (listed->digests.empty())
+      return send_registry_error(call_.reply, 404, "NAME_UNKNOWN",
+                                 full_repository() + " has no imported images");
+    const auto page = tag_page(listed->tags, route_.query);
+    if (!page) return send_registry_error(call_.reply, 400, "UNSUPPORTED", page.error().message);
+
+    const std::string name = route_.has_ns ? route_.name.repository : full_repository();
+    http::HttpHeaders headers = {{kRegistryVersionHeader, kRegistryVersion}};
+    if (!page->next_query.empty())
+      headers.emplace_back("Link", absl::StrCat("</v2/", name, "/tags/list?", page->next_query,
+                                                route_.has_ns ? "&ns=" + route_.name.registry : "",
+                                                R"(>; rel="next")"));
+    call_.reply.send(200, "application/json",
+                     nlohmann::json{{"name", name}, {"tags", page->tags}}.dump(), headers);
+  }
+
+  // The referrers are the index that was imported under the specification's fallback tag, if any.
+  // The list is also empty while no planner responds, since an error would fail Docker's pull.
+  void send_imported_referrers(const std::string& subject) {
+    const auto digest = subject.starts_with("sha256:") ? parse_sha256(subject) : std::nullopt;
+    if (!digest)
+      return send_registry_error(call_.reply, 400, "DIGEST_INVALID", "not a SHA-256 digest");
+
+    ImageName name = route_.name;
+    name.tag = "sha256-" + digest->hex();
+    const auto outcome = source_.manifest(name, caller_, wait_);
+    const auto* const refused = std::get_if<Refused>(&outcome);
+    if (refused != nullptr && refused->reason == Refusal::kIncomplete) return refuse(*refused);
+
+    const auto* const found = std::get_if<FoundManifest>(&outcome);
+    call_.reply.send(200, kReferrersType,
+                     found != nullptr && found->manifest->is_index
+                         ? *found->text
+                         : absl::StrCat(R"({"schemaVersion":2,"mediaType":")", kReferrersType,
+                                        R"(","manifests":[]})"),
+                     {{kRegistryVersionHeader, kRegistryVersion}});
+  }
+
   std::optional<Refused> send_manifest() {
     auto outcome = source_.manifest(route_.name, caller_, wait_);
     if (auto* refused = std::get_if<Refused>(&outcome)) return std::move(*refused);
@@ -179,8 +246,8 @@ class RegistryCall {
       return falls_back_ ? send_registry_error(call_.reply, 404, "NAME_UNKNOWN", refused.why)
                          : send_registry_error(call_.reply, 403, "DENIED", refused.why);
     // 404 sends every runtime on to the registry. Other clients would believe it, and retry a 502.
-    const bool is_unknown_tag = is_import_ && refused.reason == Refusal::kAbsent;
-    if (!falls_back_ && !is_unknown_tag)
+    const bool is_absent = is_import_ && refused.reason == Refusal::kAbsent;
+    if (!falls_back_ && !is_absent)
       return send_registry_error(call_.reply, 502, "UNAVAILABLE", refused.why);
     send_registry_error(call_.reply, 404,
                         route_.kind == Route::Kind::kBlob ? "BLOB_UNKNOWN" : "MANIFEST_UNKNOWN",
@@ -241,7 +308,7 @@ void Mirror::recheck() {
 Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blobs,
                                               const std::shared_ptr<origin::Client>& client,
                                               MirrorConfig config) {
-  MirrorParts parts{client, std::make_shared<Waiting>(loop, blobs, config.resolve_import),
+  MirrorParts parts{client, std::make_shared<Waiting>(loop, blobs, config.imports),
                     config.serves_remembered_tags, config.limits};
   std::unique_ptr<Mirror> made(new Mirror(loop, std::move(parts), config));
   http::HttpLimits limits{.queues_connections = true,

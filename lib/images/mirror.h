@@ -38,7 +38,7 @@ struct MirrorConfig {
   // While an upstream is down, a tag or branch stands for what it did last.
   bool serves_remembered_tags = true;
   ForwardLimits limits = {};
-  agent::ResolveImport resolve_import = nullptr;  // called on the loop
+  agent::ImportLookups imports = {};  // called on the loop
 };
 
 class Mirror {

@@ -121,15 +121,24 @@ std::optional<agent::NameRecord> Waiting::look_up(const std::string& name, Time 
   return answer->wait(until, ended_.get_token()).value_or(std::nullopt);
 }
 
-Result<agent::ImportedTag> Waiting::resolve_import(const std::string& name) {
+template <typename T, typename Lookup>
+Result<T> Waiting::ask_planners(const Lookup& lookup, const std::string& name) {
   constexpr Duration kTimeout = std::chrono::seconds(30);  // above those of the resolver
-  if (!resolve_import_) return usage_error("only a mirror resolves the tag of an imported image");
-  const auto answer = std::make_shared<Answer<Result<agent::ImportedTag>>>();
-  post([this, answer, name] {
-    resolve_import_(name, [answer](const Result<agent::ImportedTag>& tag) { answer->give(tag); });
+  if (!lookup) return usage_error("only a mirror resolves the tag of an imported image");
+  const auto answer = std::make_shared<Answer<Result<T>>>();
+  post([lookup, answer, name] {
+    lookup(name, [answer](const Result<T>& result) { answer->give(result); });
   });
   return answer->wait(net::Loop::now() + kTimeout, ended_.get_token())
       .value_or(unreachable_error(Cause::kTimeout, "timed out resolving ", name));
+}
+
+Result<agent::ImportedTag> Waiting::resolve_import(const std::string& name) {
+  return ask_planners<agent::ImportedTag>(imports_.resolve, name);
+}
+
+Result<agent::ImportedRepository> Waiting::list_imports(const std::string& repository) {
+  return ask_planners<agent::ImportedRepository>(imports_.list, repository);
 }
 
 void Waiting::keep(engine::BlobSource blob, std::shared_ptr<const std::string> file) {

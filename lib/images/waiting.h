@@ -24,8 +24,8 @@ struct WantedBlob {
 class Waiting : public std::enable_shared_from_this<Waiting> {
  public:
   // On the loop's thread, as end() is. A shared_ptr must own it.
-  Waiting(net::Loop& loop, agent::Blobs& blobs, agent::ResolveImport resolve_import = nullptr)
-      : resolve_import_(std::move(resolve_import)), loop_(&loop), blobs_(&blobs) {}
+  Waiting(net::Loop& loop, agent::Blobs& blobs, agent::ImportLookups imports = {})
+      : imports_(std::move(imports)), loop_(&loop), blobs_(&blobs) {}
   // Neither the loop nor the blobs are used any more. Before they go, once.
   void end();
   std::stop_token ended() const { return ended_.get_token(); }
@@ -47,6 +47,7 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
   void remember(std::string name, agent::NameRecord record);
   std::optional<agent::NameRecord> look_up(const std::string& name, Time until);
   Result<agent::ImportedTag> resolve_import(const std::string& name);
+  Result<agent::ImportedRepository> list_imports(const std::string& repository);
 
   // On the loop's thread; not after end().
   void post(std::function<void()> task);
@@ -54,9 +55,11 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
  private:
   template <typename T>
   struct Answer;
+  template <typename T, typename Lookup>
+  Result<T> ask_planners(const Lookup& lookup, const std::string& name);
   void find_private(const WantedBlob& blob, const agent::Blobs::OnFound& done);
 
-  const agent::ResolveImport resolve_import_;
+  const agent::ImportLookups imports_;
   std::stop_source ended_;
   std::mutex mutex_;
   // Guarded by mutex_. Null after end().

@@ -25,6 +25,7 @@ bool ImportSteps::next(agent::ReplicateRequest& order, const Result<nlohmann::js
       order.key = order.name = by_tag_;
       order.owner.clear();
       order.wait = false;
+      if (!order.source.empty()) order.source = by_digest_;
       return true;
     case Phase::kTagging:
       if (last || may_have_set_tag(last.error())) return false;
@@ -32,6 +33,7 @@ bool ImportSteps::next(agent::ReplicateRequest& order, const Result<nlohmann::js
       refusal_ = last.error();
       order.key = order.name = by_digest_;
       order.copies = 0;
+      order.source.clear();
       return !copied_.get<agent::ReplicateResult>().was_requested;
     case Phase::kRefused:
       break;

@@ -18,10 +18,9 @@ nlohmann::json summarize_imports(const Ledger& ledger) {
   std::map<std::string, Image> images;
   for (const auto& [id, entry] : ledger.entries) {
     const Request& request = *entry.request;
-    const auto digest = imported_digest(request);
-    if (!digest || request.is_withdrawn()) continue;
+    if (!imported_digest(request) || request.is_withdrawn()) continue;
 
-    Image& image = images[std::string(repository_of(request)) + "@sha256:" + digest->hex()];
+    Image& image = images[digest_name_of(request)];
     if (is_import_tag(request)) image.tags.insert(request.name);
     image.bytes = request.bytes();
     image.complete = std::max<std::uint64_t>(image.complete, entry.complete);

@@ -22,6 +22,16 @@ std::string_view repository_of(const Request& request) {
   return std::string_view(request.name).substr(0, request.name.find_first_of(":@"));
 }
 
+std::string digest_name_of(const Request& request) {
+  return std::string(repository_of(request)) +
+         "@sha256:" + imported_digest(request).value_or(Sha256()).hex();
+}
+
+bool is_import_of(const Request& request, std::string_view repository) {
+  if (!is_import(request) || request.is_withdrawn()) return false;
+  return repository_of(request) == repository && request.id == request_id(request.name);
+}
+
 Status check_tag(const Request* request, const std::string& name, const Authority& authority) {
   const bool is_own = request != nullptr && request->id == request_id(name) &&
                       request->name == name && is_import(*request);
@@ -32,8 +42,8 @@ Status check_tag(const Request* request, const std::string& name, const Authorit
   // No other signer has this id, so only an operator is authorised.
   if (!authority.is_authorized(*request))
     return refused_error(Cause::kPermissionDenied, name,
-                         " is not signed by one of this agent's `operators`; import it again as "
-                         "an operator");
+                         " is not signed by one of this agent's `operators`; `p2p replicas` "
+                         "shows how to renew it");
   return {};
 }
 

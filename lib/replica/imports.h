@@ -13,9 +13,13 @@ namespace p2p::replica {
 bool is_import(const Request& request);
 // Returns the digest of the image, or nothing for any other request.
 std::optional<Sha256> imported_digest(const Request& request);
-// These two need a request for which is_import() holds.
+// Whether it is an active tag or digest of this repository, under the id of its name.
+bool is_import_of(const Request& request, std::string_view repository);
+// These three need a request for which is_import() holds.
 bool is_import_tag(const Request& request);
 std::string_view repository_of(const Request& request);
+// "REPOSITORY@sha256:DIGEST" of its items.
+std::string digest_name_of(const Request& request);
 
 // Checks that `request`, which may be null, sets the tag `name`. The cause is kNotFound if there
 // is no such tag, and the code kRefused if it lacks an operator's signature.

@@ -58,7 +58,7 @@ class ListSession : public agent::Session {
         continue;
       }
       const Listing::Row& row = listing.rows[next_row_];
-      agent::ListedRequest listed{row_of(row.tally)};
+      agent::ListedRequest listed{row_of(row.tally, listing.overview)};
       for (const Location& each : row.locations) listed.hosts.push_back(row_of(each));
       sent += row.locations.size();
       tell_(agent::event_of("request", listed));

@@ -33,6 +33,8 @@ class PlannerLinks {
   // Sends the client's messages now. Not from within `on_change`.
   void flush();
 
+  // All planners, including those that are down.
+  std::size_t size() const { return links_.size(); }
   // The planners that have responded in their present session.
   std::size_t connected() const;
   // Why none is connected. kRefused if waiting is of no use.

@@ -10,6 +10,7 @@
 #include "node/node.h"
 #include "replica/holder_file.h"
 #include "replica/import_summary.h"
+#include "replica/imports.h"
 #include "replica/ledger.h"
 #include "replica/status_json.h"
 
@@ -203,7 +204,14 @@ std::string PlannerService::page_json() const {
 
 void PlannerService::add_metrics(http::MetricsText& metrics) const {
   const Overview overview = planner_->overview();
-  const auto& short_ids = planner_->short_requests();
+  auto short_ids = planner_->short_requests();
+  // The first copies of a large import may take longer than the alerts wait.
+  std::erase_if(short_ids, [&](const RequestId& id) {
+    const Entry& entry = planner_->ledger().entries.at(id);
+    if (!entry.is_new || !is_import(*entry.request)) return false;
+    const Tally tally = explain_copies(planner_->ledger(), entry, net::Loop::now());
+    return tally.shortage == Shortage::kPending && tally.complete + tally.fetching >= tally.wanted;
+  });
   const auto unavailable = std::ranges::count_if(short_ids, [&](const RequestId& id) {
     return planner_->ledger().entries.at(id).complete == 0;
   });

@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "engine/network.h"
 #include "os/host_name.h"
+#include "replica/import_pruner.h"
 #include "replica/imports.h"
 #include "replica/items.h"
 #include "replica/planner.h"
@@ -71,7 +72,8 @@ Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder
                 .needs_all = !order.owner_key.empty(),
                 .sender = host_name(),
                 .is_by_operator = order.is_by_operator,
-                .is_seed = order.is_seed};
+                .is_seed = order.is_seed,
+                .source = order.source};
   if (const auto seed = Secret::parse(order.signer)) change.signer = Signer::from_seed(*seed);
   if (const auto seed = Secret::parse(order.own_signer))
     change.own_signer = Signer::from_seed(*seed);
@@ -81,11 +83,13 @@ Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder
       !order.stored.empty() && (!engine.config().is_daemon ||
                                 engine.report(request.items.front().content)->record.is_transient);
   // An import stands only with all its copies. Its tag follows them, and so needs no lease.
-  if (is_import(request) && !order.stored.empty())
-    change.needs_all = change.is_only_source = !is_import_tag(request);
+  const bool has_data = !order.stored.empty() || !order.source.empty();
+  change.is_import = is_import(request) && has_data && !request.is_withdrawn();
+  if (change.is_import) change.needs_all = change.is_only_source = !is_import_tag(request);
   // A planner would close the session on a request that it cannot decode.
   Request checked = request;
-  if (!change.text.empty() && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};
+  const bool gets_items = !change.text.empty() || !change.source.empty();
+  if (gets_items && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};
   P2P_TRY(Request::decode(checked.encode()));
   return change;
 }
@@ -193,10 +197,46 @@ class ReplicateSession : public agent::Session {
   bool has_ended_ = false;
 };
 
+class PruneSession : public agent::Session {
+ public:
+  PruneSession(node::Node& node, std::vector<HostPort> trackers, Change change, std::uint64_t keep,
+               agent::Tell tell)
+      : tell_(std::move(tell)),
+        pruner_(std::move(change), keep, net::Loop::now()),
+        links_(node, std::move(trackers), pruner_, [this] { on_change(); }) {}
+
+  Status on_message(const nlohmann::json& message) override {
+    if (!message.contains("interrupt")) return Session::on_message(message);
+    return interrupted_error("interrupted");
+  }
+
+ private:
+  void on_change() {
+    pruner_.advance(links_.size());
+    for (const std::string& name : pruner_.take_withdrawn())
+      tell_(agent::event_of("withdrawn", agent::PrunedDigest{name}));
+
+    const auto& outcome = pruner_.outcome();
+    if (!outcome || std::exchange(has_ended_, true)) return;
+    if (!*outcome) return tell_(outcome->error());
+    tell_(agent::event_of("done", agent::PruneResult{**outcome}));
+  }
+
+  const agent::Tell tell_;
+  ImportPruner pruner_;
+  PlannerLinks links_;
+  bool has_ended_ = false;
+};
+
 agent::Started start_change(engine::LocalEngine& engine, const ReplicateOrder& order,
                             const agent::Tell& tell) {
   P2P_ASSIGN(auto trackers,
              planning_trackers(engine, order.trackers, order.link.value_or(Link()).trackers));
+  if (order.keep) {
+    P2P_ASSIGN(Change change, change_of(engine, order));
+    return std::make_unique<PruneSession>(engine.network().node(), std::move(trackers),
+                                          std::move(change), *order.keep, tell);
+  }
   auto session = std::make_unique<ReplicateSession>(engine, std::move(trackers), order, tell);
   session->start();
   return session;

@@ -67,6 +67,10 @@ bool has_non_operator_id(const Request& request) {
   return content && request.id != request_id(*content);
 }
 
+bool is_active_tag(const Request& request) {
+  return is_import(request) && is_import_tag(request) && !request.is_withdrawn();
+}
+
 }  // namespace
 
 Requester::Requester(Change change, Time now)
@@ -82,16 +86,33 @@ std::optional<Message> Requester::poll(SessionId id) {
   if (outcome_) return std::nullopt;
   if (session.overridden < overrides_.size())
     return Submit{overrides_[session.overridden++], false, change_.sender};
+  const bool is_last_source = change_.is_only_source && change_.source.empty();
   if (std::exchange(session.owes_submit, false))
     return Submit{submitted_, change_.waits && !failure_, change_.sender,
-                  change_.is_only_source && submitted_->version == first_version_};
+                  is_last_source && submitted_->version == first_version_};
   if (session.is_queried || !std::exchange(session.owes_query, false)) return std::nullopt;
   session.is_queried = true;
   if (submitted_) return Query{Query::Kind::kById, submitted_->id};
-  const RequestId asked =
-      session.asks_for_operator ? request_id(*change_.request.content()) : change_.request.id;
-  return Query{change_.text.empty() ? Query::Kind::kById : Query::Kind::kByText, asked,
-               change_.text, Query::Extra::kOwners};
+  // A search for other owners walks all requests, and an import has none.
+  const auto extra = is_import(change_.request) ? Query::Extra::kNone : Query::Extra::kOwners;
+  if (!session.related.empty()) return Query{Query::Kind::kById, session.related.back(), "", extra};
+  return Query{change_.text.empty() ? Query::Kind::kById : Query::Kind::kByText, change_.request.id,
+               change_.text, extra};
+}
+
+std::optional<RequestId> Requester::next_related(const Session& session) const {
+  std::vector<RequestId> ids;
+  // An unknown id of another owner does not tell the planner the content, but the operator's does.
+  const bool is_unknown_id = session.incoming.empty() && change_.text.empty();
+  if (is_unknown_id && has_non_operator_id(change_.request))
+    ids.push_back(request_id(*change_.request.content()));
+  if (!change_.source.empty()) ids.push_back(request_id(change_.source));
+  for (const Tally& tally : session.incoming)
+    if (is_active_tag(*tally.request)) ids.push_back(request_id(digest_name_of(*tally.request)));
+
+  for (const RequestId& id : ids)
+    if (std::ranges::count(session.related, id) == 0) return id;
+  return std::nullopt;
 }
 
 void Requester::on_message(SessionId id, const Message& message, Time now) {
@@ -99,15 +120,16 @@ void Requester::on_message(SessionId id, const Message& message, Time now) {
   if (const auto* tally = std::get_if<Tally>(&message)) session.incoming.push_back(*tally);
   const auto* overview = std::get_if<Overview>(&message);
   if (overview == nullptr) return;
-  Answer answer{std::exchange(session.incoming, {}), *overview, now};
   session.is_queried = false;
+  if (const auto related = submitted_ ? std::nullopt : next_related(session)) {
+    session.related.push_back(*related);
+    session.owes_query = true;
+    return;
+  }
+
+  session.related.clear();
+  Answer answer{std::exchange(session.incoming, {}), *overview, now};
   if (std::exchange(session.is_outdated, false)) return;
-  // An unknown id of another owner does not tell the planner the content, but the operator's does.
-  const bool is_unknown_id = !submitted_ && answer.tallies.empty() && change_.text.empty();
-  session.asks_for_operator =
-      !session.asks_for_operator && is_unknown_id && has_non_operator_id(change_.request);
-  session.owes_query |= session.asks_for_operator;
-  if (session.asks_for_operator) return;
   session.answer = std::move(answer);
   decide(now);
 }
@@ -176,6 +198,7 @@ Status Requester::submit_first(const Overview& overview, Time now) {
     change_.signer = change_.own_signer;
   role_ = role_in(overview);
   P2P_ASSIGN(Request next, next_version(overview));
+  if (!change_.source.empty()) P2P_TRY(take_source(next, overview));
   const bool is_active = previous_ && !previous_->is_withdrawn();
   // A further tag of an imported digest must not take copies from the earlier ones.
   if (is_active && change_.needs_all && is_import(next) && !next.is_withdrawn())
@@ -187,15 +210,62 @@ Status Requester::submit_first(const Overview& overview, Time now) {
     if (change_.is_only_source && !is_active && may_lease) leased_at_ = now;
     next.expires = expiry(overview);
   }
+  if (is_active && change_.is_import && expires_earlier(next, *previous_))
+    next.expires = previous_->expires;
   P2P_TRY(check_rights(next));
   // A concurrent command may restore this request after it has failed.
   if (is_active && !next.is_withdrawn() && expires_earlier(next, *previous_))
     earlier_expiry_ = std::exchange(next.expires, previous_->expires);
   if (next.is_withdrawn()) override_others(replaced_);
   if (change_.request.purges) override_others(others_);
+
+  stamp_untagged_digest(next);
+  const bool is_exempt = is_active && !stamp_of(*previous_);
+  if (change_.is_import && !is_import_tag(next) && !is_exempt) expect_tag(overview);
   first_version_ = next.version;
   submit(std::move(next));
   return {};
+}
+
+RequestPtr Requester::newest_version(const RequestId& id) const {
+  const auto found = newest_versions();
+  return found.contains(id) ? found.at(id) : nullptr;
+}
+
+Status Requester::take_source(Request& request, const Overview& overview) const {
+  const RequestPtr source = newest_version(request_id(change_.source));
+  if (!source || source->is_withdrawn())
+    return usage_error(Cause::kNotFound, change_.source, " is no longer imported");
+  // A digest vouches for its image, but a tag needs a signature.
+  if (is_import_tag(*source))
+    P2P_TRY(check_tag(source.get(), change_.source, Authority(overview.operators)));
+
+  request.items = source->items;
+  if (!is_import_tag(request) && request.name != digest_name_of(request))
+    return exists_error(change_.source, " was changed concurrently by another command");
+  return {};
+}
+
+// The stamp is sent before the tag moves, so that no pruner sees the digest as untagged and old.
+// Its time is the tag's version, which rises even if a clock is set back.
+void Requester::stamp_untagged_digest(const Request& next) {
+  if (!previous_ || !is_active_tag(*previous_)) return;
+  if (!next.is_withdrawn() && imported_digest(next) == imported_digest(*previous_)) return;
+  const RequestPtr digest = newest_version(request_id(digest_name_of(*previous_)));
+  if (!digest || !stamp_of(*digest)) return;
+
+  Request stamped = *digest;
+  ++stamped.version;  // any concurrent change outranks it
+  set_stamp(stamped, {ImportStamp::Kind::kEnded, next.version});
+  overrides_.push_back(sealed(std::move(stamped), digest->base()));
+}
+
+// No command runs when a tag expires, so that time is recorded in advance.
+void Requester::expect_tag(const Overview& overview) {
+  const auto time =
+      std::chrono::ceil<std::chrono::milliseconds>(std::max(kLease, change_.lifetime));
+  stamp_ = {ImportStamp::Kind::kExpected,
+            overview.unix_ms + static_cast<std::uint64_t>(time.count())};
 }
 
 Requester::Role Requester::role_in(const Overview& overview) const {
@@ -205,7 +275,7 @@ Requester::Role Requester::role_in(const Overview& overview) const {
                                                                          : Role::kSigner;
 }
 
-Result<Request> Requester::next_version(const Overview& overview) {
+std::map<RequestId, RequestPtr> Requester::newest_versions() const {
   std::map<RequestId, RequestPtr> found;
   for (const auto& [id, session] : sessions_) {
     if (!session.answer) continue;
@@ -214,6 +284,11 @@ Result<Request> Requester::next_version(const Overview& overview) {
           !newest || tally.request->supersedes(*newest))
         newest = tally.request;
   }
+  return found;
+}
+
+Result<Request> Requester::next_version(const Overview& overview) {
+  const std::map<RequestId, RequestPtr> found = newest_versions();
   Request request = change_.request;
   RequestPtr data;
   if (!change_.text.empty()) {
@@ -330,11 +405,15 @@ bool Requester::update_lease(const Tally& tally, const Overview& overview, Time 
   Request next = *tally.request;
   ++next.version;
   next.expires = expiry(overview);
+  if (change_.is_import && *tally.request != *submitted_ && expires_earlier(next, *tally.request))
+    next.expires = tally.request->expires;
+  if (stamp_) expect_tag(overview);
   submit(std::move(next));
   return true;
 }
 
 void Requester::submit(Request request) {
+  if (stamp_ && !request.is_withdrawn()) set_stamp(request, *stamp_);
   submitted_ = sealed(std::move(request), base_);
   for (auto& [id, session] : sessions_) session.owes_submit = true;
   query_again();
@@ -344,6 +423,7 @@ void Requester::query_again() {
   for (auto& [id, session] : sessions_) {
     session.owes_query = true;
     session.is_outdated = session.is_queried;
+    session.incoming.clear();
     session.answer.reset();
   }
 }
@@ -375,7 +455,15 @@ void Requester::follow(const Answer& answer, Time now) {
                                             : " was changed concurrently by another command")));
   }
   progress_ = tally;
+  if (!stamp_of(*tally.request)) stamp_.reset();  // `replicate` has changed it meanwhile
   if (update_lease(tally, answer.overview, now)) return;
+  // Of concurrent imports, the longest expiry counts.
+  if (change_.is_import && !leased_at_ && expires_earlier(*tally.request, *submitted_)) {
+    Request next = *tally.request;
+    ++next.version;
+    next.expires = submitted_->expires;
+    return submit(std::move(next));
+  }
   if (submitted_->is_withdrawn()) {
     if (is_stored && tally.complete + tally.fetching == 0) finish(tally);
     if (tally.shortage == Shortage::kNoSpace)
@@ -415,6 +503,7 @@ void Requester::take_back(Error why, Time now) {
       why.reworded(why.message + ". The request may remain active; `p2p replicas` shows its state");
   deadline_ = now + kTakeBackTime;
   Request before = restores ? *previous_ : submitted_->withdrawn();
+  stamp_ = stamp_of(before);
   before.version = submitted_->version + 1;
   submit(std::move(before));
 }

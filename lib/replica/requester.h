@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "replica/authority.h"
+#include "replica/import_stamp.h"
 #include "replica/stream.h"
 
 namespace p2p::replica {
@@ -35,6 +36,8 @@ struct Change {
   bool is_seed = false;         // its user may not know that others have requested the data too
   std::optional<Signer> signer = std::nullopt;      // used if the cluster has operators
   std::optional<Signer> own_signer = std::nullopt;  // see agent::ReplicateRequest
+  bool is_import = false;   // it comes from `images import`, and so never shortens an expiry
+  std::string source = {};  // if set, the imported tag or digest that gives the items
 };
 
 // Makes, changes or withdraws one request, and follows its copies. It does no I/O.
@@ -85,13 +88,20 @@ class Requester : public Client {
   };
   struct Session {
     bool owes_submit = false, owes_query = true, is_queried = false;
-    bool is_outdated = false;        // the open query was sent before the last Submit
-    bool asks_for_operator = false;  // in place of its own request, which is unknown
-    std::size_t overridden = 0;      // of `overrides_`
+    bool is_outdated = false;  // the open query was sent before the last Submit
+    // Before the first Submit, an answer also has the related requests, each from its own query.
+    std::vector<RequestId> related = {};
+    std::size_t overridden = 0;  // of `overrides_`
     std::vector<Tally> incoming = {};
     std::optional<Answer> answer = std::nullopt;
   };
 
+  std::optional<RequestId> next_related(const Session& session) const;
+  std::map<RequestId, RequestPtr> newest_versions() const;
+  RequestPtr newest_version(const RequestId& id) const;
+  Status take_source(Request& request, const Overview& overview) const;
+  void stamp_untagged_digest(const Request& next);
+  void expect_tag(const Overview& overview);
   const Answer* best_answer(Time now) const;
   void decide(Time now);
   Status submit_first(const Overview& overview, Time now);
@@ -114,7 +124,8 @@ class Requester : public Client {
   RequestPtr previous_, submitted_;
   std::vector<RequestPtr> others_;
   std::vector<RequestPtr> replaced_;   // active requests of other signers with the same base
-  std::vector<RequestPtr> overrides_;  // withdrawals of those, or purges
+  std::vector<RequestPtr> overrides_;  // withdrawals of those, purges, or a stamped digest
+  std::optional<ImportStamp> stamp_;   // for each version that is submitted
   RequestId base_;
   Role role_ = Role::kUnrestricted;
   std::uint64_t first_version_ = 0;  // that was submitted

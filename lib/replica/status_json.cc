@@ -2,6 +2,8 @@
 
 #include <array>
 
+#include "absl/strings/str_cat.h"
+#include "replica/import_stamp.h"
 #include "replica/imports.h"
 
 namespace p2p::replica {
@@ -24,6 +26,7 @@ const char* copy_state_name(const Location& location) {
 agent::RequestRow row_of(const Tally& tally) {
   const Request& request = *tally.request;
   const auto digest = imported_digest(request);
+  const std::string owner = request.owner_text();
   return {.id = request.id.hex(),
           .name = request.name,
           .zone = request.zone,
@@ -36,10 +39,29 @@ agent::RequestRow row_of(const Tally& tally) {
           .complete = tally.complete,
           .fetching = tally.fetching,
           .down = tally.down,
-          .owner = request.owner_text(),
+          .owner = digest ? std::string(without_stamp(owner)) : owner,
           .content = request.content() ? request.content()->hex() : "",
           .digest = digest ? "sha256:" + digest->hex() : "",
           .imported = digest ? request.resolved : 0};
+}
+
+agent::RequestRow row_of(const Tally& tally, const Overview& overview) {
+  const Request& request = *tally.request;
+  agent::RequestRow row = row_of(tally);
+  if (overview.operators.empty() || !is_import(request) || !is_import_tag(request)) return row;
+  // Only a pull verifies the signature, since thousands of them would stall the agent.
+  if (request.seal && std::ranges::count(overview.operators, request.seal->signer) > 0) return row;
+
+  // `replicate` replaces the copies, zone and expiry, so the command repeats them. It has the id,
+  // since any host may have chosen the name, and the text is pasted into a shell.
+  constexpr std::size_t kIdDigits = 12;
+  const std::int64_t left = request.expires - static_cast<std::int64_t>(overview.unix_ms / 1000);
+  row.renewal = absl::StrCat("p2p replicate ", row.id.substr(0, kIdDigits), " --copies ",
+                             row.all ? "all" : std::to_string(request.copies));
+  if (!request.zone.empty()) absl::StrAppend(&row.renewal, " --zone ", request.zone);
+  if (request.expires != 0)
+    absl::StrAppend(&row.renewal, " --for ", std::max<std::int64_t>(left, 1), "s");
+  return row;
 }
 
 agent::ListedRequest::Holder row_of(const Location& location) {

@@ -7,11 +7,35 @@
 #include "replica/request_service.h"
 
 namespace p2p::replica {
+namespace {
+
+constexpr char kUnsettledText[] = "the agents have not reported to the tracker or member yet";
+
+agent::ImportedRepository repository_in(const Listing& listing, const std::string& name) {
+  agent::ImportedRepository repository;
+  for (const Listing::Row& row : listing.rows) {
+    const Request& request = *row.tally.request;
+    if (!is_import_of(request, name)) continue;
+    if (request.name.starts_with(name + ":"))
+      repository.tags.insert(request.name.substr(name.size() + 1));
+    for (const Item& item : request.items)
+      if (item.blob) repository.digests.insert(item.blob->digest);
+  }
+  return repository;
+}
+
+}  // namespace
 
 // Concurrent pulls of a tag share one.
 struct TagResolver::Lookup {
-  Lookup(const RequestId& id, Duration timeout)
-      : lister({Query::Kind::kById, id}), deadline(net::Loop::now() + timeout) {}
+  Lookup(Query query, Duration timeout)
+      : lister(std::move(query)), deadline(net::Loop::now() + timeout) {}
+
+  // Returns true once: when the listing is there, or no planner has responded in time.
+  bool ends_now() {
+    const bool is_unreachable = links->connected() == 0 && net::Loop::now() >= deadline;
+    return (lister.outcome() || is_unreachable) && !std::exchange(has_ended, true);
+  }
 
   Lister lister;
   const Time deadline;
@@ -37,11 +61,48 @@ void TagResolver::resolve(const std::string& name, const agent::OnImportedTag& d
   if (!lookup) {
     const RequestId id = request_id(name);
     lookup = std::make_unique<Lookup>(
-        id, newest_known(id) ? kKnownTagTimeout : ContactWatch::kFirstContactTimeout);
+        Query{Query::Kind::kById, id},
+        newest_known(id) ? kKnownTagTimeout : ContactWatch::kFirstContactTimeout);
     lookup->links.emplace(engine_.network().node(), *std::move(trackers), lookup->lister,
                           [this, name] { on_change(name); });
   }
   lookup->waiting.push_back(done);
+}
+
+void TagResolver::list(const std::string& repository, const agent::OnImportedRepository& done) {
+  queued_calls_.emplace(repository, done);
+  if (!listing_) start_listing();
+}
+
+void TagResolver::start_listing() {
+  served_calls_ = std::exchange(queued_calls_, {});
+  auto trackers = planning_trackers(engine_, {});
+  if (!trackers) {
+    for (const auto& [name, done] : std::exchange(served_calls_, {})) done(trackers.error());
+    return;
+  }
+
+  listing_ = std::make_unique<Lookup>(Query{Query::Kind::kPage}, kKnownTagTimeout);
+  listing_->links.emplace(engine_.network().node(), *std::move(trackers), listing_->lister,
+                          [this] { on_listing_change(); });
+}
+
+void TagResolver::on_listing_change() {
+  if (!listing_ || !listing_->ends_now()) return;
+
+  const auto& listing = listing_->lister.outcome();
+  for (const auto& [name, done] : std::exchange(served_calls_, {})) {
+    if (listing && listing->overview.is_settled)
+      done(repository_in(*listing, name));
+    else
+      done(listing ? unreachable_error(kUnsettledText) : listing_->links->problem());
+  }
+
+  // Posted, since the links must outlive their callback.
+  engine_.loop().post(lifetime_.guard([this] {
+    listing_.reset();
+    if (!queued_calls_.empty()) start_listing();
+  }));
 }
 
 RequestPtr TagResolver::newest_known(const RequestId& id) const {
@@ -68,14 +129,13 @@ std::map<std::string, Sha256> TagResolver::known_tags() const {
 void TagResolver::on_change(const std::string& name) {
   Lookup& lookup = *lookups_.at(name);
   const auto& listing = lookup.lister.outcome();
-  const bool is_unreachable = lookup.links->connected() == 0 && net::Loop::now() >= lookup.deadline;
-  if ((!listing && !is_unreachable) || std::exchange(lookup.has_ended, true)) return;
+  if (!lookup.ends_now()) return;
 
   std::optional<Error> outage;
   if (!listing)
     outage = unreachable_error(lookup.links->problem().message);
   else if (!listing->overview.is_settled && listing->rows.empty())
-    outage = unreachable_error("the agents have not reported to the tracker or member yet");
+    outage = unreachable_error(kUnsettledText);
   // Posted, since the links must outlive their callback.
   engine_.loop().post(lifetime_.guard([this, name, result = result_of(name, lookup, outage)] {
     const auto ended = lookups_.extract(name);

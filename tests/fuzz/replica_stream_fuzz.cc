@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "replica/holder.h"
+#include "replica/import_pruner.h"
 #include "replica/lister.h"
 #include "replica/planner.h"
 #include "replica/requester.h"
@@ -33,7 +34,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   Holder holder({.space = 1000}, {}, clock.now);
   Requester requester({.text = "app", .waits = true}, clock.now);
   Lister lister;
-  Client* const clients[] = {&holder, &requester, &lister};
+  ImportPruner pruner({{.name = "p2p.invalid/app"}}, 0, clock.now);
+  Client* const clients[] = {&holder, &requester, &lister, &pruner};
   for (Client* client : clients) client->on_connected(1, clock.now);
   SessionId session = 0;
   for (const Message& message : *messages) {
@@ -47,6 +49,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     for (const SessionId ready : planner.take_ready())
       while (const auto sent = planner.poll(ready)) P2P_CHECK(decode(encode(*sent)).has_value());
     for (Client* client : clients) deliver(*client, message, clock.now);
+    pruner.advance(1);
+    if (const auto* report = std::get_if<Report>(&message)) (void)stamp_of(*report->request);
     while (const auto action = holder.poll_action())
       if (std::holds_alternative<Save>(*action)) holder.on_saved({}, clock.now);
   }

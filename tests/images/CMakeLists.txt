@@ -11,6 +11,7 @@ p2p_test(images
   saved_image_test.cc
   scripted_registry.cc
   stored_images_test.cc
+  tag_page_test.cc
   ../http/client.cc
 )
 add_subdirectory(setup)

@@ -25,9 +25,27 @@ def check_pull(host, reference, layers):
     host.retry(attempt, True, "an imported image cannot be pulled")
 
 
+def roll_back(operator, worker, digest, layers, how):
+    """Only --keep may end a request, and only that of an untagged digest."""
+    def requests():
+        return {row["name"]: row["expires"] for row in map(json.loads, operator.succeed("replicas", "--json").out.splitlines())}
+
+    tag, source = "p2p.invalid/app:1", f"p2p.invalid/app@{digest}"
+    check(eventually(lambda: b"2 agents offer" in operator.run("replicas").out), LIVENESS, "agents do not report", source)
+    before = requests()
+    flags = {"rollback": (), "rollback-for": ("--for", "1s"), "rollback-keep": ("--keep", 0)}[how]
+    process = operator.run("images", "import", source, "--as", tag, *flags)
+    check(process.code == OK, LIVENESS, "an operator cannot roll an import back", process)
+    check(requests() == ({tag: 0, source: 0} if how == "rollback-keep" else before), KEPT, f"wrong requests after a {how}", process)
+
+    operator.succeed("gc")
+    check_pull(worker, "1", layers)
+    worker.retry(lambda timeout: b'["1"]' in (mirror_get(worker, "/v2/p2p.invalid/app/tags/list", timeout) or b""), True, "the tag is not listed")
+
+
 @step(0.3, second=("moves", "moves", "by-worker", "truncated", "too-many-copies"), event=("none", "restart", "amnesia", "holder-lost"),
-      pulled=YES_NO)
-def import_image(world, second, event, pulled):
+      pulled=YES_NO, then=("nothing", "rollback", "rollback-for", "rollback-keep"))
+def import_image(world, second, event, pulled, then):
     first, holder, worker = hosts = [world.new_host() for _ in range(3)]
     require(all(b"import" in host.run("images", "--help").out for host in hosts))
     tracker = configure(first, "tracker", listen=first.http)
@@ -67,6 +85,10 @@ def import_image(world, second, event, pulled):
         holder.succeed("gc")
         check_pull(worker, "1", new if second == "moves" else old)
         check_pull(worker, earlier.out.decode().strip(), old)
+        if then != "nothing" and all(b"--keep" in host.run("images", "import", "--help").out for host in hosts):
+            if event == "holder-lost":
+                agents[0].start()
+            roll_back(first, worker, earlier.out.decode().strip(), old, then)
     finally:
         for daemon in (tracker, *agents):
             daemon.stop(signal.SIGKILL)

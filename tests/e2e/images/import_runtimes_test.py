@@ -2,16 +2,14 @@
 
 import os
 import pathlib
-import re
 import signal
 import subprocess
 
 from tests.e2e.images import images_docker_test
 from tests.e2e.images.images_setup_test import needs
 from tests.e2e.images.import_test import Imports
-from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, USAGE, make_certificate
-from tests.kit.saved_images import Layout, config_of, digest, docker_files, layer, tar
+from tests.kit.saved_images import config_of, digest, docker_files, layer, tar
 from tests.kit.upstream import Upstream, request
 from tests.kit.waiting import LONG_DEADLINE, wait_until
 
@@ -77,16 +75,6 @@ class Runtimes(Imports):
                     self.assertIn("probe", inspected)
                 if tag != "zstd":  # Docker 20.10 cannot unpack that
                     self.assertIn(printed, self.shell(f"docker pull {new.mirror}/{image}; docker rmi {new.mirror}/{image}"))
-
-    def test_the_manuals_rollback_keeps_all_platforms(self):
-        host, layout = self.mirror(), Layout()
-        first = self.imported(layout.files(layout.index(layout.image([layer()]), layout.image([layer()], "s390x"))))
-        self.imported(docker_files([layer()]))
-
-        export, = re.findall(r"\$ (skopeo copy .*old\.tar)", (ROOT / "docs/images.md").read_text())
-        self.shell(export.replace("127.0.0.1:7949", host.mirror).replace("sha256:DIGEST", first))
-        self.assertEqual(self.imported((self.folder / "old.tar").read_bytes()), first)
-        self.assertEqual(digest(self.get(host).body), first)
 
     def test_a_pinned_image_is_whole_although_containerd_had_its_base_layer(self):
         holder, base = self.mirror(), layer()

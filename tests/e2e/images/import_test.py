@@ -222,7 +222,7 @@ class Trust(Imports):
 
         registry.is_private, registry.tokens = True, {"Bearer mine"}
         self.assertEqual(request(reader.mirror, f"/v2/r.test/app/blobs/{digest(secret)}", Authorization="Bearer mine").body, secret)
-        self.assertEqual(self.get(reader, f"blobs/{digest(secret)}").status, 502)
+        self.assertEqual(self.get(reader, f"blobs/{digest(secret)}").status, 404)
 
     def test_without_a_tracker_known_tags_resolve_and_others_are_not_absent(self):
         self.start_tracker()

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "absl/strings/str_join.h"
+#include "base/counted.h"
 #include "base/units.h"
 #include "engine/report.h"
 #include "images/import/blob_upload.h"
@@ -25,6 +26,7 @@ namespace {
 struct ImportOptions : NetworkOptions {
   std::string archive, name;
   CopiesOptions copies;
+  std::uint64_t keep = 0;
   bool json = false;
 };
 
@@ -60,16 +62,32 @@ Result<images::SpooledTar> spool_archive(const std::string& path) {
                               "; set TMPDIR to a folder on a larger disk");
 }
 
-Status replicate_import(const ImportOptions& options, const std::optional<client::Client>& agent,
-                        const images::ImageName& name, const images::SavedImage& image,
-                        const std::shared_ptr<const Fd>& spool) {
-  const Sha256& digest = image.blobs.front().digest;
-  replica::ReplicateOrder order = copies_order(options.copies);
-  order.key = order.name =
-      images::ImageName{name.registry, name.repository, "", digest}.to_string();
+// The first order of ImportSteps, without its data.
+replica::ReplicateOrder digest_order(const CopiesOptions& copies, const images::ImageName& name,
+                                     const std::string& digest) {
+  replica::ReplicateOrder order = copies_order(copies);
+  order.key = order.name = absl::StrCat(name.registry, "/", name.repository, "@", digest);
   order.owner = "tag " + name.tag;
   order.resolved = engine::wall_clock_seconds();
   order.wait = true;
+  return order;
+}
+
+OnReplicaEvent show_copying(CopiesProgress& progress, const replica::ImportSteps& steps,
+                            const images::ImageName& name) {
+  return [&](nlohmann::json event) {
+    event["name"] = name.to_string();
+    if (steps.is_copying()) progress.on_progress(event);
+  };
+}
+
+Result<nlohmann::json> replicate_import(const ImportOptions& options,
+                                        const std::optional<client::Client>& agent,
+                                        const images::ImageName& name,
+                                        const images::SavedImage& image,
+                                        const std::shared_ptr<const Fd>& spool,
+                                        CopiesProgress& progress) {
+  auto order = digest_order(options.copies, name, "sha256:" + image.blobs.front().digest.hex());
   agent::UploadRequest upload{order.name};
   for (const images::SpooledFile& blob : image.blobs) {
     upload.blobs.push_back({blob.digest, blob.offset, blob.bytes});
@@ -77,35 +95,19 @@ Status replicate_import(const ImportOptions& options, const std::optional<client
   }
 
   replica::ImportSteps steps(order.name, name.to_string());
-  CopiesProgress progress(options.json);
-  const auto on_event = [&](nlohmann::json event) {
-    event["name"] = name.to_string();
-    if (steps.is_copying()) progress.on_progress(event);
-  };
   const auto start_upload = [&](const ReadContext& context) {
     const std::shared_ptr call =
         images::upload_blobs(context.callee, upload, spool, context.on_read);
     return [call] { call->interrupt(); };
   };
-  P2P_ASSIGN(nlohmann::json done, steps.outcome(replicate_origin(
-                                      options, agent, order, TimeLimit(0), on_event, start_upload,
-                                      std::bind_front(&replica::ImportSteps::next, &steps))));
-
-  done["name"] = name.to_string();
-  progress.on_done(done);
-  if (!options.json) print("sha256:", digest.hex(), "\n");
-  return {};
+  return steps.outcome(replicate_origin(options, agent, order, TimeLimit(0),
+                                        show_copying(progress, steps, name), start_upload,
+                                        std::bind_front(&replica::ImportSteps::next, &steps)));
 }
 
-Result<int> import_image(const ImportOptions& given) {
-  ImportOptions options = given;
-  options.json |= origin_of("--json") == "--json";  // also as `p2p images --json import`
-  P2P_ASSIGN(const images::ImageName name, import_name(options.name));
-  if (options.copies.copies.empty() || options.copies.copies == "0")
-    return usage_error("--copies must be at least 1, or all: the replicas are the only copies");
-  P2P_ASSIGN(const auto agent, choose_agent(options));
-  P2P_TRY(check_can_replicate(options, agent, false, agent::UploadRequest::kOp));
-
+Result<nlohmann::json> import_archive(const ImportOptions& options,
+                                      const std::optional<client::Client>& agent,
+                                      const images::ImageName& name, CopiesProgress& progress) {
   auto tar = spool_archive(options.archive);
   const auto image = tar ? images::find_saved_image(*tar) : tar.error();
   const std::string failed =
@@ -118,7 +120,108 @@ Result<int> import_image(const ImportOptions& given) {
     net::log_info("the archive lacks these platforms of its index: ",
                   absl::StrJoin(image->absent_platforms, ", "));
 
-  P2P_TRY(replicate_import(options, agent, name, *image, tar->spool()));
+  return replicate_import(options, agent, name, *image, tar->spool(), progress);
+}
+
+// A digest whose own request has ended is still kept by any tag that names it.
+Result<agent::RequestRow> find_import(const ImportOptions& options,
+                                      const std::optional<client::Client>& agent) {
+  P2P_ASSIGN(images::ImageName source, images::parse_image_name(options.archive));
+  if (source.digest) source.tag.clear();
+  const std::string name = source.to_string();
+
+  P2P_ASSIGN(const auto listing, list_requests(options, agent));
+  for (const agent::RequestRow& row : listing.requests)
+    if (row.name == name && !row.digest.empty()) return row;
+  for (const agent::RequestRow& row : listing.requests)
+    if (images::digest_name_of_tag(row.name, row.digest) == name) return row;
+
+  if (!listing.cluster.settled)
+    return unreachable_error("cannot find ", name,
+                             ": the agents have not reported to the tracker or member yet");
+  return usage_error(Cause::kNotFound, name,
+                     " is neither a file nor an imported image; `p2p replicas` lists those");
+}
+
+Result<nlohmann::json> tag_import(const ImportOptions& options,
+                                  const std::optional<client::Client>& agent,
+                                  const images::ImageName& name, CopiesProgress& progress) {
+  P2P_ASSIGN(const agent::RequestRow source, find_import(options, agent));
+  CopiesOptions copies = options.copies;
+  if (copies.copies.empty()) copies.copies = source.all ? "all" : std::to_string(source.wanted);
+  auto order = digest_order(copies, name, source.digest);
+  order.source = source.name;
+  order.zone = source.zone;
+
+  replica::ImportSteps steps(order.name, name.to_string());
+  for (;;) {
+    const auto last = run_order(order, options, agent, show_copying(progress, steps, name));
+    if (!steps.next(order, last)) return steps.outcome(last);
+  }
+}
+
+// Adds its results to `done`. The tag has moved by now, so only Ctrl-C fails the command.
+Status prune_imports(const ImportOptions& options, const std::optional<client::Client>& agent,
+                     const images::ImageName& name, nlohmann::json& done) {
+  const replica::ReplicateOrder order{.name = name.registry + "/" + name.repository,
+                                      .keep = options.keep};
+  done["withdrawn"] = nlohmann::json::array();
+  const auto pruned = run_order(order, options, agent, [&](const nlohmann::json& event) {
+    const std::string digest = event.get<agent::PrunedDigest>().name;
+    net::log_info("withdrew ", digest);
+    done["withdrawn"].push_back(digest);
+  });
+
+  if (!pruned) {
+    if (pruned.error().code == ErrorCode::kInterrupted)
+      return pruned.error().prefixed(name.to_string() + " is imported, but --keep was ");
+    done["keep_problem"] = pruned.error().message;
+    net::log_warn("--keep has stopped after withdrawing ",
+                  counted(done["withdrawn"].size(), "digest"), ": ", pruned.error().message);
+  } else if (const std::uint64_t exempt = pruned->get<agent::PruneResult>().exempt; exempt > 0) {
+    net::log_info("--keep spares ", counted(exempt, "digest"),
+                  " that `replicate` has changed or p2p 0.6 has imported; `p2p replicate "
+                  "NAME@DIGEST --copies 0` withdraws one");
+  }
+  return {};
+}
+
+// --for and --keep end an image's only copies, so a configuration file must not set them.
+bool is_on_command_line(const std::string& flag) {
+  const std::string origin = origin_of(flag);
+  if (!origin.empty() && origin != flag)
+    net::log_warn("ignoring ", origin, ": ", flag, " counts only on the command line");
+  return origin == flag;
+}
+
+Result<int> import_image(const ImportOptions& given) {
+  ImportOptions options = given;
+  options.json |= origin_of("--json") == "--json";  // also as `p2p images --json import`
+  const bool prunes = is_on_command_line("--keep"), expires = is_on_command_line("--for");
+  if (!expires) options.copies.lifetime_seconds = 0;
+  const bool is_imported = options.archive.starts_with(absl::StrCat(kImportRegistry, "/")) &&
+                           access(options.archive.c_str(), F_OK) != 0;
+  P2P_ASSIGN(const images::ImageName name, import_name(options.name));
+  if ((options.copies.copies.empty() && !is_imported) || options.copies.copies == "0")
+    return usage_error("--copies must be at least 1, or all: the replicas are the only copies");
+
+  P2P_ASSIGN(const auto agent, choose_agent(options));
+  P2P_TRY(check_can_replicate(options, agent, false, agent::UploadRequest::kOp));
+  // An agent of version 0.6 would accept --for, but shorten an earlier expiry.
+  const bool needs_new_agent = prunes || expires || is_imported;
+  if (agent && needs_new_agent && !agent->understands(replica::ReplicateOrder{.source = "any"}))
+    return usage_error(Cause::kUnsupported,
+                       "the agent on this host runs an older version of p2p that does not support "
+                       "--for, --keep or an image as the source; restart it with this version");
+
+  CopiesProgress progress(options.json);
+  P2P_ASSIGN(nlohmann::json done,
+             (is_imported ? tag_import : import_archive)(options, agent, name, progress));
+  done["name"] = name.to_string();
+  if (!options.json) progress.on_done(done);
+
+  if (prunes) P2P_TRY(prune_imports(options, agent, name, done));
+  options.json ? progress.on_done(done) : print(done.get<agent::RequestRow>().digest, "\n");
   return kOk;
 }
 
@@ -129,17 +232,26 @@ void add_image_import(CommandSpec& images, Run& run) {
       add_command(images, run, "import", import_image,
                   "Keep a saved image as replicas, and serve it without a registry");
   add_option(*command, "FILE", options->archive,
-             "An archive of `docker save` or `podman save`, also compressed; - for stdin")
+             "An archive of `docker save` or `podman save`, also compressed; - for stdin; or an "
+             "imported tag or digest")
       ->required();
   add_option(*command, "--as IMAGE", options->name,
              "The name to pull it by, like p2p.invalid/app:1");
   add_copies_option(*command, options->copies,
-                    "Number of replicas, or all. They are the image's only copies");
+                    "Number of replicas, or all. They are the image's only copies. For an imported "
+                    "source, its own number by default");
+  add_option(*command, "--for", options->copies.lifetime_seconds,
+             "Let the tag and the digest expire after this time, like 7d, unless an earlier import "
+             "has asked for longer")
+      ->time(check_lifetime);
+  add_option(*command, "--keep N", options->keep,
+             "Afterwards, withdraw this repository's untagged digests beyond the newest N");
   add_operator_key_option(*command, *options);
   add_network_options(*command, *options, WithZone::kNo);
   add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");
   command->footer(
-      "Example:\n  docker save app:1 | p2p images import - --as p2p.invalid/app:1 --copies 3\n\n"
+      "Example:\n  docker save app:1 | p2p images import - --as p2p.invalid/app:1 --copies 3\n"
+      "  p2p images import p2p.invalid/app:1 --as p2p.invalid/app:prod --keep 10\n\n"
       "Prints the digest. Agents serve the image if their --registry lists p2p.invalid.");
 }
 

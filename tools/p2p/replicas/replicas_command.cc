@@ -77,7 +77,7 @@ std::vector<std::string> request_row(const ListedRequest& row, std::int64_t now)
           format_bytes(row.bytes),
           absl::StrCat(row.complete, " of ", row.wanted, row.all ? " (all)" : "",
                        row.zone.empty() ? "" : " in " + row.zone),
-          row.state,
+          row.renewal.empty() ? row.state : "unsigned",
           row.expires == 0 ? "never" : "in " + format_duration(left),
           row.owner,
           holders_text(row.hosts)};
@@ -92,6 +92,13 @@ void print_requests(const std::vector<ListedRequest>& requests,
   for (const ListedRequest& row : requests)
     if (!row.reason.empty())
       print(row.id.substr(0, kRequestIdDigits) + ": " + net::terminal_text(row.reason) + "\n");
+  for (const ListedRequest& row : requests)
+    if (!row.renewal.empty())
+      print(net::terminal_text(absl::StrCat(
+                row.name,
+                " cannot be pulled, since no present operator has signed it; renew it with `",
+                row.renewal, "`")),
+            "\n");
   print(cluster.hosts, cluster.hosts == 1 ? " agent offers " : " agents offer ",
         format_bytes(cluster.space_bytes), " of replica space; ", format_bytes(cluster.used_bytes),
         " in use\n");

@@ -292,7 +292,8 @@ Status AgentDaemon::start() {
   for (const char* op : agent::kQueryOps) control.serve(op, queries);
   P2P_ASSIGN(auto mirror, mirror_config(options_.images));
   if (mirror) {
-    mirror->resolve_import = std::bind_front(&replica::TagResolver::resolve, &replicas_->tags());
+    mirror->imports = {std::bind_front(&replica::TagResolver::resolve, &replicas_->tags()),
+                       std::bind_front(&replica::TagResolver::list, &replicas_->tags())};
     P2P_ASSIGN(mirror_, images::MirrorService::start(loop_, *engine_, *images_, control,
                                                      *std::move(mirror)));
     net::log_info("registry mirror at http://" + mirror_->local().to_string() +

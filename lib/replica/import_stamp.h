@@ -1,0 +1,31 @@
+// ImportStamp: records in the request of an imported digest until when a tag has named it.
+//
+// It is a suffix of `owner`, as in "tag 1 [until 1767225600000 v1767139200001]", because version
+// 0.6 stores and forwards that text, but drops new fields. A stamp is valid for one version of its
+// request. So `replicate` of any release voids it, which exempts the digest from --keep.
+#pragma once
+
+#include <optional>
+#include <string_view>
+
+#include "replica/request.h"
+
+namespace p2p::replica {
+
+struct ImportStamp {
+  enum class Kind {
+    kExpected,  // an import sets a tag, which should last at least until then
+    kEnded,     // a tag was moved away or deleted then
+  };
+  Kind kind = Kind::kExpected;
+  std::uint64_t unix_ms = 0;  // by a planner's clock
+  bool operator==(const ImportStamp&) const = default;
+};
+
+// Nothing if the stamp is missing, malformed or void.
+std::optional<ImportStamp> stamp_of(const Request& request);
+// The request must have its final version.
+void set_stamp(Request& request, const ImportStamp& stamp);
+std::string_view without_stamp(std::string_view owner);
+
+}  // namespace p2p::replica
