@@ -10,7 +10,7 @@
 #include "base/json.h"
 #include "base/redact.h"
 #include "net/jobs.h"
-#include "net/line_client.h"
+#include "net/sockets/line_client.h"
 #include "os/descriptor_passing.h"
 
 namespace p2p::agent {
@@ -100,6 +100,8 @@ Status Control::start(net::LineClientId id, const Service& service, const nlohma
   auto [session, status] = service(
       request,
       lifetime_.guard([this, id](Result<nlohmann::json> event) { send(id, std::move(event)); }));
+  if (auto* const paced = dynamic_cast<PacedSession*>(session.get()))
+    paced->is_client_behind = [this, id] { return server_->has_unsent(id); };
   sessions_[id] = session ? std::move(session) : std::make_unique<Session>();
   return status;
 }

@@ -5,6 +5,9 @@
 
 namespace p2p::agent {
 
+// The limits of replica/ on requests: in a cluster, and on a host up to version 0.6.
+inline constexpr std::uint64_t kMaxClusterRequests = 20'000, kLegacyHostReplicas = 800;
+
 struct RequestRow {
   std::string id, name, zone, state, reason;
   std::uint64_t bytes = 0;
@@ -76,10 +79,11 @@ struct ListedAgent {
   std::uint64_t last_seen_seconds = 0, space_bytes = 0, used_bytes = 0, replicas = 0;
   std::optional<std::uint64_t> free_bytes = {};
   bool enforces_operators = false;
+  std::uint64_t max_replicas = kLegacyHostReplicas;
   friend void json_fields(auto& f, ListedAgent& r) {
     P2P_KEYS(kRequired, name, address, zone, version, state, problem, last_seen_seconds,
              space_bytes, used_bytes, replicas, free_bytes);
-    P2P_KEYS(kOptional, enforces_operators);
+    P2P_KEYS(kOptional, enforces_operators, max_replicas);
   }
 };
 

@@ -22,6 +22,11 @@ class Session {
   }
 };
 
+// A session with a long response. It must wait for a slow client, which would otherwise be cut off.
+struct PacedSession : Session {
+  std::function<bool()> is_client_behind = [] { return false; };
+};
+
 // A session that only keeps `work` alive.
 inline std::unique_ptr<Session> session_of(std::shared_ptr<void> work) {
   struct Owner : Session {

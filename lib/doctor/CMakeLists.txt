@@ -6,6 +6,7 @@ add_library(p2p_doctor STATIC
   host_verdicts.cc
   network_probes.cc
   network_verdicts.cc
+  limit_verdicts.cc
   replica_verdicts.cc
   rollout_verdicts.cc
 )

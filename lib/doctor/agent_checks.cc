@@ -11,6 +11,7 @@
 #include "client/call.h"
 #include "doctor/fetch_verdicts.h"
 #include "doctor/host_probes.h"
+#include "doctor/limit_verdicts.h"
 #include "doctor/network_probes.h"
 #include "engine/network.h"
 
@@ -203,15 +204,22 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
 Findings judge_contents(const LocalEngine& engine) {
   using Kind = engine::Problem::Kind;
   Findings findings;
+  std::size_t kept_blobs = 0, kept_contents = 0;
   for (const engine::ContentReport& entry : engine.report()) {
+    const engine::EntryRecord& record = entry.record;
+    if (entry.is_replica || record.is_pinned() || record.is_seeded())
+      ++(record.is_blob() ? kept_blobs : kept_contents);
+
+    if (findings.size() == kMaxShownContents) continue;
     if (entry.problem_kind == Kind::kNone || entry.problem_kind == Kind::kNotFetched) continue;
     std::string cause(problem_name(entry.problem_kind));
     std::ranges::replace(cause, '-', '_');
     findings.push_back({"store", Level::kWarning, cause, entry.record.title(),
                         entry.record.title() + ": " + entry.problem,
                         "fetch or seed it again when that is repaired, or `p2p rm` it"});
-    if (findings.size() == kMaxShownContents) break;
   }
+  append(findings, judge_entry_limit(kept_blobs, engine::kMaxBlobs, "image blobs"));
+  append(findings, judge_entry_limit(kept_contents, engine::kMaxContents, "contents"));
   return findings;
 }
 

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
+#include "doctor/limit_verdicts.h"
 
 namespace p2p::doctor {
 namespace {
@@ -83,6 +84,7 @@ Findings judge_replicas(const agent::ClusterListing& listing) {
                                 absl::StrCat(host.name, " (", host.address, "): ", host.problem),
                                 "run `p2p doctor` on that host"});
   append_some(findings, std::move(troubled_hosts), "hosts", "p2p hosts");
+  append_some(findings, judge_replica_limits(listing), "hosts", "p2p hosts");
   return findings;
 }
 

@@ -55,6 +55,7 @@ struct Context {
   std::shared_ptr<OriginHost> origin_host = nullptr;
   // The owners for which the cluster keeps a content on this host; see LocalEngine::keep().
   std::multimap<ContentId, std::string> replicas = {};
+  std::function<void(const ContentId&)> on_replica_changed = [](const ContentId&) {};
   Siblings* siblings = nullptr;
   CheckNotes* check_notes = nullptr;
   std::map<ContentId, std::weak_ptr<SwarmTap>> taps = {};  // an open one may host that swarm

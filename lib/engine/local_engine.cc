@@ -619,9 +619,18 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
 }
 
 std::shared_ptr<void> LocalEngine::keep(const ContentId& id, const std::string& owner) {
-  return {this, [this, kept = context_->replicas.emplace(id, owner)](void*) {
-            context_->replicas.erase(kept);
-          }};
+  const auto release = [this, id, kept = context_->replicas.emplace(id, owner)](void*) {
+    context_->replicas.erase(kept);
+    // A blob's idle time starts now, since its replica may have had no handle.
+    Transfer* const transfer = stopping() ? nullptr : contents_->get(id);
+    if (transfer != nullptr && transfer->entry().record.is_blob() && !transfer->is_replica())
+      transfer->edit().touch(context_->store_time());
+  };
+  return {this, release};
+}
+
+void LocalEngine::watch_replicas(std::function<void(const ContentId&)> watcher) {
+  context_->on_replica_changed = std::move(watcher);
 }
 
 std::vector<std::string> LocalEngine::owners(const ContentId& id) const {

@@ -80,6 +80,9 @@ class LocalEngine : public Engine {
   // Marks the content as a replica while the result exists, which must not outlive the engine. Its
   // data then stays, also where a handle would fail.
   std::shared_ptr<void> keep(const ContentId& id, const std::string& owner);
+  // `watcher` gets each marked content that may no longer be intact. It runs in the middle of that
+  // change, so it must examine the content later.
+  void watch_replicas(std::function<void(const ContentId&)> watcher);
   // Evicts the content now, or else once it is neither pinned nor in use, unless it is requested
   // again before. Replicas and seeded paths stay. Returns what keeps it, for people.
   std::vector<std::string> purge(const ContentId& id);

@@ -851,6 +851,7 @@ void Transfer::host() {
 
 // Ends the current step. Consumers notice nothing, and their reads wait.
 void Transfer::unhost() {
+  if (is_replica()) context_.on_replica_changed(entry_.record.content);
   stage_.begin(Step::kIdle);
   stop_check_.request_stop();
   consumers_.fail({}, [](const Consumer& each) { return each.pending_failure.has_value(); });
@@ -876,6 +877,7 @@ void Transfer::fail(Problem problem, const Error& why) {
 }
 
 void Transfer::fail_and_serve_on(Problem problem, const Error& why) {
+  if (is_replica()) context_.on_replica_changed(entry_.record.content);
   stage_.begin(Step::kServing);
   edit_.set_problem(std::move(problem));
   consumers_.fail_reads(why);

@@ -295,6 +295,11 @@ Fd LineServer::take(LineClientId id) {
   return taken;
 }
 
+bool LineServer::has_unsent(LineClientId id) const {
+  const auto found = state_->clients.find(id);
+  return found != state_->clients.end() && found->second->writes > 0;
+}
+
 void LineServer::close(LineClientId id) {
   const auto found = state_->clients.find(id);
   if (found == state_->clients.end()) return;

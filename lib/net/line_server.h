@@ -62,6 +62,8 @@ class LineServer {
 
   // Sends it and an end of line. Nothing, where the client is gone.
   void send(LineClientId client, std::string_view line);
+  // Whether lines wait here because the client has not read earlier ones.
+  bool has_unsent(LineClientId client) const;
   // After what was sent.
   void close(LineClientId client);
   // Hands the connection over as a blocking socket; on_closed is called for it. The client must not

@@ -24,6 +24,7 @@ add_library(p2p_replica STATIC
   import_summary.cc
   list_service.cc
   items.cc
+  kept_items.cc
   planner_links.cc
   planner_service.cc
   request_service.cc

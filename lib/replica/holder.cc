@@ -1,7 +1,6 @@
 #include "replica/holder.h"
 
 #include <algorithm>
-#include <tuple>
 #include <utility>
 
 #include "base/take_front.h"
@@ -34,7 +33,8 @@ Holder::Holder(Hello hello, const HolderState& stored, Time now, HostClock clock
       withdrawals_.emplace(request.version, request.id);
     } else if (each.is_held) {
       set_state(slot, CopyState::kFetching);
-      slot.is_started = slot.has_data = true;
+      set_started(slot, true);
+      slot.has_data = true;
       actions_.emplace_back(StartCopy{each.request});
     }
   }
@@ -185,9 +185,8 @@ std::optional<Handover> Holder::handover() const {
 void Holder::watch_expiry(Slot& slot, std::optional<std::int64_t> at_uptime) {
   const Request& request = *slot.request;
   slot.has_expired = false;
-  expiring_.erase(request.id);
+  expiring_.erase({slot.expires_at_uptime, request.id});
   if (request.expires == 0) return;
-  expiring_.insert(request.id);
   std::int64_t lag = 0;
   for (const auto& [id, session] : sessions_) lag = std::max(lag, session.clock_lag);
   std::int64_t left = request.expires - (clock_.unix_time - lag);
@@ -196,14 +195,15 @@ void Holder::watch_expiry(Slot& slot, std::optional<std::int64_t> at_uptime) {
       life > 0)
     left = std::min(left, life);
   slot.expires_at_uptime = at_uptime.value_or(clock_.uptime + left);
+  expiring_.emplace(slot.expires_at_uptime, request.id);
 }
 
 void Holder::set_clock(HostClock clock) {
   clock_ = clock;
-  for (const RequestId& id : expiring_) {
+  for (const auto& [at_uptime, id] : expiring_) {
+    if (clock.uptime < at_uptime) break;
     Slot& slot = slots_.at(id);
-    const bool has_expired =
-        clock.unix_time >= slot.request->expires && clock.uptime >= slot.expires_at_uptime;
+    const bool has_expired = clock.unix_time >= slot.request->expires;
     if (std::exchange(slot.has_expired, has_expired) != has_expired) report(id);
   }
 }
@@ -235,17 +235,21 @@ void Holder::on_order(Session& session, const Order& order, Time now) {
   } else if (order.verdict == Verdict::kKeep && !slot.request->is_withdrawn()) {
     // Only a Pong says why a drained copy is needed again.
     if (session.released.erase(id) > 0 && is_draining_) next_ping_ = now;
-    slot.complete_elsewhere = order.complete;
     if (slot.state == CopyState::kNone) hold(slot, now);
+    dequeue(slot);
+    slot.complete_elsewhere = order.complete;
     if (slot.state == CopyState::kFetching && order.is_urgent &&
         !std::exchange(slot.is_urgent, true))
       slot.is_started = false;
+    enqueue(slot);
   }
+  if (order.verifies) slot.check_ordered = now;
   if (order.verifies && slot.state == CopyState::kComplete &&
       session.awaiting_check.insert(id).second && !checking_.contains(id))
     unchecked_.insert(id);
   while (withdrawals_.size() > kMaxWithdrawals) {
     const RequestId oldest = withdrawals_.extract(withdrawals_.begin()).value().second;
+    expiring_.erase({slots_.at(oldest).expires_at_uptime, oldest});
     slots_.erase(oldest);
     for (auto& [key, each] : sessions_) {
       each.unreported.erase(oldest);
@@ -273,7 +277,7 @@ Holder::Slot& Holder::merge(const RequestPtr& request, Time now) {
       const bool is_resolved_again = request->resolved != slot.request->resolved;
       if (slot.state == CopyState::kFetching &&
           (request->link != slot.request->link || is_resolved_again))
-        slot.is_started = false;
+        set_started(slot, false);
       // The requester may be the last source, and leaves when it hears of enough copies.
       slot.is_checking = slot.state == CopyState::kComplete;
       slot.request = request;
@@ -293,11 +297,13 @@ Holder::Slot& Holder::merge(const RequestPtr& request, Time now) {
 }
 
 void Holder::hold(Slot& slot, Time now) {
-  if (footprint_.has_space_for(*slot.request, hello_.space))
-    return set_state(slot, CopyState::kFetching);
+  if (footprint_.has_space_for(*slot.request, hello_)) return set_state(slot, CopyState::kFetching);
+  if (is_draining_) return fail(slot, limit_error("it is draining"), now);
   fail(slot,
-       limit_error(is_draining_ ? "it is draining"
-                                : "its replica space of " + format_bytes(space_) + " is full"),
+       footprint_.requests() >= hello_.max_replicas
+           ? limit_error("it has reached its limit of ", hello_.max_replicas, " replicas (",
+                         kHowToWithdraw, ")")
+           : limit_error("its replica space of ", format_bytes(space_), " is full"),
        now);
 }
 
@@ -322,9 +328,36 @@ void Holder::drop_if_released(const RequestId& id) {
 
 // ---- copies ----
 
+void Holder::dequeue(const Slot& slot) {
+  if (slot.state != CopyState::kFetching) return;
+  FetchQueue& queue = slot.is_urgent ? urgent_ : repairs_;
+  if (slot.is_started)
+    --queue.running;
+  else
+    queue.waiting.erase({slot.rank(), slot.request->id});
+}
+
+void Holder::enqueue(const Slot& slot) {
+  if (slot.state != CopyState::kFetching) return;
+  FetchQueue& queue = slot.is_urgent ? urgent_ : repairs_;
+  if (slot.is_started)
+    ++queue.running;
+  else
+    queue.waiting.emplace(slot.rank(), slot.request->id);
+}
+
+void Holder::set_started(Slot& slot, bool is_started) {
+  dequeue(slot);
+  slot.is_started = is_started;
+  enqueue(slot);
+}
+
 void Holder::set_state(Slot& slot, CopyState state) {
   const RequestId& id = slot.request->id;
   const bool was_held = slot.is_held();
+  dequeue(slot);
+  if (slot.state != CopyState::kNone) --counts_[slot.state];
+  if (state != CopyState::kNone) ++counts_[state];
   slot.state = state;
   slot.is_checking = false;
   slot.has_data = state == CopyState::kComplete || (slot.has_data && state != CopyState::kNone);
@@ -338,12 +371,8 @@ void Holder::set_state(Slot& slot, CopyState state) {
     }
   }
   retries_.erase({std::exchange(slot.retry_at, kNever), id});
-  if (state == CopyState::kFetching) {
-    fetching_.insert(id);
-  } else {
-    fetching_.erase(id);
-    slot.is_urgent = slot.is_started = false;
-  }
+  if (state != CopyState::kFetching) slot.is_urgent = slot.is_started = false;
+  enqueue(slot);
   report(id);
   if (was_held == slot.is_held()) return;
   unsaved_.insert(id);
@@ -368,7 +397,7 @@ void Holder::on_complete(const RequestId& id) {
   if (checking_.erase(id) > 0) {
     for (auto& [key, session] : sessions_)
       if (session.awaiting_check.erase(id) > 0) session.verified.insert(id);
-  } else if (!fetching_.contains(id) && !slot.is_checking) {
+  } else if (slot.state != CopyState::kFetching && !slot.is_checking) {
     return;
   }
   slot.retry.reset();
@@ -403,8 +432,12 @@ void Holder::on_saved(const Status& saved, Time now) {
   unwritten_.insert(ids.begin(), ids.end());
   save_retry_at_ = now + kSaveRetry;
   // Another host is a better place for a copy that this one has only begun to fetch.
-  for (const RequestId& id : ids)
-    if (fetching_.contains(id) && !slots_.at(id).has_data) fail(slots_.at(id), saved.error(), now);
+  for (const RequestId& id : ids) {
+    const auto found = slots_.find(id);
+    if (found == slots_.end()) continue;
+    Slot& slot = found->second;
+    if (slot.state == CopyState::kFetching && !slot.has_data) fail(slot, saved.error(), now);
+  }
 }
 
 void Holder::report(const RequestId& id) {
@@ -422,28 +455,21 @@ std::optional<HolderAction> Holder::poll_action() {
   return Save();
 }
 
-// Repairs go by how few copies are left. Those with none come last, as their search may be in vain.
 std::optional<StartCopy> Holder::next_start() {
-  std::size_t repairs = 0, urgent = 0;
-  for (const RequestId& id : fetching_)
-    if (const Slot& slot = slots_.at(id); slot.is_started) ++(slot.is_urgent ? urgent : repairs);
-  const auto rank = [](const Slot& slot) {
-    return std::tuple(!slot.is_urgent, slot.complete_elsewhere == 0, slot.complete_elsewhere);
-  };
-  Slot* next = nullptr;
-  for (const RequestId& id : fetching_) {
-    Slot& slot = slots_.at(id);
-    const bool may_start = slot.is_urgent ? urgent < kUrgentCopiesAtOnce : repairs < kRepairsAtOnce;
-    if (!slot.is_started && may_start && (next == nullptr || rank(slot) < rank(*next)))
-      next = &slot;
+  for (const auto& [queue, most] :
+       {std::pair(&urgent_, kUrgentCopiesAtOnce), std::pair(&repairs_, kRepairsAtOnce)}) {
+    if (queue->waiting.empty() || queue->running >= most) continue;
+    Slot& slot = slots_.at(queue->waiting.begin()->second);
+    set_started(slot, true);
+    return start_of(slot);
   }
-  if (next == nullptr) return std::nullopt;
-  next->is_started = true;
-  return start_of(*next);
+  return std::nullopt;
 }
 
 StartCopy Holder::start_of(const Slot& slot) const {
-  return {slot.request, slot.is_urgent, checking_.contains(slot.request->id)};
+  StartCopy start{slot.request, slot.is_urgent};
+  if (checking_.contains(slot.request->id)) start.verifies_after = slot.check_ordered;
+  return start;
 }
 
 HolderState Holder::stored() const {
@@ -463,8 +489,8 @@ RequestPtr Holder::request(const RequestId& id) const {
 }
 
 std::size_t Holder::count(CopyState state) const {
-  return static_cast<std::size_t>(
-      std::ranges::count_if(slots_, [&](const auto& each) { return each.second.state == state; }));
+  const auto found = counts_.find(state);
+  return found == counts_.end() ? 0 : found->second;
 }
 
 }  // namespace p2p::replica

@@ -50,7 +50,8 @@ struct HostClock {
 struct StartCopy {
   RequestPtr request;
   bool is_urgent = false;
-  bool verifies = false;  // rehash what is stored
+  // If set, each stored item needs a rehash that has begun after this time.
+  std::optional<Time> verifies_after = std::nullopt;
 };
 struct DropCopy {
   RequestId id;
@@ -101,10 +102,16 @@ class Holder : public Client {
   // empty until it has a planner, and all have responded.
   std::optional<Handover> handover() const;
   const Footprint& footprint() const { return footprint_; }
+  // Not for CopyState::kNone.
   std::size_t count(CopyState state) const;
   bool has_unsaved_changes() const { return !unsaved_.empty() || saving_since_.has_value(); }
 
  private:
+  // The copies that are being fetched, of one urgency.
+  struct FetchQueue {
+    std::set<std::pair<std::uint32_t, RequestId>> waiting;  // by Slot::rank()
+    std::size_t running = 0;
+  };
   struct Slot {
     RequestPtr request;
     CopyState state = CopyState::kNone;
@@ -117,7 +124,11 @@ class Holder : public Client {
     std::uint32_t complete_elsewhere = 0;
     Backoff retry{kFirstCopyRetry, kLastCopyRetry};
     Time retry_at = kNever;
+    Time check_ordered = {};
 
+    // Repairs go by how few copies are left. Those with none come last, as their search may be in
+    // vain.
+    std::uint32_t rank() const { return complete_elsewhere == 0 ? UINT32_MAX : complete_elsewhere; }
     bool is_held() const { return has_data || state == CopyState::kFetching; }
   };
   struct Session {
@@ -137,6 +148,10 @@ class Holder : public Client {
   bool refuses(Session& session, const RequestPtr& request);
   Slot& merge(const RequestPtr& request, Time now);
   void hold(Slot& slot, Time now);
+  // A slot leaves its FetchQueue before its state, urgency, rank or `is_started` changes.
+  void dequeue(const Slot& slot);
+  void enqueue(const Slot& slot);
+  void set_started(Slot& slot, bool is_started);
   void set_state(Slot& slot, CopyState state);
   void fail(Slot& slot, const Error& why, Time now);
   void drop_if_released(const RequestId& id);
@@ -152,9 +167,11 @@ class Holder : public Client {
   std::map<RequestId, Slot> slots_;
   std::map<SessionId, Session> sessions_;
   Footprint footprint_;
-  std::set<RequestId> fetching_, expiring_;
-  std::set<RequestId> unchecked_, checking_;          // copies to rehash: waiting and running
-  std::set<RequestId> unsaved_, saving_, unwritten_;  // the last: their Save has failed
+  std::map<CopyState, std::size_t> counts_;  // without kNone
+  FetchQueue urgent_, repairs_;
+  std::set<std::pair<std::int64_t, RequestId>> expiring_;  // by uptime
+  std::set<RequestId> unchecked_, checking_;               // copies to rehash: waiting and running
+  std::set<RequestId> unsaved_, saving_, unwritten_;       // the last: their Save has failed
   std::set<std::pair<Time, RequestId>> retries_;
   std::set<std::pair<std::uint64_t, RequestId>> withdrawals_;  // by version
   Time now_, next_ping_, save_retry_at_ = kNever;

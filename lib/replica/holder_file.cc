@@ -1,6 +1,7 @@
 #include "replica/holder_file.h"
 
 #include <map>
+#include <utility>
 
 #include "base/fields.h"
 #include "content/checked_record.h"
@@ -16,19 +17,45 @@ constexpr Digest kNoSubject{};
 
 // Each file is a checked record around canonical msgpack.
 Bytes encode_file(const RecordKind& kind, auto list) {
-  return wrap_record(kind, kNoSubject.view(), FieldWriter::encode(list));
+  Bytes body;
+  body.reserve(FieldWriter::measure(list));
+  return wrap_record(kind, kNoSubject.view(), FieldWriter::encode(list, std::move(body)));
 }
+
+// request_field() for the requests of one file.
+class RequestField {
+ public:
+  explicit RequestField(EncodedRequests* last = nullptr) : current_(last) {
+    if (last != nullptr) earlier_.swap(*last);
+  }
+
+  void operator()(FieldReader& fields, RequestPtr& request) { request_field(fields, request); }
+  void operator()(FieldWriter& fields, const RequestPtr& request) {
+    if (current_ == nullptr) return request_field(fields, request);
+    current_->insert(earlier_.extract(request));
+    Bytes& bytes = (*current_)[request];
+    if (bytes.empty()) {
+      bytes = request->encode();
+      bytes.shrink_to_fit();
+    }
+    fields.bytes(bytes, kMaxRequestBytes, "request");
+  }
+
+ private:
+  EncodedRequests* const current_;
+  EncodedRequests earlier_;
+};
 
 Status decode_file(const RecordKind& kind, ByteView bytes, auto list) {
   P2P_ASSIGN(const ByteView body, unwrap_record(kind, kNoSubject.view(), bytes));
   return FieldReader::decode(body, "replica file", list);
 }
 
-auto holder_file_fields(auto& stored) {
+auto holder_file_fields(auto& stored, RequestField& field) {
   return [&](auto& fields) {
     fields.list(stored, UINT32_MAX, "requests", [&](auto& each) {
       fields.tuple("request", [&] {
-        request_field(fields, each.request);
+        field(fields, each.request);
         fields.flag(each.is_held, "is_held");
       });
     });
@@ -54,25 +81,27 @@ auto extras_fields(auto& is_draining, std::vector<Expiry>& expiries) {
   };
 }
 
-auto planner_file_fields(auto& state) {
+auto planner_file_fields(auto& state, RequestField& field) {
   return [&](auto& fields) {
     fields.tuple("state", [&] {
       fields.bytes(state.key_hints, kMaxKeys * sizeof(KeyHint), "key_hints");
       fields.list(state.requests, UINT32_MAX, "requests",
-                  [&](auto& request) { request_field(fields, request); });
+                  [&](auto& request) { field(fields, request); });
     });
   };
 }
 
 }  // namespace
 
-Bytes encode_holder_file(const std::vector<StoredRequest>& stored) {
-  return encode_file(kHolderFile, holder_file_fields(stored));
+Bytes encode_holder_file(const std::vector<StoredRequest>& stored, EncodedRequests* last) {
+  RequestField field(last);
+  return encode_file(kHolderFile, holder_file_fields(stored, field));
 }
 
 Result<std::vector<StoredRequest>> decode_holder_file(ByteView bytes) {
   std::vector<StoredRequest> stored;
-  P2P_TRY(decode_file(kHolderFile, bytes, holder_file_fields(stored)));
+  RequestField field;
+  P2P_TRY(decode_file(kHolderFile, bytes, holder_file_fields(stored, field)));
   return stored;
 }
 
@@ -98,13 +127,15 @@ Status decode_holder_extras(ByteView bytes, HolderState& state) {
   return {};
 }
 
-Bytes encode_planner_file(const PlannerState& state) {
-  return encode_file(kPlannerFile, planner_file_fields(state));
+Bytes encode_planner_file(const PlannerState& state, EncodedRequests* last) {
+  RequestField field(last);
+  return encode_file(kPlannerFile, planner_file_fields(state, field));
 }
 
 Result<PlannerState> decode_planner_file(ByteView bytes) {
   PlannerState state;
-  P2P_TRY(decode_file(kPlannerFile, bytes, planner_file_fields(state)));
+  RequestField field;
+  P2P_TRY(decode_file(kPlannerFile, bytes, planner_file_fields(state, field)));
   return state;
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <optional>
+#include <unordered_map>
 #include <vector>
 
 #include "replica/request.h"
@@ -25,8 +26,12 @@ inline constexpr char kHolderFileName[] = "replicas";
 inline constexpr char kHolderExtrasName[] = "replica-extras";
 inline constexpr std::uint64_t kMaxHolderFileBytes = std::uint64_t{2} << 30;
 
-// Errors: kMalformed.
-Bytes encode_holder_file(const std::vector<StoredRequest>& stored);
+// The encodings of the requests in a file. A file is written whole for each change, and encoding
+// its thousands of unchanged requests again would take most of that time.
+using EncodedRequests = std::unordered_map<RequestPtr, Bytes>;
+
+// `last` is used and updated if it is given. Errors: kMalformed.
+Bytes encode_holder_file(const std::vector<StoredRequest>& stored, EncodedRequests* last = nullptr);
 Result<std::vector<StoredRequest>> decode_holder_file(ByteView bytes);
 Bytes encode_holder_extras(const HolderState& state);
 Status decode_holder_extras(ByteView bytes, HolderState& state);
@@ -35,7 +40,7 @@ struct PlannerState {
   Bytes key_hints;  // of the cluster's keys, which tell it from another cluster at the same port
   std::vector<RequestPtr> requests;
 };
-Bytes encode_planner_file(const PlannerState& state);
+Bytes encode_planner_file(const PlannerState& state, EncodedRequests* last = nullptr);
 Result<PlannerState> decode_planner_file(ByteView bytes);
 
 }  // namespace p2p::replica

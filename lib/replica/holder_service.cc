@@ -26,6 +26,9 @@ namespace p2p::replica {
 namespace {
 
 constexpr Duration kHolderTick = std::chrono::milliseconds(500);
+// Summing up the store's space visits each entry, so a large store does it less often.
+constexpr Duration kSpaceAgePerEntry = std::chrono::milliseconds(1);
+constexpr Duration kMaxSpaceAge = std::chrono::seconds(10);
 constexpr Duration kPlannerOutage = std::chrono::seconds(30);
 constexpr Duration kHandoverPoll = std::chrono::milliseconds(10);
 constexpr Duration kDrainCheckInterval = std::chrono::milliseconds(50);
@@ -122,7 +125,8 @@ Hello hello_of(const engine::LocalEngine& agent, const HolderConfig& config) {
           0,
           kProgramVersion,
           Role::kHolder,
-          config.operators};
+          config.operators,
+          kMaxReplicasOfHost};
 }
 
 // The op "drain". The engine and the service must outlive the session.
@@ -296,11 +300,12 @@ void HolderService::start_copy(const StartCopy& start) {
     net::log_info("keeping a replica of ", start.request->name, ", ",
                   format_bytes(start.request->bytes()));
   copy = std::make_unique<StoredCopy>(
-      agent_, start, std::move(copy),
+      agent_, kept_, start, std::move(copy),
       [this, request = start.request](const Status& outcome) { on_outcome(*request, outcome); });
+  if (!is_starting_) return copy->fetch();
   // Otherwise a planner could prefer a download elsewhere to this copy, whose files are still being
   // examined. tick() corrects the claim if they are damaged.
-  if (is_starting_ && copy->is_intact()) holder_.on_complete(start.request->id);
+  if (copy->restore()) holder_.on_complete(start.request->id);
 }
 
 void HolderService::on_outcome(const Request& request, const Status& outcome) {
@@ -323,13 +328,13 @@ void HolderService::save() {
   const auto saved = std::make_shared<Status>();
   agent_.cache().change(
       [stored = std::move(state.requests), extras = extras != saved_extras_ ? extras : Bytes(),
-       saved](const engine::Catalog& catalog) {
+       saved, last = encoded_](const engine::Catalog& catalog) {
         const auto write = [&](const char* name, const Bytes& bytes) {
           if (*saved && !bytes.empty())
             *saved = write_private_file(catalog.folder() / name, std::string(text_of(bytes)),
                                         Replace::kYes);
         };
-        write(kHolderFileName, encode_holder_file(stored));
+        write(kHolderFileName, encode_holder_file(stored, last.get()));
         write(kHolderExtrasName, extras);
         return Status();
       },
@@ -342,21 +347,26 @@ void HolderService::save() {
       }));
 }
 
-void HolderService::report_health() {
-  const engine::StoreSpace space = agent_.space();
+void HolderService::report_health(Time now) {
+  if (now >= space_due_) {
+    space_ = agent_.space();
+    const auto entries = static_cast<Duration::rep>(agent_.totals().contents);
+    space_due_ = now + std::min(entries * kSpaceAgePerEntry, kMaxSpaceAge);
+  }
+
   std::vector<std::string> problems;
   if (!agent_.network().key_file_problem().empty())
     problems.emplace_back("its key file is invalid");
   if (saving_.is_down()) problems.push_back(saving_.warning());
-  if (space.free_bytes < space.reserve_bytes)
+  if (space_.free_bytes < space_.reserve_bytes)
     problems.emplace_back("its disk is fuller than --min-free allows");
   if (const node::OwnerService* owner = agent_.network().node().owner_service();
       owner && !owner->state_problem().empty())
     problems.push_back(owner->state_problem());
   if (const std::size_t failed = holder_.count(CopyState::kFailed); failed > 0)
     problems.push_back("it cannot store " + counted(failed, "replica"));
-  const Health health{space.free_bytes, space.capacity, space.roomy_capacity,
-                      absl::StrJoin(problems, "; "), space.pinned_replica_bytes};
+  const Health health{space_.free_bytes, space_.capacity, space_.roomy_capacity,
+                      absl::StrJoin(problems, "; "), space_.pinned_replica_bytes};
   if (is_worth_reporting(health, reported_)) holder_.set_health(reported_ = health);
 }
 
@@ -383,7 +393,7 @@ void HolderService::tick() {
   if (network.trackers.empty() && !network.gossip && copies_.empty()) return;
   tick_timer_.arm(now + kHolderTick);
   holder_.set_clock(clock_of(agent_));
-  report_health();
+  report_health(now);
   if (!links_)
     links_.emplace(agent_.network().node(), network.trackers, holder_, [this] { drain(); });
   // An agent without replicas loses nothing beside a tracker that is no planner.
@@ -394,23 +404,18 @@ void HolderService::tick() {
              problem.code == ErrorCode::kRefused || now - connected_at_ > kPlannerOutage) {
     health_.on_failure(problem.message, now);
   }
-  for (const auto& [id, copy] : copies_)
-    if (!copy->is_intact()) holder_.on_damaged(id);
-  check_next_files();
+  // Each item has its turn once per grace time.
+  kept_.check_files(to_seconds(kHolderTick) / to_seconds(std::min(config_.grace, kDefaultGrace)));
+  report_damage();
   release_unknown(now);
   wake();
 }
 
-// Each copy has its turn once per grace time.
-void HolderService::check_next_files() {
-  checks_due_ += static_cast<double>(copies_.size()) * to_seconds(kHolderTick) /
-                 to_seconds(std::min(config_.grace, kDefaultGrace));
-  for (; checks_due_ >= 1 && !copies_.empty(); --checks_due_) {
-    auto next = copies_.upper_bound(last_checked_);
-    if (next == copies_.end()) next = copies_.begin();
-    last_checked_ = next->first;
-    next->second->check_files();
-  }
+void HolderService::report_damage() {
+  const std::set<ContentId> damaged = kept_.take_damaged();
+  if (damaged.empty()) return;
+  for (const auto& [id, copy] : copies_)
+    if (copy->has_any(damaged)) holder_.on_damaged(id);
 }
 
 agent::HolderStatus HolderService::status() const {

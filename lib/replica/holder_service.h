@@ -65,14 +65,15 @@ class HolderService {
   void save();
   void wake() { links_ ? links_->wake() : drain_timer_.arm(net::Loop::now()); }
   void tick();
-  void report_health();
+  void report_health(Time now);
   void release_unknown(Time now);
   void await_handover(Time began, const std::function<void()>& done);
-  void check_next_files();
+  void report_damage();
 
   engine::LocalEngine& agent_;
   const HolderConfig config_;
   Holder holder_;
+  KeptItems kept_{agent_};
   std::map<RequestId, std::unique_ptr<StoredCopy>> copies_;
   std::vector<std::shared_ptr<void>> unknown_;
   Time unknown_until_ = kNever;
@@ -80,9 +81,11 @@ class HolderService {
   net::ServiceHealth health_{"replication"}, saving_{"saving the replica requests"};
   Health reported_;
   Bytes saved_extras_;
+  // Only the thread that writes the file uses these.
+  const std::shared_ptr<EncodedRequests> encoded_ = std::make_shared<EncodedRequests>();
   Time connected_at_ = net::Loop::now();
-  RequestId last_checked_;
-  double checks_due_ = 0;
+  engine::StoreSpace space_;
+  Time space_due_ = Time::min();
   bool is_starting_ = true, is_stopped_ = false;
   net::Timer tick_timer_, drain_timer_;
   std::optional<net::Timer> stop_timer_;

@@ -24,6 +24,12 @@ Result<std::shared_ptr<const Manifest>> manifest_of(const engine::LocalEngine& e
   return held.manifest;
 }
 
+// A complete item keeps its handle if the engine needs its link, listing or name for a repair. An
+// image's parts need none, and a shared layer would otherwise have one for each image.
+bool needs_handle(const Item& item) {
+  return !item.blob || item.blob->fingerprint || !item.blob->file_name.empty();
+}
+
 }  // namespace
 
 Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content) {
@@ -84,24 +90,52 @@ std::string purge_items(engine::LocalEngine& engine, const Request& request) {
   return absl::StrJoin(keepers, " and ");
 }
 
-StoredCopy::StoredCopy(engine::LocalEngine& engine, const StartCopy& start,
+StoredCopy::StoredCopy(engine::LocalEngine& engine, KeptItems& kept, const StartCopy& start,
                        std::unique_ptr<StoredCopy> replaced,
                        std::function<void(const Status&)> on_outcome)
     : engine_(engine),
+      kept_(kept),
       request_(start.request),
       is_urgent_(start.is_urgent),
-      verifies_(start.verifies),
+      verifies_after_(start.verifies_after),
       replaced_(std::move(replaced)),
       on_outcome_(std::move(on_outcome)),
       handles_(request_->items.size()) {
   for (const Item& item : request_->items)
-    marks_.push_back(engine_.keep(item.content, request_->owner_text()));
-  if (replaced_) {
-    replaced_->lifetime_.end();
-    replaced_->marks_.clear();
-    replaced_->replaced_.reset();
-  }
+    marks_.push_back(kept_.keep(item.content, request_->owner_text()));
+  if (!replaced_) return;
+
+  replaced_->lifetime_.end();
+  replaced_->replaced_.reset();
+  // Its handles keep the earlier items. Only a complete item without a handle needs its mark.
+  for (std::size_t index = 0; index < replaced_->marks_.size(); ++index)
+    if (replaced_->handles_[index] || needs_handle(replaced_->request_->items[index]))
+      replaced_->marks_[index].reset();
+}
+
+void StoredCopy::fetch() {
   for (std::size_t index = 0; index < handles_.size(); ++index) prepare(index);
+}
+
+bool StoredCopy::restore() {
+  bool is_complete = true, is_in_place = true;
+  for (const Item& item : request_->items) {
+    is_in_place &= !needs_handle(item);
+    if (kept_.is_watched(item.content)) continue;  // an earlier copy has examined it
+
+    is_complete &= kept_.is_intact(item.content);
+    const auto entry = engine_.report(item.content);
+    is_in_place &= entry && entry->record.in_store() && !entry->record.is_transient;
+  }
+
+  if (is_complete && is_in_place)
+    engine_.loop().post(lifetime_.guard([this] { finish(); }));
+  else
+    fetch();
+
+  if (is_complete)
+    for (const Item& item : request_->items) kept_.watch(item.content);
+  return is_complete;
 }
 
 void StoredCopy::prepare(std::size_t index) {
@@ -121,11 +155,15 @@ void StoredCopy::prepare(std::size_t index) {
 void StoredCopy::open(std::size_t index, std::shared_ptr<const Manifest> folder) {
   engine::Request wanted{source_of(*request_, request_->items[index], std::move(folder))};
   wanted.is_replica = true;
-  wanted.verifies = verifies_;
+  const ContentId& content = request_->items[index].content;
+  wanted.verifies = verifies_after_ && !kept_.was_rehashed_after(content, *verifies_after_);
   wanted.is_background = !is_urgent_;
   engine::Events events;
-  events.on_complete =
-      lifetime_.guard([this, index](const engine::FetchProgress&) { on_complete(index); });
+  events.on_complete = lifetime_.guard([this, index, content, verifies = wanted.verifies,
+                                        began = net::Loop::now()](const engine::FetchProgress&) {
+    if (verifies) kept_.on_rehashed(content, began);
+    on_complete(index);
+  });
   events.on_failed = lifetime_.guard([this](const Error& why) { fail(why); });
   handles_[index] = engine_.open(std::move(wanted), std::move(events));
 }
@@ -150,7 +188,15 @@ void StoredCopy::on_complete(std::size_t index) {
 
 void StoredCopy::on_stored(const Status& stored) {
   if (!stored) return fail(stored.error());
-  if (++stored_ < handles_.size() || has_failed_) return;
+  if (++stored_ == handles_.size() && !has_failed_) finish();
+}
+
+void StoredCopy::finish() {
+  for (std::size_t index = 0; index < handles_.size(); ++index) {
+    const Item& item = request_->items[index];
+    kept_.watch(item.content);
+    if (!needs_handle(item)) handles_[index].reset();
+  }
   replaced_.reset();
   on_outcome_({});
 }
@@ -160,15 +206,13 @@ void StoredCopy::fail(const Error& why) {
 }
 
 bool StoredCopy::is_intact() const {
-  return std::ranges::all_of(request_->items, [&](const Item& item) {
-    const auto entry = engine_.report(item.content);
-    return entry && entry->record.is_complete() && !entry->record.is_seeded() &&
-           entry->problem_kind == engine::Problem::Kind::kNone;
-  });
+  return std::ranges::all_of(request_->items,
+                             [&](const Item& item) { return kept_.is_intact(item.content); });
 }
 
-void StoredCopy::check_files() {
-  for (const Item& item : request_->items) engine_.check_files(item.content);
+bool StoredCopy::has_any(const std::set<ContentId>& items) const {
+  return std::ranges::any_of(request_->items,
+                             [&](const Item& item) { return items.contains(item.content); });
 }
 
 }  // namespace p2p::replica

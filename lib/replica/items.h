@@ -4,11 +4,14 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
+#include <set>
 #include <vector>
 
 #include "engine/local_engine.h"
 #include "net/lifetime.h"
 #include "replica/holder.h"
+#include "replica/kept_items.h"
 #include "replica/request.h"
 
 namespace p2p::replica {
@@ -32,15 +35,19 @@ std::string purge_items(engine::LocalEngine& engine, const Request& request);
 class StoredCopy {
  public:
   // `on_outcome` gets success once, and an error at most once, also after success. It is never
-  // called from here, and must not destroy the copy. `replaced` may be null; its items stay in the
-  // store until these are complete.
-  StoredCopy(engine::LocalEngine& engine, const StartCopy& start,
+  // called from these methods, and must not destroy the copy. `replaced` may be null; its items
+  // stay in the store until these are complete.
+  StoredCopy(engine::LocalEngine& engine, KeptItems& kept, const StartCopy& start,
              std::unique_ptr<StoredCopy> replaced, std::function<void(const Status&)> on_outcome);
+
+  // Call one of these once. restore() is for the agent's start, when the engine examines all files
+  // anyway, and returns is_intact().
+  void fetch();
+  bool restore();
 
   // Reads only the engine's state, not the disk.
   bool is_intact() const;
-  // Makes the engine notice files that were changed or deleted.
-  void check_files();
+  bool has_any(const std::set<ContentId>& items) const;
   const Request& request() const { return *request_; }
 
  private:
@@ -48,11 +55,14 @@ class StoredCopy {
   void open(std::size_t index, std::shared_ptr<const Manifest> folder);
   void on_complete(std::size_t index);
   void on_stored(const Status& stored);
+  void finish();
   void fail(const Error& why);
 
   engine::LocalEngine& engine_;
+  KeptItems& kept_;
   const RequestPtr request_;
-  const bool is_urgent_, verifies_;
+  const bool is_urgent_;
+  const std::optional<Time> verifies_after_;
   std::unique_ptr<StoredCopy> replaced_;
   const std::function<void(const Status&)> on_outcome_;
   std::vector<std::shared_ptr<void>> marks_;  // keep the data also after a failure

@@ -39,6 +39,18 @@ struct Obstacles {
   HostNotes down, restarting, failed, full;
 };
 
+std::string why_full(const Host& host, const Request& request) {
+  const Hello& hello = host.hello;
+  if (host.footprint.requests() >= hello.max_replicas)
+    return absl::StrCat(" has reached its limit of ", hello.max_replicas, " replicas (",
+                        hello.max_replicas < kMaxReplicasOfHost ? "upgrade it, or " : "",
+                        kHowToWithdraw, ")");
+
+  const std::uint64_t free = hello.space - std::min(hello.space, host.footprint.bytes());
+  return absl::StrCat(" has ", format_bytes(free), " of replica space free, and ",
+                      format_bytes(request.bytes()), " is needed");
+}
+
 Obstacles find_obstacles(const Ledger& ledger, const Entry& entry, Time now) {
   const Request& request = *entry.request;
   const Survivors survivors(ledger, entry);
@@ -57,14 +69,8 @@ Obstacles find_obstacles(const Ledger& ledger, const Entry& entry, Time now) {
       if (now - host.heard < kRestartTime) found.restarting.add(host, " is down");
     } else if (has_failed(copy.state)) {
       found.failed.add(host, ": " + copy.problem);
-    } else if (!copy.takes_space() && !host.footprint.has_space_for(request, host.hello.space)) {
-      const std::uint64_t free =
-          host.hello.space - std::min(host.hello.space, host.footprint.bytes());
-      found.full.add(
-          host, host.footprint.requests() >= kMaxReplicasOfHost
-                    ? absl::StrCat(" has reached its limit of ", kMaxReplicasOfHost, " replicas")
-                    : absl::StrCat(" has ", format_bytes(free), " of replica space free, and ",
-                                   format_bytes(request.bytes()), " is needed"));
+    } else if (!copy.takes_space() && !host.footprint.has_space_for(request, host.hello)) {
+      found.full.add(host, why_full(host, request));
     }
   }
   return found;
@@ -297,7 +303,8 @@ HostRow row_of(const Ledger& ledger, HostNumber number, Time now) {
       .used = host.footprint.bytes(),
       .problem = host.health.problem,
       .enforces = !hello.operators.empty(),
-      .capacity = host.health.capacity - std::min(host.health.pinned_bytes, host.health.capacity)};
+      .capacity = host.health.capacity - std::min(host.health.pinned_bytes, host.health.capacity),
+      .max_replicas = hello.max_replicas};
   for (const RequestId& id : host.requests)
     if (const Copy& copy = ledger.entries.at(id).copies.at(number); !is_handed_over(host, copy))
       row.replicas += copy.state == CopyState::kComplete;

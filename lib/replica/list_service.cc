@@ -17,7 +17,7 @@ constexpr Duration kListingPause = std::chrono::milliseconds(20);
 // For a query that concerns every planner.
 constexpr Duration kOthersConnectTime = std::chrono::milliseconds(500);
 
-class ListSession : public agent::Session {
+class ListSession : public agent::PacedSession {
  public:
   ListSession(node::Node& node, std::vector<HostPort> trackers, const Query& query,
               ContactWatch watch, agent::Tell tell)
@@ -40,6 +40,8 @@ class ListSession : public agent::Session {
   }
 
   void send_rows() {
+    if (is_client_behind()) return timer_.arm(net::Loop::now() + kListingPause);
+
     const Listing& listing = *lister_.outcome();
     for (const auto& [session, response] : lister_.responses())
       if (response.overview.is_refused)

@@ -38,7 +38,11 @@ void Lister::on_message(SessionId id, const Message& message, Time now) {
   } else if (const auto* overview = std::get_if<Overview>(&message)) {
     const std::uint32_t retired = responses_[id].overview.retired_followers;
     (responses_[id] = {*overview, now}).overview.retired_followers += retired;
-    session.listing.overview = *overview;
+    // Requests may have been reported after their page was read.
+    Overview& listed = session.listing.overview;
+    const bool has_unsettled_page = listed.has_more && !listed.is_settled;
+    listed = *overview;
+    listed.is_settled &= !has_unsettled_page;
     session.owes_query = overview->has_more;
     if (overview->has_more) return;
     finished_[id] = std::exchange(session.listing, {});
@@ -60,6 +64,17 @@ void Lister::on_timeout(Time now) {
   });
 }
 
+// The planner with the fewest requests finishes first, so a longer listing gets the time it needs.
+bool Lister::awaits_pages(const Overview& best, Time now) const {
+  return std::ranges::any_of(sessions_, [&](const auto& each) {
+    const Overview& last = each.second.listing.overview;
+    const bool may_be_better =
+        last.hosts > best.hosts || (last.hosts == best.hosts && last.is_settled);
+    return last.has_more && may_be_better &&
+           now - responses_.at(each.first).received < kOtherPlannersTime;
+  });
+}
+
 void Lister::decide(Time now) {
   if (outcome_ || finished_.empty() || now - first_finished_ < linger_) return;
   const auto best = std::ranges::max_element(finished_, {}, [](const auto& each) {
@@ -67,6 +82,7 @@ void Lister::decide(Time now) {
     return std::tuple(!listing.hosts.empty(), listing.overview.hosts, listing.overview.is_settled,
                       listing.rows.size() + listing.hosts.size());
   });
+  if (awaits_pages(best->second.overview, now)) return;
   const bool has_all = std::ranges::all_of(
       sessions_, [&](const auto& each) { return finished_.contains(each.first); });
   const Duration waited = now - first_finished_;

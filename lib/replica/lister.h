@@ -49,6 +49,7 @@ class Lister : public Client {
     bool owes_query = true;
   };
 
+  bool awaits_pages(const Overview& best, Time now) const;
   void decide(Time now);
 
   const Query query_;

@@ -28,8 +28,10 @@ void message_fields(Fields& fields, Any& message) {
     if (!fields.has_more(2)) return;
     fields.clipped(message.version, kMaxVersionBytes, "version");
     fields.number(message.role, Role::kStopping, "role");
-    if (fields.has_more(1, !message.operators.empty()))
-      fields.packed(message.operators, kMaxOperators, "operators");
+    const bool has_limit = message.max_replicas != kLegacyMaxReplicas;
+    if (!fields.has_more(1, !message.operators.empty() || has_limit)) return;
+    fields.packed(message.operators, kMaxOperators, "operators");
+    if (fields.has_more(1, has_limit)) fields.numbers("max_replicas", message.max_replicas);
   } else if constexpr (std::is_same_v<Type, Report>) {
     request_field(fields, message.request);
     fields.number(message.state, CopyState::kNoSource, "state");
@@ -112,10 +114,12 @@ void message_fields(Fields& fields, Any& message) {
       fields.number(*bytes, UINT64_MAX, "bytes");
     fields.number(message.replicas, UINT32_MAX, "replicas");
     fields.clipped(message.problem, kMaxProblemBytes, "problem");
-    const bool has_capacity = message.capacity != UINT64_MAX;
+    const bool has_limit = message.max_replicas != kLegacyMaxReplicas;
+    const bool has_capacity = message.capacity != UINT64_MAX || has_limit;
     if (!fields.has_more(1, message.enforces || has_capacity)) return;
     fields.flag(message.enforces, "enforces");
     if (fields.has_more(1, has_capacity)) fields.number(message.capacity, UINT64_MAX, "capacity");
+    if (fields.has_more(1, has_limit)) fields.numbers("max_replicas", message.max_replicas);
   }
 }
 

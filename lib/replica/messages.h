@@ -28,8 +28,10 @@ inline constexpr std::size_t kMaxReasonBytes = 4096;
 inline constexpr Duration kDefaultGrace = std::chrono::minutes(5);
 inline constexpr Duration kMinGrace = std::chrono::seconds(1);
 inline constexpr Duration kMaxGrace = std::chrono::hours(24 * 30);
-// A store has space for 1,000 contents, and the host's own fetches need some of it.
-inline constexpr std::size_t kMaxReplicasOfHost = 800;
+// A store has space for 20,000 contents, and the host's own fetches need some of it.
+inline constexpr std::uint32_t kMaxReplicasOfHost = 10'000;
+// The limit of holders and planners up to version 0.6, which do not state it.
+inline constexpr std::uint32_t kLegacyMaxReplicas = 800;
 
 inline constexpr std::size_t kMaxOperators = 32;
 using Operators = std::vector<SignerId>;  // sorted
@@ -64,7 +66,8 @@ struct Hello {
   // Since 0.3:
   std::string version = {};
   Role role = Role::kHolder;
-  Operators operators = {};  // since 0.4
+  Operators operators = {};                         // since 0.4
+  std::uint32_t max_replicas = kLegacyMaxReplicas;  // since 0.7
   bool operator==(const Hello&) const = default;
 };
 
@@ -195,6 +198,7 @@ struct HostRow {
   bool enforces = false;  // it has a list of operators; since 0.4
   // That of its Health, less the pinned replicas, whose withdrawal would free nothing. Since 0.5.
   std::uint64_t capacity = UINT64_MAX;
+  std::uint32_t max_replicas = kLegacyMaxReplicas;  // since 0.7
 };
 
 struct Overview {

@@ -51,9 +51,9 @@ void Footprint::remove(const Request& request) {
   }
 }
 
-bool Footprint::has_space_for(const Request& request, std::uint64_t space) const {
-  if (space == 0 || requests_ >= kMaxReplicasOfHost) return false;
-  return bytes_ + request.bytes() <= space || bytes_with(request) <= space;
+bool Footprint::has_space_for(const Request& request, const Hello& host) const {
+  if (host.space == 0 || requests_ >= host.max_replicas) return false;
+  return bytes_ + request.bytes() <= host.space || bytes_with(request) <= host.space;
 }
 
 std::uint64_t Footprint::bytes_with(const Request& request) const {

@@ -40,7 +40,7 @@ class Footprint {
   void add(const Request& request);
   // The request must have been added.
   void remove(const Request& request);
-  bool has_space_for(const Request& request, std::uint64_t space) const;
+  bool has_space_for(const Request& request, const Hello& host) const;
   // What bytes() would be after add().
   std::uint64_t bytes_with(const Request& request) const;
   std::size_t requests_for(const ContentId& item) const;

@@ -309,6 +309,7 @@ void Planner::set_up(HostNumber number, bool is_up) {
   if (is_up) host.has_left = false;
   if (host.hello.role == Role::kHolder) is_up ? ++hosts_up_ : --hosts_up_;
   dirty_.insert(host.requests.begin(), host.requests.end());
+  if (is_witness(host)) dirty_.merge(std::exchange(lacking_witnesses_, {}));
   has_new_space_ = true;
   if (host.hello.space == 0) return;
   const std::string& zone = host.hello.label.zone;
@@ -329,7 +330,7 @@ void Planner::find_excess(Host& host) {
   for (const RequestId& id : host.requests) {
     const Entry& entry = ledger_.entries.at(id);
     if (!entry.copies.at(number).takes_space()) continue;
-    if (kept.has_space_for(*entry.request, host.hello.space))
+    if (kept.has_space_for(*entry.request, host.hello))
       kept.add(*entry.request);
     else
       host.excess.insert(id);
@@ -511,7 +512,8 @@ void Planner::forget_old_withdrawals() {
     Entry& entry = ledger_.entries.at(id);
     while (!entry.copies.empty()) remove_copy(entry, entry.copies.begin()->first);
     wakeups_.erase({entry.wake_at, id});
-    for (auto* ids : {&dirty_, &improvable_, &short_, &purges_}) ids->erase(id);
+    for (auto* ids : {&dirty_, &improvable_, &lacking_witnesses_, &short_, &purges_})
+      ids->erase(id);
     ledger_.entries.erase(id);
   }
 }
@@ -623,9 +625,10 @@ void Planner::plan(Entry& entry) {
   if (wake_at != kNever) wakeups_.emplace(wake_at, id);
 
   bool is_improvable = false;
+  lacking_witnesses_.erase(id);
   if (entry.is_rescued || now >= (is_pressing ? entry.short_hold_until : entry.hold_until)) {
     if (!entry.request->is_withdrawn()) is_improvable = place(entry);
-    is_improvable |= add_witnesses(entry);
+    if (add_witnesses(entry)) lacking_witnesses_.insert(id);
   }
   const Tally tally = count_copies(ledger_, entry);
   entry.complete = tally.complete;

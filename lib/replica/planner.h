@@ -131,8 +131,9 @@ class Planner {
   void plan(Entry& entry);
   void expire(Entry& entry);
   void release_surplus(Entry& entry, const std::vector<Candidate>& targets);
-  // These return whether more hosts or more space could improve the result.
+  // Returns whether more hosts or more space could improve the result.
   bool place(Entry& entry);
+  // Returns whether witnesses are still missing.
   bool add_witnesses(Entry& entry);
 
   Clock clock_;
@@ -151,6 +152,8 @@ class Planner {
   std::size_t hosts_connected_ = 0;                // in any role but kCache
   Zones zones_;                                    // of the hosts that are up and offer space
   std::set<RequestId> dirty_, improvable_, short_, purges_;
+  // In a small cluster these are all requests, so only a new host makes them due again.
+  std::set<RequestId> lacking_witnesses_;
   bool has_new_space_ = false;
   std::set<std::pair<Time, RequestId>> wakeups_;
   std::set<std::pair<std::int64_t, RequestId>> expiries_;

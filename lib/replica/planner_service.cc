@@ -58,8 +58,8 @@ PlannerService::PlannerService(node::Node& node, Operators operators)
 void PlannerService::load() {
   const std::filesystem::path& folder = node_.owner_service()->state_folder();
   if (folder.empty()) return;
-  file_.emplace(node_.loop(), folder / kHolderFileName, [this] {
-    return encode_planner_file({key_hints_, planner_->requests()});
+  file_.emplace(node_.loop(), folder / kHolderFileName, [this, last = EncodedRequests()]() mutable {
+    return encode_planner_file({key_hints_, planner_->requests()}, &last);
   });
   file_->load([this, folder](ByteView bytes) -> Status {
     P2P_ASSIGN(const PlannerState saved, decode_planner_file(bytes));

@@ -34,6 +34,9 @@ inline constexpr std::size_t kMaxOwnerBytes = 400;
 inline constexpr std::size_t kMaxFileNameBytes = 255;
 inline constexpr std::size_t kMaxRequestBytes = 48 * 1024;
 inline constexpr std::size_t kMaxRequests = 20'000;
+// Ends the errors for a limit on the number of requests.
+inline constexpr char kHowToWithdraw[] =
+    "find unneeded ones in `p2p replicas`, and withdraw each with `p2p replicate ID --copies 0`";
 // A withdrawal is a request for no copies. It keeps a host that was off from reviving the request,
 // until this many later withdrawals have replaced it.
 inline constexpr std::size_t kMaxWithdrawals = 10'000;

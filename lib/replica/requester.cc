@@ -440,7 +440,7 @@ void Requester::follow(const Answer& answer, Time now) {
                         "--operators"
                       : "the cluster has operators, and this command cannot sign; upgrade it")
             : limit_error("the cluster has reached its limit of ", kMaxRequests,
-                          " replica requests; withdraw some")));
+                          " replica requests; ", kHowToWithdraw)));
   }
   const Tally& tally = answer.tallies.front();
   const bool is_stored = tally.witnesses >= std::min(kConfirmations, answer.overview.hosts);

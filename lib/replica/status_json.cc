@@ -9,6 +9,9 @@
 namespace p2p::replica {
 namespace {
 
+static_assert(agent::kMaxClusterRequests == kMaxRequests &&
+              agent::kLegacyHostReplicas == kLegacyMaxReplicas);
+
 const char* shortage_name(const Tally& tally) {
   constexpr std::array kShortages = {"ok", "pending", "no-room", "no-source"};
   if (tally.request->is_withdrawn()) return "withdrawn";
@@ -82,7 +85,8 @@ agent::ListedAgent row_of(const HostRow& row) {
           .used_bytes = row.used,
           .replicas = row.replicas,
           .free_bytes = row.free_bytes == UINT64_MAX ? std::nullopt : std::optional(row.free_bytes),
-          .enforces_operators = row.enforces};
+          .enforces_operators = row.enforces,
+          .max_replicas = row.max_replicas};
 }
 
 }  // namespace p2p::replica

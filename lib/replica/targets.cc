@@ -64,7 +64,7 @@ Targets choose_targets(const Ledger& ledger, const Entry& entry, const Zones& zo
     if (!host.stays() || !host.is_eligible_for(request)) continue;
     const auto copy = entry.copies.find(number);
     if ((copy == entry.copies.end() || copy->second.state == CopyState::kNone) &&
-        host.footprint.has_space_for(request, host.hello.space))
+        host.footprint.has_space_for(request, host.hello))
       by_fit[fit_of(host, request)].push_back(candidate(number, host, Cost::kNew));
   }
   for (const std::vector<Candidate>& more : by_fit) {

@@ -30,7 +30,7 @@ struct HostCopies {
       after[key] = request->bytes;
       ++count;
     }
-    if (count >= kMaxReplicasOfHost) return false;
+    if (count >= host.max_replicas) return false;
     if (after.contains(wanted.content)) return true;
     // Both are upper bounds: images share layers, and the host's own figure includes the copies of
     // a request that has just been withdrawn.

@@ -148,6 +148,7 @@ add_e2e_classes(replicas/replicas Commands Origins Faults Gossip Beside95243c0 B
 add_e2e_classes(replicas/replicas_images Public AirGap Private Logins)
 add_e2e_classes(replicas/retention References Folders Seeds Purges Drain Damage ControlState HostsAndDoctor Beside724bd89 Upgraded724bd89
                 Upgraded6581126 Upgradede5ca2ea Upgraded2c84110 Upgraded9568d6f)
+add_e2e_classes(replicas/shared_layers SharedLayers Beside9568d6f)
 add_e2e_classes(replicas/withdrawal Refusals Choices Failures)
 add_e2e_classes(transfer/matrix Path Stdout Store Detached Mount Http Follow Options)
 add_e2e_classes(transfer/real_sizes SystemCalls Connections Beside2c84110)

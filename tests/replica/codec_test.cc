@@ -53,7 +53,8 @@ Message random_replica_message(Random& random) {
               count(),
               text,
               random.below(2) == 0,
-              random.below(2) == 0 ? UINT64_MAX : count()}};
+              random.below(2) == 0 ? UINT64_MAX : count(),
+              random.below(2) == 0 ? kLegacyMaxReplicas : count()}};
   return all[random.below(all.size())];
 }
 
@@ -197,4 +198,27 @@ TEST_CASE("the mark of cuts adds no element that an earlier version would drop")
 TEST_CASE("agents read cuts from version 0.7 on") {
   for (const char* version : {"0.7.0", "0.10.1", "1.0.0"}) CHECK(reads_cuts(version));
   for (const char* version : {"", "0.6.9", "7", "a.b"}) CHECK_FALSE(reads_cuts(version));
+}
+
+TEST_CASE("a host's limit of replicas is sent also without the optional elements before it") {
+  for (const std::uint32_t limit : {kLegacyMaxReplicas, kMaxReplicasOfHost}) {
+    CHECK(std::get<Hello>(**decode(encode(Hello{.max_replicas = limit}))).max_replicas == limit);
+    CHECK(std::get<HostRow>(**decode(encode(HostRow{.max_replicas = limit}))).max_replicas ==
+          limit);
+  }
+}
+
+TEST_CASE("remembered encodings change no file, and end with their requests") {
+  Random random(7);
+  EncodedRequests last;
+  std::vector<StoredRequest> stored;
+  for (std::uint64_t version = 1; version <= 50; ++version) {
+    stored.resize(random.below(stored.size() + 1));
+    while (random.chance(0.8))
+      stored.push_back({shared(content_request(stored.size(), 1, 100, version))});
+    for (StoredRequest& each : stored) each.is_held = random.chance(0.5);
+
+    REQUIRE(encode_holder_file(stored, &last) == encode_holder_file(stored));
+    REQUIRE(last.size() == stored.size());
+  }
 }

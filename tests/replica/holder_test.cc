@@ -207,3 +207,30 @@ TEST_CASE("a drained holder asks at once why a released copy is needed again") {
   test.order(request, Verdict::kKeep);
   CHECK(test.holder.next_timeout() == Time());
 }
+
+TEST_CASE("a waiting repair moves up when it has fewer copies, or becomes urgent") {
+  TestHolder test;
+  for (std::uint32_t i = 1; i <= kRepairsAtOnce + 3; ++i)
+    test.order(content_request(i, 9), Verdict::kKeep, 1, i);
+  REQUIRE(test.act().size() == kRepairsAtOnce);
+
+  test.order(content_request(7, 9), Verdict::kKeep, 1, 1);
+  test.holder.on_message(1, Order{shared(content_request(1, 9)), Verdict::kKeep, true}, {});
+  CHECK(test.act() == std::vector<std::string>{"content1", "content7"});
+
+  for (const int i : {5, 7}) test.order(content_request(i, 9).withdrawn(), Verdict::kNone);
+  CHECK(test.act() == std::vector<std::string>{"content6"});
+  CHECK(test.holder.count(CopyState::kFetching) == kRepairsAtOnce + 1);
+}
+
+TEST_CASE("a rehash counts only if it begins after the latest order for it") {
+  TestHolder test;
+  const Request request = content_request(1, 1);
+  test.order(request, Verdict::kKeep);
+  test.act();
+  test.holder.on_complete(request.id);
+
+  for (const Time now : {Time() + 1s, Time() + 2s})
+    test.holder.on_message(1, Order{.request = shared(request), .verifies = true}, now);
+  CHECK(std::get<StartCopy>(test.holder.poll_action().value()).verifies_after == Time() + 2s);
+}

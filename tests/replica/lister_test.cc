@@ -26,3 +26,34 @@ TEST_CASE("a listing in which no host is up waits for other planners") {
     CHECK(lister.outcome().value().hosts.at(0).state == HostRow::State::kDown);
   }
 }
+
+TEST_CASE("a short listing does not win while the pages of a longer one arrive") {
+  Lister lister;
+  for (const SessionId session : {1, 2}) lister.on_connected(session, {});
+  const Overview last{.hosts = 1, .is_settled = true};
+  lister.on_message(1, last, {});
+  for (Time now; now < Time() + 10s; now += 1s) {
+    lister.on_message(2, Tally(), now);
+    lister.on_message(2, Overview{.hosts = 1, .is_settled = true, .has_more = true}, now);
+    lister.on_timeout(now);
+  }
+
+  SECTION("it ends") {
+    lister.on_message(2, last, Time() + 10s);
+    CHECK(lister.outcome().value().rows.size() == 10);
+  }
+  SECTION("its planner hangs") {
+    lister.on_timeout(Time() + 1min);
+    CHECK(lister.outcome());
+  }
+}
+
+TEST_CASE("a listing is read again if its planner has settled between two pages") {
+  Lister lister;
+  lister.on_connected(1, {});
+  lister.on_message(1, Overview{.has_more = true}, {});
+  lister.on_message(1, Overview{.hosts = 1, .is_settled = true}, {});
+  lister.on_timeout(Time() + 1s);
+  CHECK_FALSE(lister.outcome());
+  CHECK(lister.poll(1));
+}

@@ -333,3 +333,38 @@ TEST_CASE("a draining host keeps a content with cuts that no other agent can rea
   CHECK(handover.moving == 0);
   CHECK_THAT(handover.reason, Catch::Contains("upgrade host2"));
 }
+
+TEST_CASE("a planner keeps to the limit of a released holder until that is upgraded") {
+  TestPlanner test;
+  Hello released = hello(1);
+  released.max_replicas = kLegacyMaxReplicas;
+  std::vector<Report> copies(kLegacyMaxReplicas);
+  for (std::size_t i = 0; i < copies.size(); ++i)
+    copies[i] = {shared(content_request(i, 1, 0)), CopyState::kComplete};
+  test.join(1, released, copies);
+
+  const RequestPtr next = shared(content_request(copies.size(), 1, 0));
+  CHECK(test.place(next).empty());
+  CHECK_THAT(test.tally(next->id)->reason,
+             Catch::Contains("limit of 800 replicas (upgrade it, or "));
+
+  test.leave(1);
+  test.join(2, hello(1), copies);
+  CHECK(test.run(1s) == Sessions{2});
+  CHECK(test.planner.hosts().at(0).max_replicas == kMaxReplicasOfHost);
+}
+
+TEST_CASE("requests that lack only witnesses are planned again for a new host, not for new space") {
+  TestPlanner test;
+  test.join(1, hello(1));
+  for (std::uint64_t i = 0; i < 100; ++i) test.place(shared(content_request(i, 1, 0)));
+  test.run(1s);
+
+  test.send(1, Health());
+  test.clock.now += 1s;
+  test.planner.on_timeout(test.clock);
+  CHECK(test.planner.next_timeout() > test.clock.now);
+
+  test.join(2, hello(2));
+  CHECK(test.run(1s, Verdict::kNone) == Sessions{2});
+}

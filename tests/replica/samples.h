@@ -34,6 +34,7 @@ inline Hello hello(std::uint64_t number, std::string zone = "", std::uint64_t sp
   Hello made{
       {}, number, {"host" + std::to_string(number), "10.0.0.1:7947", std::move(zone)}, space};
   made.version = "test";
+  made.max_replicas = kMaxReplicasOfHost;
   put_u64(made.host.bytes.data(), number);
   return made;
 }

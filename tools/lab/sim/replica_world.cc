@@ -64,6 +64,7 @@ void ReplicaWorld::start_agent(std::size_t index) {
       {}, random_.next(), {"host" + std::to_string(index), "", agent.zone}, agent.space, grace_};
   put_u64(hello.host.bytes.data(), index);
   hello.version = "sim";
+  hello.max_replicas = kMaxReplicasOfHost;
   agent.started = now_;
   agent.holder = std::make_unique<Holder>(hello, agent.file, now_, clock_of(agent));
   // A copy that was complete but not yet in the file is cache now, and the other way round.
@@ -310,7 +311,7 @@ void ReplicaWorld::drain_holder(std::uint64_t id) {
   holder.set_clock(clock_of(agents_[index]));
   while (const auto action = holder.poll_action()) {
     if (const auto* start = std::get_if<StartCopy>(&*action)) {
-      if (start->verifies &&
+      if (start->verifies_after &&
           agents_[index].rotten.contains(start->request->items.front().content)) {
         after({}, [this, index] { scrub(index); });
         continue;
