@@ -171,9 +171,9 @@ bool Owner::admit(ConnectionId id, Connection& connection, const Message& messag
 void Owner::on_announce(ConnectionId id, Connection& connection, const Announce& announce) {
   if (!serves(announce.swarm)) return refuse(id, announce.swarm, "not served here");
   if (announce.event == Event::kStopped) return on_stopped(id, connection, announce.swarm);
-  const Duration interval = draw_interval();
-  if (announce.word) return on_follower(id, connection, announce, interval);
+  if (announce.word) return on_follower(id, connection, announce, draw_interval());
   const bool complete = announce.complete || announce.event == Event::kCompleted;
+  const Duration interval = draw_interval(complete ? connection.swarms.size() : 0);
   const bool self = is_self(announce.swarm, connection.peer);
   const bool newcomer =
       !self && announce.event == Event::kStarted && !table_.find(announce.swarm, connection.peer);
@@ -480,13 +480,15 @@ void Owner::set_self(const SwarmId& swarm, const PeerId& self, std::vector<Endpo
 }
 
 // Every entry announces once an interval: entries / interval announces arrive a second.
-Duration Owner::draw_interval() {
+Duration Owner::draw_interval(std::size_t renewed_swarms) {
   double seconds = to_seconds(config_.max_interval);
   if (config_.announces_per_second > 0)
     seconds =
         std::min(seconds, static_cast<double>(table_.entry_count() + names_.follower_count()) /
                               config_.announces_per_second);
-  seconds = std::max(seconds, to_seconds(config_.min_interval));
+  const double for_connection = std::min(static_cast<double>(renewed_swarms) / kRenewalsPerSecond,
+                                         to_seconds(config_.max_interval));
+  seconds = std::max({seconds, for_connection, to_seconds(config_.min_interval)});
   seconds *= 1 + kIntervalJitter * (2 * random_.unit() - 1);
   const Duration interval = std::clamp(from_seconds(std::min(seconds, to_seconds(kMaxInterval))),
                                        kMinInterval, kMaxInterval);

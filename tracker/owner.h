@@ -6,6 +6,8 @@
 // - The interval is what keeps all entries together under announces_per_second, between
 //   min_interval and max_interval, then jittered by kIntervalJitter and held within kMinInterval
 //   and kMaxInterval. An entry lives kLifeIntervals of the interval that its peer was told.
+// - Complete entries of one connection are renewed at about kRenewalsPerSecond in all, but within
+//   max_interval. The end of the connection removes them long before they would expire.
 // - `completed` counts at once; `stopped` removes at once and is not answered.
 // - An entry belongs to the connection that announced it last. When that one goes, the entry stays
 //   for kDisconnectGrace; the end of an older connection of the same peer changes nothing, and
@@ -88,6 +90,7 @@ namespace p2p::tracker {
 
 inline constexpr Duration kDisconnectGrace = std::chrono::seconds(15);
 inline constexpr double kIntervalJitter = 0.2;
+inline constexpr double kRenewalsPerSecond = 2;
 inline constexpr double kLifeIntervals = 2.5;
 inline constexpr std::size_t kNewsPeers = 4;      // incomplete peers told of one newcomer
 inline constexpr std::size_t kReachingPeers = 2;  // complete peers told of one that lacks chunks
@@ -366,7 +369,7 @@ class Owner {
   void add_self(std::vector<PeerRecord>& peers, const SwarmId& swarm, const Connection& to,
                 std::size_t want, std::size_t others, bool far, bool with_shares = false);
   bool has_self_in(const SwarmId& swarm, std::string_view zone) const;
-  Duration draw_interval();
+  Duration draw_interval(std::size_t renewed_swarms = 0);
 
   // owner_sites.cc
   bool accepts_site(const SiteAddress& site, const Endpoint& listed_at) const;

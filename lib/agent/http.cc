@@ -1,5 +1,6 @@
 #include "agent/http.h"
 
+#include <algorithm>
 #include <list>
 #include <map>
 #include <utility>
@@ -10,6 +11,7 @@
 #include "base/json.h"
 #include "base/text.h"
 #include "content/link.h"
+#include "content/repeats.h"
 #include "engine/http_body.h"
 #include "engine/network.h"
 #include "http/metrics.h"
@@ -22,19 +24,8 @@ constexpr std::string_view kContentPath = "/content/";
 // Where in the content's run of bytes a file lies.
 struct Place {
   std::uint64_t first = 0, bytes = 0;
-  std::size_t entry = 0;
+  bool is_private = false;
 };
-
-// The file at the path; of a single file its own place, with no path.
-std::optional<Place> place_of(const Manifest& manifest, const std::string& path) {
-  std::uint64_t first = 0;
-  for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
-    const p2p::Entry& entry = manifest.entries[i];
-    if (entry.is_file() && entry.path == path) return Place{first, entry.size_bytes, i};
-    first += entry.size_bytes;
-  }
-  return std::nullopt;
-}
 
 // Concatenated, since a tree of JSON values for a million files takes many times the memory.
 std::string list_of(const Manifest& manifest) {
@@ -56,12 +47,11 @@ std::optional<ContentId> whole_id(const std::string& text) {
 }
 
 void answer(const http::HttpRequest& request, const std::string& path, const ContentId& id,
-            const Manifest& manifest, std::shared_ptr<engine::Reader> readable,
-            http::HttpReply reply) {
+            const Manifest& manifest, const std::optional<Place>& place,
+            std::shared_ptr<engine::Reader> readable, http::HttpReply reply) {
   const bool list = path.empty() && manifest.root == Manifest::Root::kFolder;
-  const auto place = place_of(manifest, path);
   if (!list && !place) return reply.text(404, "file not found in this content");
-  if (place && manifest.archive && private_entries(manifest)[place->entry])
+  if (place && place->is_private)
     return reply.text(403, "this file is private in its archive; get it with `p2p fetch`");
   // A content never changes, so whoever has these bytes has them for ever. How a list is written
   // may change with the program.
@@ -90,6 +80,41 @@ void answer(const http::HttpRequest& request, const std::string& path, const Con
 }
 
 }  // namespace
+
+// Finds a file without a pass over its content's list. Keeps a table for each of the contents that
+// were requested last.
+class Http::FileTables {
+ public:
+  // A single file has an empty path.
+  std::optional<Place> find(const ContentId& id, const Manifest& manifest,
+                            const std::string& path) {
+    const auto file = std::ranges::lower_bound(manifest.entries, path, {}, &p2p::Entry::path);
+    if (file == manifest.entries.end() || file->path != path || !file->is_file())
+      return std::nullopt;
+
+    if (const auto known = std::ranges::find(tables_, id, &Table::id); known != tables_.end())
+      tables_.splice(tables_.begin(), tables_, known);
+    else
+      tables_.push_front({id, entry_offsets(manifest), private_entries(manifest)});
+    if (tables_.size() > kMaxTables) tables_.pop_back();
+
+    const auto entry = static_cast<std::size_t>(file - manifest.entries.begin());
+    return Place{tables_.front().offsets[entry], file->size_bytes,
+                 tables_.front().is_private[entry]};
+  }
+
+ private:
+  static constexpr std::size_t kMaxTables = 8;
+  struct Table {
+    ContentId id;
+    std::vector<std::uint64_t> offsets;
+    std::vector<bool> is_private;
+  };
+  std::list<Table> tables_;
+};
+
+Http::Http(engine::LocalEngine& agent, Serves serves)
+    : agent_(agent), serves_(serves), tables_(std::make_shared<FileTables>()) {}
 
 // The agent alone keeps it: where it lets go of it unanswered, the requests get a 500.
 struct Http::Opening {
@@ -168,12 +193,14 @@ void Http::content(const http::HttpRequest& request, http::HttpReply reply) {
   if (!first) return;
   engine::Request wanted{engine::StoredSource{id->hex()}};
   wanted.demand = engine::Demand::kOnRead;
-  agent_.read(std::move(wanted), [opening, id = *id](const auto& readable, const auto& manifest) {
-    opening->done = true;
-    for (auto& [asked, path, waiting] : std::exchange(opening->requests, {}))
-      readable ? answer(asked, path, id, *manifest, *readable, std::move(waiting))
-               : waiting.text(503, readable.error().message);
-  });
+  agent_.read(std::move(wanted),
+              [opening, id = *id, tables = tables_](const auto& readable, const auto& manifest) {
+                opening->done = true;
+                for (auto& [asked, path, waiting] : std::exchange(opening->requests, {}))
+                  readable ? answer(asked, path, id, *manifest, tables->find(id, *manifest, path),
+                                    *readable, std::move(waiting))
+                           : waiting.text(503, readable.error().message);
+              });
 }
 
 std::string Http::metrics_text() const {
@@ -197,6 +224,9 @@ std::string Http::metrics_text() const {
                 problems);
   metrics.gauge("p2p_agent_store_bytes", "Size of all contents in the store.",
                 agent_.stored_bytes());
+  metrics.gauge("p2p_agent_store_disk_bytes",
+                "Disk space of the store, with folders, records and whole blocks.",
+                agent_.disk_bytes());
   metrics.gauge("p2p_agent_store_limit_bytes", "Maximum size of the store; 0 means no limit.",
                 agent_.limits().max_bytes);
   if (const engine::StoreSpace space = agent_.space(); space.free_bytes != UINT64_MAX) {

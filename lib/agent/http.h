@@ -42,8 +42,9 @@ class Http {
 
  private:
   struct Opening;
+  class FileTables;
 
-  Http(engine::LocalEngine& agent, Serves serves) : agent_(agent), serves_(serves) {}
+  Http(engine::LocalEngine& agent, Serves serves);
   void handle(const http::HttpRequest& request, http::HttpReply reply);
   void content(const http::HttpRequest& request, http::HttpReply reply);
   std::string metrics_text() const;  // for Prometheus
@@ -53,6 +54,7 @@ class Http {
   std::function<void(http::MetricsText&)> more_;
   // Contents that the agent is asked to open, which may take until somebody is found who has them.
   std::map<ContentId, std::weak_ptr<Opening>> openings_;
+  const std::shared_ptr<FileTables> tables_;
   std::unique_ptr<http::HttpServer> server_;
 };
 

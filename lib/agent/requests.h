@@ -29,11 +29,17 @@ struct PlainRequest {
   static constexpr const char* kOp = kName.text;
   friend void json_fields(auto&, PlainRequest&) {}
 };
-using ListRequest = PlainRequest<"list">;
 using GcRequest = PlainRequest<"gc">;
 using StopRequest = PlainRequest<"stop">;  // as SIGTERM, for a client in another container
 using HolderStatusRequest = PlainRequest<"replica_status">;
 using MirrorStatusRequest = PlainRequest<"images">;
+
+struct ListRequest {
+  static constexpr const char* kOp = "list";
+  // If set, the response leaves out the contents that are neither pinned nor among these.
+  std::optional<std::vector<ContentId>> pinned_and = {};
+  friend void json_fields(auto& f, ListRequest& r) { P2P_KEYS(kSparse, pinned_and); }
+};
 
 // If `brief` is the agent's own_requests_tag(), the response leaves out the details.
 struct StatusRequest {

@@ -80,11 +80,12 @@ struct StatusDetails {
   std::int64_t max_idle_seconds = 0;
   std::vector<HostPort> addresses;
   std::optional<std::uint64_t> received_bytes, sent_bytes, origin_bytes, older_bytes;
+  std::optional<std::uint64_t> disk_bytes;
   Rates rate_limits;
   friend void json_fields(auto& f, StatusDetails& r) {
     P2P_KEYS(kRequired, stored_bytes, max_bytes, contents, complete, fetching, addresses);
     P2P_KEYS(kOptional, max_idle_seconds, received_bytes, sent_bytes, origin_bytes, older_bytes,
-             rate_limits);
+             disk_bytes, rate_limits);
   }
 };
 

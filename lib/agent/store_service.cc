@@ -49,6 +49,7 @@ StatusDetails details_of(const LocalEngine& engine) {
           .sent_bytes = payload.sent,
           .origin_bytes = engine.counters().origin_bytes,
           .older_bytes = engine.counters().older_bytes,
+          .disk_bytes = engine.disk_bytes(),
           .rate_limits = {engine.network().config().limits}};
 }
 
@@ -86,8 +87,10 @@ auto reply_to(const Tell& tell) {
       [tell](const auto& result) { result ? tell(nlohmann::json(*result)) : tell(result.error()); };
 }
 
-Status on_list(LocalEngine& engine, const ListRequest&, const Tell& tell) {
-  engine.list([tell](const auto& rows) { tell(nlohmann::json{{"contents", *rows}}); });
+Status on_list(LocalEngine& engine, const ListRequest& request, const Tell& tell) {
+  engine.list(request.pinned_and, [tell](const auto& rows) {
+    tell(nlohmann::json{{"contents", *rows}});
+  });
   return {};
 }
 

@@ -22,7 +22,8 @@ class AgentEngine : public engine::Engine {
   // These are defined in store_client.cc.
   std::unique_ptr<engine::SeedHandle> seed(engine::SeedRequest request,
                                            engine::SeedEvents events) override;
-  void list(engine::OnListed done);
+  // Lists at least the pinned contents and these.
+  void list(std::vector<ContentId> ids, engine::OnListed done);
   void set_pinned(const std::string& content, const engine::PinChange& change,
                   engine::OnChanged done);
   // The agent goes on serving.

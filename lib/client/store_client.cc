@@ -66,6 +66,12 @@ class RemoteSeed : public engine::SeedHandle {
   net::Lifetime lifetime_;
 };
 
+// An agent up to version 0.6.0 can only list all contents.
+agent::ListRequest list_request(const Client& client, std::vector<ContentId> ids) {
+  if (!client.knows(agent::ListRequest::kOp, "pinned_and")) return {};
+  return {std::move(ids)};
+}
+
 }  // namespace
 
 std::unique_ptr<engine::SeedHandle> AgentEngine::seed(engine::SeedRequest request,
@@ -88,8 +94,8 @@ void AgentEngine::call(const nlohmann::json& request, std::function<void(const R
   *slot = std::make_unique<Call>(Callee{loop_, client_}, request, CallHandlers{nullptr, on_end});
 }
 
-void AgentEngine::list(engine::OnListed done) {
-  call(agent::ListRequest(), std::move(done), "contents");
+void AgentEngine::list(std::vector<ContentId> ids, engine::OnListed done) {
+  call(list_request(client_, std::move(ids)), std::move(done), "contents");
 }
 
 void AgentEngine::set_pinned(const std::string& content, const engine::PinChange& change,
@@ -99,6 +105,12 @@ void AgentEngine::set_pinned(const std::string& content, const engine::PinChange
 
 Result<std::vector<engine::ListedContent>> list_contents(const Client& agent) {
   return agent.ask_for<std::vector<engine::ListedContent>>(agent::ListRequest(), "contents");
+}
+
+Result<std::vector<engine::ListedContent>> list_pinned_and(const Client& agent,
+                                                           std::vector<ContentId> ids) {
+  return agent.ask_for<std::vector<engine::ListedContent>>(list_request(agent, std::move(ids)),
+                                                           "contents");
 }
 
 Result<nlohmann::json> list_contents_json(const Client& agent) {

@@ -11,6 +11,9 @@ namespace p2p::client {
 Result<std::vector<engine::ListedContent>> list_contents(const Client& agent);
 // The same with exactly the keys of the agent's version, for --json.
 Result<nlohmann::json> list_contents_json(const Client& agent);
+// Lists at least the pinned contents and these, which is much faster for a large store.
+Result<std::vector<engine::ListedContent>> list_pinned_and(const Client& agent,
+                                                           std::vector<ContentId> ids);
 
 // False for an agent before 0.3.0, which has one pin for all owners.
 bool knows_owners(const Client& agent);

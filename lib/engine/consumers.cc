@@ -84,6 +84,12 @@ std::vector<std::shared_ptr<Consumer>> Consumers::all(const Filter& filter) cons
   return found;
 }
 
+bool Consumers::any(const Filter& filter) const {
+  return std::ranges::any_of(all_, [&](const auto& consumer) {
+    return consumer->is_active() && (!filter || filter(*consumer));
+  });
+}
+
 void Consumers::fail(const Error& why, const Filter& filter) {
   for (const auto& consumer : all(filter)) consumer->fail(consumer->pending_failure.value_or(why));
 }

@@ -36,7 +36,7 @@ class Consumers {
   bool prune();
   // These and fail() see only consumers that hold the content. No filter means all.
   std::vector<std::shared_ptr<Consumer>> all(const Filter& filter = nullptr) const;
-  bool any(const Filter& filter = nullptr) const { return !all(filter).empty(); }
+  bool any(const Filter& filter = nullptr) const;
   void fail(const Error& why, const Filter& filter = nullptr);
   std::uint64_t next_number() const { return next_number_; }
   Selection selection(const Filter& filter = nullptr) const;

@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <set>
 
+#include "absl/container/flat_hash_set.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "base/hex_id.h"
 #include "base/units.h"
 #include "content/bare_id.h"
 #include "crypto/digest.h"
@@ -111,6 +113,26 @@ bool is_file_of_url(const CacheEntry& entry) {
   return is_file && entry.record.is_blob() && entry.record.blob()->kind == BlobKind::kUrl;
 }
 
+bool is_named_by_digest(const EntryRecord& record) {
+  return record.is_blob() && record.blob()->kind <= BlobKind::kClosed;
+}
+
+// Drops the single files that the wanted content cannot have.
+void drop_other_files(std::vector<const CacheEntry*>& stored, const EntryRecord& record,
+                      const Manifest& wanted) {
+  absl::flat_hash_set<std::uint64_t> sizes;
+  std::erase_if(stored, [&](const CacheEntry* each) {
+    if (each->listed_entries() != 1) return false;
+    if (sizes.empty())
+      for (const p2p::Entry& entry : wanted.entries) sizes.insert(entry.size_bytes);
+    if (!sizes.contains(each->record.bytes)) return true;
+    if (wanted.entries.size() != 1 || record.is_blob()) return false;
+
+    const Manifest& other = *each->manifest_or_sample();
+    return other.chunk_bytes == wanted.chunk_bytes && other.chunk_hashes != wanted.chunk_hashes;
+  });
+}
+
 // It may be loading its list.
 bool is_served(const Transfer& transfer) {
   return transfer.step() == Step::kServing ||
@@ -184,7 +206,7 @@ Status Contents::reread(const ContentId& id) {
     return left->problem->reworded(left->problem->message,
                                    ". Make it readable, or delete the content with `p2p rm ",
                                    id.hex().substr(0, kShownIdDigits), "`");
-  transfers_.erase(id);
+  erase(id);
   if (left) restore(*std::move(left));
   return {};
 }
@@ -213,8 +235,33 @@ void Contents::change_access(Transfer& transfer, const Link& link) {
 
 Transfer& Contents::add(const ContentId& id, std::shared_ptr<Storage> storage, EntryKind kind) {
   may_have_objects_.insert(id);
-  return *(transfers_[id] = std::make_unique<Transfer>(
-               context_, std::move(storage), id, std::move(kind), [this, id] { remove(id); }));
+  may_have_layers_.insert(id);
+  transfers_[id] = std::make_unique<Transfer>(context_, std::move(storage), id, std::move(kind),
+                                              [this, id] { remove(id); });
+  return *(awake_[id] = get(id));
+}
+
+void Contents::erase(const ContentId& id) {
+  get(id)->wake();
+  awake_.erase(id);
+  may_have_objects_.erase(id);
+  may_have_layers_.erase(id);
+  transfers_.erase(id);
+}
+
+void Contents::flush() {
+  for (auto next = awake_.begin(); next != awake_.end();) {
+    Transfer* const transfer = (next++)->second;
+    if (!transfer->flush()) continue;
+
+    const std::uint64_t bytes = transfer->entry().counted_bytes();
+    resting_bytes_ += bytes;
+    awake_.erase(transfer->entry().record.content);
+    transfer->rest([this, transfer, bytes] {
+      resting_bytes_ -= bytes;
+      awake_[transfer->entry().record.content] = transfer;
+    });
+  }
 }
 
 Result<Transfer*> Contents::entry_for(const ContentId& id, Request& request) {
@@ -260,8 +307,7 @@ void Contents::remove(ContentId id, OnDone done) {
   Transfer& transfer = *transfers_.at(id);
   const CacheEntry entry = transfer.entry();
   transfer.consumers().fail(interrupted_error("the content was removed from the agent's store"));
-  transfers_.erase(id);
-  may_have_objects_.erase(id);
+  erase(id);
   context_.counters.removed += !entry.record.is_seeded() && !entry.record.is_transient;
   if (context_.cache) return context_.cache->remove(entry, std::move(done));
   if (done) context_.loop.post([done] { done({}); });
@@ -273,6 +319,8 @@ Transfer* Contents::get(const ContentId& id) const {
 }
 
 Result<ContentId> Contents::find(const std::string& given) const {
+  if (const auto id = id_of_hex<ContentId>(given); id && get(*id) != nullptr) return *id;
+
   const std::string text = origin::without_sas(given);
   const net::ClusterKeys& keys = context_.network.node().transport().cluster_keys();
   std::vector<const EntryRecord*> found;
@@ -314,6 +362,9 @@ Result<ContentId> Contents::find(const std::string& given) const {
 }
 
 Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const {
+  if (const auto id = id_of_hex<ContentId>(text); id && get(*id) != nullptr)
+    return std::vector{*id};
+
   const std::string name = origin::without_sas(text);
   const auto is_named = [&](const EntryRecord& record) {
     return record.name == name || (context_.stores_changes && record.name == name + kChangedFiles);
@@ -352,13 +403,22 @@ std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const
   return std::nullopt;
 }
 
-// An on-demand mount stores thousands of single objects, which must not each visit all the others.
-std::vector<const Transfer*> Contents::candidates_for(const EntryRecord& record) const {
+// A store may have thousands of objects or layers, which must not each visit all the others.
+std::vector<Transfer*> Contents::candidates_for(const EntryRecord& record) const {
   const CacheEntry* const own = entry(record.content);
   const bool is_object =
       own != nullptr && is_file_of_url(*own) && origin::scheme_traits(record.name).is_object_store;
 
-  std::vector<const Transfer*> candidates;
+  std::vector<Transfer*> candidates;
+  if (is_named_by_digest(record)) {
+    std::erase_if(may_have_layers_,
+                  [this](const ContentId& id) { return is_named_by_digest(entry(id)->record); });
+    for (const ContentId& id : may_have_layers_) candidates.push_back(get(id));
+    for (const BlobKind kind : {BlobKind::kOpen, BlobKind::kClosed})
+      if (Transfer* const same = get(blob_id(record.blob()->digest, kind)))
+        candidates.push_back(same);
+    return candidates;
+  }
   if (!is_object) {
     for (const auto& [id, transfer] : transfers_) candidates.push_back(transfer.get());
     return candidates;
@@ -381,18 +441,9 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool wi
       served.push_back(&entry);
   }
 
-  // Spares each single file a look at all the others.
   const Transfer* const own = get(record.content);
-  if (const auto wanted = own != nullptr ? own->entry().manifest : nullptr;
-      wanted && wanted->entries.size() == 1)
-    std::erase_if(served, [&](const CacheEntry* each) {
-      const Manifest& other = *each->manifest_or_sample();
-      if (each->listed_entries() != 1) return false;
-      if (each->record.bytes != record.bytes) return true;
-
-      const bool can_compare_hashes = !record.is_blob() && other.chunk_bytes == wanted->chunk_bytes;
-      return can_compare_hashes && other.chunk_hashes != wanted->chunk_hashes;
-    });
+  if (own != nullptr && own->entry().manifest)
+    drop_other_files(served, record, *own->entry().manifest);
   // Only an entry that was repaired has an intact copy of a corrupt file that several share.
   const bool is_repair = own != nullptr && own->entry().is_repairing;
   std::ranges::sort(served, std::greater(), [&](const CacheEntry* each) {
@@ -400,7 +451,12 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool wi
   });
   std::vector<FileSource> sources;
   SearchBudget budget(record, own != nullptr ? own->entry().listed_entries() : 0);
+  RecentVersions recent;
   for (const CacheEntry* const entry : served) {
+    if (!is_repair &&
+        !recent.admits(context_.cache->files(), entry->record.content, entry->record.name))
+      continue;
+
     FileSource source =
         StoredList(context_.cache.get(), *entry).as_source(context_.cache->data_of(entry->record));
     allow_sharing(source, entry->record, record, context_.network);
@@ -420,8 +476,8 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool wi
 }
 
 std::uint64_t Contents::stored_bytes() const {
-  std::uint64_t bytes = 0;
-  for (const auto& [id, transfer] : transfers_) bytes += transfer->entry().counted_bytes();
+  std::uint64_t bytes = resting_bytes_;
+  for (const auto& [id, transfer] : awake_) bytes += transfer->entry().counted_bytes();
   return bytes - std::min(bytes, context_.cache ? context_.cache->files().saved_bytes() : 0);
 }
 

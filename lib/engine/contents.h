@@ -47,6 +47,10 @@ class Contents {
     return get(id) != nullptr ? &get(id)->entry() : nullptr;
   }
   const std::map<ContentId, std::unique_ptr<Transfer>>& all() const { return transfers_; }
+  // Those that do not rest; see transfer.h. They include all downloads, seeded paths and targets.
+  const std::map<ContentId, Transfer*>& awake() const { return awake_; }
+  // Saves the changed records, and lets idle transfers rest.
+  void flush();
   // By what `p2p list` and a tracker's page show: a name, a seeded path, or a prefix of the content
   // id (in hex, or as in a link) or of the swarm id. kUsage unless exactly one content matches.
   Result<ContentId> find(const std::string& given) const;
@@ -59,17 +63,23 @@ class Contents {
   // The entries whose files an entry with this record may share, the newest first. The files of
   // targets must not be linked.
   std::vector<FileSource> sources_for(const EntryRecord& record, bool with_targets = false) const;
+  // At least the entries that may have a file of this one.
+  std::vector<Transfer*> candidates_for(const EntryRecord& record) const;
   // Shared files count once.
   std::uint64_t stored_bytes() const;
 
  private:
   void restore(Left left);
-  std::vector<const Transfer*> candidates_for(const EntryRecord& record) const;
+  void erase(const ContentId& id);
 
   Context& context_;
+  std::map<ContentId, Transfer*> awake_;
+  std::uint64_t resting_bytes_ = 0;  // the counted bytes of all others
   std::map<ContentId, std::unique_ptr<Transfer>> transfers_;
   // All entries, less those that candidates_for() has found to be single files of a URL.
   mutable std::set<ContentId> may_have_objects_;
+  // The same for single files that are named by their digest, such as the layers of images.
+  mutable std::set<ContentId> may_have_layers_;
 };
 
 }  // namespace p2p::engine

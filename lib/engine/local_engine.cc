@@ -204,6 +204,8 @@ Status LocalEngine::start() {
     evictor_ = std::make_unique<Evictor>(context_->loop, *contents_, *context_->cache,
                                          config_.limits, config_.reclaim);
     context_->evictor = evictor_.get();
+    context_->cache->on_indexed = lifetime_.guard(
+        [this](const ContentId& id) { contents_->query<void>(id, &Transfer::wake); });
     scrubber_ = std::make_unique<Scrubber>(*context_, *contents_);
     suspects_ = std::make_unique<StoreSuspects>(*context_, *contents_);
   }
@@ -212,7 +214,7 @@ Status LocalEngine::start() {
       remove_other_versions(*contents_, record.blob()->digest, true);
     // An update has replaced the version that was served from there.
     if (record.target() != nullptr)
-      for (const auto& [id, transfer] : contents_->all())
+      for (const auto& [id, transfer] : contents_->awake())
         if (const TargetCopy* const other = transfer->entry().record.target();
             other != nullptr && id != record.content && other->path == record.target()->path)
           transfer->check_files();
@@ -475,9 +477,12 @@ const CacheLimits& LocalEngine::limits() const { return evictor_->limits(); }
 
 StoreSpace LocalEngine::space() const { return evictor_->space(); }
 
+std::uint64_t LocalEngine::disk_bytes() const { return evictor_->disk_bytes(); }
+
 void LocalEngine::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes,
                                       std::function<void(bool)> done) {
-  evictor_->measure(0, [=, this] { done(evictor_->make_space_for_copy(device, bytes, deletes)); });
+  evictor_->measure(bytes,
+                    [=, this] { done(evictor_->make_space_for_copy(device, bytes, deletes)); });
 }
 
 net::Loop& LocalEngine::loop() const { return context_->loop; }
@@ -509,11 +514,17 @@ bool LocalEngine::is_needed_by_peers() const {
       contents_->all(), [](const auto& each) { return engine::is_needed_by_peers(*each.second); });
 }
 
-void LocalEngine::list(OnListed done) {
-  seeder_->check_paths([this, done = std::move(done)] {
+void LocalEngine::list(std::optional<std::vector<ContentId>> pinned_and, OnListed done) {
+  if (pinned_and) std::sort(pinned_and->begin(), pinned_and->end());
+  seeder_->check_paths([this, ids = std::move(pinned_and), done = std::move(done)] {
+    const std::set<ContentId> borrowed = evictor_ ? evictor_->borrowed() : std::set<ContentId>();
     std::vector<ListedContent> rows;
-    for (const ContentReport& each : report()) {
-      const ContentId& id = each.record.content;
+    for (const auto& [id, transfer] : contents_->all()) {
+      const bool is_selected = !ids || std::binary_search(ids->begin(), ids->end(), id);
+      if (!is_selected && !transfer->entry().record.is_pinned()) continue;
+
+      ContentReport each = report_of(*context_, *transfer);
+      each.in_use |= borrowed.contains(id);
       rows.push_back(listed(each, contents_->entry(id)->is_unknown
                                       ? Access::kNone
                                       : access_of(each.record, *network_)));
@@ -705,7 +716,8 @@ void LocalEngine::tick() {
   ++ticks_;
   network_->tick();
   seeder_->tick();
-  for (const auto& [id, transfer] : contents_->all()) transfer->tick();
+  for (const auto& [id, transfer] : contents_->awake()) transfer->tick();
+  if (evictor_) evictor_->tick();
   siblings_->tick();
   check_notes_->update_offers();
   if (suspects_) suspects_->tick();
@@ -718,15 +730,15 @@ void LocalEngine::tick() {
 void LocalEngine::tidy() {
   evictor_->enforce_limits();
   std::vector<ContentId> unreadable;
-  for (const auto& [id, transfer] : contents_->all()) {
+  for (const auto& [id, transfer] : contents_->awake()) {
     if (transfer->entry().is_unreadable) unreadable.push_back(id);
-    transfer->edit().flush();
     const std::uint64_t period =
         transfer->entry().unloaded ? kTicksPerIdleTargetCheck : kTicksPerTargetCheck;
     if (transfer->entry().record.target() != nullptr && ticks_ % period == 0)
       transfer->check_files();
   }
   for (const ContentId& id : unreadable) static_cast<void>(contents_->reread(id));
+  contents_->flush();
   seeder_->check_paths(nullptr);
   folder_pins_->check();
 }
@@ -755,7 +767,7 @@ void LocalEngine::drain() {
                             ? node.quiet() || waited >= node::kGoodbye
                             : node.has_said_all() || waited >= kShortGoodbye;
   const bool has_disk_jobs =
-      network_->has_disk_jobs() || std::ranges::any_of(contents_->all(), [](const auto& each) {
+      network_->has_disk_jobs() || std::ranges::any_of(contents_->awake(), [](const auto& each) {
         return each.second->step() == Step::kFetching;
       });
   if (!has_left || (has_disk_jobs && waited < kDiskJobsTimeout))

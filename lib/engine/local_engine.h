@@ -69,7 +69,8 @@ class LocalEngine : public Engine {
   bool stopping() const;
 
   std::unique_ptr<SeedHandle> seed(SeedRequest request, SeedEvents events) override;
-  void list(OnListed done);
+  // With `pinned_and`, it lists only the pinned contents and these.
+  void list(std::optional<std::vector<ContentId>> pinned_and, OnListed done);
   // `content` is a name or an id prefix, as list() shows them. The name of an image stands for all
   // its blobs. Success means that the change survives a crash.
   void set_pinned(const std::string& content, const PinChange& change, OnChanged done);
@@ -118,6 +119,8 @@ class LocalEngine : public Engine {
   StoreSuspects& suspects();
   const CacheLimits& limits() const;
   StoreSpace space() const;
+  // The store's size as `du` counts it.
+  std::uint64_t disk_bytes() const;
   void set_limits(const CacheLimits& limits);
   void remove_unused(std::function<void(std::uint64_t bytes)> done);
   void make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes,

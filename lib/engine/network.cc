@@ -133,7 +133,7 @@ void Network::pass_on_stores(const ContentId& content, const ContentId& heir) {
 }
 
 void Network::tick() {
-  node_->refresh_announcers();
+  node_->tick();
   std::erase_if(open_stores_, [](const auto& store) { return store.second.expired(); });
 }
 

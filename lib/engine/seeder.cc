@@ -194,7 +194,7 @@ void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& eve
     return served ? void() : later(served.error());
   }
   std::vector<CacheEntry> earlier;
-  for (const auto& [id, transfer] : contents_.all())
+  for (const auto& [id, transfer] : contents_.awake())
     if (may_be_same(transfer->entry().record, request.paths)) earlier.push_back(transfer->entry());
   std::ranges::sort(earlier, {}, &CacheEntry::touched);
   run_job(
@@ -247,7 +247,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
                        " bytes; seed their folder instead");
   const ContentId id = content_id_of(scanned.encoded);
   P2P_TRY(contents_.reread(id));
-  for (auto next = contents_.all().begin(); next != contents_.all().end();) {
+  for (auto next = contents_.awake().begin(); next != contents_.awake().end();) {
     const auto& [other, stale] = *next++;
     const CacheEntry& entry = stale->entry();
     const bool has_same_paths = entry.record.source() == path && entry.record.parts() == scan.parts;
@@ -322,6 +322,7 @@ void Seeder::carry_out(const SeedPlan& plan, bool is_transient, Scanned scanned,
         is_transient ? OnDone() : link_when_saved());
   transfer.serve(std::move(scanned.scan.files), std::move(scanned.encoded));
   if (context_.cache && is_known && !before.record.is_seeded()) context_.cache->remove_data(before);
+  if (context_.cache) context_.cache->index(entry, nullptr);
   // A transient entry needs its consumer before the loop turns.
   if (is_transient || !context_.cache) link_when_saved()(Status());
 }
@@ -373,6 +374,7 @@ void Seeder::on_copied(const CacheEntry& source, Status outcome) {
   if (outcome) {
     transfer->edit().move_to_store(*context_.store_time());
     context_.cache->index(transfer->entry(), nullptr);
+    context_.evictor->on_added();
     transfer->edit().save(end);
     return transfer->restore();
   }
@@ -394,7 +396,7 @@ void Seeder::check_paths(std::function<void()> done) {
     return transfer == nullptr || (transfer->step() == Step::kServing &&
                                    transfer->entry().problem.kind == Problem::Kind::kNone);
   });
-  for (const auto& [id, transfer] : contents_.all()) {
+  for (const auto& [id, transfer] : contents_.awake()) {
     const CacheEntry& entry = transfer->entry();
     // Between listings, a target is checked by its stamps; see Transfer::check_files().
     const bool is_listed_target = done && entry.record.target() != nullptr && entry.is_complete();

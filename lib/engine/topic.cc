@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/transformed.h"
 #include "crypto/digest.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
@@ -126,8 +125,12 @@ void Topic::make_note() {
   std::ranges::sort(offered, std::greater(), [](const Transfer* each) {
     return std::pair(each->entry().record.added, each->entry().started_ms);
   });
-  auto makers =
-      transformed(offered, [this](const Transfer* each) { return TableMaker(context_, *each); });
+  std::vector<TableMaker> makers;
+  RecentVersions recent;
+  for (const Transfer* const each : offered)
+    if (const EntryRecord& record = each->entry().record;
+        !context_.cache || recent.admits(context_.cache->files(), record.content, record.name))
+      makers.emplace_back(context_, *each);
   is_final &= std::ranges::none_of(makers, &TableMaker::awaits_index);
 
   const auto publish = [this, is_final, changes = changes_,

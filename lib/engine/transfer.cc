@@ -12,6 +12,7 @@
 #include "content/verified_chunks.h"
 #include "content/zeros.h"
 #include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
 #include "engine/network.h"
 #include "engine/siblings.h"
 #include "engine/sync/check_notes.h"
@@ -122,11 +123,15 @@ Transfer::Transfer(Context& context, std::shared_ptr<Storage> storage, const Con
                  })),
                  posting(context.loop, lifetime_.guard([this] { update(); }))) {}
 
-Transfer::~Transfer() { unhost(); }
+Transfer::~Transfer() {
+  on_wake_ = nullptr;
+  unhost();
+}
 
 // ---- requests ----
 
 void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
+  wake();
   const Request& request = consumer->request;
   const bool wants_data = request.demand != Demand::kManifest;
   const bool needs_work = wants_data || entry_.manifest_or_sample() == nullptr;
@@ -177,6 +182,7 @@ void Transfer::restore() {
 
 // Brings everything in line with the consumers.
 void Transfer::update() {
+  wake();
   if (entry_.manifest) consumers_.apply_manifest(context_.cache != nullptr);
   // Most requests end in the second in which their completion was saved.
   if (consumers_.prune()) {
@@ -222,6 +228,35 @@ void Transfer::tick() {
     unload_list();
   // The cache indexes in the background, and may finish later.
   if (entry_.unloaded) context_.cache->files().unload(entry_.record.content);
+}
+
+void Transfer::wake() {
+  was_woken_ = true;
+  if (on_wake_) std::exchange(on_wake_, nullptr)();
+}
+
+bool Transfer::flush() {
+  if (consumers_.prune()) update();
+  edit_.flush();
+  if (std::exchange(was_woken_, false) || needs_timers()) return false;
+  if (!download_ || !context_.is_daemon) return true;
+
+  // A finished download takes more memory than a content that is served from the store.
+  if (!swarm_->session().has_connections() && !context_.is_stopping()) look();
+  return false;
+}
+
+bool Transfer::needs_timers() const {
+  const EntryRecord& record = entry_.record;
+  if (!stage_.is(entry_.is_complete() ? Step::kServing : Step::kIdle)) return true;
+  if (consumers_.any(&Consumer::needs_list) || !entry_.borrowed.empty()) return true;
+  if (record.is_transient || entry_.is_unreadable || is_suspect_) return true;
+  if (entry_.manifest && entry_.listed_entries() >= kMinUnloadedEntries) return true;
+
+  // Files outside the store change without notice.
+  if (!record.in_store() || !record.spare_paths.empty() || entry_.is_linked) return true;
+  return std::ranges::any_of(record.pins,
+                             [](const auto& pin) { return pin.first.starts_with(kFolderOwner); });
 }
 
 // An open file would keep its disk from being unmounted. Closing it may wait for that disk.
@@ -669,6 +704,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
     fail(Problem::of(why), why);
     return next == Recovery::kLook ? look() : void();
   }
+  const bool is_added = !entry_.is_complete() && !entry_.is_repairing;
   edit_.seal(
       std::exchange(inherited_verification_, {}).value_or(context_.store_time().value_or(0)));
   tell_siblings(context_, entry_.record);
@@ -677,6 +713,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   if (context_.cache)
     context_.cache->index(entry_,
                           download_ && download_->blob() ? download_->blob()->ids() : nullptr);
+  if (is_added && context_.evictor != nullptr) context_.evictor->on_added();
   // A swarm never offers a chunk again that it once found changed.
   if (*sealed && (is_suspect_ || !serves_data(swarm_) || !swarm_->session().swarm().complete())) {
     edit_.save();

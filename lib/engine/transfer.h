@@ -11,6 +11,9 @@
 //
 // An agent unloads the file list of an idle content, which stays announced. A request or a peer
 // leads back through looking. A part without requests has no download: it is idle, but hosted.
+//
+// A content that is merely kept rests: no timer visits it, until a request, a new step or an edit
+// wakes it.
 #pragma once
 
 #include <memory>
@@ -37,7 +40,10 @@ class Stage {
   // Expires when another step begins, and with the content.
   using Turn = std::weak_ptr<const void>;
 
+  explicit Stage(std::function<void()> on_begin = [] {}) : on_begin_(std::move(on_begin)) {}
+
   Turn begin(Step next) {
+    on_begin_();
     step_ = next;
     turn_ = std::make_shared<char>();
     return turn_;
@@ -47,6 +53,7 @@ class Stage {
   Turn turn() const { return turn_; }
 
  private:
+  std::function<void()> on_begin_;
   Step step_ = Step::kIdle;
   std::shared_ptr<const void> turn_ = std::make_shared<char>();
 };
@@ -59,7 +66,10 @@ class Transfer final : private Steps {
   ~Transfer();
 
   const CacheEntry& entry() const { return entry_; }
-  EntryEditor& edit() { return edit_; }
+  EntryEditor& edit() {
+    wake();
+    return edit_;
+  }
   Consumers& consumers() { return consumers_; }
   const Consumers& consumers() const { return consumers_; }
   SeededPaths& paths() { return paths_; }
@@ -92,12 +102,18 @@ class Transfer final : private Steps {
   // Stops serving a `--copy none` target if the error proves that it is gone or has changed.
   void on_target_failed(const Error& why);
   void tick();
+  // Saves a changed record. Returns whether the transfer may rest: it needs no timer, and nothing
+  // has woken it since the last call.
+  bool flush();
+  void rest(std::function<void()> on_wake) { on_wake_ = std::move(on_wake); }
+  void wake();
   // Fails the handles, and ends downloads. A complete content is served on.
   void stop();
 
  private:
   void update();
   void remove_if_disposable() override;
+  bool needs_timers() const;
   void close_idle_files();
 
   Situation situation(Situation::Event event, const Error& why) const;
@@ -131,6 +147,8 @@ class Transfer final : private Steps {
   Context& context_;
   const std::shared_ptr<Storage> storage_;
   const std::function<void()> remove_;
+  std::function<void()> on_wake_;  // set while it rests
+  bool was_woken_ = true;
   net::Lifetime lifetime_;
   EntryEditor edit_;
   const CacheEntry& entry_ = edit_.entry();
@@ -138,7 +156,7 @@ class Transfer final : private Steps {
   SwarmChoice choice_{context_, *this};
   SeededPaths paths_{{context_, *this, *this, choice_}};
   OnlyCopies only_copies_{{context_, *this, *this, choice_}};
-  Stage stage_;
+  Stage stage_{[this] { wake(); }};
   std::unique_ptr<Download> download_;
   node::HostedSwarm* swarm_ = nullptr;  // owned by the node
   std::stop_source stop_check_;

@@ -7,6 +7,15 @@
 #include "net/log.h"
 
 namespace p2p::node {
+namespace {
+
+// Distant deadlines fall on whole seconds, so that the renewals of many swarms share one wake-up.
+Time batched_deadline(Time deadline) {
+  if (deadline == kNever || deadline <= net::Loop::now() + tracker::kAnswerTimeout) return deadline;
+  return std::chrono::ceil<std::chrono::seconds>(deadline);
+}
+
+}  // namespace
 
 AnnounceClient::AnnounceClient(
     net::Loop& loop, OwnerConnections& connections, const std::vector<OwnerAddress>& ranked,
@@ -281,7 +290,7 @@ void AnnounceClient::drain() {
       on_found_(found->peers);
     }
   }
-  timer_.arm(announcer_.next_timeout());
+  timer_.arm(batched_deadline(announcer_.next_timeout()));
 }
 
 }  // namespace p2p::node

@@ -38,6 +38,7 @@ HostedSwarm& Node::host(SessionConfig config, SessionHandlers handlers) {
       swarms_.try_emplace(id, loop_, transport_, owners_, scheduler_, std::move(config),
                           std::move(handlers), random_.fork(id.hex()));
   P2P_CHECK(added && swarms_.size() <= kMaxHostedSwarms + kMaxHostedBlobs);
+  unsettled_[id] = &place->second;
   add_served(place->second);
   for (const Secret& psk : place->second.session().psks()) on_served_changed(psk);
   return place->second;
@@ -66,6 +67,7 @@ void Node::drop(const SwarmId& swarm) {
     on_served_changed(psk);
     if (owner_service_) owner_service_->forget_self(id);
   }
+  unsettled_.erase(swarm);
   swarms_.erase(found);  // and `swarm` with it, where that is the swarm's own id
 }
 
@@ -172,8 +174,23 @@ void Node::refresh_announcers() {
   for (auto& [id, swarm] : swarms_) swarm.refresh(owner_service());
 }
 
+void Node::tick() {
+  auto next = swarms_.upper_bound(last_in_turn_);
+  for (std::size_t i = 0; i < std::min(kSettledSwarmsPerTick, swarms_.size()); ++i, ++next) {
+    if (next == swarms_.end()) next = swarms_.begin();
+    last_in_turn_ = next->first;
+    unsettled_[next->first] = &next->second;
+  }
+
+  for (const auto& [id, swarm] : unsettled_) swarm->refresh(owner_service());
+  std::erase_if(unsettled_, [](const auto& each) { return each.second->is_settled(); });
+}
+
 // Asked once for each connection.
 HostedSwarm* Node::dialler_of(net::ConnectionId id) {
+  // Downloads make most of the dials.
+  for (const auto& [swarm_id, swarm] : unsettled_)
+    if (swarm->peer_handler().owns(id)) return swarm;
   for (auto& [swarm_id, swarm] : swarms_)
     if (swarm.peer_handler().owns(id)) return &swarm;
   return nullptr;

@@ -32,6 +32,8 @@ inline constexpr std::size_t kMaxConnectionsOfAddress = 5000;
 inline constexpr std::size_t kMaxHostedSwarms = 20'000;
 // Beside them: of blobs, which share few secrets.
 inline constexpr std::size_t kMaxHostedBlobs = 39'000;
+// See Node::tick().
+inline constexpr std::size_t kSettledSwarmsPerTick = 64;
 // After stop(), for a daemon that others have connections with: how long good-byes may take.
 inline constexpr Duration kGoodbye = std::chrono::milliseconds(300) + gossip::kLeaving;
 
@@ -86,7 +88,8 @@ class Node {
   std::shared_ptr<void> expect_connect_back(const Secret& psk);
 
   // Brings those who are announced to up to date with the swarms.
-  void refresh_announcers();
+  // Settled swarms take turns, so that a tick's cost does not grow with their number.
+  void tick();
   // Says good-bye to everybody. The loop must run until quiet() for it to be heard for sure; until
   // has_said_all() where nobody depends on it.
   void stop();
@@ -117,6 +120,7 @@ class Node {
     Secret psk;
   };
 
+  void refresh_announcers();
   void add_served(HostedSwarm& swarm);
   bool may_announce(const Secret& psk, const tracker::Message& message) const;
   void on_event(const net::Event& event);
@@ -148,6 +152,8 @@ class Node {
   peer::DownloadBurst burst_;
   std::map<SwarmId, HostedSwarm> swarms_;  // which stay where they are
   std::map<SwarmId, Served> served_;       // by the ids that peers use now
+  std::map<SwarmId, HostedSwarm*> unsettled_;
+  SwarmId last_in_turn_;
   PayloadBytes payload_of_dropped_;
   absl::flat_hash_map<net::ConnectionId, OpenConnection> opened_;
   std::deque<std::pair<Time, net::ConnectionId>> unheard_;  // in the order of their deadlines

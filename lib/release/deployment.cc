@@ -348,7 +348,7 @@ Status Deployment::free_space(const Error& why, const std::function<void(bool)>&
     P2P_ASSIGN(const std::vector<ContentId> kept, folder_.kept());
     spare.insert(spare.end(), kept.begin(), kept.end());
   }
-  list([this, done, spare](const std::vector<engine::ListedContent>& contents) {
+  list(spare, [this, done, spare](const std::vector<engine::ListedContent>& contents) {
     std::vector<ContentId> ids;
     for (const engine::ListedContent& content : contents)
       if (const auto id = id_of_hex<ContentId>(content.id);
@@ -523,11 +523,11 @@ void Deployment::prune() {
 // A kept release lacks this folder's pin if a version before 0.3.0 made it, a deployment was
 // killed, or the folder was moved. A follower may have unpinned all but the current one for space.
 void Deployment::restore_pins(const std::function<void()>& then) {
-  list([this, then](const std::vector<engine::ListedContent>& contents) {
-    const auto kept = folder_.kept();
+  const std::vector<ContentId> kept = folder_.kept().value_or({});
+  list(kept, [this, then, kept](const std::vector<engine::ListedContent>& contents) {
     for (const engine::ListedContent& content : contents) {
       const auto id = id_of_hex<ContentId>(content.id);
-      if (!id || !kept || std::ranges::count(*kept, *id) == 0 || unpinned_.contains(*id)) continue;
+      if (!id || std::ranges::count(kept, *id) == 0 || unpinned_.contains(*id)) continue;
       const bool is_wanted = content.state == "complete" && content.source.empty() &&
                              (!options_.unpins_for_space || id == folder_.current());
       if (content.pins.contains(engine::kLegacyOwner) || (is_wanted && !has_pin(content, owner())))
@@ -604,9 +604,10 @@ void Deployment::set_pinned(const ContentId& id, bool pinned, const engine::OnCh
   });
 }
 
-void Deployment::list(const std::function<void(const std::vector<engine::ListedContent>&)>& done) {
+void Deployment::list(std::vector<ContentId> ids,
+                      const std::function<void(const std::vector<engine::ListedContent>&)>& done) {
   if (!agent_) return done({});
-  agent_->list([done](auto contents) { done(std::move(contents).value_or({})); });
+  agent_->list(std::move(ids), [done](auto contents) { done(std::move(contents).value_or({})); });
 }
 
 }  // namespace p2p::release

@@ -130,7 +130,8 @@ class Deployment {
   std::string owner() const;
   // These succeed at once without an agent. A failed listing is empty.
   void set_pinned(const ContentId& id, bool pinned, const engine::OnChanged& done);
-  void list(const std::function<void(const std::vector<engine::ListedContent>&)>& done);
+  void list(std::vector<ContentId> ids,
+            const std::function<void(const std::vector<engine::ListedContent>&)>& done);
 
   net::Loop& loop_;
   net::JobThreads& thread_;

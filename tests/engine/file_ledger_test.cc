@@ -9,13 +9,14 @@ using namespace p2p::engine;
 
 TEST_CASE("shared files count once, and an eviction frees what it has promised") {
   Random random(1);
-  FileLedger ledger;
+  FileLedger ledger(4096);
   std::map<ContentId, std::set<std::uint64_t>> model;  // file n has n * 1000 bytes
-  const auto disk_bytes = [&] {
+  const auto disk_bytes = [&](std::uint64_t block = 1) {
     std::set<std::uint64_t> files;
     std::uint64_t bytes = 0;
     for (const auto& [id, own] : model)
-      for (const std::uint64_t file : own) bytes += files.insert(file).second ? file * 1000 : 0;
+      for (const std::uint64_t file : own)
+        bytes += files.insert(file).second ? (file * 1000 + block - 1) / block * block : 0;
     return bytes;
   };
   for (int step = 0; step < 2000; ++step) {
@@ -45,6 +46,7 @@ TEST_CASE("shared files count once, and an eviction frees what it has promised")
     }
     const std::uint64_t before = disk_bytes(), needed = random.below(3) * 1000;
     REQUIRE(sum - ledger.saved_bytes() == before);
+    REQUIRE(before + ledger.padding_bytes() == disk_bytes(4096));
     count_shared_once(kept, ledger.groups());
     const auto victims = free_space(kept, {}, {.missing_bytes = needed, .free_bytes = 0});
     if (!victims) continue;
@@ -53,5 +55,19 @@ TEST_CASE("shared files count once, and an eviction frees what it has promised")
       ledger.set(id, nullptr);
     }
     REQUIRE(before - disk_bytes() >= needed);
+  }
+}
+
+TEST_CASE("a search skips old versions, but no other folder of their name") {
+  const bool is_mostly_shared = GENERATE(true, false);
+  FileLedger ledger;
+  RecentVersions recent;
+  for (std::uint8_t number = 0; number < 2 * kMaxSearchedVersions; ++number) {
+    ContentId id;
+    id.bytes[0] = number;
+    const IndexedFile common{100, is_mostly_shared ? 1'000'000u : 1u}, own{101u + number, 1000};
+    ledger.set(id, std::make_shared<FileIndex>(FileIndex{common, own}));
+    CHECK(recent.admits(ledger, id, "dist") ==
+          (!is_mostly_shared || number < kMaxSearchedVersions));
   }
 }

@@ -63,6 +63,26 @@ TEST_CASE("data that somebody removed leaves nothing that counts as damaged") {
   CHECK(host.stored_bytes() == 2 * kMiB);
 }
 
+TEST_CASE("a resting content is served, counted and evicted like any other") {
+  const OnDisk disk, other_disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  Host seeder(other_disk), host(disk, 0, &seeder);
+  host.agent().open({.source = seeder.seed(release), .detach = true}, {});
+  // Each call stands for one period of the timer. The download ends first, and then it rests.
+  for (int period = 0; period < 8; ++period) {
+    host.run_until_served(release);
+    host.agent().set_limits({});
+    CHECK(host.stored_bytes() == 2 * kMiB);
+  }
+  CHECK(host.agent().disk_bytes() >= 2 * kMiB);
+
+  host.run_until([&] {
+    host.agent().set_limits({kMiB});
+    return !host.report_of(release);
+  });
+  CHECK(host.stored_bytes() == 0);
+}
+
 TEST_CASE("a content whose manifest is on the disk already has its name and counts") {
   const OnDisk disk;
   Release release = disk.release("thing", 2 * kMiB);

@@ -157,14 +157,21 @@ TEST_CASE("the overhead evicts only superseded versions without a reference") {
   for (std::uint8_t number = 0; number < 6; ++number) {
     all.push_back(kept(number, 10, 100 - number));
     all.back().series = std::min<std::uint64_t>(number, 2);
-    all.back().overhead_bytes = number == 0 ? 0 : 10;
+    all.back().overhead_bytes = 10;
+    all.back().whole_bytes = 100;
   }
+  all[0].series.reset();
   all[2].pinned = true;
-  CHECK(to_limit_overhead(all, 0).empty());
-  CHECK(to_limit_overhead(all, 110).empty());
-  CHECK(to_limit_overhead(all, 109) == std::vector{id(3)});
-  CHECK(to_limit_overhead(all, 1) == std::vector{id(3), id(4)});
+  const SharedBytes shared = {{{id(0), id(1), id(2), id(3), id(4), id(5)}, 51}};
+  CHECK(to_limit_overhead(all, shared, 0).empty());
+  CHECK(to_limit_overhead(all, shared, 20) == std::vector{id(3)});
+  CHECK(to_limit_overhead(all, shared, 1000) == std::vector{id(3), id(4)});
+
+  // Half of the bytes are too few, and an unrelated folder in between does not matter.
+  CHECK(to_limit_overhead(all, {{{id(3), id(4), id(5)}, 50}}, 1000).empty());
+  CHECK(to_limit_overhead(all, {{{id(3), id(4), id(5)}, 1}, {{id(3), id(5)}, 90}}, 1000) ==
+        std::vector{id(3)});
 
   for (Kept& one : all) one.disk_bytes = 0;  // the pinned version has all files
-  CHECK(to_restore_reserve(with_freed_overhead(all), 100, 0) == std::vector{id(3), id(4)});
+  CHECK(to_restore_reserve(with_freed_overhead(all, shared), 100, 0) == std::vector{id(3), id(4)});
 }

@@ -191,6 +191,23 @@ TEST_CASE("the interval follows the load between its bounds and is jittered by a
   CHECK(most == Approx(120).margin(0.5));
 }
 
+TEST_CASE("a connection with many swarms renews the complete ones less often") {
+  Fixture f;
+  f.connect(1);
+  const auto interval_of = [&f](std::uint64_t swarm, Event event) {
+    f.say(1, announce_of(swarm_id(swarm), event, 4000, 0));
+    return to_seconds(f.handout().interval);
+  };
+  for (std::uint64_t swarm = 1; swarm <= 1000; ++swarm)
+    REQUIRE(interval_of(swarm, Event::kStarted) <= 36);
+  CHECK(interval_of(1, Event::kCompleted) ==
+        Approx(1000 / kRenewalsPerSecond).epsilon(kIntervalJitter));
+
+  f.owner.on_disconnected(1, f.now);
+  f.advance(kDisconnectGrace);
+  CHECK(f.size() == 0);
+}
+
 TEST_CASE("an interval never leaves what the wire and the announcers hold it to") {
   OwnerConfig config;
   config.min_interval = 1ms;

@@ -72,7 +72,11 @@ void Cache::look(const EntryRecord& record, std::function<void(Found)> done) {
     if (*is_new) return done({});
     run_job(
         loop_, data_of(record), net::Loop::Job::kShort,
-        [catalog = catalog_, record] { return catalog->look(record); }, done);
+        [catalog = catalog_, record] { return catalog->look(record); },
+        lifetime_.guard([this, id = record.content, done](Found found) {
+          if (found.overhead_bytes > 0) overheads_[id] = found.overhead_bytes;
+          done(std::move(found));
+        }));
   });
 }
 
@@ -186,6 +190,7 @@ void Cache::remove(const CacheEntry& entry, OnDone done) {
   change([id](const Catalog& catalog) { return catalog.remove(id); },
          [this, id, done = std::move(done)](const Status& removed) {
            removing_.erase(removing_.find(id));
+           overheads_.erase(id);
            if (done) done(removed);
          });
   empty_removed(bytes);
@@ -193,18 +198,31 @@ void Cache::remove(const CacheEntry& entry, OnDone done) {
 
 void Cache::index(const CacheEntry& entry, FileIds ids) {
   // The next mount of a bucket looks for its objects in the entries of earlier listings.
-  if ((!keeps_records_ && !entry.record.is_blob()) || entry.record.is_seeded()) return;
-  const auto made = std::make_shared<std::shared_ptr<const FileIndex>>();
+  if (!keeps_records_ && !entry.record.is_blob()) return;
+  struct Made {
+    std::shared_ptr<const FileIndex> index;
+    std::uint64_t overhead_bytes = 0;
+  };
+  const auto made = std::make_shared<Made>();
   change(
       [made, record = entry.record, list = StoredList(this, entry),
        ids = std::move(ids)](const Catalog& catalog) {
-        if (const auto manifest = list.manifest())
-          *made = catalog.update_index(record, **manifest, ids);
+        const auto manifest = record.is_seeded() ? nullptr : list.manifest().value_or(nullptr);
+        if (manifest) made->index = catalog.update_index(record, *manifest, ids);
+        made->overhead_bytes = catalog.overhead_of(record, manifest.get());
         return Status();
       },
       [this, made, id = entry.record.content](const Status&) {
-        if (!is_removing(id)) files_.set(id, *made);
+        if (is_removing(id)) return;
+        files_.set(id, made->index);
+        overheads_[id] = made->overhead_bytes;
+        if (on_indexed) on_indexed(id);
       });
+}
+
+std::uint64_t Cache::overhead_of(const ContentId& id) const {
+  const auto found = overheads_.find(id);
+  return found == overheads_.end() ? 0 : found->second;
 }
 
 std::uint64_t Cache::forget_files(const CacheEntry& entry) {

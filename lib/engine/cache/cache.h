@@ -143,8 +143,11 @@ class Cache : public Storage {
   void evict_chunks(EntryEditor& edit, const Bitfield& chunks,
                     std::function<void()> wait_until_closed);
 
-  // Enters the sealed files in the ledger; see Catalog::update_index().
+  // Enters the sealed files in the ledger, and measures the entry's overhead.
   void index(const CacheEntry& entry, FileIds ids);
+  std::function<void(const ContentId&)> on_indexed;  // may be null
+  // See Catalog::overhead_of(); as of the last look() or index().
+  std::uint64_t overhead_of(const ContentId& id) const;
   FileLedger& files() { return files_; }
   // Returns a job that waits for pending changes, and makes the entry's folder.
   std::function<Status(const std::stop_token&)> preparer(const ContentId& id, Resume resume) const;
@@ -168,7 +171,8 @@ class Cache : public Storage {
   StoreClock clock_{0, net::Loop::now()};
   net::SavedState clock_file_;
   std::multiset<ContentId> removing_;
-  FileLedger files_;
+  FileLedger files_{catalog_->block_bytes()};
+  std::map<ContentId, std::uint64_t> overheads_;
   const std::shared_ptr<PendingRemovals> removals_ = std::make_shared<PendingRemovals>();
   const std::shared_ptr<StoreThreads> threads_ = std::make_shared<StoreThreads>();
   net::Lifetime lifetime_;

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -105,6 +106,13 @@ Status set_folder_access(const fs::path& folder, ByteView encoded_manifest) {
   return {};
 }
 
+// 0 if it is missing.
+std::uint64_t allocated_bytes(const std::string& path) {
+  struct stat status {};
+  if (lstat(path.c_str(), &status) != 0) return 0;
+  return static_cast<std::uint64_t>(status.st_blocks) * S_BLKSIZE;
+}
+
 }  // namespace
 
 std::uint64_t disk_bytes_of(const fs::path& tree) {
@@ -187,6 +195,7 @@ Found Catalog::look(const EntryRecord& record) const {
     found.held = *std::move(held);
   else
     found.problem = std::move(held).error();
+  found.overhead_bytes = overhead_of(record, found.held.manifest.get());
   if (found.held.manifest) {
     auto files = open_files(record, found.held.manifest);
     // What is known to be complete is trusted until it is read. Else an agent may have died just
@@ -205,6 +214,42 @@ Found Catalog::look(const EntryRecord& record) const {
   if (!found.has_data && !record.is_seeded())
     found.partial_bytes = disk_bytes_of(path_in(folder_, id, kPartial));
   return found;
+}
+
+std::uint64_t Catalog::overhead_of(const EntryRecord& record, const Manifest* manifest) const {
+  const std::string place = folder_of(record.content).string() + "/";
+  std::uint64_t bytes = 0;
+  for (const char* const name : {"", kRecord, kManifest, kFiles, kIndex, kProofs})
+    bytes += allocated_bytes(place + name);
+  if (manifest == nullptr || !record.in_store()) return bytes;
+
+  const std::string data =
+      (record.is_complete() ? place + kData : partial_data_of(record.content).string()) + "/";
+  for (const std::string_view folder : parent_folders(*manifest))
+    bytes += allocated_bytes(data + std::string(folder));
+  for (const p2p::Entry& entry : manifest->entries)
+    if (!entry.is_file()) bytes += allocated_bytes(data + entry.path);
+  return bytes;
+}
+
+std::uint64_t Catalog::common_bytes() const {
+  std::uint64_t bytes = allocated_bytes(folder_);
+  std::error_code failure;
+  for (fs::directory_iterator each(folder_, failure), end; !failure && each != end;
+       each.increment(failure)) {
+    bytes += allocated_bytes(each->path());
+    if (const fs::path name = each->path().filename(); name != kContents && name != kRemoved)
+      bytes += disk_bytes_of(each->path());
+  }
+  return bytes;
+}
+
+// Some file systems report their largest record or transfer as the block size.
+std::uint64_t Catalog::block_bytes() const {
+  constexpr std::uint64_t kUsualBlockBytes = 4096;
+  struct statvfs system {};
+  if (statvfs(folder_.c_str(), &system) != 0) return kUsualBlockBytes;
+  return std::clamp<std::uint64_t>(system.f_frsize, 1, kUsualBlockBytes);
 }
 
 Status Catalog::make_place(const ContentId& content) const {

@@ -60,9 +60,10 @@ struct Found {
   std::unique_ptr<FileSet> files;  // where all of it was verified, and looks as it did then
   bool has_data = false;           // something is where its data belongs
   bool has_damaged = false;
-  bool has_suspects = false;        // among `files`; see storage/records/suspects.h
-  std::uint64_t partial_bytes = 0;  // of a fetch that is not at its end
-  Error problem;                    // why there are no files
+  bool has_suspects = false;         // among `files`; see storage/records/suspects.h
+  std::uint64_t partial_bytes = 0;   // of a fetch that is not at its end
+  Error problem;                     // why there are no files
+  std::uint64_t overhead_bytes = 0;  // see Catalog::overhead_of()
 };
 
 // What the tree takes of the disk: its files may have holes. As far as it can be read.
@@ -83,6 +84,13 @@ class Catalog {
   // Looks at all that is there of the content. May take long, and for ever where its source lies on
   // a disk that does not answer.
   Found look(const EntryRecord& record) const;
+
+  // The disk space of a content's records, folders and symlinks. `manifest` may be null.
+  std::uint64_t overhead_of(const EntryRecord& record, const Manifest* manifest) const;
+  // The disk space of the files that belong to no content.
+  std::uint64_t common_bytes() const;
+  // The unit in which small files take space.
+  std::uint64_t block_bytes() const;
 
   // The folder of a content that is new.
   Status make_place(const ContentId& content) const;

@@ -25,8 +25,8 @@ constexpr std::uint64_t kMaxBatchedBlobBytes = kMiB;
 constexpr std::uint64_t kMaxDiskMargin = 256 * 1024 * 1024;
 // Recently used entries may take a fifth of the reserve. Of the default, that leaves 16 % free.
 constexpr std::uint64_t kReserveToSparedRatio = 5;
-// A file's directory entry, and its records in the manifest, the stamps and the index.
-constexpr std::uint64_t kOverheadPerEntry = 160;
+// space() visits all entries, so its result lasts a second for each this many.
+constexpr std::int64_t kEntriesPerSpaceSecond = 300;
 
 std::uint64_t minus(std::uint64_t a, std::uint64_t b) { return a - std::min(a, b); }
 
@@ -42,6 +42,23 @@ Version version_of(const EntryRecord& record) {
 bool resembles_stored(const Manifest& wanted, const CacheEntry& stored) {
   if (stored.unloaded) return resembles(*stored.unloaded->sample, wanted);
   return stored.manifest && resembles(wanted, *stored.manifest);
+}
+
+// Compares the newest first, since a store may have thousands of versions.
+std::vector<ContentId> newest_versions(const CacheEntry& wanted,
+                                       const std::vector<const CacheEntry*>& stored) {
+  std::multimap<std::int64_t, const CacheEntry*, std::greater<>> by_age;
+  for (const CacheEntry* const other : stored) by_age.emplace(other->record.added, other);
+
+  std::vector<ContentId> ids;
+  for (const auto& [added, other] : by_age) {
+    Version version = version_of(other->record);
+    version.resembles = !other->record.is_blob() && resembles_stored(*wanted.manifest, *other);
+    if (!older_versions(version_of(wanted.record), {version}).empty())
+      ids.push_back(version.content);
+    if (ids.size() == kMaxOlder) break;
+  }
+  return ids;
 }
 
 std::uint64_t evictable_bytes(Transfer& transfer) {
@@ -108,6 +125,7 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
       thread_(loop, 1) {}
 
 void Evictor::start() {
+  measure_common_files();
   if (!needs_lower_reserve()) return;
   limits_.min_free.ceiling = least_free(*free_bytes());
   net::log_info("keeping only ", format_bytes(limits_.min_free.ceiling),
@@ -133,6 +151,7 @@ bool Evictor::needs_lower_reserve() {
 void Evictor::set_limits(const CacheLimits& limits) {
   const std::uint64_t ceiling = limits.min_free.is_default ? limits_.min_free.ceiling : UINT64_MAX;
   limits_ = limits;
+  space_expires_ = Time::min();
   batch_bytes_ = 0;
   limits_.min_free.ceiling = ceiling;
 }
@@ -149,7 +168,7 @@ void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
     // Finding the links costs a system call for each entry, and matters only for evictions.
     const bool fits =
         fits_in_batch(needed_bytes) || (needed_bytes > 0 && has_spare_disk(needed_bytes));
-    fits ? then() : find_links(then);
+    fits ? then() : find_links(!has_spare_disk(needed_bytes), then);
   };
   run_job(
       thread_,
@@ -174,10 +193,17 @@ void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
       lifetime_.guard(std::move(on_measured)));
 }
 
-void Evictor::find_links(std::function<void()> then) {
+// Copies are made for requests, so resting entries are examined only before they may be evicted.
+void Evictor::find_links(bool is_short, std::function<void()> then) {
+  std::map<ContentId, Transfer*> examined = contents_.awake();
+  if (is_short)
+    for (const auto& [id, transfer] : contents_.all())
+      if (!transfer->is_replica() && !transfer->entry().record.is_pinned())
+        examined[id] = transfer.get();
+
   // The first file of an entry tells whether a user's copy has hard links to it.
   std::vector<std::pair<ContentId, std::filesystem::path>> stored;
-  for (const auto& [id, transfer] : contents_.all()) {
+  for (const auto& [id, transfer] : examined) {
     const CacheEntry& entry = transfer->entry();
     const Manifest* const manifest = entry.manifest_or_sample();
     if (!entry.record.in_store() || !entry.is_complete() || manifest == nullptr) continue;
@@ -196,13 +222,20 @@ void Evictor::find_links(std::function<void()> then) {
     return linked;
   };
   const auto on_found = [this, then = std::move(then)](const Linked& linked) {
-    const auto has_other_names = [this](const struct stat& status) {
+    std::map<std::uint64_t, std::size_t> names;  // by stamp, since versions share their first file
+    std::set<ContentId> with_copy;
+    for (const auto& [id, status] : linked) {
       FileStamp stamp = stamp_of(status);
       stamp.ctime_ns = 0;
-      return status.st_nlink > cache_.files().names_of(stamp_hash(stamp));
-    };
-    for (const auto& [id, transfer] : contents_.all())
-      transfer->edit().set_linked(linked.contains(id) && has_other_names(linked.at(id)));
+      const auto [known, is_new] = names.try_emplace(stamp_hash(stamp));
+      if (is_new) known->second = cache_.files().names_of(known->first);
+      if (status.st_nlink > known->second) with_copy.insert(id);
+    }
+
+    for (const auto& [id, transfer] : contents_.awake())
+      if (transfer->entry().is_linked) transfer->edit().set_linked(false);
+    for (const ContentId& id : with_copy)
+      if (Transfer* const transfer = contents_.get(id)) transfer->edit().set_linked(true);
     if (then) then();
   };
   run_job(thread_, std::move(find), lifetime_.guard(on_found));
@@ -215,7 +248,33 @@ std::optional<DiskSpace> Evictor::disk() const {
   return space;
 }
 
+void Evictor::measure_common_files() {
+  run_job(
+      thread_, [catalog = cache_.catalog()] { return catalog->common_bytes(); },
+      lifetime_.guard([this](std::uint64_t bytes) { common_bytes_ = bytes; }));
+}
+
+std::uint64_t Evictor::disk_bytes() const {
+  std::uint64_t bytes = common_bytes_ + cache_.files().padding_bytes();
+  for (const auto& [id, transfer] : contents_.all()) {
+    const CacheEntry& entry = transfer->entry();
+    bytes += cache_.overhead_of(id);
+    if (entry.record.in_store())
+      bytes += entry.is_complete() ? entry.counted_bytes() : cache_.disk_bytes(entry);
+  }
+  return minus(bytes, cache_.files().saved_bytes());
+}
+
 StoreSpace Evictor::space() const {
+  if (const Time now = net::Loop::now(); now >= space_expires_) {
+    space_ = count_space();
+    space_expires_ =
+        now + std::chrono::seconds(std::ssize(contents_.all()) / kEntriesPerSpaceSecond);
+  }
+  return space_;
+}
+
+StoreSpace Evictor::count_space() const {
   std::uint64_t pinned = 0, usable = 0, pinned_replicas = 0;
   for (const Kept& each : kept(View::kDisk)) {
     const Transfer& transfer = *contents_.get(each.content);
@@ -243,7 +302,7 @@ std::optional<std::uint64_t> Evictor::free_bytes() const {
 
 std::uint64_t Evictor::incoming_bytes() const {
   std::uint64_t bytes = 0;
-  for (const auto& [id, transfer] : contents_.all())
+  for (const auto& [id, transfer] : contents_.awake())
     if (const CacheEntry& entry = transfer->entry(); is_growing(*transfer))
       bytes += minus(std::max(entry.reserved_bytes, entry.read_bytes), entry.partial_bytes);
   return bytes;
@@ -255,7 +314,7 @@ std::uint64_t Evictor::read_margin(const CacheEntry& entry) const {
 
 std::set<ContentId> Evictor::borrowed() const {
   std::set<ContentId> ids;
-  for (const auto& [id, transfer] : contents_.all())
+  for (const auto& [id, transfer] : contents_.awake())
     ids.insert(transfer->entry().borrowed.begin(), transfer->entry().borrowed.end());
   return ids;
 }
@@ -275,13 +334,12 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
     one.in_use = is_in_use(*transfer) || is_growing(*transfer) || lent.contains(id);
     one.growing = view != View::kSizes && is_growing(*transfer);
     one.is_blob = entry.record.is_blob();
-    // Unrelated folders from links may have one name, so a version must also share files.
-    const bool has_long_list = entry.is_complete() && entry.listed_entries() >= kMinUnloadedEntries;
-    if (has_long_list && (one.is_blob || cache_.files().shared_bytes(id) > 0)) {
+    if (entry.is_complete() && entry.listed_entries() >= kMinUnloadedEntries) {
       // The name sets the changed files of an update apart from whole versions.
       one.series = std::hash<std::string>()(entry.record.name) ^
                    (one.is_blob ? entry.record.blob()->selection : 0);
-      one.overhead_bytes = entry.listed_entries() * kOverheadPerEntry;
+      one.overhead_bytes = cache_.overhead_of(id);
+      one.whole_bytes = one.bytes;
     }
     all.push_back(one);
   }
@@ -291,7 +349,8 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
 
 RetentionLimits Evictor::retention() const {
   std::size_t seeded = 0;
-  for (const auto& [id, transfer] : contents_.all()) seeded += transfer->entry().record.is_seeded();
+  for (const auto& [id, transfer] : contents_.awake())
+    seeded += transfer->entry().record.is_seeded();
   return {limits_.max_bytes, limits_.max_idle_seconds, kMaxContents - seeded, kMaxBlobs};
 }
 
@@ -365,7 +424,7 @@ bool Evictor::give_up_more(EntryEditor& edit) {
     return true;
   }
   bool was_lent = false;
-  for (const auto& [id, transfer] : contents_.all()) was_lent |= end_loans(transfer->edit());
+  for (const auto& [id, transfer] : contents_.awake()) was_lent |= end_loans(transfer->edit());
   return was_lent || evict_chunks(&edit.entry());
 }
 
@@ -408,11 +467,11 @@ Status Evictor::grow(EntryEditor& edit, std::uint64_t taken, std::uint64_t wante
 bool Evictor::evict_chunks(const CacheEntry* except) {
   Transfer* largest = nullptr;
   std::uint64_t most = 0;
-  for (const auto& [id, transfer] : contents_.all()) {
+  for (const auto& [id, transfer] : contents_.awake()) {
     const std::uint64_t bytes = &transfer->entry() == except ? 0 : evictable_bytes(*transfer);
     if (bytes <= most) continue;
     most = bytes;
-    largest = transfer.get();
+    largest = transfer;
   }
   return largest != nullptr && largest->evict_chunks();
 }
@@ -474,11 +533,41 @@ Status Evictor::admit(bool is_blob) {
       .on(Side::kStore);
 }
 
+void Evictor::on_added() {
+  cache_.change(nullptr, lifetime_.guard([this](const Status&) {
+    has_new_entry_ = are_common_bytes_stale_ = true;
+  }));
+}
+
+void Evictor::tick() {
+  if (!std::exchange(has_new_entry_, false) || limits_.max_bytes == 0) return;
+  const std::uint64_t excess = minus(disk_bytes(), limits_.max_bytes);
+  if (excess == 0) return;
+
+  std::vector<Kept> all = kept(View::kSizes);
+  auto padding = cache_.files().unshared_padding();
+  for (Kept& one : all) one.overhead_bytes += padding[one.content];
+  evict(to_limit_overhead(all, cache_.files().groups(), excess),
+        " for the folders and file lists of later versions");
+}
+
+// Much cheaper than the choice of what to evict.
+bool Evictor::may_exceed_limits() const {
+  if (contents_.all().size() > std::min(kMaxContents, kMaxBlobs)) return true;
+  if (limits_.max_bytes > 0 && contents_.stored_bytes() > limits_.max_bytes) return true;
+  if (limits_.max_idle_seconds == 0) return false;
+
+  return std::ranges::any_of(contents_.all(), [this, now = net::Loop::now()](const auto& each) {
+    const EntryRecord& record = each.second->entry().record;
+    if (cache_.clock().idle_seconds(record.used_at, now) < limits_.max_idle_seconds) return false;
+    return !record.is_pinned() && !is_in_use(*each.second);
+  });
+}
+
 void Evictor::enforce_limits() {
   batch_bytes_ = 0;
-  evict(to_remove(kept(View::kSizes), retention()), "");
-  evict(to_limit_overhead(kept(View::kSizes), limits_.max_bytes),
-        " for the file lists of later versions");
+  if (std::exchange(are_common_bytes_stale_, false)) measure_common_files();
+  if (may_exceed_limits()) evict(to_remove(kept(View::kSizes), retention()), "");
   if (limits_.max_bytes > 0 && contents_.stored_bytes() > limits_.max_bytes) evict_chunks();
   if (!std::exchange(is_checking_reserve_, true)) measure(0, [this] { check_reserve(); });
 }
@@ -509,6 +598,7 @@ bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, boo
   batch_bytes_ = 0;
   const auto space = disk();
   if (!space || space->device != device || bytes > space->total_bytes) return false;
+  if (has_spare_disk(bytes)) return true;
   const auto victims =
       free_space(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = space->free_bytes});
   if (!victims && deletes) {
@@ -539,8 +629,8 @@ Shortage Evictor::keep_reserve(std::uint64_t more_bytes) {
   const Shortage shortage = reserve_shortage(*disk(), limits_.min_free, incoming);
   if (shortage.bytes == 0) return shortage;
   if (reclaim_ && !is_checking_reserve_) measure(0, nullptr);
-  evict(to_restore_reserve(with_freed_overhead(kept(View::kDisk)), shortage.bytes,
-                           *shortage.spared_bytes),
+  evict(to_restore_reserve(with_freed_overhead(kept(View::kDisk), cache_.files().groups()),
+                           shortage.bytes, *shortage.spared_bytes),
         shortage.reason);
   return reserve_shortage(*disk(), limits_.min_free, incoming);
 }
@@ -553,7 +643,7 @@ void Evictor::check_reserve() {
   const bool is_short = shortage.bytes > 0;
   std::uint64_t on_demand = 0;
   if (is_short)
-    for (const auto& [id, transfer] : contents_.all()) on_demand += evictable_bytes(*transfer);
+    for (const auto& [id, transfer] : contents_.awake()) on_demand += evictable_bytes(*transfer);
   // A mount is in use, so it loses chunks only if that can restore the reserve.
   if (on_demand > shortage.bytes + shortage.spared_bytes.value_or(0) && evict_chunks())
     return net::log_info("evicting chunks of an on-demand mount" + shortage.reason);
@@ -573,6 +663,7 @@ void Evictor::evict_unused() {
 
 void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason) {
   for (const ContentId& id : ids) {
+    are_common_bytes_stale_ = true;
     net::log_info("evicting ", contents_.get(id)->entry().title(), " from the store", reason);
     if (!contents_.get(id)->paths().use_spare_path()) contents_.remove(id);
   }
@@ -581,19 +672,17 @@ void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason
 void Evictor::borrow_older(EntryEditor& edit, bool with_complete) {
   const CacheEntry& entry = edit.entry();
   if (entry.record.bytes < kMinOlderBytes) return;
-  std::vector<Version> complete, unfinished;
+  std::vector<const CacheEntry*> complete, unfinished;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& other = transfer->entry();
     const bool has_partial_data = other.partial_bytes > 0 && !other.record.is_blob();
     if (other.record.is_seeded() || !(other.is_complete() ? with_complete : has_partial_data))
       continue;
-    (other.is_complete() ? complete : unfinished).emplace_back(version_of(other.record)).resembles =
-        !other.record.is_blob() && resembles_stored(*entry.manifest, other);
+    (other.is_complete() ? complete : unfinished).push_back(&other);
   }
 
-  std::vector<ContentId> ids = older_versions(version_of(entry.record), std::move(complete));
-  if (const auto latest = older_versions(version_of(entry.record), std::move(unfinished));
-      !latest.empty())
+  std::vector<ContentId> ids = newest_versions(entry, complete);
+  if (const auto latest = newest_versions(entry, unfinished); !latest.empty())
     ids.push_back(latest.front());
   edit.set_borrowed(std::move(ids));
 }

@@ -44,7 +44,10 @@ class Evictor {
   void measure(std::uint64_t needed_bytes, std::function<void()> then);
   // With what removals will free. Nothing if the file system reports no size.
   std::optional<DiskSpace> disk() const;
+  // A store of thousands of entries reuses the result for some seconds.
   StoreSpace space() const;
+  // The store's size with its folders, records and whole blocks.
+  std::uint64_t disk_bytes() const;
   // On-demand reads of the entry leave this much of the disk free.
   std::uint64_t read_margin(const CacheEntry& entry) const;
 
@@ -64,6 +67,10 @@ class Evictor {
   // `deletes`: the copy is about to delete files, which frees nothing while the cache has links to
   // them.
   bool make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes);
+  // Call it after Cache::index() of a new entry. A tick then evicts superseded versions, if
+  // disk_bytes() exceeds the limit.
+  void on_added();
+  void tick();
   void enforce_limits();
   void evict_unused();
 
@@ -81,7 +88,10 @@ class Evictor {
   std::vector<Kept> kept(View view, const CacheEntry* except = nullptr) const;
   Status reserve_exactly(EntryEditor& edit, std::uint64_t bytes);
   bool fits_in_batch(std::uint64_t bytes) const;
-  void find_links(std::function<void()> then);
+  StoreSpace count_space() const;
+  bool may_exceed_limits() const;
+  void measure_common_files();
+  void find_links(bool is_short, std::function<void()> then);
   // Whether this much more fits on the disk, with the reserve intact.
   bool has_spare_disk(std::uint64_t bytes) const;
   RetentionLimits retention() const;
@@ -105,6 +115,10 @@ class Evictor {
     std::uint64_t freed_bytes = 0;  // by removals until then
   };
   Measurement measured_;
+  mutable StoreSpace space_;
+  mutable Time space_expires_ = Time::min();
+  std::uint64_t common_bytes_ = 0;  // see Catalog::common_bytes()
+  bool has_new_entry_ = false, are_common_bytes_stale_ = false;
   // Space that the last reservation has freed for the next ones. Any other use of space ends it.
   std::uint64_t batch_bytes_ = 0;
   bool is_checking_reserve_ = false, is_below_reserve_ = false;

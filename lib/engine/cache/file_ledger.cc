@@ -26,7 +26,12 @@ void FileLedger::set(const ContentId& id, std::shared_ptr<const FileIndex> index
     else
       files[distinct++] = file;
   files.resize(distinct);
-  if (!files.empty()) add(id, std::move(files));
+  if (files.empty()) return;
+
+  listed.sample = std::ranges::min(files, {}, [](const NewFile& file) {
+                    return static_cast<double>(file.stamp) / static_cast<double>(file.bytes);
+                  }).stamp;
+  add(id, std::move(files));
 }
 
 // Splits each batch into the files that the new entry has too, and the others.
@@ -37,7 +42,7 @@ void FileLedger::add(const ContentId& id, std::vector<NewFile> files) {
 
     // Either side may be far longer than the other, so both advance by searching.
     std::vector<std::uint64_t> common;
-    std::uint64_t bytes = 0;
+    std::uint64_t bytes = 0, padding = 0;
     auto file = files.begin();
     for (auto stamp = batch.stamps.begin(); stamp != batch.stamps.end() && file != files.end();) {
       if (*stamp < file->stamp) {
@@ -47,57 +52,71 @@ void FileLedger::add(const ContentId& id, std::vector<NewFile> files) {
       } else {
         common.push_back(*stamp++);
         bytes += file->bytes;
+        padding += padding_of(*file);
         (file++)->is_shared = true;
       }
     }
     if (common.empty()) continue;
 
+    // The usual case for a new version, which must not copy the ids of all earlier ones.
+    if (common.size() == batch.stamps.size()) {
+      auto group = groups_.extract(batch.group);
+      group.key().insert(id);
+      saved_bytes_ += group.mapped();
+      batch.group = groups_.insert(std::move(group)).position;
+      continue;
+    }
+
     std::vector<std::uint64_t> others;
     std::ranges::set_difference(batch.stamps, common, std::back_inserter(others));
     // Two entries may count a file's holes differently.
-    bytes = others.empty() ? batch.group->second : std::min(bytes, batch.group->second);
+    bytes = std::min(bytes, batch.group->second);
+    padding = std::min(padding, batch.padding);
+    saved_bytes_ += bytes;
+    batch.padding -= padding;
     batch.group->second -= bytes;
     batch.stamps = std::move(others);
     std::set<ContentId> holders = batch.group->first;
     holders.insert(id);
-    add_batch(std::move(holders), std::move(common), bytes);
+    add_batch(std::move(holders), std::move(common), bytes, padding);
   }
 
   std::erase_if(files, [](const NewFile& file) { return file.is_shared; });
-  std::uint64_t bytes = 0;
-  for (const NewFile& file : files) bytes += file.bytes;
-  add_batch({id}, transformed(files, &NewFile::stamp), bytes);
-  drop_empty_batches();
+  std::uint64_t bytes = 0, padding = 0;
+  for (const NewFile& file : files) {
+    bytes += file.bytes;
+    padding += padding_of(file);
+  }
+  add_batch({id}, transformed(files, &NewFile::stamp), bytes, padding);
 }
 
 void FileLedger::remove(const ContentId& id) {
   for (std::size_t i = 0, count = batches_.size(); i < count; ++i) {
     if (!batches_[i].group->first.contains(id)) continue;
-    std::set<ContentId> holders = batches_[i].group->first;
-    holders.erase(id);
-    add_batch(std::move(holders), std::exchange(batches_[i].stamps, {}), batches_[i].group->second);
+    auto group = groups_.extract(std::exchange(batches_[i].group, groups_.end()));
+    group.key().erase(id);
+    if (!group.key().empty()) saved_bytes_ -= group.mapped();
+    add_batch(std::move(group.key()), std::exchange(batches_[i].stamps, {}), group.mapped(),
+              batches_[i].padding);
   }
-  drop_empty_batches();
+  std::erase_if(batches_, [](const Batch& batch) { return batch.stamps.empty(); });
 }
 
 void FileLedger::add_batch(std::set<ContentId> holders, std::vector<std::uint64_t> stamps,
-                           std::uint64_t bytes) {
+                           std::uint64_t bytes, std::uint64_t padding) {
   if (holders.empty() || stamps.empty()) return;
   const auto [group, is_new] = groups_.try_emplace(std::move(holders));
   group->second += bytes;
-  if (is_new) return batches_.push_back({group, std::move(stamps)});
+  if (is_new) return batches_.push_back({group, std::move(stamps), padding});
 
   Batch& batch = *std::ranges::find(batches_, group, &Batch::group);
   std::vector<std::uint64_t> all;
   std::ranges::merge(batch.stamps, stamps, std::back_inserter(all));
-  batch = {group, std::move(all)};
+  batch = {group, std::move(all), batch.padding + padding};
 }
 
-void FileLedger::drop_empty_batches() {
-  std::erase_if(batches_, [this](const Batch& batch) {
-    if (batch.stamps.empty()) groups_.erase(batch.group);
-    return batch.stamps.empty();
-  });
+std::uint64_t FileLedger::padding_of(const NewFile& file) const {
+  return (block_bytes_ - file.bytes % block_bytes_) % block_bytes_;
 }
 
 void FileLedger::unload(const ContentId& id) {
@@ -129,10 +148,22 @@ std::uint64_t FileLedger::shared_bytes(const ContentId& id) const {
   return shared;
 }
 
-std::uint64_t FileLedger::saved_bytes() const {
-  std::uint64_t saved = 0;
-  for (const auto& [holders, bytes] : groups_) saved += bytes * (holders.size() - 1);
-  return saved;
+std::uint64_t FileLedger::padding_bytes() const {
+  std::uint64_t padding = 0;
+  for (const Batch& batch : batches_) padding += batch.padding;
+  return padding;
+}
+
+std::map<ContentId, std::uint64_t> FileLedger::unshared_padding() const {
+  std::map<ContentId, std::uint64_t> padding;
+  for (const Batch& batch : batches_)
+    if (batch.group->first.size() == 1) padding[*batch.group->first.begin()] = batch.padding;
+  return padding;
+}
+
+std::uint64_t FileLedger::sample_of(const ContentId& id) const {
+  const auto found = entries_.find(id);
+  return found == entries_.end() ? 0 : found->second.sample;
 }
 
 }  // namespace p2p::engine

@@ -43,7 +43,7 @@ FolderPins::FolderPins(net::Loop& loop, Contents& contents, Unpin unpin)
     : loop_(loop), contents_(contents), unpin_(std::move(unpin)) {}
 
 void FolderPins::check(std::function<void()> done) {
-  for (const auto& [id, transfer] : contents_.all())
+  for (const auto& [id, transfer] : contents_.awake())
     for (const auto& [owner, release] : transfer->entry().record.pins) check(id, owner);
   if (!done) return;
   waiting_.push_back(std::move(done));

@@ -19,15 +19,30 @@ std::vector<Kept> candidates_of(const std::vector<Kept>& kept) {
   return candidates;
 }
 
-std::set<ContentId> superseded_in(std::vector<Kept> kept) {
-  std::erase_if(kept, [](const Kept& one) { return one.overhead_bytes == 0; });
+std::set<ContentId> superseded_in(std::vector<Kept> kept, const SharedBytes& shared) {
+  std::erase_if(kept, [](const Kept& one) { return !one.series; });
   for (Kept& one : kept) one.pinned = one.in_use = false;
+  std::vector<Kept> versions = candidates_of(kept);
+  std::ranges::stable_sort(versions, {}, &Kept::series);
+  std::map<ContentId, std::size_t> positions;
+  for (std::size_t i = 0; i < versions.size(); ++i) positions[versions[i].content] = i;
+
+  // Each file counts for the next version that has it, so unrelated folders may lie in between.
+  std::map<std::pair<std::size_t, std::size_t>, std::uint64_t> passed_on;
+  for (const auto& [holders, bytes] : shared) {
+    std::vector<std::size_t> order;
+    for (const ContentId& id : holders)
+      if (const auto found = positions.find(id); found != positions.end())
+        order.push_back(found->second);
+    std::ranges::sort(order);
+    for (std::size_t i = 1; i < order.size(); ++i) passed_on[{order[i - 1], order[i]}] += bytes;
+  }
 
   std::set<ContentId> superseded;
-  std::map<std::uint64_t, ContentId> last;
-  for (const Kept& one : candidates_of(kept))
-    if (const auto [earlier, is_first] = last.try_emplace(one.series, one.content); !is_first)
-      superseded.insert(std::exchange(earlier->second, one.content));
+  for (const auto& [pair, bytes] : passed_on)
+    if (const Kept& earlier = versions[pair.first];
+        earlier.series == versions[pair.second].series && bytes > earlier.whole_bytes / 2)
+      superseded.insert(earlier.content);
   return superseded;
 }
 
@@ -87,6 +102,7 @@ void count_shared_once(std::vector<Kept>& kept, const SharedBytes& shared) {
   for (const Kept& one : candidates_of(kept)) places[one.content].turn = turn++;
   std::set<Kept*> forerunners;
   for (const auto& [holders, bytes] : shared) {
+    if (holders.size() < 2) continue;
     const ContentId last = *std::ranges::max_element(
         holders, {}, [&](const ContentId& id) { return places[id].turn; });
     for (const ContentId& id : holders) {
@@ -127,23 +143,20 @@ std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
   return removed;
 }
 
-std::vector<ContentId> to_limit_overhead(const std::vector<Kept>& kept, std::uint64_t max_bytes) {
-  std::uint64_t used = 0;
-  for (const Kept& one : kept) used += one.bytes + one.overhead_bytes;
-  if (max_bytes == 0 || used <= max_bytes) return {};
-
-  const std::set<ContentId> superseded = superseded_in(kept);
+std::vector<ContentId> to_limit_overhead(const std::vector<Kept>& kept, const SharedBytes& shared,
+                                         std::uint64_t bytes) {
+  const std::set<ContentId> superseded = superseded_in(kept, shared);
   std::vector<ContentId> removed;
   for (const Kept& one : candidates_of(kept)) {
-    if (used <= max_bytes || !superseded.contains(one.content)) continue;
+    if (bytes == 0 || !superseded.contains(one.content)) continue;
     removed.push_back(one.content);
-    used -= one.bytes + one.overhead_bytes;
+    bytes -= std::min(bytes, one.bytes + one.overhead_bytes);
   }
   return removed;
 }
 
-std::vector<Kept> with_freed_overhead(std::vector<Kept> kept) {
-  const std::set<ContentId> superseded = superseded_in(kept);
+std::vector<Kept> with_freed_overhead(std::vector<Kept> kept, const SharedBytes& shared) {
+  const std::set<ContentId> superseded = superseded_in(kept, shared);
   for (Kept& one : kept)
     if (superseded.contains(one.content)) one.disk_bytes += one.overhead_bytes;
   return kept;

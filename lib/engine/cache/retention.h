@@ -24,9 +24,10 @@ struct Kept {
   bool growing = false;  // being fetched: it is going to take all of its bytes
   bool is_blob = false;  // its number has a limit of its own
   Time touched = {};     // orders the uses within one second
-  // Only for a folder of many files: what all its versions have in common, and the size of its
-  // directory entries and lists, which `bytes` leaves out.
-  std::uint64_t series = 0, overhead_bytes = 0;
+  // Set only for a folder of many files: what all its versions have in common.
+  std::optional<std::uint64_t> series = std::nullopt;
+  std::uint64_t whole_bytes = 0;     // with the files that it shares
+  std::uint64_t overhead_bytes = 0;  // of its folders, records and blocks, which `bytes` leaves out
 };
 
 // The bytes of the files that exactly these entries have.
@@ -61,11 +62,12 @@ std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
                                                  const SpaceNeed& need);
 
 // Versions of a folder share their files, so only their overhead bounds their number. A version is
-// superseded if another of its series was used later. Returns the superseded versions to evict so
-// that all entries fit into `max_bytes` with their overhead.
-std::vector<ContentId> to_limit_overhead(const std::vector<Kept>& kept, std::uint64_t max_bytes);
+// superseded if another of its series was used later, and has most of its bytes. Returns the
+// superseded versions to evict in order to free `bytes`, or as much of it as possible.
+std::vector<ContentId> to_limit_overhead(const std::vector<Kept>& kept, const SharedBytes& shared,
+                                         std::uint64_t bytes);
 // Adds their overhead to what the superseded versions free on the disk.
-std::vector<Kept> with_freed_overhead(std::vector<Kept> kept);
+std::vector<Kept> with_freed_overhead(std::vector<Kept> kept, const SharedBytes& shared);
 
 // An entry counts as recently used for this long.
 inline constexpr std::int64_t kRecentSeconds = 600;

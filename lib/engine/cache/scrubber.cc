@@ -15,6 +15,8 @@ namespace p2p::engine {
 namespace {
 
 constexpr Duration kScrubRetry = std::chrono::minutes(1);
+// The search for due contents visits all, so a larger store is searched less often.
+constexpr Duration kSearchPausePerEntry = std::chrono::milliseconds(10);
 
 // From ioprio_set(2). Some versions of <linux/ioprio.h> are not valid C++.
 constexpr int kIoprioWhoProcess = 1;
@@ -48,11 +50,16 @@ void Scrubber::tick(std::int64_t interval_seconds) {
            transfer.step() == Step::kServing;
   };
 
+  if (due_.empty() && now >= next_search_) {
+    next_search_ = now + kSearchPausePerEntry * std::ssize(contents_.all());
+    for (const auto& [id, transfer] : contents_.all())
+      if (needs_scrub(*transfer)) due_.emplace(transfer->entry().record.verified_at, id);
+  }
+
   const CacheEntry* oldest = nullptr;
-  for (const auto& [id, transfer] : contents_.all()) {
-    const CacheEntry& entry = transfer->entry();
-    if (!needs_scrub(*transfer)) continue;
-    if (oldest == nullptr || entry.record.verified_at < oldest->record.verified_at) oldest = &entry;
+  while (oldest == nullptr && !due_.empty()) {
+    const Transfer* const transfer = contents_.get(due_.extract(due_.begin()).value().second);
+    if (transfer != nullptr && needs_scrub(*transfer)) oldest = &transfer->entry();
   }
   if (oldest == nullptr) return;
   next_ = kNever;

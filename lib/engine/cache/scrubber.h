@@ -30,7 +30,9 @@ class Scrubber {
   Context& context_;
   Contents& contents_;
   std::int64_t interval_seconds_ = 0;
-  Time next_ = Time::min();  // kNever while a content is scrubbed
+  Time next_ = Time::min();                           // kNever while a content is scrubbed
+  std::set<std::pair<std::int64_t, ContentId>> due_;  // by the time of the last check
+  Time next_search_ = Time::min();
   std::stop_source stop_;
   net::JobThreads thread_{context_.loop, 1};
   net::Lifetime lifetime_;

@@ -161,7 +161,7 @@ bool SiblingSearch::is_usable(const ObjectTable& table) const {
 std::vector<Transfer*> SiblingSearch::stored_candidates() const {
   const Contents& contents = context_.siblings->contents();
   if (!is_single() || !FileId::is_of_version(ids_->front().key))
-    return transformed(contents.all(), [](const auto& each) { return each.second.get(); });
+    return contents.candidates_for(entry_.record);
 
   std::vector<Transfer*> folders;
   for (const auto& topic : topics_)

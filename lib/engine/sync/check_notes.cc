@@ -51,13 +51,19 @@ bool CheckNotes::applies_to(const EntryRecord& record, const Manifest& manifest)
 }
 
 void CheckNotes::update_offers() {
-  std::vector<const Transfer*> due;
-  for (const auto& [id, transfer] : contents_.all()) {
+  const auto has_note = [this](const Transfer* transfer) {
+    if (transfer == nullptr || transfer->swarm() == nullptr) return false;
     const CacheEntry& entry = transfer->entry();
-    const bool is_served_blob = entry.is_complete() && entry.proofs && transfer->swarm() != nullptr;
-    if (is_served_blob && entry.manifest && applies_to(entry.record, *entry.manifest))
-      due.push_back(transfer.get());
-  }
+    const bool is_loaded_blob = entry.is_complete() && entry.proofs && entry.manifest;
+    return is_loaded_blob && applies_to(entry.record, *entry.manifest);
+  };
+  std::erase_if(candidates_, [&](const ContentId& id) { return !has_note(contents_.get(id)); });
+  for (const auto& [id, transfer] : contents_.awake())
+    if (has_note(transfer)) candidates_.insert(id);
+
+  std::vector<const Transfer*> due;
+  due.reserve(candidates_.size());
+  for (const ContentId& id : candidates_) due.push_back(contents_.get(id));
   std::ranges::stable_sort(due, std::greater(), [](const Transfer* each) {
     return std::tuple(each->swarm()->session().has_connections(), each->is_replica(),
                       each->entry().record.added);

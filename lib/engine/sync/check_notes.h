@@ -8,6 +8,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "content/chunk_proofs.h"
@@ -51,6 +52,7 @@ class CheckNotes {
   Context& context_;
   const Contents& contents_;
   Notes& notes_;
+  std::set<ContentId> candidates_;          // the entries that have a note
   std::map<ContentId, ContentId> offered_;  // the ids of the notes, by content
   net::Lifetime lifetime_;
 };

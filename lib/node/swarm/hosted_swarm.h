@@ -83,6 +83,10 @@ class HostedSwarm {
   // Brings the announcers and the node's own table, if it has one, up to date: progress, and how
   // many peers are wanted.
   void refresh(OwnerService* own_table);
+  // It only serves a complete content, so refresh() rarely has news.
+  bool is_settled() const {
+    return peer_handler_ == &session_ && session_.running() && session_.swarm().complete();
+  }
   // Once it is announced: for a blob, where nobody else is known there is no use in waiting for
   // somebody to read it.
   void tell_whether_alone();

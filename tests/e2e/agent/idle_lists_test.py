@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 import unittest
 
 from tests.e2e.agent.own_target_test import LINK, URL, Sources
@@ -160,6 +161,18 @@ class Versions(IdleLists):
         def versions():
             return sorted((row["bytes"], row["pinned"]) for row in host.run("list", "--json").json_lines())
         wait_until(lambda: versions() == [(self.total() - 3, True), (self.total(), False)], "the pinned and the last version are left")
+
+    def test_the_disk_figure_agrees_with_du(self):
+        host = self.agent()
+        for number in range(SMALL_FILES):
+            self.put(f"modules/{number}/index.js", os.urandom(10))
+        for night in range(3):
+            self.put(f"night-{night}", b"x")
+            host.run("fetch", PREFIX, "--store-only")
+
+        status = host.run("status", "--json").json_lines()[0]
+        used = int(subprocess.check_output(["du", "-sB1", status["store"]]).split()[0])
+        self.assertAlmostEqual(status["disk_bytes"], used, delta=used / 5)
 
 
 if __name__ == "__main__":

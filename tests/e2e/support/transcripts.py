@@ -27,6 +27,7 @@ VARIABLE = [
     (r"(?<= )\d+\.\d+\.\d+(\+\S+)?(?=\s)", "VERSION"),
     (r"(?<=[/@#])[\w-]{43,}|\b[0-9a-f]{8,64}\b", "ID"),
     (r"(?<=\nprocess) +\d+", " ID"),
+    (r"(?<=\non disk) +[\d.]+ \w+", " SIZE"),  # depends on the file system
     (r"(?<=\d:)[3-6]\d{4}\b", "PORT"),
     (r"\b[\d.]+ [kMG]?B/s", "RATE"),
     (r"\b(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(:\d\d(\.\d+)?)?\b|\b[\d.]+ (ms|s|min|h)( \d+ (s|min))?\b", "TIME"),

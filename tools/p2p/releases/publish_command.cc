@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
+#include "base/transformed.h"
 #include "base/units.h"
 #include "client/store_client.h"
 #include "os/state_folder.h"
@@ -245,7 +246,8 @@ Result<int> seed_and_publish(const PublishOptions& options,
   std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them
   if (agent && std::ranges::any_of(publisher.releases().releases,
                                    [](const Release& one) { return one.secret.has_value(); })) {
-    P2P_ASSIGN(held, client::list_contents(*agent));
+    P2P_ASSIGN(held, client::list_pinned_and(
+                         *agent, transformed(publisher.releases().releases, &Release::content)));
   }
   Release& next = plan.change.release;
   next.has_copies = wants_replicas(options);

@@ -239,7 +239,8 @@ void NameReferences::renumber(const ReleaseList& after) const {
 }
 
 void NameReferences::update_pins(const ReleaseList& after) const {
-  const auto contents = client::list_contents(*agent_);
+  const auto contents =
+      client::list_pinned_and(*agent_, transformed(after.releases, &Release::content));
   if (!contents) return net::log_warn("cannot unpin older releases: " + contents.error().message);
   for (const engine::ListedContent& content : *contents) {
     const auto change = rules_.pin_change(content, after, client::knows_owners(*agent_));

@@ -122,6 +122,7 @@ void print_status(const agent::AgentStatus& status, const agent::StatusDetails& 
                   const agent::HolderStatus& replicas) {
   print("store      ", net::terminal_text(status.store), ": ", format_bytes(details.stored_bytes),
         details.max_bytes > 0 ? " of " + format_bytes(details.max_bytes) : "", "\n");
+  if (details.disk_bytes) print("on disk    ", format_bytes(*details.disk_bytes), "\n");
   print("contents   ", details.contents, ", ", details.complete, " complete, ", details.fetching,
         " being fetched\n");
   print(replicas_line(replicas));

@@ -43,7 +43,7 @@ Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop,
 
 // A refused fetch leaves an empty entry, which would be listed as open to anyone with its link.
 void remove_if_empty(const client::Client& agent, const ContentId& content) {
-  for (const engine::ListedContent& each : client::list_contents(agent).value_or({}))
+  for (const engine::ListedContent& each : client::list_pinned_and(agent, {content}).value_or({}))
     if (each.id == content.hex() && each.bytes_verified == 0 && !each.pinned)
       (void)client::remove_content(agent, each.id);
 }
@@ -103,7 +103,7 @@ Result<std::vector<std::string>> record_pinned_version(const client::Client& age
   P2P_TRY(write_private_file(prefix + content.hex(), "", Replace::kYes));
 
   std::vector<std::string> earlier;
-  P2P_ASSIGN(const auto listed, client::list_contents(agent));
+  P2P_ASSIGN(const auto listed, client::list_pinned_and(agent, {}));
   for (const engine::ListedContent& each : listed) {
     if (each.id == content.hex() || !each.pins.contains(engine::kOperator)) continue;
     P2P_ASSIGN(const bool is_version, path_exists(prefix + each.id));
