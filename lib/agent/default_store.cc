@@ -3,7 +3,7 @@
 #include <thread>
 
 #include "net/log.h"
-#include "os/disk_space.h"
+#include "os/file_system.h"
 #include "os/host_name.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -33,7 +33,9 @@ Result<std::filesystem::path> claim_default_store(Fd& claim) {
 
   // Another name alone is no evidence of another host: laptops and containers change theirs.
   const bool has_other_name = user && user != host_name();
-  const auto may_be_shared = [&] { return joined_user_folder() && is_on_network(folder); };
+  const auto may_be_shared = [&] {
+    return joined_user_folder() && FileSystem::at(folder).reach == FileSystem::Reach::kNetwork;
+  };
   if (has_other_name && (is_taken || may_be_shared())) {
     P2P_TRY(make_folder(own, 0700));
     net::log_warn("the host " + *user + " has the default store, so this one now uses " +

@@ -60,7 +60,7 @@ bool is_backed_by(const Seeding& inner, const fs::path& outer) {
   const auto is_it = [&](const fs::path& path) {
     if (may_be(path, inner.inode, inner.disk)) return true;
 
-    const bool lacks_inodes = inner.hides_inode || is_on_unknown_file_system(path);
+    const bool lacks_inodes = inner.hides_inode || FileSystem::at(path).is_unknown();
     return lacks_inodes && count_in(path, inner.sample) == inner.sample.size() &&
            !inner.sample.empty();
   };
@@ -103,7 +103,7 @@ Seeding locate(const fs::path& path, Seeding at) {
   at.ctime_ns = stamp_of(status).ctime_ns;
   at.disk = disk_id(path);
   at.backing = backing_path(path);
-  at.hides_inode = is_on_unknown_file_system(path);
+  at.hides_inode = FileSystem::at(path).is_unknown();
   return at;
 }
 

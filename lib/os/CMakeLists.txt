@@ -3,6 +3,7 @@ add_library(p2p_os STATIC
   child_process.cc
   descriptor_passing.cc
   disk_space.cc
+  file_system.cc
   file_writers.cc
   key_file.cc
   resources.cc

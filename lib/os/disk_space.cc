@@ -2,14 +2,12 @@
 
 #include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <sys/vfs.h>
 
-#include <algorithm>
-#include <array>
 #include <fstream>
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
+#include "os/file_system.h"
 #include "os/mounts.h"
 
 namespace p2p {
@@ -24,23 +22,11 @@ std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path) {
                    space.f_files > 0 ? std::optional<std::uint64_t>(space.f_favail) : std::nullopt};
 }
 
-bool is_on_network(const std::filesystem::path& folder) {
-  // NFS, CephFS, Lustre, GPFS and BeeGFS.
-  constexpr std::array kTypes = {0x6969, 0xc36400, 0xbd00bd0, 0x47504653, 0x19830326};
-  struct statfs status {};
-  return statfs(folder.c_str(), &status) == 0 && std::ranges::count(kTypes, status.f_type) > 0;
-}
-
 std::string disk_id(const std::filesystem::path& path) {
-  // ext4, XFS, Btrfs, ZFS, tmpfs and overlayfs.
-  constexpr std::array<std::uint32_t, 6> kLocal = {0xef53,     0x58465342, 0x9123683e,
-                                                   0x2fc12fc1, 0x1021994,  0x794c7630};
-  struct statfs disk {};
   struct stat status {};
   std::string boot;
   if (!std::getline(std::ifstream("/proc/sys/kernel/random/boot_id"), boot) ||
-      statfs(path.c_str(), &disk) != 0 || stat(path.c_str(), &status) != 0 ||
-      std::ranges::count(kLocal, static_cast<std::uint32_t>(disk.f_type)) == 0)
+      !FileSystem::at(path).is_local() || stat(path.c_str(), &status) != 0)
     return kSharedDisk;
   return boot + " " + std::to_string(status.st_dev);
 }

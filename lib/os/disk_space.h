@@ -17,7 +17,6 @@ struct DiskSpace {
 // Nothing if the path is missing, or its file system reports no size.
 std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path);
 
-bool is_on_network(const std::filesystem::path& folder);
 // Tells the local file systems of all running machines apart, also those of clones. Any other
 // file system may show the files of another, and has the id kSharedDisk.
 inline constexpr const char* kSharedDisk = "shared";

@@ -50,17 +50,17 @@ Status StagedTree::restore(std::size_t entry) {
 }
 
 Status StagedTree::restore_all(const std::function<bool(std::size_t)>& selects) {
-  std::atomic<bool> lacks_xattrs = job_.lacks_xattrs;
+  std::atomic<bool> lacks_xattrs = job_.file_system.lacks_xattrs;
   Status restored =
       in_batches(manifest_.entries.size(), [&](std::size_t first, std::size_t end) -> Status {
         RestoreJob job = job_;
         StagedTree own(manifest_, root_, shown_, job);
         for (std::size_t i = first; i < end; ++i)
           if (selects(i)) P2P_TRY(own.restore(i));
-        if (job.lacks_xattrs) lacks_xattrs = true;
+        if (job.file_system.lacks_xattrs) lacks_xattrs = true;
         return {};
       });
-  job_.lacks_xattrs = lacks_xattrs;
+  job_.file_system.lacks_xattrs = lacks_xattrs;
   return restored;
 }
 

@@ -871,6 +871,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (impl->placed) return std::unique_ptr<Store>(new Store(std::move(impl)));
   fs::path parent = updates ? impl->update->shown_root() : impl->record_folder();
   if (parent.empty()) parent = ".";
+  impl->restore_job.file_system = FileSystem::at(parent);
   const auto lock = [&]() -> Status {
     P2P_ASSIGN(impl->partial,
                PartialFolder::open(impl->parent, parent, impl->partial_name, target));
@@ -924,10 +925,10 @@ std::optional<UpdateCounts> Store::updated() const {
 
 std::vector<std::string> Store::notes() const {
   std::vector<std::string> notes;
-  if (impl_->restore_job.lacks_modes)
+  if (impl_->restore_job.file_system.lacks_modes)
     notes.push_back("the file system of " + impl_->target.string() +
                     " refuses to change modes, so programs are not executable");
-  if (impl_->restore_job.lacks_xattrs)
+  if (impl_->restore_job.file_system.lacks_xattrs)
     notes.push_back("the file system of " + impl_->target.string() +
                     " cannot store the content's extended attributes; skipping them");
   if (impl_->restore_job.lacks_acls)

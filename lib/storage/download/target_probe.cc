@@ -1,7 +1,6 @@
 #include "storage/download/target_probe.h"
 
 #include <fcntl.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -31,7 +30,7 @@ Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
   if (restores) {
     const timespec times[] = {{0, UTIME_OMIT}, {1'000'000'000, 0}};
     if (symlinkat(one, folder, other) == 0)
-      job.follows_symlinks =
+      job.file_system.follows_symlinks =
           utimensat(folder, other, times, AT_SYMLINK_NOFOLLOW) != 0 && errno == ENOENT;
     // A mount that resolves all links cannot remove a dangling one.
     const Fd file(openat(folder, one, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
@@ -53,12 +52,8 @@ Status probe_file_system(const PartialFolder& partial, const Manifest& manifest,
 
 // No folder can be renamed onto a non-empty one, and overlayfs checks its own condition first.
 Status probe_replacement(const std::filesystem::path& target) {
-  constexpr long kOverlayfsMagic = 0x794c7630;  // statfs(2)
-  struct statfs system {};
   std::string probe = target.parent_path() / ".p2p-probe-XXXXXX";
-  if (statfs(target.c_str(), &system) != 0 || system.f_type != kOverlayfsMagic ||
-      mkdtemp(probe.data()) == nullptr)
-    return {};
+  if (!FileSystem::at(target).has_lower_layers || mkdtemp(probe.data()) == nullptr) return {};
   const std::string inner = probe + "/full";
   const bool is_fixed = mkdir(inner.c_str(), 0700) == 0 &&
                         rename(target.c_str(), probe.c_str()) != 0 && errno == EXDEV;

@@ -41,9 +41,10 @@ bool owners_differ(const Metadata& wanted, const Metadata& found, Restore restor
   return restore == Restore::kAll && (wanted.uid != found.uid || wanted.gid != found.gid);
 }
 
-bool times_differ(const Metadata& wanted, const Metadata& found) {
-  return wanted.mtime_seconds != found.mtime_seconds ||
-         wanted.mtime_nanoseconds != found.mtime_nanoseconds;
+bool times_differ(const Metadata& wanted, const Metadata& found, const FileSystem& file_system) {
+  if (wanted.mtime_seconds != found.mtime_seconds) return true;
+  const bool is_rounded = file_system.keeps_whole_seconds && found.mtime_nanoseconds == 0;
+  return !is_rounded && wanted.mtime_nanoseconds != found.mtime_nanoseconds;
 }
 
 std::array<timespec, 2> times_of(const Metadata& metadata) {
@@ -95,7 +96,7 @@ Status write_xattrs(int fd, const Metadata& wanted, const Metadata& found, Resto
       // ENOSPC also means that a value is larger than this file system allows (setxattr(2)).
       if (!is_refused_by_file_system(why) && why != E2BIG && why != ERANGE)
         return system_error(what, shown, why);
-      job.lacks_xattrs = true;
+      job.file_system.lacks_xattrs = true;
     }
   return {};
 }
@@ -130,7 +131,7 @@ Result<std::string> read_acl(int folder, const std::string& name, const fs::path
 }
 
 std::string metadata_difference(const Metadata& archived, const Metadata& found, bool is_folder,
-                                Restore restore) {
+                                Restore restore, const FileSystem& file_system) {
   const Metadata wanted = restorable(archived, is_folder, restore);
   std::vector<const char*> wrong;
   // A copy that was made with --same-owner is right without the flag, too.
@@ -139,7 +140,7 @@ std::string metadata_difference(const Metadata& archived, const Metadata& found,
                                  std::ranges::includes(found.xattrs, archived.xattrs);
   if (found.mode != wanted.mode && !is_fully_restored) wrong.push_back("mode");
   if (owners_differ(wanted, found, restore)) wrong.push_back("owner");
-  if (times_differ(wanted, found)) wrong.push_back("time");
+  if (times_differ(wanted, found, file_system)) wrong.push_back("time");
   if (xattrs_differ(wanted, found, restore)) wrong.push_back("extended attributes");
   return absl::StrJoin(wrong, ", ");
 }
@@ -154,7 +155,8 @@ Status restore_metadata(int fd, const struct stat& status, const Metadata& archi
                         RestoreJob& job, const fs::path& shown) {
   const bool is_folder = S_ISDIR(status.st_mode);
   P2P_ASSIGN(const Metadata found, read_metadata(fd, status, shown));
-  if (metadata_difference(archived, found, is_folder, job.restore).empty()) return {};
+  if (metadata_difference(archived, found, is_folder, job.restore, job.file_system).empty())
+    return {};
   Metadata wanted = restorable(archived, is_folder, job.restore);
   if (job.keeps_access) wanted.mode |= S_IRWXU;
   if (job.policy.inherits && is_folder) wanted.mode |= found.mode & S_ISGID;
@@ -170,14 +172,14 @@ Status restore_metadata(int fd, const struct stat& status, const Metadata& archi
     return privilege_error("set the owner of", shown, errno);
   if (changes_xattrs) P2P_TRY(write_xattrs(fd, wanted, found, job, shown));
   if (changes_owner || changes_xattrs || wanted.mode != found.mode) P2P_TRY(set_mode(wanted.mode));
-  if (times_differ(wanted, found) && futimens(fd, times_of(wanted).data()) != 0)
+  if (times_differ(wanted, found, job.file_system) && futimens(fd, times_of(wanted).data()) != 0)
     return system_error("set the modification time of", shown, errno);
   return {};
 }
 
 Status restore_symlink_metadata(int folder, const std::string& name, const Metadata& archived,
                                 const RestoreJob& job, const fs::path& shown) {
-  if (job.follows_symlinks) return {};
+  if (job.file_system.follows_symlinks) return {};
   if (job.restore == Restore::kAll &&
       fchownat(folder, name.c_str(), archived.uid, archived.gid, AT_SYMLINK_NOFOLLOW) != 0)
     return privilege_error("set the owner of", shown, errno);
@@ -218,7 +220,7 @@ Status finish_mode(const Opened& file, const Entry& entry, RestoreJob& job, cons
   const mode_t found = file.status.st_mode & 07777, wanted = finished_mode(entry, found);
   if (found == wanted || fchmod(file.fd.get(), wanted) == 0) return {};
   if (!is_refused_by_file_system(errno)) return system_error("set the mode of", shown, errno);
-  job.lacks_modes |= (wanted & ~found) != 0;
+  job.file_system.lacks_modes |= (wanted & ~found) != 0;
   return {};
 }
 

@@ -10,6 +10,7 @@
 #include "base/result.h"
 #include "content/archive.h"
 #include "content/manifest.h"
+#include "os/file_system.h"
 #include "os/rooted.h"
 #include "storage/files/access_policy.h"
 
@@ -33,7 +34,7 @@ Result<std::string> read_acl(int folder, const std::string& name,
 // Names what `found` has wrong, as "mode, time"; empty if nothing. Ignores what `restore` leaves
 // alone.
 std::string metadata_difference(const Metadata& archived, const Metadata& found, bool is_folder,
-                                Restore restore);
+                                Restore restore, const FileSystem& file_system);
 
 // Changes what differs, in an order that never grants more access than the old or the new state.
 // `keeps_access` leaves a folder's owner able to change it. Sets `lacks_xattrs`, and goes on, if
@@ -42,9 +43,7 @@ struct RestoreJob {
   Restore restore = Restore::kUnprivileged;
   AccessPolicy policy = kMirrorSource;
   bool keeps_access = false;
-  bool lacks_xattrs = false;
-  bool lacks_modes = false;       // see finish_mode()
-  bool follows_symlinks = false;  // the file system would change their targets' metadata
+  FileSystem file_system = {};
   bool lacks_acls = false, lacks_ownership = false;
 };
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,

@@ -1,15 +1,14 @@
 #include "storage/files/placeholders.h"
 
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <cerrno>
 #include <cstdio>
 
 #include "absl/strings/str_cat.h"
 #include "crypto/keys.h"
+#include "os/file_system.h"
 #include "os/mounts.h"
 #include "storage/download/partial_folder.h"
 #include "storage/files/folders.h"
@@ -17,26 +16,6 @@
 
 namespace p2p {
 namespace {
-
-struct PlaceholderFormat {
-  long file_system;  // f_type of statfs(2)
-  std::string_view prefix;
-  std::size_t hex_digits;
-
-  bool matches(std::string_view name) const {
-    return name.starts_with(prefix) && name.size() == prefix.size() + hex_digits &&
-           name.find_first_not_of("0123456789abcdef", prefix.size()) == std::string_view::npos;
-  }
-
-  bool is_used_in(int folder) const {
-    struct statfs status {};
-    return fstatfs(folder, &status) == 0 && status.f_type == file_system;
-  }
-};
-
-// See fs/nfs/unlink.c of Linux, and lib/fuse.c of libfuse.
-constexpr std::array<PlaceholderFormat, 2> kPlaceholderFormats = {
-    {{0x6969, ".nfs", 24}, {0x65735546, ".fuse_hidden", 16}}};
 
 constexpr const char* kTrashStem = "p2p-deleted-";
 
@@ -78,9 +57,8 @@ bool remove_empty_folders(int parent, const std::string& name, int home, std::si
 // Closing the file removes its placeholder, which changes the folder's mtime. For an archive,
 // `verify` reports that, and an update repairs it.
 bool is_placeholder(int folder, std::string_view name) {
-  return std::ranges::any_of(kPlaceholderFormats, [&](const PlaceholderFormat& format) {
-    return format.matches(name) && format.is_used_in(folder);
-  });
+  return FileSystem::may_be_placeholder_name(name) &&
+         FileSystem::of(folder).is_placeholder_name(name);
 }
 
 bool is_empty_but_for_placeholders(int parent, const std::string& path) {
@@ -106,8 +84,7 @@ int remove_empty_folder(int parent, const std::string& name, int home) {
 }
 
 bool remove_placeholder_tree(int parent, const std::string& name, int home) {
-  const auto is_used = [&](const PlaceholderFormat& format) { return format.is_used_in(parent); };
-  return std::ranges::any_of(kPlaceholderFormats, is_used) &&
+  return !FileSystem::of(parent).placeholder_prefix.empty() &&
          remove_empty_folders(parent, name, home, 0);
 }
 

@@ -17,8 +17,9 @@ std::string with_article(Entry::Kind kind) {
 
 class Comparison {
  public:
-  Comparison(const Manifest& expected, const Manifest& found, Restore restore)
-      : expected_(expected), found_(found), restore_(restore) {}
+  Comparison(const Manifest& expected, const Manifest& found, Restore restore,
+             const FileSystem& file_system)
+      : expected_(expected), found_(found), restore_(restore), file_system_(file_system) {}
 
   std::vector<std::string> run(const Part& part) {
     std::size_t have = 0;
@@ -74,7 +75,7 @@ class Comparison {
 
   void compare_metadata(std::string_view path, const Metadata& want, const Metadata& have,
                         bool is_folder) {
-    const std::string wrong = metadata_difference(want, have, is_folder, restore_);
+    const std::string wrong = metadata_difference(want, have, is_folder, restore_, file_system_);
     if (!wrong.empty()) add(path, "differs in " + wrong);
   }
 
@@ -105,6 +106,7 @@ class Comparison {
   const Manifest& expected_;
   const Manifest& found_;
   Restore restore_;
+  const FileSystem& file_system_;
   // From a group's first name on that side to its first compared entry of `expected_`.
   std::map<std::size_t, std::size_t> expected_groups_, found_groups_;
   std::vector<std::string> lines_;
@@ -118,8 +120,9 @@ const char* kind_text(Entry::Kind kind) {
 }
 
 std::vector<std::string> list_differences(const Manifest& expected, const Part& part,
-                                          const Manifest& found, Restore restore) {
-  return Comparison(expected, found, restore).run(part);
+                                          const Manifest& found, Restore restore,
+                                          const FileSystem& file_system) {
+  return Comparison(expected, found, restore, file_system).run(part);
 }
 
 }  // namespace p2p

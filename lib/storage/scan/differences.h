@@ -17,6 +17,7 @@ const char* kind_text(Entry::Kind kind);
 // `part` of `expected` counts. An empty lost+found at the top belongs to the volume, and is
 // ignored.
 std::vector<std::string> list_differences(const Manifest& expected, const Part& part,
-                                          const Manifest& found, Restore restore);
+                                          const Manifest& found, Restore restore,
+                                          const FileSystem& file_system = {});
 
 }  // namespace p2p

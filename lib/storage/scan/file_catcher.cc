@@ -7,7 +7,7 @@
 #include <map>
 #include <thread>
 
-#include "os/disk_space.h"
+#include "os/file_system.h"
 #include "storage/files/metadata.h"
 #include "storage/records/hash_record.h"
 
@@ -117,7 +117,7 @@ class FileCatcher {
 
   bool is_local(dev_t device, const std::filesystem::path& file) {
     const auto [known, is_new] = is_local_.try_emplace(device);
-    if (is_new) known->second = disk_id(file) != kSharedDisk;
+    if (is_new) known->second = FileSystem::at(file).is_local();
     return known->second;
   }
 

@@ -190,7 +190,7 @@ HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
 
   const auto has_xattrs = [](const Metadata& each) { return !each.xattrs.empty(); };
   const auto may_lack_ctimes = [](const auto& each) {
-    return is_on_unknown_file_system(each.second);
+    return FileSystem::at(each.second).is_unknown();
   };
   if (std::ranges::none_of(manifest.archive->entries, has_xattrs) &&
       std::ranges::none_of(devices, may_lack_ctimes))

@@ -58,7 +58,7 @@ class Mover {
   // replaces, or else the one that `folder` gives. A user outside a group cannot set it.
   void set_group(std::size_t index, int folder, int source, const std::string& name) const {
     const bool is_file = plan_.manifest().entries[index].is_file();
-    if (!is_file && (!restores_ || job_.follows_symlinks)) return;
+    if (!is_file && (!restores_ || job_.file_system.follows_symlinks)) return;
     const auto set = [&](gid_t group) {
       return fchownat(source, name.c_str(), uid_t(-1), group, AT_SYMLINK_NOFOLLOW) == 0;
     };

@@ -228,6 +228,7 @@ const std::string& UpdatePlan::path_of(std::size_t entry) const {
 // The user has named the target, so a symlink to a folder is followed here, and nowhere below.
 Status UpdatePlan::open_root(const fs::path& target) {
   target_ = shown_root_ = target;
+  file_system_ = FileSystem::at(target);
   if (manifest_->root == Manifest::Root::kFile) {
     shown_root_ = target.parent_path();
     name_ = target.filename().string();
@@ -275,7 +276,7 @@ Status UpdatePlan::look_at_entries(const HashRecord* known) {
   P2P_TRY(in_batches(entries_.size(), look));
 
   looked_ns_ = file_clock_ns();
-  const bool has_ctimes = mounts_.empty() && !is_on_unknown_file_system(target_);
+  const bool has_ctimes = mounts_.empty() && !file_system_.is_unknown();
   if (restores_ && has_ctimes && std::ranges::none_of(entries_, &Found::has_xattrs))
     no_xattrs_before_ns_ = began_ns_ - kUnsettledNs;
   return {};
@@ -311,7 +312,8 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index,
     if (opens && !file.fd) return {};
     P2P_ASSIGN(const Metadata metadata,
                read_metadata(file.fd.get(), found.status, opens ? fs::path(path) : fs::path()));
-    found.difference = metadata_difference(metadata_of(index), metadata, false, placement_.restore);
+    found.difference =
+        metadata_difference(metadata_of(index), metadata, false, placement_.restore, file_system_);
   } else if (entry.is_file() &&
              (entry.kind == Entry::Kind::kExecutable) != ((found.status.st_mode & S_IXUSR) != 0)) {
     found.difference = "mode";
@@ -369,8 +371,8 @@ Status UpdatePlan::plan_metadata(ContentFolder& folder, int fd, const struct sta
   has_own_folder_ |= existing.has_acl || fgetxattr(fd, "system.posix_acl_default", nullptr, 0) > 0;
   if (wanted != *folder.metadata) folder.metadata = &kept_.emplace_back(std::move(wanted));
 
-  std::string difference =
-      metadata_difference(*folder.metadata, existing.metadata, true, placement_.restore);
+  std::string difference = metadata_difference(*folder.metadata, existing.metadata, true,
+                                               placement_.restore, file_system_);
   if (!difference.empty())
     folder_lines_.push_back({Change::kMetadata, shown, std::move(difference)});
   return {};
@@ -407,7 +409,7 @@ Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
     const FileStamp stamp = stamps.emplace_back(stamp_of(entries_[i].status));
     const bool is_reliable =
         has_size(entries_[i].status, entry) && is_settled(i) &&
-        (!is_mounted_over(path_of(i)) || !is_on_unknown_file_system(shown_root_ / path_of(i)));
+        (!is_mounted_over(path_of(i)) || !FileSystem::at(shown_root_ / path_of(i)).is_unknown());
     record.stamps.push_back(is_reliable ? stamp : FileStamp{entry.size_bytes});
   }
   // The hashes of a new blob are not known yet.
@@ -555,7 +557,7 @@ void UpdatePlan::settle_links() {
   // sshfs gives each name its own inode, and even a folder only one link.
   std::error_code ignored;
   const bool is_best_effort = restores_ && rules_.policy.is_best_effort,
-             is_unknown = is_best_effort && is_on_unknown_file_system(target_),
+             is_unknown = is_best_effort && file_system_.is_unknown(),
              hides_links = is_unknown && fs::hard_link_count(target_, ignored) == 1;
   for (std::size_t i = 0; restores_ && i < entries_.size(); ++i) {
     Found& found = entries_[i];

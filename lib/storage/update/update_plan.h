@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "content/part.h"
+#include "os/file_system.h"
 #include "storage/download/store.h"
 #include "storage/download/target_folders.h"
 #include "storage/files/file_set.h"
@@ -134,6 +135,7 @@ class UpdatePlan {
   Layout layout_;
   Placement placement_;
   PermissionRules rules_;
+  FileSystem file_system_;
   PartPatterns patterns_;
   bool restores_ = false;  // the archive's metadata counts
   std::filesystem::path target_, shown_root_;

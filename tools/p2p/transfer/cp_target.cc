@@ -19,7 +19,7 @@ constexpr Duration kTargetRetryPause = std::chrono::milliseconds(300);
 // Hosts without shared locks would move each other's partial files, so they take turns by a file
 // beside the target. Its name is this run's, so a crash blocks no later run.
 Status take_turn(const std::filesystem::path& place, const Secret& run, std::string& held) {
-  if (!held.empty() || !is_on_unknown_file_system(place.parent_path() / ".")) return {};
+  if (!held.empty() || !FileSystem::at(place.parent_path() / ".").is_unknown()) return {};
   const Digest id = chunk_digest(bytes_of(run.reveal() + place.filename().string()));
   const std::string path = place.parent_path() / (".p2p-turn-" + id.hex());
   if (Fd(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644))) held = path;

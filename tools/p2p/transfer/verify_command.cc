@@ -49,7 +49,8 @@ Result<std::vector<std::string>> differences_at(const VerifyOptions& options, Tr
   if (!tree.archive) warn_of_no_effect("--same-owner", "on a content seeded without --archive");
   P2P_ASSIGN(const Listing found, list_path(options.path(), tree, &expected));
   return list_differences(expected, part, *found.manifest,
-                          options.same_owner ? Restore::kAll : Restore::kUnprivileged);
+                          options.same_owner ? Restore::kAll : Restore::kUnprivileged,
+                          FileSystem::at(options.path()));
 }
 
 using ChunkRanges = std::vector<std::pair<ChunkIndex, ChunkIndex>>;  // first and last
