@@ -19,6 +19,7 @@ add_library(p2p_copy STATIC
   remote_shell.cc
   ssh_command.cc
   target_choice.cc
+  target_turn.cc
   tunnel.cc
 )
 target_link_libraries(p2p_copy PUBLIC p2p_copy_core p2p_engine)

@@ -168,21 +168,23 @@ Status check_overlap(const FetchJob& job, const fs::path& place, const Seeding& 
   return {};
 }
 
-Status set_marker(const fs::path& folder, std::uint64_t id, bool is_present) {
-  const fs::path marker = folder / marker_name(id);
-  // Another host that shares the folder may be replacing it.
-  const auto unless_gone = [&](int why) {
-    return why == 0 || why == ENOENT ? Status() : system_error("write to", folder, why);
-  };
+int set_unnoticed_folder(const fs::path& path, bool is_present) {
+  const fs::path folder = path.parent_path();
   struct stat before {};
-  if (stat(folder.c_str(), &before) != 0) return unless_gone(errno);
+  if (stat(folder.c_str(), &before) != 0) return errno;
   const bool is_unlocked =
       (before.st_mode & S_IWUSR) == 0 && chmod(folder.c_str(), before.st_mode | S_IWUSR) == 0;
-  const int why =
-      (is_present ? mkdir(marker.c_str(), 0700) : rmdir(marker.c_str())) == 0 ? 0 : errno;
+  const int why = (is_present ? mkdir(path.c_str(), 0700) : rmdir(path.c_str())) == 0 ? 0 : errno;
   if (is_unlocked) chmod(folder.c_str(), before.st_mode);
-  utimensat(AT_FDCWD, folder.c_str(), std::array{before.st_atim, before.st_mtim}.data(), 0);
-  return unless_gone(why);
+  if (why == 0)
+    utimensat(AT_FDCWD, folder.c_str(), std::array{before.st_atim, before.st_mtim}.data(), 0);
+  return why;
+}
+
+Status set_marker(const fs::path& folder, std::uint64_t id, bool is_present) {
+  const int why = set_unnoticed_folder(folder / marker_name(id), is_present);
+  // Another host that shares the folder may be replacing it.
+  return why == 0 || why == ENOENT ? Status() : system_error("write to", folder, why);
 }
 
 Marker find_marker(Marker marker) {

@@ -26,7 +26,9 @@ std::size_t count_in(const std::filesystem::path& folder, const std::vector<std:
 Status check_overlap(const FetchJob& job, const std::filesystem::path& place, const Seeding& target,
                      const std::string& login_home, const std::string& seen_in);
 
-// Creates or removes a marker, and keeps the folder's mode and modification time.
+// Creates or removes an empty folder, and keeps its parent's mode and modification time. Returns 0
+// or an error number.
+int set_unnoticed_folder(const std::filesystem::path& path, bool is_present);
 Status set_marker(const std::filesystem::path& folder, std::uint64_t id, bool is_present);
 Marker find_marker(Marker marker);
 

@@ -52,6 +52,10 @@ std::string PartialFolder::name_for(const std::string& target_name) {
   return absl::StrCat(".", chunk_digest(bytes_of(target_name)).hex(), std::string(kSuffix));
 }
 
+bool PartialFolder::is_variant_of(std::string_view name, std::string_view partial) {
+  return is_name_of_one(name) && name.starts_with(partial.substr(0, partial.rfind('.') + 1));
+}
+
 std::string PartialFolder::target_name_of(const std::string& path) {
   const std::size_t name = path.rfind('/') + 1;  // 0 where there is no slash
   return path.substr(0, name) + path.substr(name + 1, path.size() - name - 1 - kSuffix.size());

@@ -41,6 +41,8 @@ class PartialFolder {
   // Is a folder of this name one?
   static bool is_name_of_one(std::string_view name);
   static std::string name_for(const std::string& target_name);
+  // Whether `name` is `partial` with a further extension after its NAME, as for another user.
+  static bool is_variant_of(std::string_view name, std::string_view partial);
   // The data of a new target, while it is being fetched.
   static std::filesystem::path data_beside(const std::filesystem::path& target) {
     return target.parent_path() / name_for(target.filename()) / kData;

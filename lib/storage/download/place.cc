@@ -9,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "os/mounts.h"
+#include "storage/download/partial_folder.h"
 #include "storage/download/target_folders.h"
 #include "storage/files/folders.h"
 #include "storage/files/placeholders.h"
@@ -165,6 +166,7 @@ Status check_empty(const Fd& volume, const std::string& partial, const fs::path&
   P2P_ASSIGN(const std::vector<Listed> names, list_folder(volume, target));
   for (const auto& [name, type] : names) {
     if (name == kLostAndFound || name == partial) continue;
+    if (PartialFolder::is_variant_of(name, partial)) continue;
     if (is_placeholder(volume.get(), name) || is_trash_name(name)) continue;
     return taken(
         target,

@@ -5,29 +5,15 @@
 
 #include "copy/live_source.h"
 #include "copy/location.h"
-#include "crypto/digest.h"
+#include "copy/target_turn.h"
 #include "net/jobs.h"
 #include "net/log.h"
-#include "storage/files/file_system_trust.h"
 #include "tools/p2p/transfer/update_preview.h"
 
 namespace p2p::cli {
 namespace {
 
 constexpr Duration kTargetRetryPause = std::chrono::milliseconds(300);
-
-// Hosts without shared locks would move each other's partial files, so they take turns by a file
-// beside the target. Its name is this run's, so a crash blocks no later run.
-Status take_turn(const std::filesystem::path& place, const Secret& run, std::string& held) {
-  if (!held.empty() || !FileSystem::at(place.parent_path() / ".").is_unknown()) return {};
-  const Digest id = chunk_digest(bytes_of(run.reveal() + place.filename().string()));
-  const std::string path = place.parent_path() / (".p2p-turn-" + id.hex());
-  if (Fd(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644))) held = path;
-  const int why = errno;
-  // sshfs may report an existing file as EPERM, and remembers a removed one until it is opened.
-  if (!held.empty() || (!try_open_following(AT_FDCWD, path).fd && why != EEXIST)) return {};
-  return exists_error(Cause::kInUse, place.string(), " is being written by another host");
-}
 
 }  // namespace
 
@@ -41,9 +27,7 @@ CopyTarget::CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob j
   attempt();
 }
 
-void CopyTarget::release_turn() {
-  if (!turn_.empty()) unlink(std::exchange(turn_, "").c_str());
-}
+void CopyTarget::release_turn() { copy::release_turn(std::exchange(turn_, "")); }
 
 void CopyTarget::end(Result<copy::Done> done) {
   release_turn();
@@ -68,10 +52,14 @@ void CopyTarget::attempt() {
   const auto turn = std::make_shared<std::string>(turn_);
   net::run_job(
       loop_, copy::expand_home(job_.path, home_), net::Loop::Job::kShort,
-      [=, job = job_, home = home_, seen = seen_in_.value_or("")]() -> Result<copy::TargetChoice> {
+      [=, is_retry = has_retried_, job = job_, home = home_,
+       seen = seen_in_.value_or("")]() -> Result<copy::TargetChoice> {
         P2P_ASSIGN(copy::TargetChoice choice, copy::choose_target(job, home, seen));
-        if (!job.dry_run && (job.overwrite || !choice.only_compares))
-          P2P_TRY(take_turn(*choice.target.output, *job.source.link.secret, *turn));
+        // A comparison may have failed only because another host was writing.
+        const bool may_write = job.overwrite || !choice.only_compares;
+        const bool needs_turn = !job.dry_run && (may_write || is_retry);
+        if (needs_turn && turn->empty())
+          P2P_SET(*turn, copy::take_turn(*choice.target.output, *job.source.link.secret));
         if (!job.dry_run && !choice.only_compares)
           P2P_TRY(copy::prepare_round(job, *choice.target.output));
         return choice;
