@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "os/on_threads.h"
 #include "storage/download/partial_folder.h"
+#include "storage/files/file_mover.h"
 
 namespace p2p {
 
@@ -70,10 +71,13 @@ Status StagedTree::link(std::size_t entry, int from, const std::string& path) {
   FolderCursor source(from);
   const int source_folder = source.open(folder_part(path));
   const int folder = source_folder < 0 ? -1 : cursor_.open(folder_part(own));
-  if (folder < 0 || (unlinkat(folder, name.c_str(), 0) != 0 && errno != ENOENT) ||
-      linkat(source_folder, name_part(path).c_str(), folder, name.c_str(), 0) != 0)
-    return system_error("create the hard link", shown_ / own, errno);
-  return {};
+  const bool is_free = folder >= 0 && (unlinkat(folder, name.c_str(), 0) == 0 || errno == ENOENT);
+  if (is_free && linkat(source_folder, name_part(path).c_str(), folder, name.c_str(), 0) == 0)
+    return {};
+  // The file is in another quota project. FileMover links it if its new name is in that one too.
+  if (errno == EXDEV && from != root_)
+    return copy_entry({source_folder, name_part(path)}, {folder, name}, shown_ / own);
+  return system_error("create the hard link", shown_ / own, errno);
 }
 
 Status StagedTree::reopen() {

@@ -361,13 +361,13 @@ Status Store::Impl::unless_removed(Status outcome) const {
 }
 
 // Files that other programs have left in the data, such as an editor's backups, are not delivered.
-Status Store::Impl::remove_strays() const {
-  P2P_ASSIGN(const Surplus strays, find_surplus(*manifest, {}, {}, data, partial.data_path()));
-  FolderCursor cursor(data.get());
+Status Store::Impl::remove_strays(const Fd& root, const fs::path& shown) const {
+  P2P_ASSIGN(const Surplus strays, find_surplus(*manifest, {}, {}, root, shown));
+  FolderCursor cursor(root.get());
   for (std::string_view path : strays.all) {
     path.remove_suffix(path.ends_with('/') ? 1 : 0);
-    P2P_TRY(remove_tree_at(cursor.open(folder_part(path)), name_part(path),
-                           partial.data_path() / folder_part(path)));
+    P2P_TRY(
+        remove_tree_at(cursor.open(folder_part(path)), name_part(path), shown / folder_part(path)));
   }
   return {};
 }
@@ -485,8 +485,8 @@ Status Store::Impl::finish_entries(const std::vector<bool>& staged, const Bitfie
                : repair_file(partial.fd().get(), single);
   }
   const int root = data.get();
-  if (!update) P2P_TRY(remove_strays());
-  if (part && !update) P2P_TRY(remove_others());
+  if (!update) P2P_TRY(remove_strays(data, partial.data_path()));
+  if (part && !update) P2P_TRY(remove_others(root, partial.data_path()));
   Looker looker(root, partial.data_path());
   for (std::size_t i = 0, file = 0; i < manifest->entries.size(); ++i) {
     const Entry& entry = staged_manifest->entries[i];
@@ -604,7 +604,9 @@ Status Store::Impl::place_update() {
   P2P_ASSIGN(auto verified, files->take_stamps(&staged));
   // libfuse deletes an open file even if the rename that was to replace it fails.
   present_files->keep_no_descriptors();
-  P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job));
+  files->keep_no_descriptors();  // BeeGFS moves no open file
+  P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job, mover));
+  mover.restamp(verified);
   P2P_ASSIGN(auto stamps, placed_stamps(*update, *present_files));
   P2P_ASSIGN(verified, check_kept_files(*update, std::move(verified), stamps));
   if (has_outdated_part_record()) {
@@ -742,8 +744,9 @@ Status Store::Impl::move_into_place() {
     P2P_TRY(partial.note_replacing());
     if (renameat2(from, PartialFolder::kData, parent.get(), name, RENAME_EXCHANGE) == 0) return {};
   }
-  // A file system without these flags.
-  if (errno == EINVAL || errno == ENOSYS || errno == EOPNOTSUPP) return move_by_steps();
+  const bool lacks_flags = errno == EINVAL || errno == ENOSYS || errno == EOPNOTSUPP;
+  const bool may_need_copy = errno == EXDEV || errno == EBUSY;
+  if (lacks_flags || may_need_copy) return move_by_steps();
   return system_error("move into place", target, errno);
 }
 
@@ -761,10 +764,14 @@ Status Store::Impl::move_by_steps() {
   }
   // A file takes a file's place in one step; else the old one goes aside first.
   const bool aside = there && (is_folder() || S_ISDIR(there->st_mode));
+  if (!aside && !is_folder())
+    return mover.move({from, PartialFolder::kData}, {parent.get(), name},
+                      FileMover::Existing::kReplace, target);
   if (aside) {
     P2P_TRY(partial.remove_entry(PartialFolder::kOld));
     if (renameat(parent.get(), name, from, PartialFolder::kOld) != 0)
-      return system_error("replace", target, errno);
+      return errno == EXDEV && is_folder() ? overwrite_in_place()
+                                           : system_error("replace", target, errno);
   }
   if (renameat(from, PartialFolder::kData, parent.get(), name) == 0) return {};
   const int why = errno;
@@ -773,6 +780,21 @@ Status Store::Impl::move_by_steps() {
                     (partial.path() / PartialFolder::kOld).string());
   if (why == EEXIST || why == ENOTEMPTY || why == ENOTDIR || why == EISDIR) return appeared(target);
   return system_error("move into place", target, why);
+}
+
+// For a folder that cannot be moved away, such as the top of a quota project.
+Status Store::Impl::overwrite_in_place() {
+  P2P_SET(old_target,
+          open_beneath(parent.get(), target_name, O_RDONLY | O_DIRECTORY, 0, target.parent_path()));
+  const std::vector<ContentFolder> folders =
+      folders_of(*manifest, chosen_entries(), restore_job.restore);
+  P2P_TRY(open_target_folders(old_target, folders));
+  P2P_TRY(partial.remove_journal());
+  P2P_TRY(move_entries(FileMover::Existing::kReplace));
+
+  for (const ContentFolder& folder : folders) P2P_TRY(target_folders->open_for_change(folder.path));
+  P2P_TRY(remove_strays(old_target, target));
+  return remove_others(old_target.get(), target);
 }
 
 // Moves the data, and the reads with it.
@@ -784,10 +806,8 @@ Status Store::Impl::place() {
     P2P_TRY(
         open_target_folders(place, folders_of(*manifest, chosen_entries(), restore_job.restore)));
   P2P_ASSIGN(Fd root, duplicate(place, target));
-  auto at_target =
-      FileSet::open_at(manifest, std::move(root), target_name, target, FileSet::Mode::kRead);
-  at_target->expect_stamps(stamps);
   const std::unique_lock lock(files_mutex);
+  files->keep_no_descriptors();  // BeeGFS moves no open file
   // Of a target that is replaced the record comes after that: what stands there must never be taken
   // for what was fetched.
   const fs::path beside = record_folder();
@@ -796,11 +816,17 @@ Status Store::Impl::place() {
     P2P_TRY(part && !old ? record.save(parent, target_name, beside)
                          : PartRecord::remove(parent, target_name, beside));
   P2P_TRY(move_into_place());
+
+  if (old_target && !adds) P2P_SET(root, duplicate(old_target, target));
+  auto at_target =
+      FileSet::open_at(manifest, std::move(root), target_name, target, FileSet::Mode::kRead);
+  mover.restamp(stamps);
+  at_target->expect_stamps(stamps);
   if (!adds && part && old) P2P_TRY(record.save(parent, target_name, beside));
   const Placement& how = options.placement;
   const bool needs_record = how.updates || how.url_copy || how.records_hashes;
   // The rename of a folder changes no file in it.
-  const bool is_renamed_folder = is_folder() && !is_volume && !adds;
+  const bool is_renamed_folder = is_folder() && !is_volume && !old_target;
   if (needs_record && is_renamed_folder && !how.url_copy)
     P2P_TRY(record_placed(stamps, stamps));
   else if (needs_record)

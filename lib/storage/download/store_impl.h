@@ -44,6 +44,7 @@ struct Store::Impl {
   std::unique_ptr<UpdatePlan> update;
   std::unique_ptr<FileSet> present_files;  // guarded by files_mutex; null once it is placed
   RestoreJob restore_job;
+  FileMover mover;
   std::optional<TargetFolders> target_folders;  // beneath `target_root`
   Fd target_root;
   bool restores() const { return manifest->archive && restore_job.restore != Restore::kNothing; }
@@ -70,9 +71,11 @@ struct Store::Impl {
   Status choose();
   Result<bool> stands_there(Looker& looker, const Entry& entry, bool is_ours) const;
   Status verify_present(const Part& present) const;
-  Status remove_others() const;
+  Status remove_others(int root, const fs::path& shown) const;
   Status note_ends();
   Status add_to_target();
+  Status move_entries(FileMover::Existing existing);
+  Status overwrite_in_place();
   bool is_whole_now() const {
     return record.fetches.size() == 1 && record.fetches.front().patterns.empty();
   }
@@ -99,7 +102,7 @@ struct Store::Impl {
   Result<std::vector<Digest>> take_earlier_files();
   Status verify_staged(Bitfield chunks, const Error& suspicion);
   Digest hash_of(ChunkIndex chunk) const;
-  Status remove_strays() const;
+  Status remove_strays(const Fd& root, const fs::path& shown) const;
   Status unless_removed(Status outcome) const;
   Status check_space(Bitfield stored) const;
   Status find_resumed(const std::vector<Digest>& carried, const EarlierVersion& earlier);

@@ -112,10 +112,9 @@ Status Store::Impl::verify_present(const Part& present) const {
   return {};
 }
 
-// What lies in the data folder and was not asked for.
-Status Store::Impl::remove_others() const {
-  const int root = data.get();
-  Looker looker(root, partial.data_path());
+// Removes the entries that were not asked for.
+Status Store::Impl::remove_others(int root, const fs::path& shown) const {
+  Looker looker(root, shown);
   std::set<std::string> folders;
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
     const Entry& entry = manifest->entries[i];
@@ -126,7 +125,7 @@ Status Store::Impl::remove_others() const {
       folders.insert(entry.path);
       continue;
     }
-    P2P_TRY(unlink_beneath(root, entry.path, partial.data_path()));
+    P2P_TRY(unlink_beneath(root, entry.path, shown));
     folders.emplace(folder_part(entry.path));
   }
   // Those that led to nothing else; the deepest come first.
@@ -154,7 +153,14 @@ Status Store::Impl::note_ends() {
 Status Store::Impl::add_to_target() {
   const fs::path folder = record_folder();
   P2P_TRY(record.save(parent, target_name, folder));
-  P2P_TRY(target_folders->prepare(false));
+  P2P_TRY(move_entries(FileMover::Existing::kRefuse));
+  return is_whole_now() ? PartRecord::remove(parent, target_name, folder) : Status();
+}
+
+Status Store::Impl::move_entries(FileMover::Existing existing) {
+  const bool replaces = existing == FileMover::Existing::kReplace;
+  P2P_TRY(target_folders->prepare(replaces));
+  const std::vector<std::size_t> firsts = first_chosen_names(*manifest, chosen_entries());
   FolderCursor staging(data.get());
   SyncSet changed;
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
@@ -163,12 +169,18 @@ Status Store::Impl::add_to_target() {
     if (!chosen(i) || entry.kind == Entry::Kind::kEmptyFolder) continue;
     P2P_ASSIGN(const int above, target_folders->open_for_change(folder_part(entry.path)));
     const int source = staging.open(folder_part(entry.path));
-    if (source >= 0 && move_to(source, above, name_part(entry.path)) == 0) continue;
-    if (errno != EEXIST) return system_error("move into place", target / entry.path, errno);
-    return created_during_fetch(target / entry.path);
+    const std::string name = name_part(entry.path);
+    const fs::path shown = target / entry.path;
+    if (source < 0) return system_error("move into place", shown, errno);
+    if (replaces && try_open_beneath(above, name, O_RDONLY | O_DIRECTORY, 0).fd)
+      P2P_TRY(remove_tree_at(above, name, shown.parent_path()));
+
+    std::optional<NameAt> first_name;
+    if (restores() && firsts[i] != i)
+      first_name = {old_target.get(), manifest->entries[firsts[i]].path};
+    P2P_TRY(mover.move({source, name}, {above, name}, existing, shown, first_name));
   }
-  P2P_TRY(changed.sync(old_target.get(), target));
-  return is_whole_now() ? PartRecord::remove(parent, target_name, folder) : Status();
+  return changed.sync(old_target.get(), target);
 }
 
 const Part* Store::part() const { return impl_->part ? &*impl_->part : nullptr; }

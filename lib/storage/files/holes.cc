@@ -95,10 +95,8 @@ int try_allocate(int fd, std::uint64_t size_bytes) {
   return size_bytes == 0 ? 0 : posix_fallocate(fd, 0, static_cast<off_t>(size_bytes));
 }
 
-int try_copy_file(const Opened& file, int folder, const char* name, mode_t mode) {
+int try_copy_bytes(const Opened& file, const Fd& copy) {
   constexpr off_t kBlockBytes = off_t{1024} * 1024;
-  const Fd copy(openat(folder, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
-  if (!copy) return errno;
   const off_t end = reflink(file.fd.get(), copy.get()) ? 0 : file.status.st_size;
   Bytes block;
   for (off_t at = 0; at < end; at += kBlockBytes) {
@@ -107,6 +105,13 @@ int try_copy_file(const Opened& file, int folder, const char* name, mode_t mode)
     if (const int failure = try_write_sparse(copy.get(), block, static_cast<std::uint64_t>(at)))
       return failure;
   }
+  return 0;
+}
+
+int try_copy_file(const Opened& file, int folder, const char* name, mode_t mode) {
+  const Fd copy(openat(folder, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
+  if (!copy) return errno;
+  if (const int failure = try_copy_bytes(file, copy)) return failure;
   return sync_fd(copy.get(), name) ? 0 : EIO;
 }
 

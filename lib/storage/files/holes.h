@@ -25,6 +25,8 @@ int try_allocate(int fd, std::uint64_t size_bytes);
 
 // Makes a new, synced file with the same bytes: a clone if possible, else a sparse copy.
 int try_copy_file(const Opened& file, int folder, const char* name, mode_t mode);
+// The same into an empty file, without a sync.
+int try_copy_bytes(const Opened& file, const Fd& copy);
 // Keeps the size of the file. Returns 0 or an errno.
 int punch_hole(int fd, std::uint64_t offset, std::uint64_t bytes);
 

@@ -26,8 +26,9 @@ int try_unlink(int folder, const std::string& name) {
 // Moves staged entries into the target.
 class Mover {
  public:
-  Mover(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders, RestoreJob& job)
-      : plan_(plan), staged_(staged), folders_(folders), job_(job) {}
+  Mover(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders, RestoreJob& job,
+        FileMover& files)
+      : plan_(plan), staged_(staged), folders_(folders), job_(job), files_(files) {}
 
   Status move(std::size_t entry) {
     const std::string &path = plan_.path_of(entry), name = name_part(path);
@@ -46,11 +47,14 @@ class Mover {
           set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
     // The rename fails if this does.
     if (is_folder) remove_empty_folder(folder, name, plan_.root().get());
-    const bool replaces = !plan_.placement().only_adds;
-    const auto rename = replaces ? renameat : rename_without_replacing;
-    if (rename(source, name_part(from).c_str(), folder, name.c_str()) == 0) return {};
-    if (errno == EEXIST && !replaces) return created_during_fetch(plan_.shown_root() / path);
-    return system_error("move into place", plan_.shown_root() / path, errno);
+
+    using enum FileMover::Existing;
+    std::optional<NameAt> first_name;
+    if (const std::size_t first = plan_.first_name(entry); restores_ && first != entry)
+      first_name = {plan_.root().get(), plan_.path_of(first)};
+    return files_.move({source, name_part(from)}, {folder, name},
+                       plan_.placement().only_adds ? kRefuse : kReplace, plan_.shown_root() / path,
+                       first_name);
   }
 
  private:
@@ -115,6 +119,7 @@ class Mover {
   const StagedTree& staged_;
   TargetFolders& folders_;
   RestoreJob& job_;
+  FileMover& files_;
   const bool restores_ = plan_.manifest().archive && job_.restore != Restore::kNothing;
   FolderCursor staging_{staged_.root()};
   std::string_view probed_folder_ = "/";  // no folder has this path
@@ -148,11 +153,6 @@ Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t
 
 Error changed_during_update(const std::filesystem::path& path) {
   return corrupt_error(path.string() + " changed during the update; run the same command again");
-}
-
-Error created_during_fetch(const std::filesystem::path& path) {
-  return exists_error(
-      path.string(), " was created during the fetch; move it away, and run the same command again");
 }
 
 std::vector<bool> entries_to_stage(const UpdatePlan& plan) {
@@ -216,12 +216,12 @@ Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan) {
 }
 
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
-                    RestoreJob& job) {
+                    RestoreJob& job, FileMover& files) {
   const std::vector<Entry>& entries = plan.manifest().entries;
   SyncSet changed;
   changed.add("");
   P2P_TRY(folders.prepare(!plan.placement().only_adds));
-  Mover mover(plan, staged, folders, job);
+  Mover mover(plan, staged, folders, job, files);
   FolderCursor target(plan.root().get());
   for (std::size_t i = 0; i < entries.size(); ++i) {
     const Change change = plan.change_of(i);

@@ -3,12 +3,12 @@
 
 #include "storage/download/staged_tree.h"
 #include "storage/download/target_folders.h"
+#include "storage/files/file_mover.h"
 #include "storage/update/update_plan.h"
 
 namespace p2p {
 
 Error changed_during_update(const std::filesystem::path& path);
-Error created_during_fetch(const std::filesystem::path& path);
 
 // For each entry: whether the plan adds or replaces it.
 std::vector<bool> entries_to_stage(const UpdatePlan& plan);
@@ -29,7 +29,7 @@ Result<std::uint64_t> surplus_bytes(const UpdatePlan& plan);
 // each file is the old or the new one. A file without archived metadata gets the permissions of the
 // file that it replaces, or of a new file in its folder.
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
-                    RestoreJob& job);
+                    RestoreJob& job, FileMover& files);
 
 // The stamps of the updated `target`. While the plan is recent, kept files are not examined again.
 Result<std::vector<FileStamp>> placed_stamps(const UpdatePlan& plan, const FileSet& target);
