@@ -236,7 +236,7 @@ TEST_CASE("another target in the same folder is no concern of ours") {
   CHECK(read_file(temp / "one") == read_file(temp / "two"));
 }
 
-TEST_CASE("somebody else's partial folder is refused: they could change what is in it") {
+TEST_CASE("somebody else's partial folder is not used: they could change what is in it") {
   if (geteuid() != 0) return skip("not root, so no second user");
   const TempFolder temp;
   fs::permissions(temp.path(), fs::perms::all);
@@ -246,7 +246,8 @@ TEST_CASE("somebody else's partial folder is refused: they could change what is 
           fs::create_directory(partial_of(temp / "out"));
           fs::permissions(partial_of(temp / "out"), fs::perms::all);
         }) == "");
-  CHECK(contains(error_of(try_open(sample, temp / "out")).message, "belongs to another user"));
+  CHECK(try_open(sample, temp / "out"));
+  CHECK(fs::exists(partial_of(temp / "out.uid-0")));
   CHECK(fs::is_empty(partial_of(temp / "out")));
 }
 

@@ -63,10 +63,47 @@ std::string PartialFolder::target_name_of(const std::string& path) {
 
 Result<PartialFolder> PartialFolder::open(const Fd& parent, const fs::path& parent_path,
                                           const std::string& target_name, const fs::path& target) {
+  const std::string usual = name_for(target_name), own = name_for(with_user(target_name));
+  const bool has_own = faccessat(parent.get(), own.c_str(), F_OK, 0) == 0;
+  auto partial = open_named(parent, parent_path, has_own ? own : usual, target);
+
+  if (!partial && partial.error().cause == Cause::kPermissionDenied) {
+    const FileStatus there = stat_at(parent.get(), usual, {}).value_or({});
+    if (!there || there->st_uid == geteuid()) return partial;
+    partial = open_named(parent, parent_path, own, target);
+    if (partial) partial->bypassed_ = parent_path / usual;
+  }
+
+  if (!partial || partial->exclude_other_users(usual)) return partial;
+  if (partial->is_new_) (void)partial->remove();
+  return exists_error(Cause::kInUse, target.string(), " is being fetched by another user");
+}
+
+std::string PartialFolder::with_user(const std::string& target_name) {
+  return absl::StrCat(target_name, ".uid-", geteuid());
+}
+
+// Users cannot open each other's lock files, so they also lock a byte of a parent that they share.
+// A folder takes only read locks, but shows those of others.
+bool PartialFolder::exclude_other_users(const std::string& usual_name) {
+  struct stat status {};
+  if (fstat(parent_, &status) != 0 || (status.st_mode & (S_IWGRP | S_IWOTH)) == 0) return true;
+
+  lock_of_users_ = Fd(openat(parent_, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  const auto byte =
+      static_cast<off_t>(get_u64(chunk_digest(bytes_of(usual_name)).bytes.data()) >> 2);
+  struct flock range = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
+  if (fcntl(lock_of_users_.get(), F_OFD_SETLK, &range) != 0) return true;
+  range.l_type = F_WRLCK;
+  return fcntl(lock_of_users_.get(), F_OFD_GETLK, &range) != 0 || range.l_type == F_UNLCK;
+}
+
+Result<PartialFolder> PartialFolder::open_named(const Fd& parent, const fs::path& parent_path,
+                                                const std::string& name, const fs::path& target) {
   for (int attempt = 0; attempt < kAttempts; ++attempt) {
     PartialFolder partial;
     partial.parent_ = parent.get();
-    partial.name_ = name_for(target_name);
+    partial.name_ = name;
     partial.path_ = parent_path / partial.name_;
     // Ours alone, so that nobody can change what is checked before it is in place.
     partial.is_new_ = mkdirat(parent.get(), partial.name_.c_str(), 0700) == 0;
@@ -262,6 +299,7 @@ Status PartialFolder::remove() {
        {kData, kOld, kEarlier, kObjects, kJournal, kReplacing, kFilling, kProbe, kEdition, kOwner})
     for (const char* suffix : {"", ".new"}) P2P_TRY(remove_entry(name + suffix));
   empty_trash(parent_);
+  lock_of_users_ = Fd();
   P2P_TRY(remove_tree_at(folder_.get(), kLock, path_));
   // FUSE and NFS keep a removed file under a hidden name, until shortly after it is closed.
   lock_ = Fd();

@@ -50,6 +50,9 @@ class PartialFolder {
   // The path of one as that of its target, for people.
   static std::string target_name_of(const std::string& path);
 
+  // Stands for NAME where another user has left the usual one.
+  static std::string with_user(const std::string& target_name);
+
   // Makes it in `parent`, which must stay open, where there is none, and takes the lock. Both paths
   // are for errors. kExists: somebody holds the lock.
   static Result<PartialFolder> open(const Fd& parent, const std::filesystem::path& parent_path,
@@ -59,6 +62,8 @@ class PartialFolder {
   const Fd& fd() const { return folder_; }
   const std::filesystem::path& path() const { return path_; }  // for errors
   std::filesystem::path data_path() const { return path_ / kData; }
+  // The folder of another user that this one stands in for, or empty.
+  const std::filesystem::path& bypassed() const { return bypassed_; }
   bool is_new() const { return is_new_; }
   // False if the file system has no locks, so that another host may be writing here too.
   bool is_exclusive() const { return !lock_stand_in_; }
@@ -101,6 +106,11 @@ class PartialFolder {
   Status remove();
 
  private:
+  static Result<PartialFolder> open_named(const Fd& parent,
+                                          const std::filesystem::path& parent_path,
+                                          const std::string& name,
+                                          const std::filesystem::path& target);
+  bool exclude_other_users(const std::string& usual_name);
   Status lock(const std::filesystem::path& target);
   Status set_aside() const;
   Status refuse_foreign() const;
@@ -110,8 +120,8 @@ class PartialFolder {
 
   int parent_ = -1;
   std::string name_;
-  std::filesystem::path path_;
-  Fd folder_, lock_, lock_stand_in_;
+  std::filesystem::path path_, bypassed_;
+  Fd folder_, lock_, lock_stand_in_, lock_of_users_;
   bool is_new_ = false;
 };
 

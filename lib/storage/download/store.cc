@@ -110,6 +110,16 @@ Status check_new_place(const fs::path& target, Manifest::Root root, bool overwri
   return is_begun ? Status() : check_empty(volume, partial, target);
 }
 
+// This user could never remove such a folder after a swap.
+bool has_foreign_update(const fs::path& target) {
+  const Fd folder(open(target.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  return folder &&
+         std::ranges::any_of(list_folder(folder, {}).value_or({}), [&](const Listed& each) {
+           return PartialFolder::is_name_of_one(each.name) &&
+                  faccessat(folder.get(), each.name.c_str(), R_OK, 0) != 0;
+         });
+}
+
 bool is_finished_file(const struct stat& status, const Entry& entry, const Placement& placement) {
   if (!S_ISREG(status.st_mode) || status.st_nlink != 1) return false;
   if (static_cast<std::uint64_t>(status.st_size) != entry.size_bytes) return false;
@@ -648,9 +658,9 @@ Status Store::Impl::open_update() {
   };
   if (is_folder() && !(is_mount_point(update->root().get()) && has_partial(target_name)))
     partial_name = PartialFolder::kUpdateName;
-  const bool has_leftovers = has_partial(partial_name) ||
-                             (is_folder() && has_trash(update->root().get())) ||
-                             !update->surplus().placeholders.empty();
+  const bool has_leftovers =
+      has_partial(partial_name) || has_partial(PartialFolder::with_user(partial_name)) ||
+      (is_folder() && has_trash(update->root().get())) || !update->surplus().placeholders.empty();
   if (update->lines().empty() && !has_outdated_part_record() && !has_leftovers)
     return end_unchanged();
   if (is_folder()) staged_manifest = with_staged_names(*manifest);
@@ -736,6 +746,7 @@ Status Store::Impl::move_into_place() {
   if (adds) return add_to_target();
   if (is_volume) return fill_volume();
   P2P_TRY(check_target());
+  if (options.overwrite && has_foreign_update(target) && is_folder()) return overwrite_in_place();
   const int from = partial.fd().get();
   const char* name = target_name.c_str();
   if (renameat2(from, PartialFolder::kData, parent.get(), name, RENAME_NOREPLACE) == 0) return {};
@@ -901,6 +912,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   const auto lock = [&]() -> Status {
     P2P_ASSIGN(impl->partial,
                PartialFolder::open(impl->parent, parent, impl->partial_name, target));
+    impl->bypassed_partial = impl->partial.bypassed();
     return {};
   };
   const Status locked = lock();
@@ -960,6 +972,9 @@ std::vector<std::string> Store::notes() const {
   if (impl_->restore_job.lacks_acls)
     notes.push_back("an ACL in " + impl_->target.string() +
                     " has ids that are unknown here, so stricter modes replace it in new files");
+  if (!impl_->bypassed_partial.empty())
+    notes.push_back("another user's unfinished download stays in " +
+                    impl_->bypassed_partial.string() + ", until that user resumes or removes it");
   if (impl_->restore_job.lacks_ownership)
     notes.push_back("other users' files and folders in " + impl_->target.string() +
                     " keep their times and modes");

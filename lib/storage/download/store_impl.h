@@ -28,6 +28,7 @@ struct Store::Impl {
   MountPoint mount;
   Fd parent;  // of the target; closed when all is done
   PartialFolder partial;
+  fs::path bypassed_partial;
   Fd data;              // of a folder content: partial/data, and the target once it is in place
   bool placed = false;  // in its place; only tidying is left to do
   Bitfield resumed, zeros;
