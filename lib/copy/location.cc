@@ -100,6 +100,7 @@ Seeding locate(const fs::path& path, Seeding at) {
   at.path = path;
   at.inode = status.st_ino;
   at.mode = status.st_mode & 07777;
+  at.group = status.st_gid;
   at.ctime_ns = stamp_of(status).ctime_ns;
   at.disk = disk_id(path);
   at.backing = backing_path(path);
@@ -120,6 +121,7 @@ Seeding describe_source(const fs::path& path, const std::string& name, const Man
   if (source.is_folder && content.archive)
     source.plain_mode = restorable(content.archive->folders[0], true, Restore::kUnprivileged).mode;
   source.has_cuts = content.cuts.has_value();
+  source.project_groups = groups_of_projects(content);
   source.home = own_home();
   return locate(path, std::move(source));
 }

@@ -20,6 +20,7 @@
 #include "base/json.h"
 #include "copy/frames.h"
 #include "copy/rsync_patterns.h"
+#include "storage/files/project_groups.h"
 
 namespace p2p::copy {
 
@@ -100,10 +101,12 @@ struct Seeding {
   std::size_t index = 0;     // among the sources that have not vanished
   Round round = {};
   bool has_cuts = false;  // so hosts need kCutsVersion
+  std::uint32_t group = 0;
+  GroupNames project_groups = {};
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
     P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
-    P2P_KEYS(kOptional, plain_mode, index, round, has_cuts);
+    P2P_KEYS(kOptional, plain_mode, index, round, has_cuts, group, project_groups);
   }
 };
 

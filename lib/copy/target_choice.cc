@@ -39,6 +39,7 @@ struct TargetFacts {
   bool may_overlap_in_container = false;
   FileSizes longer_copies = {}, longer_text = {};
   LevelVerdict level = LevelVerdict::kProceed;
+  ProjectGroups project_groups = {};
 };
 
 // The engine would put the copy into a path that ends in "/", "." or "..".
@@ -139,6 +140,8 @@ Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
   facts.longer_copies = find_longer_copies(source.round.half_saved, place);
   facts.longer_text = find_longer_copies(source.round.open_text, place);
   facts.may_overlap_in_container = may_overlap_in_container(job, facts, home);
+  if (!facts.is_under_sudo && !job.same_owner)
+    facts.project_groups = match_own_groups(source.project_groups);
   facts.level = find_level(job, facts.path);
   return facts;
 }
@@ -194,6 +197,11 @@ Result<std::string> check_place(const FetchJob& job, const TargetFacts& facts) {
 
   if (!level.empty()) return level;
   if (!closing.empty() && may_replace(job)) return closing;
+  const bool gets_own_groups = !fs::exists(facts.found) && !facts.is_under_sudo && !job.same_owner;
+  for (const auto& [id, name] : job.source.project_groups)
+    if (gets_own_groups && !facts.project_groups.contains(id))
+      return absl::StrCat("you are not in the group ", name.empty() ? absl::StrCat(id) : name,
+                          " here, so check who may enter ", facts.place.string());
   if (facts.place.is_relative() && !job.host.empty() && !facts.starts_at_home)
     return "writing " + facts.location.path + ", since the shell does not start in the home folder";
   return std::string();
@@ -238,6 +246,7 @@ Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts
   Placement& placement = choice.target.placement;
   P2P_SET(choice.warning, check_place(job, facts));
   P2P_SET(placement, placement_for(job));
+  placement.project_groups = facts.project_groups;
 
   // Any user who can write to PATH could direct an update at any other folder.
   choice.replaces_link = fs::is_symlink(facts.found);
@@ -303,9 +312,10 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
   return choice;
 }
 
-Status prepare_round(const FetchJob& job, const fs::path& place) {
+Status prepare_round(const FetchJob& job, const engine::Target& target) {
   if (job.source.round.skipped.empty()) return {};
 
+  const fs::path& place = *target.output;
   const fs::path earlier = place.parent_path() / PartialFolder::name_for(place.filename());
   Fd lock;
   if (std::error_code ignored; fs::is_directory(fs::symlink_status(earlier, ignored))) {
@@ -321,6 +331,8 @@ Status prepare_round(const FetchJob& job, const fs::path& place) {
     // If this fails, as across file systems, the data is downloaded again.
     if (lock && rename(earlier.c_str(), (place / update_partial()).c_str()) == 0) lock = Fd();
     const Fd top(is_new ? open(place.c_str(), O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1);
+    const Metadata source{.mode = job.source.plain_mode, .gid = job.source.group};
+    if (top) P2P_TRY(keep_project_group(top.get(), source, target.placement.project_groups, place));
     if (struct stat made{}; top && fstat(top.get(), &made) == 0)
       fchmod(top.get(), job.source.plain_mode | (made.st_mode & S_ISGID));
   }
@@ -340,6 +352,7 @@ engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
   target.placement.is_exact = target.overwrite = true;
   const bool is_new_copy = plan == nullptr || choice.replaces_link;
   target.placement.access = is_new_copy ? choice.target.placement.access : kMirrorSource;
+  if (is_new_copy) target.placement.project_groups = choice.target.placement.project_groups;
   return target;
 }
 

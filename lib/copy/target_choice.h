@@ -31,7 +31,7 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home,
 
 // Only an update can skip files. For a round that does, this creates the target folder, and moves
 // the unfinished download of an earlier revision into it. Cause::kInUse if that is being written.
-Status prepare_round(const FetchJob& job, const std::filesystem::path& place);
+Status prepare_round(const FetchJob& job, const engine::Target& target);
 
 // The target of --overwrite for a copy that differs. It is swapped as a whole, unless a file or
 // its top folder would lose its permissions by that, or that is read-only and so cannot be moved.

@@ -17,6 +17,7 @@ add_library(p2p_storage STATIC
   files/metadata.cc
   files/open_files.cc
   files/placeholders.cc
+  files/project_groups.cc
   files/sync_set.cc
   records/file_index.cc
   records/hash_cache.cc

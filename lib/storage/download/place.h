@@ -36,6 +36,7 @@ struct Placement {
   std::vector<std::string> spared_extensions = {};  // see spare_extensions()
   EntryRanges skipped = {};                         // an update neither writes nor deletes these
   bool records_hashes = false;  // also a new target gets a record, for its first update
+  ProjectGroups project_groups = {};
 };
 
 // What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends

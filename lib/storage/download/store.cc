@@ -30,6 +30,7 @@
 #include "storage/download/target_probe.h"
 #include "storage/files/holes.h"
 #include "storage/files/placeholders.h"
+#include "storage/files/project_groups.h"
 #include "storage/files/sync_set.h"
 #include "storage/records/seed_state.h"
 #include "storage/records/url_copy.h"
@@ -551,6 +552,8 @@ Status Store::Impl::restore_staged() {
   for (std::size_t i = 0; i < entries.size(); ++i)
     if (entries[i] && first_names[i] != i)
       P2P_TRY(staged.link(i, staged.root(), staged.path_of(first_names[i])));
+  P2P_TRY(
+      keep_project_groups(staged.root(), *manifest, entries, restore_job.project_groups, target));
   // Moving a folder needs write permission for it.
   return TargetFolders(folders_of(*manifest, entries, restore_job.restore), staged.root(),
                        partial.data_path(), restore_job)
@@ -895,6 +898,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (!options.overwrite) P2P_TRY(PartRecord::check_readable(target));
   impl->restore_job.restore = options.placement.restore;
   impl->restore_job.policy = options.placement.access;
+  impl->restore_job.project_groups = options.placement.project_groups;
   impl->resumed = impl->zeros = zero_chunks(*impl->manifest);
   impl->synced = Bitfield(impl->zeros.size());
   impl->checksums = std::vector<std::atomic<std::size_t>>(impl->zeros.size());

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "content/path_rules.h"
+#include "storage/files/project_groups.h"
 
 namespace p2p {
 
@@ -67,6 +68,7 @@ Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
   if (folder.metadata == nullptr) return {};
   P2P_ASSIGN(const int fd, open(folder.path));
   if (!job_.policy.inherits) remove_acls(fd);
+  P2P_TRY(keep_project_group(fd, *folder.metadata, job_.project_groups, shown_ / folder.path));
   job_.keeps_access = true;
   return restore_metadata(fd, *folder.metadata, job_, shown_ / folder.path);
 }

@@ -1,7 +1,13 @@
 // AccessPolicy: how far the existing permissions of a target count against those of the source.
 #pragma once
 
+#include <cstdint>
+#include <map>
+
 namespace p2p {
+
+// This host's groups, by the source's; see storage/files/project_groups.h.
+using ProjectGroups = std::map<std::uint32_t, std::uint32_t>;
 
 struct AccessPolicy {
   // An existing top folder keeps its ACL and its special bits, and never becomes more open.

@@ -37,7 +37,8 @@ Status check_scanned(const copy::SeedJob& job, const std::string& own_name, cons
   if (content.archive && !job.same_owner && copy_gets_other_readers(*content.archive))
     net::log_warn(job.path,
                   " has files that only their group may read, or that an ACL restricts. Without "
-                  "--same-owner, new copies get your group, and stricter modes replace the ACL");
+                  "--same-owner, new copies get your group, except in a setgid folder that is "
+                  "closed to others, and stricter modes replace the ACL");
   return {};
 }
 

@@ -60,8 +60,7 @@ void CopyTarget::attempt() {
         const bool needs_turn = !job.dry_run && (may_write || is_retry);
         if (needs_turn && turn->empty())
           P2P_SET(*turn, copy::take_turn(*choice.target.output, *job.source.link.secret));
-        if (!job.dry_run && !choice.only_compares)
-          P2P_TRY(copy::prepare_round(job, *choice.target.output));
+        if (!job.dry_run && !choice.only_compares) P2P_TRY(copy::prepare_round(job, choice.target));
         return choice;
       },
       [this, turn](const Result<copy::TargetChoice>& choice) {
