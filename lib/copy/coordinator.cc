@@ -287,10 +287,13 @@ void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
   begin_copy(now);
 }
 
-void Coordinator::on_message(std::size_t, const Vanished&, Time now) {
+void Coordinator::on_message(std::size_t, const Vanished& vanished, Time now) {
   if (source_) return;
+  unreadable_sources_ += vanished.is_unreadable;
   if (plan_.seeds.size() == 1)
-    return on_closed(0, corrupt_error(Cause::kSourceChanged, "all sources have vanished"));
+    return on_closed(0, corrupt_error(Cause::kSourceChanged, unreadable_sources_ > 0
+                                                                 ? "no source is readable"
+                                                                 : "all sources have vanished"));
   plan_.seeds.erase(plan_.seeds.begin() + std::ssize(seeded_));
   begin_copy(now);
 }
@@ -326,13 +329,21 @@ void Coordinator::begin_copy(Time now) {
   source_ = seeded_.size() == 1 ? seeded_.front().offer()
                                 : Seeding{.name = absl::StrCat(seeded_.size(), " sources")};
   source_->bytes = 0;
+  source_->unreadable = unreadable_sources_;
   for (const RoundTracker& source : seeded_) {
     const Seeding& each = source.offer();
     source_->bytes += each.bytes;
+    source_->unreadable += each.unreadable;
     source_->has_cuts |= each.has_cuts;
     for (const std::filesystem::path& name : std::filesystem::path(each.path))
       if (const auto other = namesakes_.find(name); other != namesakes_.end() && name != each.name)
         other->second.emplace_back(each.path, each.inode);
+  }
+
+  // A host's copy of a skipped file would look like a surplus.
+  if (FetchJob& job = plan_.fetch; source_->unreadable > 0) {
+    job.placement.updates |= std::exchange(job.overwrite, false);
+    job.placement.deletes = false;
   }
   for (std::size_t number = 1; number < started_; ++number) send_jobs(number, now);
 }

@@ -76,8 +76,8 @@ class Coordinator {
   bool is_finished() const;
   // Ends the job; the hosts that were at work get no outcome.
   const std::optional<Error>& source_failure() const { return source_failure_; }
-  // Once all are seeded. Of several sources, it has only the sum of the bytes, and their number as
-  // the name.
+  // Once all are seeded. Of several sources, it has only the sums of bytes and skipped paths, and
+  // their number as the name.
   const std::optional<Seeding>& source() const { return source_; }
   Totals totals() const;
 
@@ -123,7 +123,7 @@ class Coordinator {
   Plan plan_;
   const Handlers handlers_;
   std::vector<Member> members_;
-  std::size_t started_ = 0, ended_ = 0;
+  std::size_t started_ = 0, ended_ = 0, unreadable_sources_ = 0;
   std::set<std::pair<Time, std::size_t>> retries_;
   Time now_;
   std::vector<RoundTracker> seeded_;

@@ -94,7 +94,12 @@ Result<LiveSource::Offer> LiveSource::first() {
 
   P2P_SET(selection_, PartFilter::parse(job_.part));
   const auto scan_live = [&](const auto&, const ScanOptions& options) -> Result<Scan> {
-    P2P_ASSIGN(Walked walked, walk_live(path, options.walk()));
+    WalkOptions walk = options.walk();
+    walk.part = job_.part;
+    walk.skips_refused = job_.skips_unreadable;
+    P2P_ASSIGN(Walked walked, walk_live(path, walk));
+    for (const std::string& why : walked.skipped) net::log_warn("skipped: ", why);
+    unreadable_ = walked.skipped.size();
     P2P_TRY(add_vanished(walked.vanished));
     std::vector<std::string> notes = std::move(walked.notes);
 

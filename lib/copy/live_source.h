@@ -27,6 +27,7 @@ class LiveSource {
   Result<Offer> first();
   // After first(): the name of the copies, which may differ from the manifest's.
   const std::string& name() const { return name_; }
+  std::size_t unreadable() const { return unreadable_; }
   bool is_stale() const { return latest_ && latest_->is_stale(); }
   Result<Offer> revise(const FileSizes& earlier_sizes);
   Result<Offer> next();
@@ -46,6 +47,7 @@ class LiveSource {
   PartFilter selection_;
   std::shared_ptr<LiveScan> whole_, latest_;
   unsigned round_ = 0;
+  std::size_t unreadable_ = 0;
   std::optional<ContentId> first_revision_;  // of this round
   std::vector<std::string> vanished_;
   std::set<std::string> spared_extensions_;

@@ -41,10 +41,11 @@ struct SeedJob {
   PartPatterns part = {};               // as in FetchJob
   bool may_vanish = false;              // it has existed, and is not the only source
   bool deletes = false;                 // the hosts delete the files that it lacks
+  bool skips_unreadable = false;
   friend void json_fields(auto& f, SeedJob& r) {
     P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit,
              same_owner, doubts, excludes_from_files);
-    P2P_KEYS(kOptional, part, may_vanish, deletes);
+    P2P_KEYS(kOptional, part, may_vanish, deletes, skips_unreadable);
   }
 };
 
@@ -103,10 +104,11 @@ struct Seeding {
   bool has_cuts = false;  // so hosts need kCutsVersion
   std::uint32_t group = 0;
   GroupNames project_groups = {};
+  std::size_t unreadable = 0;  // the number of paths that it has skipped
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
     P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
-    P2P_KEYS(kOptional, plain_mode, index, round, has_cuts, group, project_groups);
+    P2P_KEYS(kOptional, plain_mode, index, round, has_cuts, group, project_groups, unreadable);
   }
 };
 
@@ -114,7 +116,11 @@ struct Seeding {
 struct Vanished {
   static constexpr const char* kOp = "vanished";
   std::string path;
-  friend void json_fields(auto& f, Vanished& r) { P2P_KEYS(kRequired, path); }
+  bool is_unreadable = false;  // it is there, but skipped
+  friend void json_fields(auto& f, Vanished& r) {
+    P2P_KEYS(kRequired, path);
+    P2P_KEYS(kOptional, is_unreadable);
+  }
 };
 
 // The source has failed to read a chunk that a host wants.

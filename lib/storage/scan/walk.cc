@@ -17,6 +17,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "absl/strings/substitute.h"
 #include "base/counted.h"
 #include "content/name_pattern.h"
@@ -190,6 +191,23 @@ Error too_many_entries(const fs::path& folder) {
                      " entries; seed it in parts, or as a tar file");
 }
 
+// Whether the patterns could select the folder, or anything in it.
+bool may_select_below(const PartPatterns& part, const std::string& folder) {
+  if (auto excepted = NamePatterns::parse(part.except); excepted && excepted->match(folder, true))
+    return false;
+
+  // A pattern with a slash before its end starts at the top, so its first components must match.
+  const auto depth = static_cast<std::size_t>(std::ranges::count(folder, '/')) + 1;
+  return part.only.empty() || std::ranges::any_of(part.only, [&](const std::string& pattern) {
+           if (pattern.find('/') >= pattern.size() - 1) return true;
+           std::vector<std::string> components = absl::StrSplit(pattern, '/', absl::SkipEmpty());
+           std::erase(components, ".");
+           components.resize(std::min(components.size(), depth));
+           auto start = NamePatterns::parse({"/" + absl::StrJoin(components, "/")});
+           return !start || std::ranges::count(components, "**") > 0 || start->match(folder, true);
+         });
+}
+
 // A folder's names are examined in groups of this size, each on several threads.
 constexpr std::size_t kExaminedAtOnce = 8192;
 
@@ -206,8 +224,11 @@ void reorder(std::vector<Item>& items, const std::vector<std::uint32_t>& order) 
 // so that the user hears of all at once. `path` is always the path within the content.
 class Walk {
  public:
-  Walk(const WalkOptions& options, NamePatterns excludes)
-      : options_(options), excludes_(std::move(excludes)), report_(options.on_refused) {
+  Walk(const WalkOptions& options, NamePatterns excludes, PartFilter selection)
+      : options_(options),
+        excludes_(std::move(excludes)),
+        selection_(std::move(selection)),
+        report_(options.on_refused) {
     // Some to spare, since growing copies them all.
     const std::size_t expected =
         options.known != nullptr ? options.known->stamps.size() * 9 / 8 : 0;
@@ -255,6 +276,7 @@ class Walk {
     walked.stamps = std::move(stamps_);
     walked.notes = report_.notes();
     walked.vanished = std::move(vanished_);
+    walked.skipped = std::move(skipped_);
     walked.devices = std::move(devices_);
     return {};
   }
@@ -265,7 +287,7 @@ class Walk {
     std::string name, path, shown;
     struct stat status {};
     Status usable = {};  // an error refuses it, unless it has vanished
-    bool has_vanished = false, was_folder = false;
+    bool has_vanished = false, was_folder = false, is_unselected = false;
     Result<Metadata> metadata = Metadata();  // of a file of an archive
 
     void fail(const char* action, int error_number) {
@@ -292,6 +314,8 @@ class Walk {
     const char* const name = child.name.c_str();
     if (const Status sound = check_text(check_path, child.path); !sound)
       child.usable = bad_name(child.shown, sound.error());
+    else if (child.is_unselected)
+      return;
     else if (fstatat(folder, name, &child.status, AT_SYMLINK_NOFOLLOW) != 0)
       child.fail("stat", errno);
     else if (S_ISLNK(child.status.st_mode) && options_.tree.dereference &&
@@ -324,6 +348,12 @@ class Walk {
 
   Status add(int folder, Child& child) {
     const std::string& path = child.path;
+    if (child.is_unselected) {
+      if (child.usable)
+        add_entry({Entry::Kind::kSymlink, path, 0, "."}, {}, {ACCESSPERMS, geteuid(), getegid()});
+      return {};
+    }
+
     const mode_t mode = child.status.st_mode;
     if (const auto kind = left_out_kind(name_part(child.name), mode)) {
       report_.note(*kind,
@@ -341,12 +371,16 @@ class Walk {
     const std::string prefix = path.empty() ? path : path + "/", shown_prefix = shown / "";
     std::vector<Child> children;
     children.reserve(names.size());
-    for (const Listed& each : names)
-      if (std::string below = prefix + each.name; !is_skipped(folder, each, below))
-        children.push_back({.name = each.name,
-                            .path = std::move(below),
-                            .shown = shown_prefix + each.name,
-                            .was_folder = each.type == DT_DIR});
+    for (const Listed& each : names) {
+      std::string below = prefix + each.name;
+      if (is_skipped(folder, each, below)) continue;
+      const bool is_unselected = !selection_.selects(below, false) && !is_folder(folder, each);
+      children.push_back({.name = each.name,
+                          .path = std::move(below),
+                          .shown = shown_prefix + each.name,
+                          .was_folder = each.type == DT_DIR,
+                          .is_unselected = is_unselected});
+    }
 
     P2P_TRY(in_batches(children.size(), [&](std::size_t first, std::size_t end) {
       for (std::size_t i = first; i < end; ++i) examine(folder, children[i]);
@@ -417,6 +451,11 @@ class Walk {
         return {};
       }
       if (path.empty()) return system_error("list the folder", shown, why);
+      if (why == EACCES && !may_select_below(options_.part, path)) {
+        P2P_ASSIGN(Metadata metadata, read_metadata(-1, status, shown));
+        add_entry({Entry::Kind::kEmptyFolder, path, 0, ""}, status, std::move(metadata));
+        return {};
+      }
       return unless_vanished("list the folder", shown, why, why == ENOENT ? path + "/" : path);
     }
     const auto names = list_folder(folder, shown, kMaxEntries);
@@ -519,7 +558,12 @@ class Walk {
   }
 
   Status refuse(const Error& why, const std::string& path) {
-    if (options_.refuses) report_.refuse(why, path);
+    if (!path.empty() && !selection_.selects(path, false) && !may_select_below(options_.part, path))
+      return {};
+    if (options_.skips_refused && !path.empty())
+      skipped_.push_back(why.message);
+    else if (options_.refuses)
+      report_.refuse(why, path);
     return {};
   }
 
@@ -536,9 +580,10 @@ class Walk {
   const WalkOptions& options_;
   const FilesWithoutXattrs without_xattrs_{options_.known};
   NamePatterns excludes_;
+  PartFilter selection_;
   WalkReport report_;
   std::vector<Entry> entries_;
-  std::vector<std::string> vanished_;
+  std::vector<std::string> vanished_, skipped_;
   std::vector<FileId> ancestors_;
   std::map<dev_t, fs::path> devices_;
   std::vector<FileStamp> stamps_;  // by entry
@@ -605,7 +650,8 @@ Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions&
   const bool is_file = single && !fs::is_directory(walked.root, ignored);
   P2P_TRY(set_name(walked.manifest, is_file ? paths.front() : walked.root, options));
   P2P_ASSIGN(NamePatterns excludes, parse_excludes(options.tree.excludes));
-  Walk walk(options, std::move(excludes));
+  P2P_ASSIGN(PartFilter selection, PartFilter::parse(options.part));
+  Walk walk(options, std::move(excludes), std::move(selection));
   P2P_TRY(single ? walk.add_root(real.front(), walked.manifest)
                  : walk_several(paths, real, walk, walked));
   P2P_TRY(walk.finish(walked));

@@ -9,6 +9,7 @@
 #include "base/result.h"
 #include "content/excludes.h"
 #include "content/manifest.h"
+#include "content/part.h"
 #include "storage/files/file_set.h"
 #include "storage/records/hash_record.h"
 
@@ -26,6 +27,10 @@ struct WalkOptions {
   // The content that the path should hold. Its files are never skipped as placeholders.
   const Manifest* expected = nullptr;
   const HashRecord* known = nullptr;  // see FilesWithoutXattrs
+  // For receivers that apply the same patterns. Other files are neither examined nor read. Each is
+  // listed as a symlink, so that its name still counts for deletions and warnings.
+  PartPatterns part = {};
+  bool skips_refused = false;  // see Walked::skipped; the path itself is still refused
 };
 
 struct Walked {
@@ -37,8 +42,9 @@ struct Walked {
   std::map<dev_t, std::filesystem::path> devices;  // a file on each of its file systems
   // Paths that were listed, and gone a moment later. A folder's ends in '/'.
   std::vector<std::string> vanished = {};
-  std::vector<FileStamp> stamps = {};  // one for each file
-  std::int64_t began_ns = 0;           // file_clock_ns() before the first of them
+  std::vector<FileStamp> stamps = {};     // one for each file
+  std::int64_t began_ns = 0;              // file_clock_ns() before the first of them
+  std::vector<std::string> skipped = {};  // the error for each
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,

@@ -37,7 +37,7 @@ struct CopyOptions : WriteOptions, CopyRunOptions {
   PartPatterns part;
   unsigned port = 0;
   double timeout_seconds = 30;
-  bool is_copy_itself = false;
+  bool is_copy_itself = false, skips_unreadable = false;
   bool is_habit = false;  // a flag of scp or rsync that asks for the default
 };
 
@@ -107,10 +107,12 @@ Status check_remote_path(const std::string& path) {
 }
 
 // Returns the source's host, which is empty for this one, and its path.
-Result<std::pair<std::string, std::string>> locate_source(const std::string& text) {
+Result<std::pair<std::string, std::string>> locate_source(const std::string& text,
+                                                          bool may_dangle) {
   std::error_code failure;
   // A glob may name a file "~", which must not come to mean the home.
-  if (exists(std::filesystem::status(text, failure)))
+  if (exists(may_dangle ? std::filesystem::symlink_status(text, failure)
+                        : std::filesystem::status(text, failure)))
     return std::pair(std::string(), text.starts_with('~') ? "./" + text : text);
   const auto remote = copy::split_remote_path(text);
   if (!remote) return system_error("read", text, failure.value());
@@ -208,7 +210,7 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
       return usage_error(flag, " needs a single source; copy their folder instead");
   std::vector<std::string> paths(is_staged ? 1 : 0);
   for (std::size_t i = 0; !is_staged && i < options.sources.size(); ++i) {
-    P2P_ASSIGN(const auto place, locate_source(options.sources[i]));
+    P2P_ASSIGN(const auto place, locate_source(options.sources[i], options.skips_unreadable));
     if (std::exchange(plan.names[0], place.first) != place.first && i > 0)
       return usage_error("several sources must be on one host");
     paths.push_back(place.second);
@@ -220,7 +222,8 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
   copy::SeedJob job{.rehash = options.placement.rehashes,
                     .port = plan.fetch.port,
                     .up_limit = plan.fetch.up_limit,
-                    .same_owner = options.same_owner};
+                    .same_owner = options.same_owner,
+                    .skips_unreadable = options.skips_unreadable};
   P2P_SET(job.tree, read_tree_flags(options.tree_flags,
                                     is_local_folder ? paths : std::vector<std::string>()));
   job.tree.archive = true;
@@ -386,6 +389,9 @@ void add_cp(CommandSpec& app, Run& run) {
   add_part_options(*command, options->part,
                    "Copy only the files that match this .gitignore pattern",
                    "Neither copy nor delete the matching files");
+  add_option(*command, "--skip-unreadable", options->skips_unreadable,
+             "If some files cannot be read, copy the rest, delete nothing, and exit with 8")
+      ->group(FlagGroup::kSelection);
   add_source_options(*command, options->source, "P2P_CP_");
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "For a link of a closed cluster as the source; the key stays on this host")

@@ -62,8 +62,12 @@ class CopyRun {
       return interrupted_error("interrupted with ", totals.done, " of ",
                                counted(totals.hosts, "host"), " done; run it again to resume");
     if (!failures_.empty()) return failure(totals);
-    tell_result(totals);
-    return {};
+
+    const std::size_t skipped = coordinator_.source()->unreadable;
+    if (skipped == 0 || !options_.json) tell_result(totals);
+    if (skipped == 0) return {};
+    return corrupt_error(Cause::kPermissionDenied, "skipped ", counted(skipped, "unreadable path"),
+                         ", and deleted nothing");
   }
 
  private:

@@ -11,6 +11,7 @@
 #include "net/log.h"
 #include "os/state_file.h"
 #include "os/state_folder.h"
+#include "storage/files/folders.h"
 
 namespace p2p::cli {
 namespace {
@@ -42,6 +43,12 @@ Status check_scanned(const copy::SeedJob& job, const std::string& own_name, cons
   return {};
 }
 
+// With -L, a missing file is the end of a dangling link.
+bool is_unreadable(const copy::SeedJob& job, const Error& why) {
+  return why.cause == Cause::kPermissionDenied ||
+         (job.tree.dereference && why.cause == Cause::kNotFound);
+}
+
 Result<copy::LiveSource::Offer> first_offer(const copy::SeedJob& job, copy::LiveSource& live) {
   // A glob names symlinks too, which rsync keeps and scp follows.
   if (std::error_code ignored; job.is_one_of_several && !job.tree.dereference &&
@@ -54,7 +61,12 @@ Result<copy::LiveSource::Offer> first_offer(const copy::SeedJob& job, copy::Live
   if (!offer && offer.error().cause == Cause::kNotFound && job.path.find('*') != std::string::npos)
     return offer.error().reworded(offer.error().message,
                                   "; no pattern is expanded there, so copy its folder with --only");
-  return offer;
+  if (offer || job.skips_unreadable) return offer;
+
+  const bool has_others = job.is_one_of_several || open_folder(copy::expand_home(job.path));
+  if (!has_others || !is_unreadable(job, offer.error())) return offer;
+  return offer.error().reworded(offer.error().message,
+                                ". To copy the rest, pass --skip-unreadable");
 }
 
 }  // namespace
@@ -86,9 +98,12 @@ void CopySources::scan(const copy::SeedJob& job) {
       loop_, path, net::Loop::Job::kLong,
       [&source] { return first_offer(source.job, source.live); },
       [this, &source, path](Result<Offer> offer) {
-        if (!offer && source.job.may_vanish && !may_exist(path)) {
-          copy::warn_of_vanished(source.job.path);
-          handlers_.send(copy::Vanished{source.job.path});
+        const bool may_skip = source.job.skips_unreadable && source.job.is_one_of_several;
+        const bool skips = !offer && may_skip && is_unreadable(source.job, offer.error());
+        if (skips || (!offer && source.job.may_vanish && !may_exist(path))) {
+          skips ? net::log_warn("skipped: ", offer.error().message)
+                : copy::warn_of_vanished(source.job.path);
+          handlers_.send(copy::Vanished{source.job.path, skips});
           sources_.pop_back();
           return end_task();
         }
@@ -96,6 +111,7 @@ void CopySources::scan(const copy::SeedJob& job) {
         if (offer)
           source.seeding =
               copy::describe_source(offer->scan.root, source.live.name(), *offer->scan.manifest);
+        source.seeding.unreadable = source.live.unreadable();
         source.seeding.index = sources_.size() - 1;
         source.seeding.address = config_.address;
         serve(source, std::move(offer));
