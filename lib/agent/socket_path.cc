@@ -93,7 +93,7 @@ std::string group_advice(const std::filesystem::path& socket) {
 
   const group* const found = is_visible ? getgrgid(status.st_gid) : nullptr;
   return absl::StrCat("run `sudo usermod -aG ", found != nullptr ? found->gr_name : "p2p",
-                      " $USER` and log in again");
+                      " $USER` and log in again (members can read all of the agent's store)");
 }
 
 Error no_agent_error() {

@@ -119,9 +119,9 @@ class RemoteHandle final : public CachedHandle {
 
   Status locate(CopyOut& job) const override {
     if (!manifest_)
-      return manifest_error_.reworded(
-          manifest_error_.message +
-          ". To copy from an agent's store, this user must be in its group");
+      return manifest_error_.reworded(manifest_error_.message +
+                                      ". To copy from an agent's store, this user must be in its "
+                                      "group, which can read all of it");
     job.stored_manifest = stored_manifest_;
     job.is_seeded = !job.data.empty() && job.data.parent_path() != stored_manifest_.parent_path();
     if (!swarm_) return {};

@@ -60,7 +60,7 @@ Finding judge_agent(const AgentFacts& facts) {
                      absl::StrCat(kStartAgent, ". If none should run, remove the socket"));
     case kForbidden:
       return finding(Level::kProblem, "no_permission", "this user may not open " + facts.socket,
-                     "use sudo; or, for full access to the agent and its contents, join the "
+                     "use sudo; or, to control the agent and read all of its store, join the "
                      "socket's group (`sudo usermod -aG p2p $USER`) and log in again");
     case kHangs:
       return finding(Level::kProblem, "timeout", agent + " does not respond",

@@ -187,7 +187,8 @@ Status HostSetup::finish(const fs::path& socket) const {
     if (const Status added =
             run_program({"gpasswd", "--add", caller_, kServiceUser}, {.silent = true});
         !added)
-      net::log_warn(added.error().message + "; add " + caller_ + " to the group p2p");
+      net::log_warn(added.error().message + "; add " + caller_ +
+                    " to the group p2p, which can read all of the agent's store");
     (void)allow_as_group(folder_ / kClusterKeyName, caller_id_);
     if (socket.parent_path() == "/run/p2p") (void)allow_as_group(socket, caller_id_, true);
     if (!allow_as_group(socket, caller_id_))

@@ -34,7 +34,8 @@ const std::vector<File>& files() {
       {"/etc/p2p/tracker.toml", "Configuration of p2p-tracker.service.", {"tracker"}},
       {"/etc/p2p/agent.toml", "Configuration of p2p-agent.service.", {"agent"}},
       {"/run/p2p/agent.sock",
-       "The agent's socket. Members of the group p2p can write to it, and so control the agent.",
+       "The agent's socket. Members of the group p2p can write to it, and so control the agent and "
+       "read all of its store.",
        {"agent"}},
       {"/var/lib/p2p", "The state of both services.", {"tracker", "agent"}},
   };

@@ -19,6 +19,7 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/transfer/concurrent_mount.h"
 #include "tools/p2p/transfer/fetch_progress.h"
+#include "tools/p2p/transfer/private_archive.h"
 
 namespace p2p::cli {
 namespace {
@@ -115,6 +116,7 @@ class MountRun {
   }
 
   void mount() {
+    if (job_.agent && !cache_) warn_of_private_archive(*job_.agent, *handle_->manifest());
     how_.shown_name = "p2p:" + handle_->content().hex().substr(0, kShownIdDigits);
     how_.time = mount::time_of(handle_->content());
     if (handle_->part() != nullptr) how_.shown = handle_->part()->chosen;

@@ -35,6 +35,7 @@
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/transfer/piped_file.h"
+#include "tools/p2p/transfer/private_archive.h"
 #include "tools/p2p/transfer/store_import.h"
 
 namespace p2p::cli {
@@ -158,6 +159,8 @@ class SeedRun {
     handle_ = engine_->seed(request, std::move(events));
     loop_.on_termination([this](int signal) { on_signal_(signal); });
     loop_.run();
+    if (seeded_ && callee_.agent && options_.tree.archive)
+      for (const auto& path : request.paths) warn_of_private_archive(*callee_.agent, path);
     if (seeded_) return {};
     if (!callee_.agent || seeded_.error().code != ErrorCode::kIo ||
         !walk_paths(request.paths, walk))
@@ -179,6 +182,7 @@ class SeedRun {
     request.paths.assign(options_.paths.begin(), options_.paths.end());
     request.scan = std::make_shared<Scan>(std::move(scanned));
 
+    warn_of_private_archive(*callee_.agent, *request.scan->manifest);
     auto imported = import_into_store(loop_, *callee_.agent, std::move(request));
     if (!imported)
       return imported.error().prefixed("cannot copy " + options_.paths.front() +
