@@ -61,7 +61,9 @@ std::filesystem::path prepare_socket_path() {
   if (const char* folder = std::getenv("RUNTIME_DIRECTORY"); folder && *folder == '/')
     return std::filesystem::path(folder) / "agent.sock";
   std::vector<std::filesystem::path> places = {user_socket(), state_socket(), temporary_socket()};
-  places.insert(geteuid() == 0 ? places.begin() : places.end(), kSystemSocket);
+  // Before RHEL 8.7, systemd creates the service's folder, but does not set that variable.
+  const bool is_service = state_socket() == "/var/lib/p2p/agent.sock" && user_socket().empty();
+  places.insert(geteuid() == 0 || is_service ? places.begin() : places.end(), kSystemSocket);
   for (const std::filesystem::path& place : places)
     if (is_place_for_socket(place)) return place;
   return kSystemSocket;

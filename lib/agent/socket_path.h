@@ -16,7 +16,7 @@ namespace p2p::agent {
 inline constexpr std::size_t kMaxSocketPath = sizeof(sockaddr_un::sun_path) - 1;
 
 // The path for a new agent, whose folder is created if needed: in systemd's RUNTIME_DIRECTORY, for
-// root in /run/p2p, otherwise in XDG_RUNTIME_DIR or the state folder.
+// root and the service in /run/p2p, otherwise in XDG_RUNTIME_DIR or the state folder.
 std::filesystem::path prepare_socket_path();
 
 // The socket paths that commands try, in order.

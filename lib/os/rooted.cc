@@ -168,7 +168,9 @@ Result<Fd> unlink_or_open(int folder, const std::string& name, const fs::path& s
   // An archive may have folders that their owner cannot list.
   if (!tree && errno == EACCES) {
     if (is_mount_point(folder, name)) return mount_point_error(shown / name);
-    (void)fchmodat(folder, name.c_str(), S_IRWXU, AT_SYMLINK_NOFOLLOW);
+    // Before glibc 2.32, fchmodat() rejects AT_SYMLINK_NOFOLLOW.
+    if (const Fd closed = enter(folder, name))
+      chmod(absl::StrCat("/proc/self/fd/", closed.get()).c_str(), S_IRWXU);
     tree = Fd(openat(folder, name.c_str(), kOpenFlags));
   }
   if (!tree)  // EPERM and no folder: a file that may not be removed
