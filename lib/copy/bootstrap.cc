@@ -136,15 +136,20 @@ std::string script_case_for(const HostBinary& binary) {
                       " size=", binary.bytes.size(), " glibc=", binary.glibc, " ;;\n");
 }
 
-}  // namespace
-
-const std::string& HostBinary::compressed() const {
-  if (gzipped) return *gzipped;
+std::string gzip_of(const std::string& bytes) {
   const Fd file(memfd_create("p2p", MFD_CLOEXEC));
   const bool is_written = file &&
                           write(file.get(), bytes.data(), bytes.size()) == std::ssize(bytes) &&
                           lseek(file.get(), 0, SEEK_SET) == 0;
-  return gzipped.emplace(is_written ? output_of({"gzip", "-3"}, file.get()).value_or("") : "");
+  return is_written ? output_of({"gzip", "-3"}, file.get()).value_or("") : "";
+}
+
+}  // namespace
+
+const std::string* HostBinary::compressed() const {
+  if (!gzipped.valid()) gzipped = std::async(gzip_of, std::cref(bytes));
+  return gzipped.wait_for(Duration::zero()) == std::future_status::timeout ? nullptr
+                                                                           : &gzipped.get();
 }
 
 Result<Bootstrap> Bootstrap::make(Duration timeout) {

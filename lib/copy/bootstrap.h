@@ -10,7 +10,7 @@
 //   ready              from `p2p cp-host`: frames follow in both directions
 #pragma once
 
-#include <optional>
+#include <future>
 #include <string>
 #include <vector>
 
@@ -24,10 +24,10 @@ inline constexpr std::string_view kMarker = "p2p-cp: ";
 inline constexpr int kMaxUploads = 3;
 
 struct HostBinary : Executable {
-  // Empty if this host has no gzip. The first call takes about a second.
-  const std::string& compressed() const;
+  // Null until the thread that the first call starts has ended. Empty if this host has no gzip.
+  const std::string* compressed() const;
 
-  mutable std::optional<std::string> gzipped = std::nullopt;
+  mutable std::shared_future<std::string> gzipped = {};
 };
 
 // This program, and how to run it elsewhere.

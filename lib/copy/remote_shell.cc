@@ -19,6 +19,7 @@ namespace {
 
 constexpr Duration kShellExitTime = std::chrono::seconds(3);
 constexpr Duration kShellExitPoll = std::chrono::milliseconds(2);
+constexpr Duration kCompressionPoll = std::chrono::milliseconds(20);
 // The last words on stderr may arrive after stdout has ended.
 constexpr Duration kLastErrorsTime = std::chrono::milliseconds(100);
 constexpr std::size_t kKeptErrorLines = 2, kMaxShellLineBytes = 1000;
@@ -73,6 +74,10 @@ RemoteShell::RemoteShell(net::Loop& loop, ShellProcesses& processes, const Boots
     : bootstrap_(bootstrap),
       as_root_(as_root),
       handlers_(std::move(handlers)),
+      compression_timer_(loop,
+                         [this] {
+                           if (io_) upload(*compressing_, true);
+                         }),
       end_timer_(loop, [this] {
         close();
         if (failure_) return handlers_.on_closed(*failure_);
@@ -169,8 +174,14 @@ void RemoteShell::on_line(std::string_view line) {
 }
 
 void RemoteShell::upload(const HostBinary& binary, bool may_compress) {
-  const bool compresses = may_compress && !binary.compressed().empty();
-  const std::string& bytes = compresses ? binary.compressed() : binary.bytes;
+  if (may_compress && binary.compressed() == nullptr) {
+    compressing_ = &binary;
+    handlers_.on_activity();  // the host is silent only because it waits
+    return compression_timer_.arm(net::Loop::now() + kCompressionPoll);
+  }
+
+  const bool compresses = may_compress && !binary.compressed()->empty();
+  const std::string& bytes = compresses ? *binary.compressed() : binary.bytes;
   io_->write(absl::StrCat(bytes.size(), compresses ? " gzip -dc\n" : " cat\n"));
   upload_from(bytes, 0);
 }

@@ -82,7 +82,8 @@ class RemoteShell {
   bool is_ready_ = false, is_ssh_ = false;
   unsigned version_ = kProtocolVersion;
   std::optional<Error> failure_;
-  net::Timer end_timer_;
+  const HostBinary* compressing_ = nullptr;
+  net::Timer compression_timer_, end_timer_;
 };
 
 }  // namespace p2p::copy
