@@ -112,6 +112,8 @@ add_e2e_classes(clusters/access Rotation KeyFile Closing Beside1cb07e5 Beside952
 add_e2e_classes(clusters/init Setup Invites Recovery Operators Besidee5ca2ea Beside2c84110 Beside9568d6f)
 add_e2e_classes(clusters/service_store Service)
 add_e2e_classes(cp/cp Targets Habits Permissions Excludes Mounts Sources Sudo Failures Tunnels Ssh Besidee5ca2ea Beside2c84110 Beside9568d6f)
+add_e2e_classes(cp/cluster_disks Gpfs Lustre Beegfs Cephfs Xfs Fetches)
+add_e2e_classes(cp/colleagues Groups Interruptions Unreadable Store)
 add_e2e_classes(cp/cp_live Changes Writers GoodCopies Surroundings)
 add_e2e_classes(cp/cp_rsync BesideRsync BesideRsyncWithAWriter BesideRsyncWithOpenFiles)
 add_e2e_classes(downloads/web_origin Outages Ranges Requests)
@@ -161,9 +163,10 @@ add_e2e_classes(upgrade/released Beside1cb07e5 Agents1cb07e5 Beside95243c0 Agent
                 Beside9568d6f Agents9568d6f Names9568d6f Stored9568d6f)
 
 add_library(slow_disk MODULE support/slow_disk.cc)
+add_library(cluster_disk MODULE support/cluster_disk.cc)
 add_library(loop_watch MODULE support/loop_watch.cc)
 # They are preloaded into the shell of a --then command too, which has no sanitizer runtime.
-set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
+set_target_properties(slow_disk cluster_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
 
 # These start a browser, which times out beside the chaos test; see tests/chaos/CMakeLists.txt.
 set_tests_properties("e2e: page" "e2e: names_elsewhere" "e2e: orders Visibility" PROPERTIES RESOURCE_LOCK autogroups)

@@ -1,6 +1,5 @@
 #include "storage/files/folders.h"
 
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -18,7 +17,7 @@ Result<std::filesystem::path> real_path(const std::filesystem::path& path) {
 }
 
 int rename_without_replacing(int from, const char* old_name, int to, const char* new_name) {
-  if (syscall(SYS_renameat2, from, old_name, to, new_name, RENAME_NOREPLACE) == 0) return 0;
+  if (renameat2(from, old_name, to, new_name, RENAME_NOREPLACE) == 0) return 0;
   if (errno != EINVAL && errno != ENOSYS && errno != EOPNOTSUPP) return -1;
   // A file system without this flag.
   struct stat status {};

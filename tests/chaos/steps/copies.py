@@ -102,3 +102,22 @@ def copy_during_a_save(world, host, item, text):
     host.check(earlier.items() <= found.items(), DESTROYS, "cp deleted the last whole checkpoint", process)
     host.check(found == CONTENTS[item] | earlier | {"step2.saved.tmp": fragment}, BYTES, "a half saved file has cost other files", process)
     host.check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that withheld deletions", process)
+
+
+@step(0.5, host=HOSTS, item=FOLDERS, overwrite=YES_NO)
+def copy_without_an_unreadable_file(world, host, item, overwrite):
+    require(host.tested and b"--skip-unreadable" in host.run("cp", "--help").out)
+    root, earlier = world.new_path(host.folder), {"unreadable": b"the only copy", "surplus": b""}
+    files = {name: data for name, data in CONTENTS[item].items() if isinstance(data, bytes)} | {"readable": b"new"}
+    write_tree(source := root / "run", files)
+    (source / "unreadable").symlink_to("nowhere")  # root can read any file
+    write_tree(root / "a/run", earlier)
+    (root / "bin").mkdir()
+    (root / "bin/p2p").symlink_to(host.binary["path"])
+
+    process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "-L", "--skip-unreadable",
+                       *(["--overwrite"] if overwrite == "yes" else ["--update", "--delete"]))
+    found = files_at(root / "a/run")
+    host.check(earlier.items() <= found.items(), DESTROYS, "cp deleted files although it has skipped one", process)
+    host.check(found == files | earlier, BYTES, "an unreadable file has cost other files", process)
+    host.check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that skipped a file", process)

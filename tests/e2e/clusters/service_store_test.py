@@ -55,6 +55,13 @@ class Service(EndToEnd):
             self.assertIn(expected, said)
         self.assertNotIn("restart", said)
 
+    def test_commands_find_the_service_if_systemd_sets_no_variables(self):
+        said = self.run_host("""
+            install -d -o 4000 /run/p2p /var/lib/p2p
+            XDG_STATE_HOME=/var/lib setpriv --reuid 4000 p2p agent &
+            until p2p status; do sleep 0.1; done""")
+        self.assertRegex(said, "store +/var/lib/p2p/agent/store:")
+
     def test_a_closed_home_stays_closed(self):
         said = self.run_host(f"install -d -m 750 -o 4000 /home/ann; p2p init --store /home/ann/big/p2p; stat -c %u:%a /home/ann; cat {DROP_IN}")
         for expected in ("4000:750", 'TemporaryFileSystem="/home/ann:ro"', 'BindPaths="-/home/ann/big/p2p"'):

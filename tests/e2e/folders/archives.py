@@ -45,6 +45,8 @@ class HostOf(Host):
 
 @unittest.skipUnless(shutil.which("rsync"), "there is no rsync here")
 class Archives(Hosts):
+    rsync_flags = ()
+
     def setUp(self):
         super().setUp()
         self.addCleanup(subprocess.run, ["chmod", "-Rf", "u+rwX", self.folder])  # so that it can be removed
@@ -65,7 +67,7 @@ class Archives(Hosts):
 
     def assert_archive(self, source, target, has_owners=False, has_extras=False):
         flags = [*(() if has_owners else ("--no-owner", "--no-group")), *(() if has_extras else ("--delete",))]
-        self.assertEqual(rsync_differences(source, target, *flags), [])
+        self.assertEqual(rsync_differences(source, target, *flags, *self.rsync_flags), [])
         # rsync does not report hard links that only the target has.
         wanted, found = snapshot(source), snapshot(target)
         self.assertEqual({path: tuple(name for name in found[path].names if name in wanted) for path in wanted},

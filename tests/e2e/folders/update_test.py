@@ -22,7 +22,7 @@ def identities(found):
     return {path: (each.status.st_ino, each.status.st_ctime_ns) for path, each in found.items()}
 
 
-class RandomTrees(Archives):
+class TreeUpdates:
     def check(self, first_seed, user=None, has_agent=False, is_archive=True):
         self.start_cluster(key=True)
         self.host = HostOf(self, "host", user)
@@ -89,6 +89,8 @@ class RandomTrees(Archives):
             if old.metadata == new.metadata:
                 self.assertEqual(new.status.st_ctime_ns, old.status.st_ctime_ns, f"{path} was touched")
 
+
+class RandomTrees(TreeUpdates, Archives):
     @needs_root
     def test_root(self):
         self.check(1_000)

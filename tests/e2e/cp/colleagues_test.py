@@ -1,0 +1,155 @@
+"""Several users of one machine: project groups, each other's unfinished updates, unreadable files, and the agent's store."""
+
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import unittest
+
+from tests.e2e.folders.archives import USER, Archives, HostOf, needs_root
+from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, USAGE
+from tests.kit.hosts import MIB
+from tests.kit.waiting import wait_until
+
+PROJECT, EVERYONE = 4100, 4200
+SHELL = """sh -c 'exec "$1"'"""
+
+
+@needs_root
+class Colleagues(Archives):
+    def setUp(self):
+        super().setUp()
+        self.ann, self.bob = self.user(4001), self.user(4002)
+        self.source, self.out = self.folder / "set", self.folder / "out"
+        self.copy = self.out / "set"
+        self.out.mkdir()
+        self.out.chmod(0o777)
+        for name in ("labels", "raw/scan"):
+            self.random_file(f"set/{name}", 1000)
+
+    def user(self, number, groups=(PROJECT,)):
+        host = HostOf(self, str(number), {"user": number, "group": EVERYONE, "extra_groups": groups, "umask": 0o002})
+        host.env |= {"PATH": f"{pathlib.Path(self.shared_binary).parent}:{os.defpath}", "HOME": str(host.folder)}
+        return host
+
+    def shell(self, script):
+        subprocess.run(["sh", "-ec", script], cwd=self.folder, check=True)
+
+    def cp(self, host, *flags, code=OK, sources=(), shell=SHELL):
+        process = host.start("cp", *(sources or [self.source]), f"node:{self.out}/", "--rsh", shell, *flags)
+        self.assertEqual(process.wait(), code, process.error_text())
+        return process.error_text()
+
+    def names(self):
+        return sorted(str(path.relative_to(self.copy)) for path in self.copy.rglob("*"))
+
+
+class Groups(Colleagues):
+    def setUp(self):
+        super().setUp()
+        self.shell(f"chown -R 4001:{PROJECT} set; chmod -R g+w,o= set; chmod g+s set set/raw")
+
+    def groups(self, top=None):
+        return {path.stat().st_gid for path in (top or self.copy, *(top or self.copy).rglob("*"))}
+
+    def test_a_project_folder_keeps_its_group(self):
+        for flags in ((), ("--update",), ("--overwrite",)):
+            self.cp(self.ann, *flags)
+            self.assertEqual((self.groups(), self.copy.stat().st_mode & 0o7777), ({PROJECT}, 0o2770))
+            self.shell("mkdir $(mktemp -up set); date +%N >set/labels")
+
+    def test_a_project_folder_within_another_keeps_it_too(self):
+        self.source.chmod(0o755)
+        for flags in ((), ("--update",)):
+            self.cp(self.ann, *flags)
+            self.assertEqual((self.groups(self.copy / "raw"), self.groups(self.copy / "labels")), ({PROJECT}, {EVERYONE}))
+            shutil.rmtree(self.copy / "raw")
+
+    def test_other_copies_get_the_usual_group(self):
+        for script, group in (("chmod 2775 set set/raw", EVERYONE), ("chmod 00770 set set/raw", EVERYONE),
+                              ("chmod 2770 set; chgrp 4300 out; chmod g+s out", 4300)):
+            self.shell(f"rm -rf out/set; {script}")
+            self.cp(self.ann)
+            self.assertEqual(self.groups(), {group}, script)
+
+    def test_the_group_goes_by_its_name_on_the_host(self):
+        self.shell("chgrp -R daemon set; printf 'daemon:x:4500:\\nother:x:1:\\n' >group")
+        root = self.user(0)
+        for member_of, group in ((4500, 4500), (1, EVERYONE)):
+            shutil.rmtree(self.copy, ignore_errors=True)
+            said = self.cp(root, shell=f"unshare -m sh -c 'mount --bind {self.folder}/group /etc/group; "
+                                       f"exec setpriv --reuid 4001 --groups {member_of} sh'")
+            self.assertEqual((self.groups(), "not in the group daemon" in said), ({group}, group == EVERYONE))
+
+
+class Interruptions(Colleagues):
+    def test_only_a_running_update_blocks_a_colleague(self):
+        self.shell(f"chgrp {PROJECT} out; chmod 2775 out; chmod -R g+w set")
+        self.cp(self.ann)
+        shutil.copytree(self.source, large := self.folder / "large")
+        self.random_file("large/shard", 4 * MIB)
+        (_, held), (_, link) = self.serve_link(large, hold_at=2 * MIB), self.serve_link(self.source / "raw")
+        running, partial = self.ann.start("fetch", held, "-o", self.copy, "--update"), self.copy / ".p2p-update.p2p-partial"
+        wait_until(lambda: any(partial.glob("data/*")), "the update has data", running)
+        self.assert_refused(self.bob.start("fetch", link, "-o", self.copy, "--update"), (EXISTS, "another user"))
+        running.stop(signal.SIGINT)
+        left = sorted(partial.rglob("*"))
+
+        self.bob.run("fetch", link, "-o", self.copy, "--overwrite")
+        self.assertEqual((sorted(os.listdir(self.copy)), os.listdir(self.out)), ([partial.name, "scan"], ["set"]))
+        self.assertIn("another user's unfinished download", self.cp(self.bob, "--update", "--delete"))
+        self.assertEqual(sorted(partial.rglob("*")), left)
+        self.cp(self.ann, "--update")
+        self.assertEqual(self.names(), ["labels", "raw", "raw/scan"])
+
+
+class Unreadable(Colleagues):
+    def setUp(self):
+        super().setUp()
+        self.shell("mkdir -m 700 set/closed; touch set/closed/inner; install -m 600 set/labels set/weights; ln -s nowhere set/dangling")
+
+    def test_the_rest_is_copied_and_nothing_deleted(self):
+        self.assertIn("--skip-unreadable", self.cp(self.ann, code=FAILED))
+        self.assertEqual(os.listdir(self.out), [])
+        said = self.cp(self.ann, "-L", "--skip-unreadable", code=CORRUPT)
+        self.assertRegex(said, "(?s)set/closed.*set/dangling.*set/weights.*skipped 3 unreadable paths")
+        self.assertEqual(self.names(), ["labels", "raw", "raw/scan"])
+
+        self.shell("touch out/set/weights out/set/surplus")
+        for flags in (("--update", "--delete"), ("--overwrite",)):
+            labels = self.random_file("set/labels", 10).read_bytes()
+            self.cp(self.ann, "-L", "--skip-unreadable", *flags, code=CORRUPT)
+            self.assertEqual((self.names(), (self.copy / "labels").read_bytes()), (["labels", "raw", "raw/scan", "surplus", "weights"], labels))
+
+        self.shell("chmod -R a+rX set")
+        self.cp(self.ann, "--skip-unreadable", "--update", "--delete")
+        self.assertNotIn("surplus", self.names())
+
+    def test_some_of_several_sources_are_skipped(self):
+        self.assertIn("skipped 3", self.cp(self.ann, "-L", "--skip-unreadable", sources=sorted(self.source.iterdir()), code=CORRUPT))
+        self.assertEqual(sorted(os.listdir(self.out)), ["labels", "raw"])
+
+    def test_files_that_are_left_out_need_not_be_readable(self):
+        for flags in (("--only", "/raw/"), ("--only", "scan", "--except", "closed/"), ("--except", "[cdlw]*")):
+            shutil.rmtree(self.copy, ignore_errors=True)
+            self.assertNotIn("warning", self.cp(self.ann, "-L", *flags))
+            self.assertEqual(self.names(), ["raw", "raw/scan"])
+            self.assertIn("up to date", self.cp(self.ann, "-L", "--update", "--delete", *flags))
+        for pattern in ("scan", "/c*/inner", "/**/scan"):
+            self.assertIn("set/closed", self.cp(self.ann, "--only", pattern, code=FAILED))
+        self.assertIn("nothing in set matches", self.cp(self.ann, "--only", "/absent", code=USAGE))
+
+
+class Store(Colleagues):
+    def test_a_private_archive_enters_a_shared_store_with_a_warning(self):
+        host = HostOf(self, "host", USER).start_agent()
+        for mode, flags, warns in ((0o755, (), False), (0o700, (), True), (0o700, ("--no-agent",), False)):
+            self.source.chmod(mode)
+            said = host.run("fetch", self.serve_archive(self.source)[1], "-o", host.copy, "--overwrite", *flags).error_text()
+            self.assertEqual("`p2p cp` copies privately" in said, warns, said)
+            self.stop_seeder()
+
+
+if __name__ == "__main__":
+    unittest.main()
