@@ -76,9 +76,6 @@ add_executable(p2p
   p2p/transfer/cp_command.cc
   p2p/transfer/cp_host_command.cc
   p2p/transfer/cp_run.cc
-  p2p/transfer/cp_sources.cc
-  p2p/transfer/cp_target.cc
-  p2p/transfer/cp_targets.cc
   p2p/transfer/fetch_command.cc
   p2p/transfer/fetch_progress.cc
   p2p/transfer/inspect_command.cc

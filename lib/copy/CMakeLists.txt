@@ -13,10 +13,15 @@ target_link_libraries(p2p_copy_core PUBLIC p2p_net)
 add_library(p2p_copy STATIC
   bootstrap.cc
   exclude_checks.cc
+  host/host.cc
+  host/sources.cc
+  host/target.cc
+  host/targets.cc
   jump_host.cc
   live_source.cc
   location.cc
   remote_shell.cc
+  source_plan.cc
   ssh_command.cc
   target_choice.cc
   target_turn.cc

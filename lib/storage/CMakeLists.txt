@@ -44,6 +44,7 @@ add_library(p2p_storage STATIC
   scan/walk.cc
   scan/write_watch.cc
   update/permissions.cc
+  update/plan_text.cc
   update/surplus.cc
   update/update.cc
   update/update_plan.cc

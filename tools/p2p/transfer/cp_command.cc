@@ -4,11 +4,11 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
-#include "content/name_pattern.h"
 #include "content/pasted_link.h"
 #include "copy/host_list.h"
 #include "copy/jump_host.h"
 #include "copy/rsync_patterns.h"
+#include "copy/source_plan.h"
 #include "net/log.h"
 #include "origin/url.h"
 #include "os/private_file.h"
@@ -97,107 +97,6 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   return Stage{folder, *std::move(lock)};
 }
 
-Status check_remote_path(const std::string& path) {
-  if (const std::size_t comma = path.rfind(','); comma != path.npos)
-    if (const auto next = copy::split_remote_path(path.substr(comma + 1));
-        next && (next->path.starts_with('/') || path.starts_with(next->path + ",")))
-      return usage_error("all hosts go before one path, as in a,b:" + next->path);
-  if (path.find_first_of("~$") != 0 || path == "~" || path.starts_with("~/")) return {};
-  return usage_error("'" + path + "': only ~/ is expanded; write the whole path");
-}
-
-// Returns the source's host, which is empty for this one, and its path.
-Result<std::pair<std::string, std::string>> locate_source(const std::string& text,
-                                                          bool may_dangle) {
-  std::error_code failure;
-  // A glob may name a file "~", which must not come to mean the home.
-  if (exists(may_dangle ? std::filesystem::symlink_status(text, failure)
-                        : std::filesystem::status(text, failure)))
-    return std::pair(std::string(), text.starts_with('~') ? "./" + text : text);
-  const auto remote = copy::split_remote_path(text);
-  if (!remote) return system_error("read", text, failure.value());
-  P2P_TRY(check_remote_path(remote->path));
-  copy::HostList host;
-  P2P_TRY(host.add(remote->hosts));
-  if (host.names().size() != 1) return usage_error("a source of the form HOST:PATH has one host");
-  return std::pair(host.names().front(), remote->path);
-}
-
-void warn_of_stray(const std::string& pattern, const std::vector<std::string>& sources) {
-  for (const std::string& source : sources)
-    if (const auto doubt = copy::stray_meaning(pattern, source, false))
-      return net::log_warn(doubt->refusal);
-
-  if (!std::ranges::all_of(sources, [](const std::string& each) { return each.ends_with('/'); }))
-    net::log_warn("the exclude '", pattern,
-                  "' does not begin with a source's name, so it matches nothing in a source "
-                  "without a final slash");
-}
-
-// The patterns of a job are relative to its source. `common` has those that the user has typed.
-Result<std::vector<copy::SeedJob>> plan_several(const CopyOptions& options,
-                                                const copy::SeedJob& common,
-                                                const std::vector<std::string>& paths,
-                                                const std::string& destination, bool is_local) {
-  const std::vector<std::string>& patterns = common.tree.excludes;
-  const bool deletes = (options.overwrite || options.placement.deletes) && !options.dry_run;
-  const std::vector<std::string> strays = copy::stray_patterns(patterns, paths, destination);
-  if (!strays.empty()) warn_of_stray(strays.front(), paths);
-
-  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(patterns));
-  std::vector<copy::SeedJob> jobs;
-  for (const std::string& path : paths) {
-    const std::string name = copy::typed_name(path);
-    if (name.empty())
-      return usage_error("'" + path + "' has no name of its own, so it must be the only source");
-
-    // A shell's glob knows nothing of the excludes.
-    std::error_code ignored;
-    if (excluded.match(name, !is_local || std::filesystem::is_directory(path, ignored))) {
-      // An include of rsync may be meant for this source, which no host will look at.
-      if (!common.doubts.empty()) return usage_error(path, ": ", common.doubts.front().refusal);
-      if (path.ends_with('/'))
-        net::log_warn("leaving out all of " + path + ", since an exclude matches its name");
-      continue;
-    }
-
-    copy::SeedJob& job = jobs.emplace_back(common);
-    job.path = path;
-    job.has_slash = path.ends_with('/');
-    job.is_one_of_several = true;
-    job.may_vanish = is_local;
-    P2P_SET(job.tree.excludes, copy::patterns_within(patterns, name, job.has_slash));
-    for (const std::string& pattern : strays)
-      if (auto doubt = copy::stray_meaning(pattern, path, deletes))
-        job.doubts.push_back(*std::move(doubt));
-  }
-  if (jobs.empty()) return usage_error("all sources are excluded");
-  return jobs;
-}
-
-// The path of a staged source is empty.
-Result<copy::SeedJob> plan_single(const CopyOptions& options, copy::SeedJob job,
-                                  const std::string& path, bool is_local, bool is_staged) {
-  const std::string name = copy::typed_name(path);
-  job.path = path;
-  job.part = options.part;
-  job.has_slash = !is_staged && (path.ends_with('/') || name.empty());
-  if (name.empty() && !is_staged && !options.is_copy_itself)
-    net::log_warn("'", path, "' is copied as a folder with its name; pass -T for only its files");
-
-  const std::vector<std::string>& typed = options.tree_flags.exclude;
-  job.excludes_from_files = job.tree.excludes.size() - typed.size();
-  if (std::error_code ignored; !is_local || std::filesystem::is_directory(path, ignored))
-    return job;
-
-  // A shell's glob may have matched only this file, so --exclude still applies to it.
-  P2P_ASSIGN(NamePatterns excluded, NamePatterns::parse(copy::accept_rsync_spellings(typed)));
-  if (excluded.match(name, false)) return usage_error("all sources are excluded");
-  warn_of_no_effect("--exclude", "on a single file");
-  job.doubts.clear();
-  return job;
-}
-
 // Sets the source's host, and the jobs for it.
 Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinator::Plan& plan) {
   const bool has_several = options.sources.size() > 1;
@@ -210,7 +109,7 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
       return usage_error(flag, " needs a single source; copy their folder instead");
   std::vector<std::string> paths(is_staged ? 1 : 0);
   for (std::size_t i = 0; !is_staged && i < options.sources.size(); ++i) {
-    P2P_ASSIGN(const auto place, locate_source(options.sources[i], options.skips_unreadable));
+    P2P_ASSIGN(const auto place, copy::locate_source(options.sources[i], options.skips_unreadable));
     if (std::exchange(plan.names[0], place.first) != place.first && i > 0)
       return usage_error("several sources must be on one host");
     paths.push_back(place.second);
@@ -230,14 +129,17 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
   job.tree.excludes = copy::accept_rsync_spellings(job.tree.excludes);
   job.doubts = copy::rsync_includes(job.tree.excludes);
 
+  using enum copy::SourcePlace;
+  const copy::SourcePlace place = is_staged ? kStaged : is_local ? kLocal : kRemote;
   if (!has_several) {
-    P2P_SET(plan.seeds.emplace_back(),
-            plan_single(options, job, paths.front(), is_local, is_staged));
+    job.excludes_from_files = job.tree.excludes.size() - options.tree_flags.exclude.size();
+    P2P_SET(plan.seeds.emplace_back(), copy::plan_single(job, paths.front(), place, plan.fetch));
+    if (is_local && !is_local_folder) warn_of_no_effect("--exclude", "on a single file");
     return {};
   }
   for (std::string& pattern : std::exchange(plan.fetch.part.except, {}))
     job.tree.excludes.push_back(std::move(pattern));
-  P2P_SET(plan.seeds, plan_several(options, job, paths, plan.fetch.path, is_local));
+  P2P_SET(plan.seeds, copy::plan_several(job, paths, place, plan.fetch));
   return {};
 }
 
@@ -277,7 +179,7 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
     return usage_error(
         "the destination must be HOSTS:PATH, like 'gpu[01-16]:/data', or :PATH with "
         "--hosts. A plain path needs one source on a host");
-  P2P_TRY(check_remote_path(destination->path));
+  P2P_TRY(copy::check_remote_path(destination->path));
   copy::HostList hosts;
   P2P_TRY(hosts.add(destination->hosts));
   if (!options.hosts_file.empty()) {

@@ -77,22 +77,6 @@ void print_change(const UpdatePlan::Line& line, bool as_json) {
 
 }  // namespace
 
-const char* word_for(Change change) {
-  return change == Change::kAdd         ? "add"
-         : change == Change::kReplace   ? "replace"
-         : change == Change::kDelete    ? "delete"
-         : change == Change::kUndecided ? "unverified"
-                                        : "metadata";
-}
-
-std::vector<std::string> notes_of(const UpdatePlan& plan, std::uint64_t max_deletes) {
-  std::vector<std::string> notes = plan.notes();
-  if (plan.surplus().all.size() > max_deletes)
-    notes.emplace(notes.begin(),
-                  "the update would fail, since it deletes more than --max-delete allows");
-  return notes;
-}
-
 // Users of rsync write `-o DIR/` or `-o .` for the folder itself.
 void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifest) {
   const std::filesystem::path place = intended_place(target.output, manifest);

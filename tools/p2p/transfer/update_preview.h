@@ -1,15 +1,10 @@
 // p2p fetch --update --dry-run: lists what an update would change.
 #pragma once
 
-#include "storage/update/update_plan.h"
+#include "storage/update/plan_text.h"
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {
-
-// "add", "replace", "delete", "metadata" or "unverified".
-const char* word_for(Change change);
-// The warnings of a dry run.
-std::vector<std::string> notes_of(const UpdatePlan& plan, std::uint64_t max_deletes);
 
 // Warns if an update would create a folder inside the one that -o names.
 void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifest);

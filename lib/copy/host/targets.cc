@@ -1,16 +1,16 @@
-#include "tools/p2p/transfer/cp_targets.h"
+#include "copy/host/targets.h"
 
 #include <algorithm>
 #include <utility>
 
-namespace p2p::cli {
+namespace p2p::copy {
 namespace {
 
 constexpr std::size_t kSourcesAtOnce = 64;
 
 }  // namespace
 
-void CopyTargets::add(copy::FetchJob job) {
+void CopyTargets::add(FetchJob job) {
   Slot& slot = slots_[job.source.name];
   if (slot.state == Slot::State::kIdle && !slot.next) queue_.push_back(&slot);
   slot.next = std::move(job);
@@ -24,7 +24,7 @@ void CopyTargets::start(engine::Engine& engine, HostPort seeder) {
   start_more();
 }
 
-void CopyTargets::on_marker(const copy::Marker& marker) {
+void CopyTargets::on_marker(const Marker& marker) {
   for (CopyTarget& target : targets_) target.on_marker(marker);
 }
 
@@ -40,7 +40,7 @@ void CopyTargets::interrupt(Slot& slot) {
   if (!slot.target->interrupt()) on_end(slot, interrupted_error("interrupted"));
 }
 
-void CopyTargets::on_end(Slot& slot, Result<copy::Done> done) {
+void CopyTargets::on_end(Slot& slot, Result<Done> done) {
   const bool was_interrupted =
       std::exchange(slot.state, Slot::State::kIdle) == Slot::State::kStopping;
   --at_work_;
@@ -65,13 +65,13 @@ void CopyTargets::start_more() {
 
   for (; at_work_ < kSourcesAtOnce && !queue_.empty(); queue_.pop_front()) {
     Slot& slot = *queue_.front();
-    copy::FetchJob job = *std::exchange(slot.next, std::nullopt);
+    FetchJob job = *std::exchange(slot.next, std::nullopt);
     // A revision may cross with the report that its round is done.
     if (job.source.round.number != slot.finished_round) run(slot, std::move(job));
   }
 }
 
-void CopyTargets::run(Slot& slot, copy::FetchJob job) {
+void CopyTargets::run(Slot& slot, FetchJob job) {
   if (slot.target != nullptr) slot.target->stop_serving();
   job.source.link.seeders = {seeder_};
   job.has_written = slot.has_written;
@@ -85,15 +85,14 @@ void CopyTargets::run(Slot& slot, copy::FetchJob job) {
   slot.target = &targets_.emplace_back(
       loop_, *engine_, std::move(job), home_,
       CopyTarget::Handlers{handlers_.send,
-                           std::bind_front(&CopyTargets::on_end, this, std::ref(slot)),
-                           find_tunnel});
+                           std::bind_front(&CopyTargets::on_end, this, std::ref(slot)), find_tunnel,
+                           handlers_.plan_update});
 }
 
-copy::Progress CopyTargets::progress() const {
-  copy::Progress sum;
+Progress CopyTargets::progress() const {
+  Progress sum;
   for (const auto& [name, slot] : slots_) {
-    const copy::Progress now =
-        slot.state == Slot::State::kIdle ? copy::Progress() : slot.target->progress();
+    const Progress now = slot.state == Slot::State::kIdle ? Progress() : slot.target->progress();
     sum.bytes += slot.finished_bytes + now.bytes;
     sum.total += slot.finished_bytes + now.total;
   }
@@ -106,4 +105,4 @@ bool CopyTargets::is_any_waiting() const {
   });
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p::copy

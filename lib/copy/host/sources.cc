@@ -1,4 +1,4 @@
-#include "tools/p2p/transfer/cp_sources.h"
+#include "copy/host/sources.h"
 
 #include <unistd.h>
 
@@ -13,7 +13,7 @@
 #include "os/state_folder.h"
 #include "storage/files/folders.h"
 
-namespace p2p::cli {
+namespace p2p::copy {
 namespace {
 
 bool copy_gets_other_readers(const Archive& archive) {
@@ -25,12 +25,11 @@ bool copy_gets_other_readers(const Archive& archive) {
          std::ranges::any_of(archive.folders, changes_readers);
 }
 
-Status check_scanned(const copy::SeedJob& job, const std::string& own_name, const Scan& scan) {
+Status check_scanned(const SeedJob& job, const std::string& own_name, const Scan& scan) {
   const Manifest& content = *scan.manifest;
-  P2P_TRY(copy::check_excludes_at_source(job, scan.root, content));
+  P2P_TRY(check_excludes_at_source(job, scan.root, content));
   const std::string name = job.has_slash || job.is_one_of_several ? "" : own_name;
-  P2P_ASSIGN(const std::string warning,
-             copy::check_rsync_readings(job.tree.excludes, name, content));
+  P2P_ASSIGN(const std::string warning, check_rsync_readings(job.tree.excludes, name, content));
 
   if (!warning.empty()) net::log_warn(warning);
   if (content.root == Manifest::Root::kFile && job.excludes_from_files > 0)
@@ -44,15 +43,15 @@ Status check_scanned(const copy::SeedJob& job, const std::string& own_name, cons
 }
 
 // With -L, a missing file is the end of a dangling link.
-bool is_unreadable(const copy::SeedJob& job, const Error& why) {
+bool is_unreadable(const SeedJob& job, const Error& why) {
   return why.cause == Cause::kPermissionDenied ||
          (job.tree.dereference && why.cause == Cause::kNotFound);
 }
 
-Result<copy::LiveSource::Offer> first_offer(const copy::SeedJob& job, copy::LiveSource& live) {
+Result<LiveSource::Offer> first_offer(const SeedJob& job, LiveSource& live) {
   // A glob names symlinks too, which rsync keeps and scp follows.
-  if (std::error_code ignored; job.is_one_of_several && !job.tree.dereference &&
-                               is_symlink(copy::expand_home(job.path), ignored))
+  if (std::error_code ignored;
+      job.is_one_of_several && !job.tree.dereference && is_symlink(expand_home(job.path), ignored))
     return usage_error(
         job.path, " is a symlink; pass -L to follow symlinks, or copy its folder to keep them");
 
@@ -63,7 +62,7 @@ Result<copy::LiveSource::Offer> first_offer(const copy::SeedJob& job, copy::Live
                                   "; no pattern is expanded there, so copy its folder with --only");
   if (offer || job.skips_unreadable) return offer;
 
-  const bool has_others = job.is_one_of_several || open_folder(copy::expand_home(job.path));
+  const bool has_others = job.is_one_of_several || open_folder(expand_home(job.path));
   if (!has_others || !is_unreadable(job, offer.error())) return offer;
   return offer.error().reworded(offer.error().message,
                                 ". To copy the rest, pass --skip-unreadable");
@@ -81,19 +80,19 @@ void CopySources::end_task() {
   if (!tasks_.empty()) tasks_.front()();
 }
 
-void CopySources::add(copy::SeedJob job) {
+void CopySources::add(SeedJob job) {
   // The copy itself changes the hash cache, which a home folder contains.
   std::error_code ignored;
   if (const auto state = state_folder())
-    if (const auto cache = relative(*state / "hashes", copy::expand_home(job.path), ignored);
+    if (const auto cache = relative(*state / "hashes", expand_home(job.path), ignored);
         cache.has_parent_path() && *cache.begin() != "..")
       job.tree.excludes.push_back("/" + cache.string());
   enqueue([this, job] { scan(job); });
 }
 
-void CopySources::scan(const copy::SeedJob& job) {
+void CopySources::scan(const SeedJob& job) {
   Source& source = sources_.emplace_back(Source{job, {job, config_.hashing, snapshots_}});
-  const std::filesystem::path path = copy::expand_home(job.path);
+  const std::filesystem::path path = expand_home(job.path);
   net::run_job(
       loop_, path, net::Loop::Job::kLong,
       [&source] { return first_offer(source.job, source.live); },
@@ -102,15 +101,15 @@ void CopySources::scan(const copy::SeedJob& job) {
         const bool skips = !offer && may_skip && is_unreadable(source.job, offer.error());
         if (skips || (!offer && source.job.may_vanish && !may_exist(path))) {
           skips ? net::log_warn("skipped: ", offer.error().message)
-                : copy::warn_of_vanished(source.job.path);
-          handlers_.send(copy::Vanished{source.job.path, skips});
+                : warn_of_vanished(source.job.path);
+          handlers_.send(Vanished{source.job.path, skips});
           sources_.pop_back();
           return end_task();
         }
 
         if (offer)
           source.seeding =
-              copy::describe_source(offer->scan.root, source.live.name(), *offer->scan.manifest);
+              describe_source(offer->scan.root, source.live.name(), *offer->scan.manifest);
         source.seeding.unreadable = source.live.unreadable();
         source.seeding.index = sources_.size() - 1;
         source.seeding.address = config_.address;
@@ -118,7 +117,7 @@ void CopySources::scan(const copy::SeedJob& job) {
       });
 }
 
-void CopySources::on_message(const copy::Rescan& rescan) {
+void CopySources::on_message(const Rescan& rescan) {
   if (rescan.index >= sources_.size() || !sources_[rescan.index].job.tree.archive)
     return handlers_.on_failed(malformed_error("there is no such source to scan again"));
 
@@ -138,14 +137,13 @@ void CopySources::on_message(const copy::Rescan& rescan) {
 // The engine stops serving the earlier content of the same path.
 void CopySources::serve(Source& source, Result<Offer> offer) {
   if (!offer) return handlers_.on_failed(offer.error());
-  if (offer->round.kind != copy::Round::Kind::kWhole && config_.version < copy::kRoundsVersion)
+  if (offer->round.kind != Round::Kind::kWhole && config_.version < kRoundsVersion)
     return fail_as_changed(source.job.path);
   source.seeding.round = offer->round;
 
   const auto manifest = offer->scan.manifest;
-  engine::SeedRequest request{.paths = {copy::expand_home(source.job.path)},
-                              .name = manifest->name,
-                              .tree = source.job.tree};
+  engine::SeedRequest request{
+      .paths = {expand_home(source.job.path)}, .name = manifest->name, .tree = source.job.tree};
   offer->scan.encoded = encode_manifest(*manifest);
   request.link = Link{content_id_of(offer->scan.encoded), {}, {}, secret_};
   request.scan = std::make_shared<Scan>(std::move(offer->scan));
@@ -165,9 +163,9 @@ void CopySources::serve(Source& source, Result<Offer> offer) {
 void CopySources::check() {
   for (Source& source : sources_) {
     if (source.state != Source::State::kServing || !source.live.is_stale()) continue;
-    if (config_.version < copy::kRoundsVersion) return fail_as_changed(source.job.path);
+    if (config_.version < kRoundsVersion) return fail_as_changed(source.job.path);
     source.state = Source::State::kStale;
-    handlers_.send(copy::Stale{source.seeding.index});
+    handlers_.send(Stale{source.seeding.index});
   }
 
   // Bytes have changed under an unchanged stamp, as on a faulty disk.
@@ -181,4 +179,4 @@ void CopySources::fail_as_changed(const std::string& path) const {
                                     " changed while it was copied; run the command again"));
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p::copy

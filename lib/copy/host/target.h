@@ -11,51 +11,57 @@
 #include "engine/engine.h"
 #include "net/loop.h"
 
-namespace p2p::cli {
+namespace p2p::copy {
+
+// Plans the update of the request's target, and writes nothing there. If it may download, it
+// fetches the chunks that tell a changed file from its neighbours. Blocks.
+using PlanUpdate = Result<std::shared_ptr<UpdatePlan>> (*)(const engine::Request&,
+                                                           bool may_download);
 
 // Must live until the loop has stopped.
 class CopyTarget {
  public:
   struct Handlers {
     std::function<void(const nlohmann::json&)> send;
-    std::function<void(const Result<copy::Done>&)> on_end;  // once
+    std::function<void(const Result<Done>&)> on_end;  // once
     // Returns another address of the source, which could not be reached.
     std::function<Result<HostPort>()> find_tunnel;
+    PlanUpdate plan_update;
   };
 
   // `home`: what "~" stands for.
-  CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob job, std::string home,
+  CopyTarget(net::Loop& loop, engine::Engine& engine, FetchJob job, std::string home,
              Handlers handlers);
 
   // The source's response to any target of this host.
-  void on_marker(const copy::Marker& marker);
+  void on_marker(const Marker& marker);
   // Returns whether on_end will follow, once the verified bytes are recorded.
   bool interrupt();
   // After on_end.
   void stop_serving() { handle_.reset(); }
-  const copy::Progress& progress() const { return progress_; }
+  const Progress& progress() const { return progress_; }
   std::uint64_t bytes_fetched() const { return bytes_fetched_; }
   // For the source, or for another process that writes the target.
   bool is_waiting() const { return is_waiting_; }
 
  private:
   void attempt();
-  void on_chosen(const copy::TargetChoice& choice);
-  void begin(const copy::TargetChoice& choice);
-  void compare(const copy::TargetChoice& choice);
-  void on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
+  void on_chosen(const TargetChoice& choice);
+  void begin(const TargetChoice& choice);
+  void compare(const TargetChoice& choice);
+  void on_compared(const TargetChoice& choice, const UpdatePlan* plan,
                    const std::optional<Error>& difference);
-  void open_unless_source(const copy::TargetChoice& choice, const engine::Target& target);
-  void ask_if_source(const copy::TargetChoice& choice, std::function<void()> otherwise);
+  void open_unless_source(const TargetChoice& choice, const engine::Target& target);
+  void ask_if_source(const TargetChoice& choice, std::function<void()> otherwise);
   void open(const engine::Target& target);
   void on_failed(const Error& why);
-  void end(Result<copy::Done> done);
-  void release_turn();
+  void end(Result<Done> done);
+  void end_turn();
   engine::Request request_for(const engine::Target& target) const;
 
   net::Loop& loop_;
   engine::Engine& engine_;
-  copy::FetchJob job_;
+  FetchJob job_;
   const std::string home_;
   const Handlers handlers_;
   net::Timer retry_timer_{loop_, [this] { attempt(); }};
@@ -67,9 +73,9 @@ class CopyTarget {
   std::function<void()> unless_source_;  // until the source has looked for the marker
   std::optional<std::string> seen_in_;
   std::string turn_;  // the file of take_turn(), while this host holds it
-  copy::Progress progress_;
+  Progress progress_;
   std::uint64_t bytes_fetched_ = 0;
   bool is_complete_ = false, is_waiting_ = false, has_retried_ = false, is_interrupted_ = false;
 };
 
-}  // namespace p2p::cli
+}  // namespace p2p::copy

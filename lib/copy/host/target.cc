@@ -1,4 +1,4 @@
-#include "tools/p2p/transfer/cp_target.h"
+#include "copy/host/target.h"
 
 #include <algorithm>
 #include <utility>
@@ -8,17 +8,17 @@
 #include "copy/target_turn.h"
 #include "net/jobs.h"
 #include "net/log.h"
-#include "tools/p2p/transfer/update_preview.h"
+#include "storage/update/plan_text.h"
 
-namespace p2p::cli {
+namespace p2p::copy {
 namespace {
 
 constexpr Duration kTargetRetryPause = std::chrono::milliseconds(300);
 
 }  // namespace
 
-CopyTarget::CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob job,
-                       std::string home, Handlers handlers)
+CopyTarget::CopyTarget(net::Loop& loop, engine::Engine& engine, FetchJob job, std::string home,
+                       Handlers handlers)
     : loop_(loop),
       engine_(engine),
       job_(std::move(job)),
@@ -27,10 +27,10 @@ CopyTarget::CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob j
   attempt();
 }
 
-void CopyTarget::release_turn() { copy::release_turn(std::exchange(turn_, "")); }
+void CopyTarget::end_turn() { release_turn(std::exchange(turn_, "")); }
 
-void CopyTarget::end(Result<copy::Done> done) {
-  release_turn();
+void CopyTarget::end(Result<Done> done) {
+  end_turn();
   if (done) {
     done->index = job_.source.index;
     done->round = job_.source.round.number;
@@ -40,9 +40,9 @@ void CopyTarget::end(Result<copy::Done> done) {
 
 bool CopyTarget::interrupt() {
   is_interrupted_ = true;
-  if (!marked_.empty()) (void)copy::set_marker(marked_, marker_id_, false);
+  if (!marked_.empty()) (void)set_marker(marked_, marker_id_, false);
   retry_timer_.arm(kNever);
-  release_turn();
+  end_turn();
   if (!handle_ || is_complete_) return false;
   handle_->interrupt();
   return true;
@@ -51,28 +51,28 @@ bool CopyTarget::interrupt() {
 void CopyTarget::attempt() {
   const auto turn = std::make_shared<std::string>(turn_);
   net::run_job(
-      loop_, copy::expand_home(job_.path, home_), net::Loop::Job::kShort,
+      loop_, expand_home(job_.path, home_), net::Loop::Job::kShort,
       [=, is_retry = has_retried_, job = job_, home = home_,
-       seen = seen_in_.value_or("")]() -> Result<copy::TargetChoice> {
-        P2P_ASSIGN(copy::TargetChoice choice, copy::choose_target(job, home, seen));
+       seen = seen_in_.value_or("")]() -> Result<TargetChoice> {
+        P2P_ASSIGN(TargetChoice choice, choose_target(job, home, seen));
         // A comparison may have failed only because another host was writing.
         const bool may_write = job.overwrite || !choice.only_compares;
         const bool needs_turn = !job.dry_run && (may_write || is_retry);
         if (needs_turn && turn->empty())
-          P2P_SET(*turn, copy::take_turn(*choice.target.output, *job.source.link.secret));
-        if (!job.dry_run && !choice.only_compares) P2P_TRY(copy::prepare_round(job, choice.target));
+          P2P_SET(*turn, take_turn(*choice.target.output, *job.source.link.secret));
+        if (!job.dry_run && !choice.only_compares) P2P_TRY(prepare_round(job, choice.target));
         return choice;
       },
-      [this, turn](const Result<copy::TargetChoice>& choice) {
+      [this, turn](const Result<TargetChoice>& choice) {
         turn_ = *turn;
-        if (is_interrupted_) return release_turn();
+        if (is_interrupted_) return end_turn();
         choice ? on_chosen(*choice) : on_failed(choice.error());
       });
 }
 
-void CopyTarget::on_chosen(const copy::TargetChoice& choice) {
+void CopyTarget::on_chosen(const TargetChoice& choice) {
   if (!choice.warning.empty()) net::log_warn(choice.warning);
-  if (choice.has_no_work) return end(copy::Done{*choice.target.output, 0, UpdateCounts()});
+  if (choice.has_no_work) return end(Done{*choice.target.output, 0, UpdateCounts()});
 
   // The source itself has longer and newer files than its scan, as soon as a job writes to it.
   const bool has_longer_files = !choice.longer_copies.empty() || !choice.shortened.empty();
@@ -81,17 +81,17 @@ void CopyTarget::on_chosen(const copy::TargetChoice& choice) {
   begin(choice);
 }
 
-void CopyTarget::begin(const copy::TargetChoice& choice) {
+void CopyTarget::begin(const TargetChoice& choice) {
   if (!choice.longer_copies.empty())
     return handlers_.send(
-        copy::Shrunk{job_.source.index, job_.source.link.content, choice.longer_copies});
+        Shrunk{job_.source.index, job_.source.link.content, choice.longer_copies});
   if (!choice.shortened.empty())
     net::log_warn("a shorter version that is still being written replaces ",
-                  copy::name_files(choice.shortened));
+                  name_files(choice.shortened));
 
-  const copy::Round& round = job_.source.round;
+  const Round& round = job_.source.round;
   const bool may_withhold =
-      round.kind == copy::Round::Kind::kWithheldDeletions || !round.spared_extensions.empty();
+      round.kind == Round::Kind::kWithheldDeletions || !round.spared_extensions.empty();
   const bool reports = job_.dry_run || job_.lists;
   if (may_withhold || reports || choice.only_compares) return compare(choice);
   open_unless_source(choice, choice.target);
@@ -102,20 +102,20 @@ engine::Request CopyTarget::request_for(const engine::Target& target) const {
 }
 
 // Writes nothing at the target.
-void CopyTarget::compare(const copy::TargetChoice& choice) {
+void CopyTarget::compare(const TargetChoice& choice) {
   // If all files count, a chunk that does not match proves a difference.
   const bool may_download =
       job_.dry_run || job_.lists || !job_.part.empty() || !job_.source.round.skipped.empty();
   const auto difference = std::make_shared<std::optional<Error>>();
   net::run_job(
       loop_, *choice.target.output, net::Loop::Job::kLong,
-      [=, overwrites = job_.overwrite && !choice.is_source,
-       job = Job{request_for(choice.target)}]() -> Result<std::shared_ptr<UpdatePlan>> {
-        P2P_ASSIGN(auto plan, plan_update(job, {}, may_download));
+      [=, overwrites = job_.overwrite && !choice.is_source, plan_update = handlers_.plan_update,
+       request = request_for(choice.target)]() -> Result<std::shared_ptr<UpdatePlan>> {
+        P2P_ASSIGN(auto plan, plan_update(request, may_download));
         UpdateCounts counts = plan->counts();
         if (!overwrites) counts.metadata = 0;
-        if (choice.only_compares && (counts != UpdateCounts() || copy::has_wrong_modes(*plan)))
-          *difference = copy::explain_difference(choice, *plan);
+        if (choice.only_compares && (counts != UpdateCounts() || has_wrong_modes(*plan)))
+          *difference = explain_difference(choice, *plan);
         return plan;
       },
       [=, this](const Result<std::shared_ptr<UpdatePlan>>& plan) {
@@ -125,7 +125,7 @@ void CopyTarget::compare(const copy::TargetChoice& choice) {
 }
 
 // Without a plan, `difference` says why there is none.
-void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
+void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
                              const std::optional<Error>& difference) {
   if (difference) {
     const bool overwrites =
@@ -135,22 +135,22 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
     const auto fail = [this, why = *difference] { on_failed(why); };
     if (!overwrites) return may_be_source ? ask_if_source(choice, fail) : fail();
   }
-  if (plan == nullptr) return open_unless_source(choice, copy::overwriting(choice, nullptr));
+  if (plan == nullptr) return open_unless_source(choice, overwriting(choice, nullptr));
   if (!difference && choice.only_compares) {
     if (plan->closed_top_note()) net::log_warn(*plan->closed_top_note());
-    return end(copy::Done{plan->target(), 0, UpdateCounts()});
+    return end(Done{plan->target(), 0, UpdateCounts()});
   }
-  if (job_.source.round.kind == copy::Round::Kind::kWithheldDeletions)
-    return end(copy::Done{.path = plan->target(), .withheld_deletions = plan->counts().deleted});
+  if (job_.source.round.kind == Round::Kind::kWithheldDeletions)
+    return end(Done{.path = plan->target(), .withheld_deletions = plan->counts().deleted});
   withheld_deletions_ = plan->surplus().withheld;
   const std::string prefix =
       job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
   if (job_.dry_run || job_.lists)
     for (const UpdatePlan::Line& line : plan->lines())
-      handlers_.send(copy::PendingChange{word_for(line.change), prefix + line.path, line.detail});
+      handlers_.send(PendingChange{word_for(line.change), prefix + line.path, line.detail});
   if (job_.dry_run) {
     for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
-    return end(copy::Done{plan->target(), 0, plan->counts()});
+    return end(Done{plan->target(), 0, plan->counts()});
   }
   if (!choice.only_compares) return open_unless_source(choice, choice.target);
   // Overwriting replaces a symlink itself, and otherwise also the files that were not compared.
@@ -158,36 +158,33 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
     planned_ = plan->counts();
     planned_->replaced += std::exchange(planned_->unverified, 0);
   }
-  open_unless_source(choice, copy::overwriting(choice, plan));
+  open_unless_source(choice, overwriting(choice, plan));
 }
 
-void CopyTarget::open_unless_source(const copy::TargetChoice& choice,
-                                    const engine::Target& target) {
+void CopyTarget::open_unless_source(const TargetChoice& choice, const engine::Target& target) {
   ask_if_source(choice, [this, target] { open(target); });
 }
 
 // Starts another attempt if the source finds a marker in this target.
-void CopyTarget::ask_if_source(const copy::TargetChoice& choice, std::function<void()> otherwise) {
+void CopyTarget::ask_if_source(const TargetChoice& choice, std::function<void()> otherwise) {
   if (choice.to_mark.empty() || seen_in_) return otherwise();
   unless_source_ = std::move(otherwise);
   marked_ = choice.to_mark;
   const std::filesystem::path source = job_.source.path;
   net::run_job(
       loop_, marked_, net::Loop::Job::kShort,
-      std::bind_front(copy::set_marker, marked_, marker_id_, true),
-      [=, this](const Status& marked) {
+      std::bind_front(set_marker, marked_, marker_id_, true), [=, this](const Status& marked) {
         if (!marked) return is_interrupted_ ? void() : on_failed(marked.error());
-        handlers_.send(copy::Marker{
-            marker_id_, job_.source.is_folder ? source : source.parent_path(), 0, choice.backing});
+        handlers_.send(Marker{marker_id_, job_.source.is_folder ? source : source.parent_path(), 0,
+                              choice.backing});
       });
 }
 
-void CopyTarget::on_marker(const copy::Marker& marker) {
+void CopyTarget::on_marker(const Marker& marker) {
   if (marker.id != marker_id_) return;
   seen_in_ = marker.folder;
   net::run_job(loop_, marked_, net::Loop::Job::kShort,
-               std::bind_front(copy::set_marker, marked_, marker_id_, false),
-               [=, this](const Status&) {
+               std::bind_front(set_marker, marked_, marker_id_, false), [=, this](const Status&) {
                  marked_.clear();
                  if (!is_interrupted_) marker.folder.empty() ? unless_source_() : attempt();
                });
@@ -206,7 +203,7 @@ void CopyTarget::open(const engine::Target& target) {
     is_waiting_ = false;
     const UpdateCounts all{.added = done.part ? done.part->entries
                                               : handle_->manifest()->entries.size()};
-    copy::Done result{done.path, done.bytes_fetched, done.updated, planned_.value_or(all)};
+    Done result{done.path, done.bytes_fetched, done.updated, planned_.value_or(all)};
     result.has_written = true;
     result.withheld_deletions = withheld_deletions_;
     end(result);
@@ -233,4 +230,4 @@ void CopyTarget::on_failed(const Error& why) {
   retry_timer_.arm(net::Loop::now() + kTargetRetryPause);
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p::copy

@@ -6,7 +6,7 @@
 #include "copy/live_source.h"
 #include "engine/local_engine.h"
 
-namespace p2p::cli {
+namespace p2p::copy {
 
 // Must live until the loop has stopped.
 class CopySources {
@@ -24,24 +24,24 @@ class CopySources {
   CopySources(net::Loop& loop, engine::LocalEngine& engine, Config config, Handlers handlers)
       : loop_(loop), engine_(engine), config_(std::move(config)), handlers_(std::move(handlers)) {}
 
-  void add(copy::SeedJob job);
-  void on_message(const copy::Rescan& rescan);
+  void add(SeedJob job);
+  void on_message(const Rescan& rescan);
   // Reports the sources that can no longer be served. Call it regularly.
   void check();
 
  private:
-  using Offer = copy::LiveSource::Offer;
+  using Offer = LiveSource::Offer;
   struct Source {
-    copy::SeedJob job;
-    copy::LiveSource live;
-    copy::Seeding seeding = {};
+    SeedJob job;
+    LiveSource live;
+    Seeding seeding = {};
     std::unique_ptr<engine::SeedHandle> seed = nullptr;
     enum class State { kScanning, kServing, kStale } state = State::kScanning;
   };
 
   void enqueue(std::function<void()> task);
   void end_task();
-  void scan(const copy::SeedJob& job);
+  void scan(const SeedJob& job);
   void serve(Source& source, Result<Offer> offer);
   void fail_as_changed(const std::string& path) const;
 
@@ -56,4 +56,4 @@ class CopySources {
   std::deque<std::function<void()>> tasks_;  // the first is running
 };
 
-}  // namespace p2p::cli
+}  // namespace p2p::copy

@@ -5,9 +5,9 @@
 #include <deque>
 #include <map>
 
-#include "tools/p2p/transfer/cp_target.h"
+#include "copy/host/target.h"
 
-namespace p2p::cli {
+namespace p2p::copy {
 
 // Must live until the loop has stopped.
 class CopyTargets {
@@ -16,27 +16,28 @@ class CopyTargets {
     std::function<void(const nlohmann::json&)> send;
     std::function<void(const Error&)> on_failed;
     std::function<Result<HostPort>()> open_tunnel;
+    PlanUpdate plan_update;
   };
 
   CopyTargets(net::Loop& loop, std::string home, Handlers handlers)
       : loop_(loop), home_(std::move(home)), handlers_(std::move(handlers)) {}
 
   // Jobs wait until start(). `seeder` is the address by which this host reaches the source.
-  void add(copy::FetchJob job);
+  void add(FetchJob job);
   void start(engine::Engine& engine, HostPort seeder);
-  void on_marker(const copy::Marker& marker);
+  void on_marker(const Marker& marker);
   // Calls `done` once the verified bytes are recorded.
   void stop(std::function<void()> done);
 
   // Without the disk blocks.
-  copy::Progress progress() const;
+  Progress progress() const;
   bool is_any_waiting() const;
 
  private:
   struct Slot {
     enum class State { kIdle, kRunning, kStopping } state = State::kIdle;
     CopyTarget* target = nullptr;  // the latest
-    std::optional<copy::FetchJob> next;
+    std::optional<FetchJob> next;
     std::optional<unsigned> finished_round;
     bool has_written = false;
     std::uint64_t finished_bytes = 0;
@@ -44,9 +45,9 @@ class CopyTargets {
   };
 
   void interrupt(Slot& slot);
-  void on_end(Slot& slot, Result<copy::Done> done);
+  void on_end(Slot& slot, Result<Done> done);
   void start_more();
-  void run(Slot& slot, copy::FetchJob job);
+  void run(Slot& slot, FetchJob job);
 
   net::Loop& loop_;
   const std::string home_;
@@ -60,4 +61,4 @@ class CopyTargets {
   std::function<void()> on_stopped_;
 };
 
-}  // namespace p2p::cli
+}  // namespace p2p::copy
