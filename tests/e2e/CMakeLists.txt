@@ -112,6 +112,7 @@ add_e2e_classes(clusters/access Rotation KeyFile Closing Beside1cb07e5 Beside952
 add_e2e_classes(clusters/init Setup Invites Recovery Operators Besidee5ca2ea Beside2c84110 Beside9568d6f)
 add_e2e_classes(clusters/service_store Service)
 add_e2e_classes(cp/cp Targets Habits Permissions Excludes Mounts Sources Sudo Failures Tunnels Ssh Besidee5ca2ea Beside2c84110 Beside9568d6f)
+add_e2e_classes(agent/dead_mount DeadMount)
 add_e2e_classes(cp/cluster_disks Gpfs Lustre Beegfs Cephfs Xfs Fetches)
 add_e2e_classes(cp/colleagues Groups Interruptions Unreadable Store)
 add_e2e_classes(cp/cp_live Changes Writers GoodCopies Surroundings)
