@@ -11,7 +11,8 @@ jobs:
     timeout-minutes: 90
     container:
       image: debian:12
-      options: --privileged --init # for namespaces and FUSE
+      # The tests need namespaces and FUSE. They keep their files in /dev/shm, and run scripts there.
+      options: --privileged --init --tmpfs /dev/shm:rw,exec,suid,dev,size=8g,mode=1777
     steps:
       - name: Install what the next steps need
         run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Installs the .deb on stdin, and runs the main job, cp, a URL and a mount. `./dev package --check` runs this in roots of
-# other systems, whose Python is too old for the other tests.
+# Installs the .deb on stdin, and runs the main job, cp, a URL and a mount. `./dev package --check` runs this in the root
+# of another system, which lacks the packages for the other tests.
 set -euo pipefail
 folder=$(mktemp -d)
 cd "$folder"
