@@ -382,6 +382,9 @@ void Follower::act(const RolloutNews& news) {
       if (config_.on_current) config_.on_current();
       return;
     case RolloutNews::Kind::kFailed:
+      if (const auto reason = rollout_.newcomer_reason(); reason && news.is_current)
+        net::log_info("this host's health is no evidence against a release, since ",
+                      describe(*reason));
       return net::log_warn(
           release, news.is_current ? " is current, but " : " could not be installed: ", news.why,
           news.retry ? ". Retrying in " + format_duration(*news.retry) : "");

@@ -54,4 +54,24 @@ Duration HostHealth::healthy_time() const {
   return healthy_since_ ? *last_healthy_ - *healthy_since_ : Duration::zero();
 }
 
+const char* describe(NewcomerReason reason) {
+  switch (reason) {
+    case NewcomerReason::kNothingInstalled:
+      return "it started without a release";
+    case NewcomerReason::kCloned:
+      return "its folder comes from another machine";
+    case NewcomerReason::kNoEarlierRelease:
+      return "it has run no other release";
+    case NewcomerReason::kFailingAtSwitch:
+      return "it was unhealthy before the switch";
+    case NewcomerReason::kFailingAlone:
+      return "it is unhealthy on an earlier release, unlike most hosts";
+    case NewcomerReason::kFailingAtRollback:
+      return "it was unhealthy before the rollback";
+    case NewcomerReason::kStoredByEarlierRun:
+      break;
+  }
+  return "it was not healthy when the follower last stopped";
+}
+
 }  // namespace p2p

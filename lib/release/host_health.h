@@ -23,6 +23,7 @@ enum class NewcomerReason {
   kFailingAtRollback,   // it had fallen back before the rollback, and has not recovered
   kStoredByEarlierRun,  // HostMemory keeps the fact, but not the reason
 };
+const char* describe(NewcomerReason reason);
 
 class HostHealth {
  public:

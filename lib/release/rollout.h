@@ -140,6 +140,7 @@ class HostRollout {
   Time next_timeout() const;
   void on_timeout(Time now);
   std::optional<RolloutAction> poll_action();
+  std::optional<NewcomerReason> newcomer_reason() const { return health_.newcomer_reason(); }
 
  private:
   enum class Phase { kFetching, kStarting, kHealthy, kFailed };
