@@ -18,7 +18,7 @@
 
 #include "agent/service.h"
 #include "net/lifetime.h"
-#include "net/line_server.h"
+#include "net/sockets/line_server.h"
 
 namespace p2p::agent {
 

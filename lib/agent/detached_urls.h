@@ -7,7 +7,7 @@
 #include <string>
 
 #include "engine/local_engine.h"
-#include "net/saved_state.h"
+#include "net/state/saved_state.h"
 
 namespace p2p::agent {
 

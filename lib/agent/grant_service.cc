@@ -9,9 +9,9 @@
 #include "agent/read_channel.h"
 #include "agent/requests.h"
 #include "engine/network.h"
-#include "net/encrypted_stream.h"
 #include "net/jobs.h"
 #include "net/log.h"
+#include "net/sockets/encrypted_stream.h"
 
 namespace p2p::agent {
 namespace {

@@ -5,8 +5,8 @@
 //   fetch      needs a grant (agent/grant.h) as its "link"; responses name no path of the agent
 //   read       the channel of such a fetch
 //   encrypt    takes a closed "link" and a "grant_id". An empty greeting follows, then the
-//              handshake of net/encrypted_stream.h with the grant's secret, and inside it one of
-//              the other ops
+//              handshake of net/sockets/encrypted_stream.h with the grant's secret, and inside it
+//              one of the other ops
 #pragma once
 
 #include <memory>

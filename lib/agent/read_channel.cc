@@ -11,7 +11,7 @@
 #include <thread>
 
 #include "base/exit_code.h"
-#include "net/line_client.h"
+#include "net/sockets/line_client.h"
 #include "os/resources.h"
 
 namespace p2p::agent {

@@ -7,8 +7,8 @@
 
 #include "agent/revocation_list.h"
 #include "engine/local_engine.h"
-#include "net/saved_state.h"
 #include "net/service_health.h"
+#include "net/state/saved_state.h"
 #include "node/announce_client.h"
 #include "node/table_owners.h"
 

@@ -10,7 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/default_store.h"
-#include "net/line_client.h"
+#include "net/sockets/line_client.h"
 #include "os/state_folder.h"
 
 namespace p2p::agent {

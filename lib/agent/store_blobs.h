@@ -9,7 +9,7 @@
 #include "agent/blobs.h"
 #include "base/recent.h"
 #include "engine/local_engine.h"
-#include "net/saved_state.h"
+#include "net/state/saved_state.h"
 
 namespace p2p::agent {
 

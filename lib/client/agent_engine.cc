@@ -15,8 +15,8 @@
 #include "crypto/digest.h"
 #include "engine/attempts/next_attempt.h"
 #include "net/jobs.h"
-#include "net/line_server.h"
 #include "net/log.h"
+#include "net/sockets/line_server.h"
 #include "origin/url.h"
 #include "os/private_file.h"
 

@@ -11,7 +11,7 @@
 #include "base/endpoint.h"
 #include "base/result.h"
 #include "content/link.h"
-#include "net/line_client.h"
+#include "net/sockets/line_client.h"
 
 namespace p2p::client {
 

@@ -10,7 +10,7 @@
 
 #include "copy/bootstrap.h"
 #include "copy/frames.h"
-#include "net/line_client.h"
+#include "net/sockets/line_client.h"
 #include "os/child_process.h"
 
 namespace p2p::copy {

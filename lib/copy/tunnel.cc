@@ -6,7 +6,7 @@
 #include <cerrno>
 
 #include "base/bytes.h"
-#include "net/plain_tcp.h"
+#include "net/sockets/plain_tcp.h"
 
 namespace p2p::copy {
 namespace {

@@ -7,7 +7,7 @@
 #include <memory>
 
 #include "copy/frames.h"
-#include "net/byte_stream.h"
+#include "net/sockets/byte_stream.h"
 
 namespace p2p::copy {
 

@@ -6,7 +6,7 @@
 
 #include "doctor/finding.h"
 #include "engine/fetch_sample.h"
-#include "net/bandwidth.h"
+#include "net/transport/bandwidth.h"
 
 namespace p2p::doctor {
 

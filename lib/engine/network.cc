@@ -2,8 +2,8 @@
 
 #include <thread>
 
-#include "net/lane.h"
 #include "net/log.h"
+#include "net/transport/lane.h"
 #include "node/own_address.h"
 #include "os/resources.h"
 

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "crypto/keyring.h"
-#include "net/bandwidth.h"
-#include "net/connection_limits.h"
+#include "net/connection/connection_limits.h"
+#include "net/transport/bandwidth.h"
 #include "node/gossip_service.h"
 
 namespace p2p::engine {

@@ -6,7 +6,7 @@
 #include "content/excludes.h"
 #include "content/link.h"
 #include "content/part.h"
-#include "net/bandwidth.h"
+#include "net/transport/bandwidth.h"
 
 template <>
 struct nlohmann::adl_serializer<p2p::Link> : p2p::JsonAsText<p2p::Link> {};

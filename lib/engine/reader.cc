@@ -8,8 +8,8 @@
 #include <thread>
 #include <utility>
 
-#include "net/descriptor_plan.h"
 #include "net/log.h"
+#include "net/transport/descriptor_plan.h"
 
 namespace p2p::engine {
 namespace {

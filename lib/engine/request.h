@@ -14,7 +14,7 @@
 #include "content/link.h"
 #include "content/object_list.h"
 #include "content/part.h"
-#include "net/bandwidth.h"
+#include "net/transport/bandwidth.h"
 #include "origin/client.h"
 #include "storage/download/store.h"
 #include "storage/records/moved_ranges.h"

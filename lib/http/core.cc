@@ -21,7 +21,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "net/log.h"
-#include "net/plain_tcp.h"
+#include "net/sockets/plain_tcp.h"
 
 namespace p2p::http {
 namespace {

@@ -12,7 +12,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "http/connections.h"
 #include "http/server.h"
-#include "net/chunk_buffer.h"
+#include "net/connection/chunk_buffer.h"
 #include "net/disk_thread.h"
 
 struct evconnlistener;

@@ -18,8 +18,8 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "http/message.h"
-#include "net/descriptor_plan.h"
 #include "net/loop.h"
+#include "net/transport/descriptor_plan.h"
 #include "os/mounts.h"
 
 namespace p2p::http {

@@ -11,7 +11,7 @@
 #include "base/id.h"
 #include "images/buffer.h"
 #include "images/output.h"
-#include "net/bandwidth.h"
+#include "net/transport/bandwidth.h"
 
 namespace p2p::images {
 

@@ -9,8 +9,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "net/descriptor_plan.h"
 #include "net/loop.h"
+#include "net/transport/descriptor_plan.h"
 #include "origin/document.h"
 #include "origin/retry.h"
 

@@ -1,46 +1,46 @@
 # One source a line, so that two who add one each do not meet.
 add_library(p2p_net STATIC
-  address.cc
-  address_watch.cc
-  bandwidth.cc
-  byte_stream.cc
-  chunk_buffer.cc
-  chunk_inbox.cc
-  cluster_keys.cc
-  compression.cc
-  connection.cc
-  connection_parallel.cc
-  connection_read.cc
-  connection_write.cc
-  descriptor_plan.cc
+  connection/chunk_buffer.cc
+  connection/chunk_inbox.cc
+  connection/compression.cc
+  connection/connection.cc
+  connection/connection_parallel.cc
+  connection/connection_read.cc
+  connection/connection_write.cc
+  connection/drain_watch.cc
+  connection/fragments.cc
+  connection/outbox.cc
+  connection/parallel_connections.cc
+  connection/path_watch.cc
+  connection/tcp_socket.cc
+  connection/told_ranges.cc
   disk_thread.cc
-  drain_watch.cc
-  encrypted_stream.cc
-  file_watch.cc
-  fragments.cc
-  invite_trade.cc
-  key_file_watch.cc
-  lane.cc
-  line_client.cc
-  line_server.cc
   log.cc
   loop.cc
-  name_lookups.cc
-  outbox.cc
-  parallel_connections.cc
-  path_watch.cc
-  plain_tcp.cc
-  saved_state.cc
   service_health.cc
+  sockets/address.cc
+  sockets/address_watch.cc
+  sockets/byte_stream.cc
+  sockets/encrypted_stream.cc
+  sockets/invite_trade.cc
+  sockets/line_client.cc
+  sockets/line_server.cc
+  sockets/name_lookups.cc
+  sockets/plain_tcp.cc
+  sockets/udp_silence.cc
+  sockets/udp_socket.cc
+  state/file_watch.cc
+  state/key_file_watch.cc
+  state/saved_state.cc
   stepped_loop.cc
-  tcp_socket.cc
   terminal_text.cc
-  told_ranges.cc
-  transport.cc
-  udp_silence.cc
-  udp_socket.cc
+  transport/bandwidth.cc
+  transport/cluster_keys.cc
+  transport/descriptor_plan.cc
+  transport/lane.cc
+  transport/transport.cc
+  transport/wire_message.cc
   waker.cc
-  wire_message.cc
 )
 target_link_libraries(p2p_net PUBLIC p2p_base p2p_crypto p2p_content p2p_storage p2p_tracker p2p_peer lib_uv PRIVATE lib_zstd lib_spdlog lib_utf8proc)
-p2p_compile_alone(log.cc path_watch.cc)
+p2p_compile_alone(log.cc connection/path_watch.cc)

@@ -18,7 +18,7 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "net/disk_thread.h"
-#include "net/name_lookups.h"
+#include "net/sockets/name_lookups.h"
 
 namespace p2p::net {
 

@@ -7,7 +7,7 @@
 
 #include <map>
 
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "tracker/messages.h"
 
 namespace p2p::node {

@@ -4,8 +4,8 @@
 #include <string>
 #include <utility>
 
-#include "net/address.h"
 #include "net/log.h"
+#include "net/sockets/address.h"
 
 namespace p2p::node {
 

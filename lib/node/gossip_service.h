@@ -15,7 +15,7 @@
 #include "net/lifetime.h"
 #include "net/loop.h"
 #include "net/service_health.h"
-#include "net/udp_socket.h"
+#include "net/sockets/udp_socket.h"
 
 namespace p2p::node {
 

@@ -8,7 +8,7 @@
 
 #include "net/lifetime.h"
 #include "net/loop.h"
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "node/announce_client.h"
 #include "tracker/messages.h"
 

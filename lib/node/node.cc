@@ -11,8 +11,8 @@
 #include "base/check.h"
 #include "base/transformed.h"
 #include "crypto/keys.h"
-#include "net/address.h"
 #include "net/log.h"
+#include "net/sockets/address.h"
 #include "node/link_owners.h"
 
 namespace p2p::node {

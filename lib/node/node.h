@@ -9,10 +9,10 @@
 #include <optional>
 
 #include "absl/container/flat_hash_map.h"
-#include "net/address_watch.h"
-#include "net/descriptor_plan.h"
 #include "net/loop.h"
-#include "net/transport.h"
+#include "net/sockets/address_watch.h"
+#include "net/transport/descriptor_plan.h"
+#include "net/transport/transport.h"
 #include "node/connect_backs.h"
 #include "node/gossip_service.h"
 #include "node/name_handover.h"

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "content/blob.h"
-#include "net/message_part.h"
+#include "net/transport/message_part.h"
 #include "node/swarm/offer.h"
 
 namespace p2p::node {

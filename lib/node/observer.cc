@@ -6,7 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "gossip/ownership.h"
-#include "net/udp_silence.h"
+#include "net/sockets/udp_silence.h"
 #include "node/member_state.h"
 #include "node/node.h"
 

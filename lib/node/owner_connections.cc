@@ -8,7 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/keys.h"
 #include "crypto/rendezvous.h"
-#include "net/address.h"
+#include "net/sockets/address.h"
 #include "node/node.h"
 #include "tracker/owner.h"
 

@@ -27,7 +27,7 @@
 #include "net/lifetime.h"
 #include "net/loop.h"
 #include "net/service_health.h"
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "tracker/announcer.h"
 #include "tracker/messages.h"
 

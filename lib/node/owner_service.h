@@ -5,7 +5,7 @@
 #include <string>
 
 #include "net/loop.h"
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "node/replica_owner.h"
 #include "node/server/redis/store.h"
 #include "node/state_file.h"

@@ -12,8 +12,8 @@
 #include "net/disk_thread.h"
 #include "net/inbox.h"
 #include "net/loop.h"
-#include "net/saved_state.h"
 #include "net/service_health.h"
+#include "net/state/saved_state.h"
 
 namespace p2p::node {
 

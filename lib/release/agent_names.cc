@@ -10,7 +10,7 @@
 #include "base/json.h"
 #include "net/jobs.h"
 #include "net/log.h"
-#include "net/saved_state.h"
+#include "net/state/saved_state.h"
 #include "release/name_client.h"
 #include "release/records.h"
 

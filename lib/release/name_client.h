@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "node/announce_client.h"
 #include "node/gossip_service.h"
 #include "node/table_owners.h"

@@ -14,7 +14,7 @@
 #include "crypto/digest.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
-#include "net/saved_state.h"
+#include "net/state/saved_state.h"
 #include "os/host_name.h"
 #include "os/private_file.h"
 #include "os/state_file.h"

@@ -6,7 +6,7 @@
 #include <deque>
 
 #include "base/random.h"
-#include "net/line_client.h"
+#include "net/sockets/line_client.h"
 #include "tests/content/memory_content.h"
 #include "tests/engine/reads.h"
 

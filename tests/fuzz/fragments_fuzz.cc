@@ -5,7 +5,7 @@
 #include <cstdint>
 
 #include "base/check.h"
-#include "net/fragments.h"
+#include "net/connection/fragments.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   p2p::net::FragmentReader reader;

@@ -15,7 +15,7 @@
 
 #include "agent/read_channel.h"
 #include "base/check.h"
-#include "net/line_client.h"
+#include "net/sockets/line_client.h"
 
 namespace {
 

@@ -10,7 +10,7 @@
 
 #include "agent/target_channel.h"
 #include "base/check.h"
-#include "net/line_client.h"
+#include "net/sockets/line_client.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   using namespace p2p;

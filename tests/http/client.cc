@@ -8,7 +8,7 @@
 #include <future>
 
 #include "absl/strings/ascii.h"
-#include "net/address.h"
+#include "net/sockets/address.h"
 
 namespace p2p::test {
 namespace {

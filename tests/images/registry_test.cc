@@ -11,7 +11,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "net/address.h"
+#include "net/sockets/address.h"
 #include "tests/images/mirror_host.h"
 #include "tests/images/scripted_registry.h"
 #include "tests/support/skip.h"

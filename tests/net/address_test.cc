@@ -1,4 +1,4 @@
-#include "net/address.h"
+#include "net/sockets/address.h"
 
 #include <catch2/catch.hpp>
 #include <string>

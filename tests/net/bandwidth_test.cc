@@ -1,5 +1,5 @@
 // Limits of bandwidth on real connections: what comes through in some seconds of steady flow.
-#include "net/bandwidth.h"
+#include "net/transport/bandwidth.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>
@@ -8,7 +8,7 @@
 #include <optional>
 #include <thread>
 
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "tests/net/content_io.h"
 #include "tests/net/hostile_peer.h"
 

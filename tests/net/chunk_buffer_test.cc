@@ -1,4 +1,4 @@
-#include "net/chunk_buffer.h"
+#include "net/connection/chunk_buffer.h"
 
 #include <catch2/catch.hpp>
 

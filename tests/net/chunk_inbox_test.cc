@@ -1,4 +1,4 @@
-#include "net/chunk_inbox.h"
+#include "net/connection/chunk_inbox.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>

@@ -15,7 +15,7 @@
 #include <thread>
 
 #include "base/random.h"
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "tests/net/content_io.h"
 #include "tests/net/far_end.h"
 #include "tests/net/hostile_peer.h"

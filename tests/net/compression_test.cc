@@ -1,12 +1,12 @@
-#include "net/compression.h"
+#include "net/connection/compression.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>
 #include <cstring>
 
 #include "base/random.h"
-#include "net/chunk_inbox.h"
-#include "net/outbox.h"
+#include "net/connection/chunk_inbox.h"
+#include "net/connection/outbox.h"
 
 using namespace p2p;
 using namespace p2p::net;

@@ -8,7 +8,7 @@
 
 #include "base/random.h"
 #include "crypto/digest.h"
-#include "net/events.h"
+#include "net/transport/events.h"
 
 namespace p2p::test {
 

@@ -1,4 +1,4 @@
-#include "net/file_watch.h"
+#include "net/state/file_watch.h"
 
 #include <catch2/catch.hpp>
 #include <fstream>

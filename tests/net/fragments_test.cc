@@ -1,4 +1,4 @@
-#include "net/fragments.h"
+#include "net/connection/fragments.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>

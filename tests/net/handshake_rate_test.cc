@@ -6,7 +6,7 @@
 #include <thread>
 
 #include "net/log.h"
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "tests/net/hostile_peer.h"
 
 using namespace p2p;

@@ -6,7 +6,7 @@
 
 #include <catch2/catch.hpp>
 
-#include "net/address.h"
+#include "net/sockets/address.h"
 
 namespace p2p::test {
 namespace {

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "crypto/handshake.h"
-#include "net/wire_message.h"
+#include "net/transport/wire_message.h"
 
 namespace p2p::test {
 

@@ -1,4 +1,4 @@
-#include "net/line_server.h"
+#include "net/sockets/line_server.h"
 
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -9,8 +9,8 @@
 #include <cstring>
 #include <thread>
 
-#include "net/descriptor_plan.h"
-#include "net/plain_tcp.h"
+#include "net/sockets/plain_tcp.h"
+#include "net/transport/descriptor_plan.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;

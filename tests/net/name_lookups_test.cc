@@ -1,5 +1,5 @@
 // Names that take long to look up, and what does not wait for them.
-#include "net/name_lookups.h"
+#include "net/sockets/name_lookups.h"
 
 #include <atomic>
 #include <catch2/catch.hpp>

@@ -1,10 +1,10 @@
-#include "net/outbox.h"
+#include "net/connection/outbox.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>
 
-#include "net/chunk_inbox.h"
-#include "net/send_pace.h"
+#include "net/connection/chunk_inbox.h"
+#include "net/connection/send_pace.h"
 
 using namespace p2p;
 using net::Outbox;

@@ -1,12 +1,12 @@
 // Chunks and messages over several TCP connections: each connection here counts as held back by its
 // path from the first chunk on.
-#include "net/parallel_connections.h"
+#include "net/connection/parallel_connections.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>
 #include <functional>
 
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "tests/net/chunk_sender.h"
 
 using namespace p2p;

@@ -1,6 +1,6 @@
 #include <catch2/catch.hpp>
 
-#include "net/parallel_connections.h"
+#include "net/connection/parallel_connections.h"
 
 using namespace p2p;
 using namespace p2p::net;

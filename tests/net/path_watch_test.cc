@@ -1,4 +1,4 @@
-#include "net/path_watch.h"
+#include "net/connection/path_watch.h"
 
 #include <catch2/catch.hpp>
 

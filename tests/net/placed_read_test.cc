@@ -5,7 +5,7 @@
 #include <future>
 #include <thread>
 
-#include "net/chunk_inbox.h"
+#include "net/connection/chunk_inbox.h"
 #include "tests/net/chunk_sender.h"
 
 using namespace p2p;

@@ -4,8 +4,8 @@
 #include <catch2/catch.hpp>
 #include <vector>
 
-#include "net/lane.h"
-#include "net/parallel_connections.h"
+#include "net/connection/parallel_connections.h"
+#include "net/transport/lane.h"
 #include "os/rooted.h"
 
 using namespace p2p;

@@ -3,9 +3,9 @@
 #include <catch2/catch.hpp>
 #include <thread>
 
-#include "net/chunk_inbox.h"
-#include "net/send_pace.h"
-#include "net/transport.h"
+#include "net/connection/chunk_inbox.h"
+#include "net/connection/send_pace.h"
+#include "net/transport/transport.h"
 #include "tests/net/chunk_sender.h"
 #include "tests/net/content_io.h"
 #include "tests/net/hostile_peer.h"

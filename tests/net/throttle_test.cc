@@ -3,8 +3,8 @@
 #include <future>
 #include <vector>
 
-#include "net/bandwidth.h"
 #include "net/loop.h"
+#include "net/transport/bandwidth.h"
 
 using namespace p2p;
 using namespace p2p::net;

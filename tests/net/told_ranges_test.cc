@@ -1,5 +1,5 @@
 // What one side may say of the ranges that it lacks.
-#include "net/told_ranges.h"
+#include "net/connection/told_ranges.h"
 
 #include <catch2/catch.hpp>
 

@@ -1,4 +1,4 @@
-#include "net/transport.h"
+#include "net/transport/transport.h"
 
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -9,9 +9,9 @@
 #include <future>
 
 #include "content/invite.h"
-#include "net/address.h"
-#include "net/descriptor_plan.h"
-#include "net/invite_trade.h"
+#include "net/sockets/address.h"
+#include "net/sockets/invite_trade.h"
+#include "net/transport/descriptor_plan.h"
 #include "tests/net/content_io.h"
 
 using namespace p2p;

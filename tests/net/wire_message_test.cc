@@ -1,4 +1,4 @@
-#include "net/wire_message.h"
+#include "net/transport/wire_message.h"
 
 #include <catch2/catch.hpp>
 

@@ -1,8 +1,8 @@
-#include "net/descriptor_plan.h"
+#include "net/transport/descriptor_plan.h"
 
 #include <catch2/catch.hpp>
 
-#include "net/line_server.h"
+#include "net/sockets/line_server.h"
 
 using namespace p2p::net;
 

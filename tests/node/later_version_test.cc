@@ -3,7 +3,7 @@
 #include <catch2/catch.hpp>
 
 #include "crypto/handshake.h"
-#include "net/wire_message.h"
+#include "net/transport/wire_message.h"
 #include "tests/net/hostile_peer.h"
 #include "tests/node/honest_side.h"
 

@@ -2,7 +2,7 @@
 #include <catch2/catch.hpp>
 #include <future>
 
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "storage/files/open_files.h"
 #include "tests/net/content_io.h"
 #include "tests/node/honest_side.h"

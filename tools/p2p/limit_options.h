@@ -1,11 +1,12 @@
-// The flags of how fast a process may send and receive (net/bandwidth.h): --up-limit, --down-limit,
+// The flags of how fast a process may send and receive (net/transport/bandwidth.h): --up-limit,
+// --down-limit,
 // --peer-up-limit and --peer-down-limit.
 #pragma once
 
 #include <string>
 #include <vector>
 
-#include "net/bandwidth.h"
+#include "net/transport/bandwidth.h"
 #include "tools/p2p/commands.h"
 
 namespace p2p::cli {

@@ -3,8 +3,8 @@
 #include <memory>
 #include <utility>
 
-#include "net/key_file_watch.h"
 #include "net/log.h"
+#include "net/state/key_file_watch.h"
 #include "node/link_owners.h"
 #include "os/key_file.h"
 #include "release/agent_names.h"

@@ -16,11 +16,11 @@
 #include "copy/location.h"
 #include "copy/tunnel.h"
 #include "engine/network.h"
-#include "net/address.h"
-#include "net/encrypted_stream.h"
 #include "net/jobs.h"
 #include "net/log.h"
-#include "net/plain_tcp.h"
+#include "net/sockets/address.h"
+#include "net/sockets/encrypted_stream.h"
+#include "net/sockets/plain_tcp.h"
 #include "node/node.h"
 
 namespace p2p::copy {

@@ -16,7 +16,7 @@
 #include "net/disk_thread.h"
 #include "net/lifetime.h"
 #include "net/loop.h"
-#include "net/saved_state.h"
+#include "net/state/saved_state.h"
 
 namespace p2p::engine {
 

@@ -17,7 +17,7 @@
 #include "content/link.h"
 #include "content/part.h"
 #include "crypto/keys.h"
-#include "net/bandwidth.h"
+#include "net/transport/bandwidth.h"
 #include "storage/files/file_set.h"
 
 namespace p2p::engine {

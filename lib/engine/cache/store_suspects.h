@@ -8,7 +8,7 @@
 
 #include "engine/contents.h"
 #include "net/inbox.h"
-#include "net/saved_state.h"
+#include "net/state/saved_state.h"
 #include "storage/records/suspects.h"
 
 namespace p2p::engine {

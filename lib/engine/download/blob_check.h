@@ -17,9 +17,9 @@
 
 #include "content/chunk_reader.h"
 #include "crypto/sha256.h"
-#include "net/bandwidth.h"
 #include "net/lifetime.h"
 #include "net/loop.h"
+#include "net/transport/bandwidth.h"
 #include "origin/client.h"
 #include "origin/listing.h"
 #include "storage/reuse/shared_files.h"

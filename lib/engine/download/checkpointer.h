@@ -10,8 +10,8 @@
 
 #include "engine/context.h"
 #include "engine/entry_editor.h"
-#include "net/events.h"
 #include "net/lifetime.h"
+#include "net/transport/events.h"
 #include "storage/reuse/shared_files.h"
 
 namespace p2p::engine {

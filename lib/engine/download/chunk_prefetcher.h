@@ -7,7 +7,7 @@
 
 #include "content/chunk_reader.h"
 #include "content/layout.h"
-#include "net/chunk_buffer.h"
+#include "net/connection/chunk_buffer.h"
 #include "net/disk_thread.h"
 
 namespace p2p::engine {

@@ -9,7 +9,7 @@
 #include <stop_token>
 
 #include "crypto/sha256.h"
-#include "net/bandwidth.h"
+#include "net/transport/bandwidth.h"
 #include "origin/object_checksums.h"
 #include "storage/records/file_index.h"
 

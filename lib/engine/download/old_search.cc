@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
-#include "net/compression.h"
+#include "net/connection/compression.h"
 #include "net/jobs.h"
 #include "net/log.h"
 

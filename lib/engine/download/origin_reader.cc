@@ -13,7 +13,7 @@
 #include "base/units.h"
 #include "crypto/digest.h"
 #include "engine/sync/access_check.h"
-#include "net/chunk_buffer.h"
+#include "net/connection/chunk_buffer.h"
 #include "net/log.h"
 #include "origin/object_checksums.h"
 #include "origin/read_file.h"

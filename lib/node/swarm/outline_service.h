@@ -15,7 +15,7 @@
 
 #include "net/lifetime.h"
 #include "net/loop.h"
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "node/swarm/segment_index_cache.h"
 
 namespace p2p::node {

@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "peer/messages.h"
 #include "tracker/messages.h"
 

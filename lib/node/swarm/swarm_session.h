@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "net/loop.h"
-#include "net/transport.h"
+#include "net/transport/transport.h"
 #include "node/swarm/outline_service.h"
 #include "node/swarm/peer_handler.h"
 #include "node/swarm/session_scheduler.h"

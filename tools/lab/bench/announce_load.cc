@@ -32,9 +32,9 @@
 #include "base/check.h"
 #include "base/random.h"
 #include "crypto/handshake.h"
-#include "net/address.h"
 #include "net/loop.h"
-#include "net/wire_message.h"
+#include "net/sockets/address.h"
+#include "net/transport/wire_message.h"
 #include "node/node.h"
 
 namespace {

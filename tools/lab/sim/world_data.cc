@@ -230,7 +230,7 @@ void World::on_verified(EndIndex to, ChunkIndex chunk, std::uint32_t life) {
   drain(end.session);
 }
 
-// --- what was asked for, as net/chunk_inbox.cc and the window see it
+// --- what was asked for, as net/connection/chunk_inbox.cc and the window see it
 
 void World::expect(EndIndex index, ChunkIndex chunk) {
   End& end = ends_[index];

@@ -2,8 +2,8 @@
 #include <optional>
 
 #include "base/exit_code.h"
-#include "net/key_file_watch.h"
 #include "net/log.h"
+#include "net/state/key_file_watch.h"
 #include "node/node.h"
 #include "os/startup_pages.h"
 #include "os/state_folder.h"

@@ -6,8 +6,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
-#include "net/address.h"
 #include "net/log.h"
+#include "net/sockets/address.h"
 
 namespace p2p::redis {
 namespace {

@@ -1,0 +1,58 @@
+#include "net/connection/tcp_socket.h"
+
+#include <linux/sockios.h>
+#include <netinet/tcp.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+
+#include "net/loop.h"
+
+namespace p2p::net {
+namespace {
+
+constexpr unsigned kKeepAliveSeconds = 60;
+
+std::size_t queued_bytes(uv_tcp_t& socket, unsigned long request) {
+  int bytes = 0;
+  ioctl(descriptor_of(socket), request, &bytes);
+  return static_cast<std::size_t>(bytes);
+}
+
+}  // namespace
+
+void set_up_tcp(uv_tcp_t& socket) {
+  uv_tcp_nodelay(&socket, 1);
+  uv_tcp_keepalive(&socket, 1, kKeepAliveSeconds);
+}
+
+void limit_unsent(uv_tcp_t& socket, std::size_t bytes) {
+  const int most = static_cast<int>(bytes);
+  setsockopt(descriptor_of(socket), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &most, sizeof most);
+}
+
+std::size_t unsent_bytes(uv_tcp_t& socket) {
+  return socket.write_queue_size + queued_bytes(socket, SIOCOUTQNSD);
+}
+
+std::size_t unacknowledged_bytes(uv_tcp_t& socket) { return queued_bytes(socket, SIOCOUTQ); }
+
+Duration round_trip_of(uv_tcp_t& socket) {
+  tcp_info info{};
+  socklen_t length = sizeof info;
+  getsockopt(descriptor_of(socket), IPPROTO_TCP, TCP_INFO, &info, &length);
+  return std::chrono::microseconds(info.tcpi_rtt);
+}
+
+void set_read_threshold(uv_tcp_t& socket, std::size_t bytes) {
+  const int least = static_cast<int>(bytes);
+  setsockopt(descriptor_of(socket), SOL_SOCKET, SO_RCVLOWAT, &least, sizeof least);
+}
+
+Error socket_error(const char* what, const Endpoint& remote, int status) {
+  const bool is_unreachable = status == UV_ECONNREFUSED || status == UV_EHOSTUNREACH ||
+                              status == UV_ENETUNREACH || status == UV_ETIMEDOUT;
+  return make_error(is_unreachable ? ErrorCode::kUnreachable : ErrorCode::kIo,
+                    cause_of_errno(-status), what, " ", remote.to_string(), ": ", uv_text(status));
+}
+
+}  // namespace p2p::net
