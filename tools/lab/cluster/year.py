@@ -171,7 +171,7 @@ def run_period(work: Work, numbers: range, idle_s: float) -> Figures:
 
 def run(options: argparse.Namespace) -> int:
     tools, misses = find_tools(options.tools), []
-    load = Load(objects=FILES, mib=FILES * FILE_BYTES / MIB, hosts=2, flags=AGENT_FLAGS)
+    load = Load(objects=FILES, mib=FILES * FILE_BYTES / MIB, hosts=2, flags=(*AGENT_FLAGS, f"--max-size={options.max_size}"))
     for row in options.rows or ROWS:
         count = options.count or ROWS[row].COUNT
         tenth = max(1, count // 10)
@@ -198,6 +198,7 @@ def main() -> int:
     parser.add_argument("--binary", type=executable, default=str(BUILD / "release/bin/p2p"))
     parser.add_argument("--tools", type=pathlib.Path, default=BUILD / "s3-tools", metavar="FOLDER", help="conda environment with the programs")
     parser.add_argument("--count", type=positive(int), help="operations in each row; the targets then do not apply")
+    parser.add_argument("--max-size", default="0", metavar="SIZE", help="of each store, like 8MiB; by default all versions stay")
     parser.add_argument("--idle", type=positive(float), default=60, help="seconds of each idle period (default: %(default)s)")
     parser.add_argument("--folder", default="/dev/shm", help="for sources, stores and copies (default: %(default)s)")
     parser.add_argument("--keep-logs", type=pathlib.Path, metavar="FOLDER", help="keep the logs of each row in a subfolder")
