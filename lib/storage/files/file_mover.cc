@@ -72,8 +72,12 @@ Status FileMover::move(const NameAt& from, const NameAt& to, Existing existing,
     const auto call = existing == Existing::kReplace ? renameat : rename_without_replacing;
     return call(source.folder, source.name.c_str(), to.folder, to.name.c_str()) == 0;
   };
-  if (rename(from)) return {};
-  if (errno != EXDEV && errno != EBUSY) return move_error(shown, errno);
+
+  // A rename would part a hard link from a first name that was copied.
+  if (!first_name || copies_.empty()) {
+    if (rename(from)) return {};
+    if (errno != EXDEV && errno != EBUSY) return move_error(shown, errno);
+  }
 
   // The name is always the same, so that the next run removes what a crash has left.
   const NameAt beside{to.folder, PartialFolder::name_for(to.name + ".p2p-move")};
