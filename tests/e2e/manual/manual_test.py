@@ -24,8 +24,17 @@ files = {str(path.relative_to("/srv/origin")): path.read_bytes() for path in pat
 bucket, registry = S3({"model/" + name: data for name, data in files.items()}), Upstream()
 bucket.is_public = True
 registry.push()
+registry.upload(files)  # it is also the hub behind the mirror
 print(bucket.url, Hub(files).url, Storage(files).url, registry.url, flush=True)
 signal.pause()
+"""
+
+CONTAINERD = """version = 2
+root = "{folder}/root"
+state = "{folder}/state"
+disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]
+[grpc]
+address = "{folder}/socket"
 """
 
 NOTES = """#!/usr/bin/python3
@@ -200,12 +209,20 @@ class Clusters(Examples):
     def test_clusters(self):
         source = self.model("first")
         self.values["INVITE"] = link_in(self.step())
+        settings = [text for kind, text in BLOCK.findall((ROOT / "docs/clusters.md").read_text()) if kind == "toml"]
+        for service, lines in zip(("agent", "tracker"), settings):
+            config = self.path("first", f".config/p2p/{service}.toml")
+            config.write_text(config.read_text().replace(f"[{service}]\n", f"[{service}]\n{lines}"))
         self.daemon("first", "p2p tracker --config .config/p2p/tracker.toml", ":7000")
         self.step()
         for host in ("first", "other"):
             self.daemon(host, "p2p agent --config .config/p2p/agent.toml", "started an agent")
         self.wait_for_agents("first", "other")
         self.query_step()
+        self.assertRegex(self.shell("first", "p2p images"), "mirror +127.0.0.1:7949")
+        for url in ("localhost:7948/metrics", "localhost:9090/metrics", "localhost:9091/"):
+            self.shell("first", f"curl -fsS {url}")
+
         self.values["LINK"] = link_in(self.shell("first", "p2p seed model --copies 2"))
         self.shell("other", "p2p fetch LINK")
         self.assert_same(source, self.path("other", "model"))
@@ -272,13 +289,27 @@ class Clusters(Examples):
 
     def test_images(self):
         self.origins()
-        self.cluster("here", "web1", "web2", flags=f"--replica-space 1GiB --images 127.0.0.1:7949 --registry registry.example={self.registry}")
+        upstreams = f"--registry registry.example={self.registry} --hub {self.registry}"
+        self.cluster("here", "web1", "web2", flags=f"--replica-space 1GiB --images 127.0.0.1:7949 {upstreams}")
         self.step()
         self.query_step()
         self.give_key("ci")
         self.path("ci", "app.tar").write_bytes(tar(docker_files([b"layer"])))
         self.step()
+        self.step()
 
+    def pull_with_containerd(self, node, mirror):
+        """Downloads the image into a new containerd. Its layer is random data, so it is not unpacked."""
+        folder = f"/srv/{node}"
+        hosts = self.path("here", f"{folder}/certs.d/registry.example/hosts.toml")
+        hosts.parent.mkdir(parents=True)
+        hosts.write_text(f'server = "{self.registry}"\n[host."http://{mirror}"]\ncapabilities = ["pull", "resolve"]\n')
+        self.path("here", f"{folder}/config.toml").write_text(CONTAINERD.format(folder=folder))
+
+        self.daemon("here", f"containerd --config {folder}/config.toml", "successfully booted")
+        self.shell("here", f"ctr --address {folder}/socket content fetch --hosts-dir {folder}/certs.d registry.example/app:v1")
+
+    @unittest.skipUnless(shutil.which("containerd") and shutil.which("ctr"), "needs containerd")
     def test_kubernetes(self):
         self.origins()
         registry = f"--registry registry.example={self.registry}"
@@ -286,8 +317,8 @@ class Clusters(Examples):
         # The first node's agent runs here too, since the registry listens on loopback.
         first = f"p2p agent {CLUSTER} --socket /run/first --store /srv/first --listen 0.0.0.0:7001 --images 127.0.0.1:7002 {registry}"
         self.daemon("here", first, "started an agent")
-        for flags in ("--agent /run/first", ""):
-            self.shell("here", f"p2p images fetch registry.example/app:v1 {flags}")
+        self.pull_with_containerd("node-1", "127.0.0.1:7002")
+        self.pull_with_containerd("node-2", "127.0.0.1:7949")
         self.query_step()
 
     def test_monitoring(self):
