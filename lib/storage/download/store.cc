@@ -27,6 +27,7 @@
 #include "storage/download/journal.h"
 #include "storage/download/partial_folder.h"
 #include "storage/download/store_impl.h"
+#include "storage/download/target_folders.h"
 #include "storage/download/target_probe.h"
 #include "storage/files/holes.h"
 #include "storage/files/placeholders.h"
@@ -91,6 +92,7 @@ bool is_moved_or_closed(const UpdatePlan& plan) {
                            fstat(plan.root().get(), &opened) == 0 &&
                            named.st_ino == opened.st_ino && named.st_dev == opened.st_dev;
   if (!is_in_place) return true;
+  if (is_left_to_its_owner("", opened)) return false;
 
   const Metadata* const top = plan.folders().front().metadata;
   return top != nullptr && (top->mode & ~opened.st_mode & (S_IRWXG | S_IRWXO)) != 0;

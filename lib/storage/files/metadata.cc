@@ -192,8 +192,9 @@ bool is_tolerable_mode(mode_t found, mode_t wanted) { return ((found ^ wanted) &
 
 Status unless_foreign(Status restored, const struct stat& found, mode_t mode, RestoreJob& job) {
   if (restored || restored.error().cause != Cause::kPermissionDenied) return restored;
-  const bool may_leave_to_owner = job.policy.is_best_effort && found.st_uid != geteuid() &&
-                                  is_tolerable_mode(found.st_mode, mode);
+  const bool is_best_effort = job.policy.is_best_effort || job.restore == Restore::kUnprivileged;
+  const bool may_leave_to_owner =
+      is_best_effort && found.st_uid != geteuid() && is_tolerable_mode(found.st_mode, mode);
   if (!may_leave_to_owner) return restored;
 
   job.lacks_ownership = true;

@@ -228,7 +228,12 @@ class SurplusSearch {
     if (child.is_folder) {
       const Opened inner = try_open_beneath(folder.get(), child.name, O_RDONLY | O_DIRECTORY, 0);
       if (is_missing_or_other(inner.error_number)) return false;
-      if (!inner.fd) return open_error(shown_ / path, inner.error_number);
+      if (!inner.fd) {
+        const Error error = open_error(shown_ / path, inner.error_number);
+        return inner.error_number != EACCES
+                   ? error
+                   : error.reworded(error.message, "; leave it out with --except");
+      }
       P2P_ASSIGN(const bool is_emptied, search(inner.fd, path + "/", depth + 1));
       if (!is_emptied) return false;
     }

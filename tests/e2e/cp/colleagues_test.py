@@ -83,6 +83,26 @@ class Groups(Colleagues):
             self.assertEqual((self.groups(), "not in the group daemon" in said), ({group}, group == EVERYONE))
 
 
+class Updates(Colleagues):
+    def setUp(self):
+        super().setUp()
+        self.shell(f"chgrp {PROJECT} out; chmod 2775 out; chmod -R g+w set")
+        self.cp(self.ann)
+        self.shell("echo new >set/raw/scan; touch -d yesterday set/labels set/raw")
+
+    def test_a_colleagues_folder_may_be_more_closed_than_the_source(self):
+        self.copy.chmod(0o2770)
+        self.cp(self.bob, "--update")
+        self.assertEqual(((self.copy / "raw/scan").read_text(), self.copy.stat().st_mode & 0o7777), ("new\n", 0o2770))
+
+    def test_a_fetch_leaves_the_times_of_a_colleagues_files(self):
+        _, link = self._serve(("seed", self.source, "--archive"), None)
+        fetch = self.bob.start("fetch", link, "-o", self.copy, "--update")
+        self.assertEqual(fetch.wait(), OK, fetch.error_text())
+        self.assertIn("keep their times and modes", fetch.error_text())
+        self.assertEqual((self.copy / "raw/scan").read_text(), "new\n")
+
+
 class Interruptions(Colleagues):
     def test_only_a_running_update_blocks_a_colleague(self):
         self.shell(f"chgrp {PROJECT} out; chmod 2775 out; chmod -R g+w set")
