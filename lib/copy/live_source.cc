@@ -1,6 +1,8 @@
 #include "copy/live_source.h"
 
 #include <algorithm>
+#include <ctime>
+#include <set>
 
 #include "absl/strings/str_cat.h"
 #include "content/path_rules.h"
@@ -11,6 +13,7 @@
 #include "os/state_file.h"
 #include "os/temp_folder.h"
 #include "storage/files/folders.h"
+#include "storage/scan/changing_file.h"
 
 namespace p2p::copy {
 namespace {
@@ -60,6 +63,34 @@ Result<Walked> walk_live(const std::filesystem::path& path, const WalkOptions& o
   return second;
 }
 
+// The extensions of files that are being saved under a temporary name, where the content has no
+// file of that kind. If patterns leave such a file out, the hosts hold its only whole predecessor.
+std::set<std::string> extensions_being_saved(const Walked& walked) {
+  std::vector<std::string_view> folders = parent_folders(walked.manifest, true);
+  std::set<std::string> offered, saved;
+  for (const Entry& entry : walked.manifest.entries) {
+    if (entry.kind == Entry::Kind::kEmptyFolder) folders.push_back(entry.path);
+    if (entry.is_file()) offered.insert(saved_extension(entry.path));
+  }
+
+  const std::time_t idle_before =
+      std::time(nullptr) - std::chrono::seconds(kIdleWriterTime).count();
+  for (const std::string_view path : folders) {
+    // The walk has reported a folder that matters and cannot be listed.
+    const Fd folder = open_folder(walked.root / path);
+    if (!folder) continue;
+    for (const Listed& each : list_folder(folder, {}).value_or({})) {
+      const std::string extension = saved_extension(each.name);
+      if (each.name.ends_with(extension) || offered.contains(extension)) continue;
+      struct stat status {};
+      if (fstatat(folder.get(), each.name.c_str(), &status, 0) == 0 &&
+          status.st_mtime > idle_before)
+        saved.insert(extension);
+    }
+  }
+  return saved;
+}
+
 EntryRanges dropped_entries(const LiveScan& scan) {
   EntryRanges ranges;
   for (const LiveScan::File& file : scan.files()) {
@@ -101,6 +132,9 @@ Result<LiveSource::Offer> LiveSource::first() {
     for (const std::string& why : walked.skipped) net::log_warn("skipped: ", why);
     unreadable_ = walked.skipped.size();
     P2P_TRY(add_vanished(walked.vanished));
+    const bool has_patterns = !job_.tree.excludes.empty() || !job_.part.empty();
+    if (job_.deletes && has_patterns && walked.manifest.root == Manifest::Root::kFolder)
+      spared_extensions_ = extensions_being_saved(walked);
     std::vector<std::string> notes = std::move(walked.notes);
 
     latest_ = whole_ = std::make_shared<LiveScan>(std::move(walked), read_mode(job_.tree));

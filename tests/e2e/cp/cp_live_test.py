@@ -213,6 +213,19 @@ class GoodCopies(Jobs):
             self.cp("model", "a,b:", *flags)
             self.assert_same(self.source, self.hosts / "a/model")
 
+    def test_a_checkpoint_that_is_left_out_still_spares_the_last_whole_one(self):
+        (self.source / "step2").mkdir()
+        for flags in (["--exclude", "*.tmp"], ["--except", "*.tmp"], ["--only", "*.npz", "--only", self.checkpoint.name]):
+            self.random_file("model/step2/state.npz.tmp", 10)
+            last = self.random_file("hosts/a/model/1.npz", 10)
+            self.cp("model", "a:", "--update", "--delete", *flags, code=CORRUPT)
+            self.assertTrue(last.exists())
+
+            whole = self.random_file("model/3.npz", 10)
+            self.cp("model", "a:", "--update", "--delete", *flags)
+            self.assertFalse(last.exists())
+            whole.unlink()
+
     def test_a_rotated_log_and_an_idle_open_file_arrive(self):
         (log := self.source / "access").write_text("GET\n" * 100)
         self.cp("model", "a:")
