@@ -213,6 +213,8 @@ Status Planner::on_hello(SessionId id, Session& session, const Hello& hello) {
 
 // If the only other copy has rotted, it can still be repaired from the stopping host.
 void Planner::check_last_copies(HostNumber stopping) {
+  // However small its copy, a check takes about as long as hashing this many bytes.
+  constexpr std::uint64_t kMinCheckCost = std::uint64_t{16} << 20;
   std::uint64_t budget = kMaxCheckedAtStop;
   for (const RequestId& id : ledger_.hosts.at(stopping).requests) {
     Entry& entry = ledger_.entries.at(id);
@@ -226,9 +228,9 @@ void Planner::check_last_copies(HostNumber stopping) {
         order(entry, number);
       }
     }
-    if (survivors.staying != 1 || survivors.stopping == 0 || entry.request->bytes() > budget)
-      continue;
-    budget -= entry.request->bytes();
+    const std::uint64_t cost = std::max(entry.request->bytes(), kMinCheckCost);
+    if (survivors.staying != 1 || survivors.stopping == 0 || cost > budget) continue;
+    budget -= cost;
     for (const auto& [number, copy] : entry.copies)
       if (ledger_.hosts.at(number).stays()) order_check(entry, number);
   }

@@ -44,6 +44,7 @@ struct TestPlanner {
           if (const auto* order = std::get_if<Order>(&*message)) {
             if (order->verdict == verdict) ordered.insert(session);
             if (order->verifies) verifying.insert(session);
+            checks += order->verifies;
           }
     } while (clock.now < until);
     return ordered;
@@ -65,6 +66,7 @@ struct TestPlanner {
   Clock clock{{}, 1'000'000};
   Planner planner{clock};
   Sessions up, verifying;
+  int checks = 0;
 };
 
 Hello hello_of_version(std::uint64_t number, std::string version) {
@@ -156,6 +158,18 @@ TEST_CASE("a stopping host hands over only a last copy, and has the only other o
   CHECK(test.verifying.size() == (copies == 2 ? 1 : 0));
   CHECK(std::ranges::count_if(ordered, [&](SessionId host) { return !holders.contains(host); }) ==
         (copies == 1 ? 1 : 0));
+}
+
+TEST_CASE("a stopping host with many small copies has only some of them rehashed") {
+  TestPlanner test;
+  for (SessionId host : {1, 2}) test.join(host, hello(host));
+  for (std::uint8_t number = 1; number <= 100; ++number)
+    test.place(shared(content_request(number, 2, 1)));
+  Hello stopping = hello(1);
+  stopping.role = Role::kStopping;
+  test.send(1, stopping);
+  test.run(1s);
+  CHECK(test.checks == 64);
 }
 
 TEST_CASE("a copy goes to a host that keeps its disk reserve, or else to one where it fits") {
