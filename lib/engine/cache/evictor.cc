@@ -529,7 +529,7 @@ Status Evictor::admit(bool is_blob) {
   if (has_space()) return {};
   return limit_error("the agent has reached its limit of ", most,
                      is_blob ? " image blobs" : " contents",
-                     ", all pinned or in use; unpin or remove some")
+                     ", all pinned or in use; unpin or remove some, or withdraw replicas")
       .on(Side::kStore);
 }
 

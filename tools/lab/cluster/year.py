@@ -5,6 +5,7 @@
   releases   CI publishes 3,000 releases in which one file changes, and a host follows them
   syncs      both hosts sync a prefix 365 times, in which one object is replaced, one added and one deleted
 
+All processes share one loopback, where the tracker's rate limits do not pause a follower of three releases a second.
 A figure is that of the busier agent, of the follower, or of the tracker. An operation's time is a median, of one at a time.
 Only the first agent restarts, which ends when it responds. The other processes run all year.
 
@@ -23,13 +24,14 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.kit.saved_images import docker_files, layer, tar
 from tools.lab.cluster import network
 from tools.lab.cluster.comparison import Figures
-from tools.lab.cluster.s3 import BUILD, cpu_s, start_agents
+from tools.lab.cluster.s3 import BUILD, cpu_s
 from tools.lab.cluster.s3_testbed import BUCKET, MIB, SERVER, TRACKER, Load, S3Testbed, find_tools, read_tree
 from tools.lab.cluster.testbed import Command, Failed, executable, positive, run_lab
 
 FOLLOWER = "follower"
+TRACKER_ADDRESS, FIRST_PORT = "127.0.0.1:7000", 7001
 FILES, FILE_BYTES, COMMON_LAYERS, TIMED_OPERATIONS = 100, 20_000, 20, 9
-AGENT_FLAGS = ("--min-free=0", "--replica-space=100GiB", "--images=127.0.0.1:7949", "--registry=p2p.invalid")
+AGENT_FLAGS = ("--min-free=0", "--replica-space=100GiB", "--images=127.0.0.1:0", "--registry=p2p.invalid")
 OPERATION, IDLE_CPU = "one more operation, s", "agent idle, % of a core"
 MAX_SLOWDOWN, MAX_IDLE_PERCENT = 1.5, 1
 
@@ -41,10 +43,27 @@ class Work:
 
     def __init__(self, bed: S3Testbed, binary: str) -> None:
         self.bed, self.binary = bed, binary
-        self.flags = start_agents(bed, binary)
+        key = bed.work / "cluster.key"
+        self.run(TRACKER, "keygen", "-o", key)
+        self.start(TRACKER, TRACKER, "tracker", "--listen", TRACKER_ADDRESS, "--cluster-key", key)
+        bed.wait_until(TRACKER, lambda: TRACKER_ADDRESS in bed.log_of(TRACKER))
+        for host in bed.hosts:
+            self.start_agent(host)
+
+    def variables(self, host: str) -> dict[str, str]:
+        return {"P2P_AGENT": f"{self.bed.work}/{host}.sock", "XDG_STATE_HOME": f"{self.bed.folder}/state-{host}"}
+
+    def start(self, name: str, host: str, *words: object) -> None:
+        self.bed.start(name, SERVER, self.binary, *words, variables=self.variables(host))
 
     def run(self, host: str, *words: object) -> str:
-        return self.bed.output_of(Command(host, [self.binary, *words, *self.flags[host]]))
+        return self.bed.output_of(Command(SERVER, [self.binary, *words], self.variables(host)))
+
+    def start_agent(self, host: str) -> None:
+        bed, variables = self.bed, self.variables(host)
+        self.start(host, host, "agent", "--store", bed.store_on(host), "--socket", variables["P2P_AGENT"], "--tracker", TRACKER_ADDRESS,
+                   "--listen", f"127.0.0.1:{FIRST_PORT + bed.hosts.index(host)}", "--cluster-key", bed.work / "cluster.key", *bed.load.flags)
+        bed.wait_until(host, lambda: bed.run_on(SERVER, self.binary, "status", variables=variables).returncode == 0, timeout_s=300)
 
     def prepare(self, number: int) -> None:
         raise NotImplementedError
@@ -87,8 +106,8 @@ class Releases(Work):
     def __init__(self, bed: S3Testbed, binary: str) -> None:
         super().__init__(bed, binary)
         self.key, self.current = bed.work / "publisher.key", bed.work / "app/current"
-        bed.output_of(Command(SERVER, [binary, "keygen", "--publisher", "-o", self.key]))
-        bed.start(FOLLOWER, bed.hosts[1], binary, "follow", self.publish(), "--into", self.current.parent, *self.flags[bed.hosts[1]])
+        self.run(bed.hosts[0], "keygen", "--publisher", "-o", self.key)
+        self.start(FOLLOWER, bed.hosts[1], "follow", self.publish(), "--into", self.current.parent)
 
     def publish(self) -> str:
         return self.run(self.bed.hosts[0], "publish", "app", self.bed.sources, "--key", self.key).split()[0]
@@ -128,14 +147,18 @@ class Syncs(Work):
 ROWS: dict[str, type[Work]] = {"builds": Builds, "releases": Releases, "syncs": Syncs}
 
 
+def loopback_bytes(pid: int) -> int:
+    return int(pathlib.Path(f"/proc/{pid}/net/dev").read_text().partition(" lo:")[2].split()[0])
+
+
 def idle_figures(bed: S3Testbed, seconds: float) -> Figures:
     kinds = {"agent": bed.hosts, **{name: [name] for name in (TRACKER, FOLLOWER) if name in bed.processes}}
     pids = {name: process.pid for name, process in bed.processes.items()}
     time.sleep(seconds / 4)
-    cpu, traffic = {name: cpu_s(pid) for name, pid in pids.items()}, bed.network.counters()
+    cpu, traffic = {name: cpu_s(pid) for name, pid in pids.items()}, loopback_bytes(pids[TRACKER])
     time.sleep(seconds)
 
-    figures = {"host idle, kB/s": max(sum(bed.network.counters()[host]) - sum(traffic[host]) for host in bed.hosts) / seconds / 1000}
+    figures = {"all traffic idle, kB/s": (loopback_bytes(pids[TRACKER]) - traffic) / seconds / 1000}
     for kind, names in kinds.items():
         figures[f"{kind} idle, % of a core"] = max(cpu_s(pids[name]) - cpu[name] for name in names) / seconds * 100
         figures[f"{kind} memory, MiB"] = max(bed.memory_mib(name, "RssAnon") for name in names)
@@ -146,13 +169,11 @@ def idle_figures(bed: S3Testbed, seconds: float) -> Figures:
 
 
 def restart_s(work: Work, host: str) -> float:
-    bed, process = work.bed, work.bed.processes[host]
-    assert isinstance(process.args, list)
+    process = work.bed.processes[host]
     began = time.monotonic()
     process.terminate()
     process.wait()
-    bed.start(host, host, *process.args)
-    bed.wait_until(host, lambda: bed.run_on(host, work.binary, "status", *work.flags[host]).returncode == 0, timeout_s=300)
+    work.start_agent(host)
     return time.monotonic() - began
 
 
