@@ -96,10 +96,10 @@ Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
                : unless_foreign(system_error("set the mode of", shown_ / folder.path, errno),
                                 status, folder.metadata->mode, job_);
   if ((surplus & S_IXOTH) == 0) return {};
-  return exists_error(
-      "the content is private, but ", shown_.string(),
-      " is accessible to all users and owned by another user; fetch into a subfolder with -o ",
-      shown_.string(), "/");
+  return exists_error("the content is private, but ", shown_.string(),
+                      " is accessible to all users and owned by another user; have its owner run "
+                      "chmod o= on it, or use a subfolder, as with fetch -o ",
+                      shown_.string(), "/");
 }
 
 Status TargetFolders::prepare(bool replaces) {

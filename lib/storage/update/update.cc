@@ -226,10 +226,18 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
   for (std::size_t i = 0; i < entries.size(); ++i) {
     const Change change = plan.change_of(i);
     if (change == Change::kNone) continue;
+    Status done;
     if (change != Change::kMetadata)
-      P2P_TRY(mover.move(i));
+      done = mover.move(i);
     else if (plan.first_name(i) == i)
-      P2P_TRY(change_in_place(plan, target, i, job));
+      done = change_in_place(plan, target, i, job);
+    if (!done && done.error().cause == Cause::kPermissionDenied)
+      return done.error().reworded(
+          done.error().message,
+          "; the copy may be partly updated, so have its owner change the permissions, or leave "
+          "the path out with --except, and run this again");
+    P2P_TRY(done);
+
     const bool is_in_inode = change == Change::kMetadata && entries[i].is_file();
     changed.add(is_in_inode ? plan.path_of(i) : folder_part(plan.path_of(i)));
   }

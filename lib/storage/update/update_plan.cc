@@ -585,8 +585,12 @@ void UpdatePlan::settle_links() {
     const nlink_t names = inode == shared.end() ? 1 : inode->second.names;
     // Only its owner can change a file's mode, but a colleague may replace the file.
     const bool may_replace = is_best_effort && !is_unknown && placement_.deletes;
-    const bool replaces = may_replace && is_left_to_its_owner("", found.status) &&
-                          !is_tolerable_mode(found.status.st_mode, metadata_of(i).mode);
+    const mode_t mode = found.status.st_mode;
+    const bool cannot_run = manifest_->entries[i].kind == Entry::Kind::kExecutable &&
+                            (mode & (S_IXUSR | S_IWGRP)) == S_IWGRP && !file_system_.is_unknown();
+    const bool replaces =
+        is_left_to_its_owner("", found.status) &&
+        (cannot_run || (may_replace && !is_tolerable_mode(mode, metadata_of(i).mode)));
     found.change = found.status.st_nlink > names || replaces ? Change::kReplace : Change::kMetadata;
   }
 }

@@ -95,6 +95,19 @@ class Updates(Colleagues):
         self.cp(self.bob, "--update")
         self.assertEqual(((self.copy / "raw/scan").read_text(), self.copy.stat().st_mode & 0o7777), ("new\n", 0o2770))
 
+    def test_a_colleagues_file_becomes_executable(self):
+        for name, flags in (("labels", ()), ("raw/scan", ("--archive",))):
+            self.cp(self.ann, "--overwrite")
+            (self.source / name).chmod(0o775)
+            _, link = self._serve(("seed", self.source, *flags), None)
+            self.bob.run("fetch", link, "-o", self.copy, "--update")
+            self.assertEqual((self.copy / name).stat().st_mode & 0o777, 0o775)
+
+    def test_an_unwritable_folder_can_be_left_out(self):
+        self.shell("chmod g-w set/raw out/set/raw")
+        self.assertRegex(self.cp(self.bob, "--update", code=FAILED), "raw/scan.*partly updated.*--except")
+        self.cp(self.bob, "--update", "--except", "raw")
+
     def test_a_fetch_leaves_the_times_of_a_colleagues_files(self):
         _, link = self._serve(("seed", self.source, "--archive"), None)
         fetch = self.bob.start("fetch", link, "-o", self.copy, "--update")
