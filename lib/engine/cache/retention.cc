@@ -43,6 +43,13 @@ std::set<ContentId> superseded_in(std::vector<Kept> kept, const SharedBytes& sha
     if (const Kept& earlier = versions[pair.first];
         earlier.series == versions[pair.second].series && bytes > earlier.whole_bytes / 2)
       superseded.insert(earlier.content);
+
+  // A version that is served from a user's copy has only its list in the store, and no bytes to
+  // lose.
+  for (std::size_t i = 1; i < versions.size(); ++i)
+    if (const Kept& earlier = versions[i - 1];
+        earlier.is_blob && earlier.whole_bytes == 0 && earlier.series == versions[i].series)
+      superseded.insert(earlier.content);
   return superseded;
 }
 
