@@ -496,7 +496,8 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
                "no space in the store for ", what, format_bytes(fixed), " of the ",
                format_bytes(allowed), " limit is pinned or in use (including replicas)",
                shared > 0 ? ", besides the " + format_bytes(shared) + " that it shares" : "",
-               ". Unpin or remove contents, or raise the agent's --max-size")
+               ". Unpin or remove contents, retry when peers have finished reading, or raise the "
+               "agent's --max-size")
         .on(Side::kStore);
   const std::string free = format_bytes(free_bytes().value_or(0));
   if (reclaim_)
