@@ -704,7 +704,9 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
     fail(Problem::of(why), why);
     return next == Recovery::kLook ? look() : void();
   }
-  const bool is_added = !entry_.is_complete() && !entry_.is_repairing;
+  // A download into a user's copy is complete before it is sealed.
+  const bool is_new_target = download_ && entry_.record.target() != nullptr;
+  const bool is_added = (!entry_.is_complete() || is_new_target) && !entry_.is_repairing;
   edit_.seal(
       std::exchange(inherited_verification_, {}).value_or(context_.store_time().value_or(0)));
   tell_siblings(context_, entry_.record);
