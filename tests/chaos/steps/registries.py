@@ -99,5 +99,6 @@ def pin_image(world, host, command, event):
     host.succeed(command, f"r.test/{second}")
     rows = [json.loads(line) for line in host.succeed("list", "--json").out.splitlines()]
     kept = [row for row in rows if row["state"] == "complete" and f"r.test/{first}:" in str(row["owners"])]
-    check(len(kept) == 3, KEPT, "a pinned image loses a blob with another image", kept)
+    # The config has a second entry if a private image has brought it too. The three blobs differ in size.
+    check(len({row["bytes"] for row in kept}) == 3, KEPT, "a pinned image loses a blob with another image", kept)
     host.succeed("unpin", f"r.test/{first}")
