@@ -56,7 +56,7 @@ Cause parse_cause(std::string_view name);
 // A libuv status is a negated errno.
 Cause cause_of_errno(int number);
 
-// Where a request has failed, which decides whether another route can succeed.
+// The side on which a request has failed. It decides whether another route can succeed.
 enum class Side {
   kUnknown,  // also of every error from an agent of 0.6.0 or earlier
   kSource,   // the peers, the origin, or the content itself

@@ -29,7 +29,7 @@ void HeardTables::add(ObjectTable table, const Endpoint& sender, Time now) {
   if (table.offsets.empty()) return;
   const ContentId blob = table.content();
 
-  // Of the hosts of one blob, some may have finished it, or have had more space in their notes.
+  // Some hosts of a blob may have finished it, or have had more space in their notes.
   if (const auto known = tables_.find(blob); known != tables_.end()) {
     const ObjectTable& earlier = *known->second.table;
     if (earlier.edition == table.edition && earlier.started <= table.started &&

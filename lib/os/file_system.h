@@ -14,7 +14,7 @@ struct FileSystem {
     kUnknown,  // such as sshfs, which may also keep no ctime, and invent inode numbers
   };
 
-  // Of an unknown type if statfs(2) fails.
+  // The type is unknown if statfs(2) fails.
   static FileSystem at(const std::filesystem::path& path);
   static FileSystem of(int fd);
 

@@ -457,7 +457,7 @@ void Requester::follow(const Answer& answer, Time now) {
   progress_ = tally;
   if (!stamp_of(*tally.request)) stamp_.reset();  // `replicate` has changed it meanwhile
   if (update_lease(tally, answer.overview, now)) return;
-  // Of concurrent imports, the longest expiry counts.
+  // If imports run concurrently, the latest expiry wins.
   if (change_.is_import && !leased_at_ && expires_earlier(*tally.request, *submitted_)) {
     Request next = *tally.request;
     ++next.version;

@@ -36,7 +36,7 @@ enum class Bypass {
   kAlways,    // also if it cannot get at the source
 };
 
-// What survives the loss of the engine. A download that has skipped the store always does.
+// The work that survives the loss of the engine. A download that has skipped the store always does.
 enum class Reconnect {
   kNothing,
   kDownload,

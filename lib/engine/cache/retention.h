@@ -62,8 +62,9 @@ std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
                                                  const SpaceNeed& need);
 
 // Versions of a folder share their files, so only their overhead bounds their number. A version is
-// superseded if another of its series was used later, and has most of its bytes. Returns the
-// superseded versions to evict in order to free `bytes`, or as much of it as possible.
+// superseded if another of its series was used later, and has most of its bytes. A blob without
+// stored bytes needs only the later use. Returns the superseded versions to evict in order to free
+// `bytes`, or as much of it as possible.
 std::vector<ContentId> to_limit_overhead(const std::vector<Kept>& kept, const SharedBytes& shared,
                                          std::uint64_t bytes);
 // Adds their overhead to what the superseded versions free on the disk.

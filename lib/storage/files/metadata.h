@@ -55,8 +55,8 @@ Status restore_symlink_metadata(int folder, const std::string& name, const Metad
                                 const RestoreJob& job, const std::filesystem::path& shown);
 // Whether the permissions differ in no more than the write bits of owner and group.
 bool is_tolerable_mode(mode_t found, mode_t wanted);
-// Only an owner can set times and modes. A best-effort policy only notes such a failure in `job`,
-// if the mode of `found` is tolerable.
+// Only an owner can set times and modes. A best-effort policy or an unprivileged restore only
+// notes such a failure in `job`, if the mode of `found` is tolerable.
 Status unless_foreign(Status restored, const struct stat& found, mode_t mode, RestoreJob& job);
 
 // The setgid group and the default ACL that a folder gives to new files.
