@@ -10,9 +10,11 @@ from tests.chaos.host import HOSTS
 from tests.chaos.plan import YES_NO, step
 from tests.chaos.processes import Daemon
 from tests.chaos.steps.fetch import check_target
+from tests.chaos.steps.idle_lists import FILES
 from tests.chaos.steps.only_copies import small_disk
 from tests.chaos.steps.prefixes import Bucket, can_fetch
-from tests.chaos.verdict import DEADLINE, LIVENESS, SILENT, check, eventually, require
+from tests.chaos.steps.store import entries
+from tests.chaos.verdict import DEADLINE, DESTROYS, LIVENESS, SILENT, check, eventually, require
 from tests.kit.harness import OK
 
 
@@ -72,6 +74,30 @@ def restart_agent_of_small_store(world, ending, part):
     check(process.code == OK, LIVENESS, "an agent's restart fails a fetch that has skipped the store", process)
     tree = {name: data for name, data in bucket.tree().items() if part == "no" or name.endswith(".bin")}
     check_target(host, process, target, [tree], "a small store")
+    remove(target)
+
+
+@step(0.4, pinned=("0", "1"), ending=("SIGKILL", "SIGTERM"))
+def pile_up_versions(world, pinned, ending):
+    """The bytes of all versions fit into the store, but their blocks do not. The agent restarts while it may be evicting."""
+    require(not world.outsider.released and world.model.keys_settled())
+    host = world.new_host()
+    target, sizes = host.disk / "got", {"main.bin": 2 * CHUNK} | {f"small/{number}": 10 for number in range(FILES)}
+    with own_agent(host, "--max-size", 4 * CHUNK) as agent, contextlib.closing(Bucket(world, sizes)) as bucket:
+        for night in "0123":
+            bucket.put(f"night-{night}", 10)
+            process = bucket.fetch(host, "agent", target, "--update", *["--pin"] * (night == pinned))
+            check(process.code == OK, LIVENESS, "earlier versions make a store refuse the next", process)
+            check_target(host, process, target, [bucket.tree()], "a store with many versions")
+            if night == "2":
+                agent.stop(signal.Signals[ending])
+                agent.start()
+
+        check(eventually(lambda: len(entries(host)) <= 2), LIVENESS, "superseded versions stay in a full store", agent.process)
+        kept = entries(host)
+        check(sorted(entry["pinned"] for entry in kept.values()) == [False, True], DESTROYS, "the pinned or the last version was evicted", kept)
+        for content in kept:
+            host.succeed("verify", content)
     remove(target)
 
 
