@@ -66,28 +66,19 @@ Result<Walked> walk_live(const std::filesystem::path& path, const WalkOptions& o
 // The extensions of files that are being saved under a temporary name, where the content has no
 // file of that kind. If patterns leave such a file out, the hosts hold its only whole predecessor.
 std::set<std::string> extensions_being_saved(const Walked& walked) {
-  std::vector<std::string_view> folders = parent_folders(walked.manifest, true);
-  std::set<std::string> offered, saved;
-  for (const Entry& entry : walked.manifest.entries) {
-    if (entry.kind == Entry::Kind::kEmptyFolder) folders.push_back(entry.path);
-    if (entry.is_file()) offered.insert(saved_extension(entry.path));
-  }
-
   const std::time_t idle_before =
       std::time(nullptr) - std::chrono::seconds(kIdleWriterTime).count();
-  for (const std::string_view path : folders) {
-    // The walk has reported a folder that matters and cannot be listed.
-    const Fd folder = open_folder(walked.root / path);
-    if (!folder) continue;
-    for (const Listed& each : list_folder(folder, {}).value_or({})) {
-      const std::string extension = saved_extension(each.name);
-      if (each.name.ends_with(extension) || offered.contains(extension)) continue;
-      struct stat status {};
-      if (fstatat(folder.get(), each.name.c_str(), &status, 0) == 0 &&
-          status.st_mtime > idle_before)
-        saved.insert(extension);
-    }
+  std::set<std::string> saved;
+  for (const std::string& path : walked.temporary) {
+    // A file that has just got its final name is not in the content either.
+    struct stat status {};
+    if (lstat((walked.root / path).c_str(), &status) != 0 || status.st_mtime > idle_before)
+      saved.insert(saved_extension(path));
   }
+
+  saved.erase("");
+  for (const Entry& entry : walked.manifest.entries)
+    if (!saved.empty() && entry.is_file()) saved.erase(saved_extension(entry.path));
   return saved;
 }
 

@@ -40,10 +40,13 @@ bool begins_like_text(std::string_view head) {
   return head.find('\0') == head.npos && head.find_first_of("\r\n") != head.npos;
 }
 
+bool has_temporary_name(std::string_view path) {
+  return path.ends_with(".tmp") || path.ends_with(".part");
+}
+
 std::string saved_extension(std::string_view path) {
   const std::filesystem::path file(path);
-  const bool is_temporary = file.extension() == ".tmp" || file.extension() == ".part";
-  return (is_temporary ? file.stem() : file).extension();
+  return (has_temporary_name(path) ? file.stem() : file).extension();
 }
 
 }  // namespace p2p

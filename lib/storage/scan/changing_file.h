@@ -41,6 +41,7 @@ struct VersionTrust {
 VersionTrust judge_changing_file(const ChangingFile& file);
 
 bool begins_like_text(std::string_view head);
+bool has_temporary_name(std::string_view path);
 // The extension that a file will have once it is saved: ".pt" for "a.pt.tmp". It may be empty.
 std::string saved_extension(std::string_view path);
 

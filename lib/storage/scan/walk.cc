@@ -32,6 +32,7 @@
 #include "storage/files/metadata.h"
 #include "storage/files/placeholders.h"
 #include "storage/records/hash_record.h"
+#include "storage/scan/changing_file.h"
 
 namespace p2p {
 namespace {
@@ -277,6 +278,7 @@ class Walk {
     walked.notes = report_.notes();
     walked.vanished = std::move(vanished_);
     walked.skipped = std::move(skipped_);
+    walked.temporary = std::move(temporary_);
     walked.devices = std::move(devices_);
     return {};
   }
@@ -373,6 +375,7 @@ class Walk {
     children.reserve(names.size());
     for (const Listed& each : names) {
       std::string below = prefix + each.name;
+      if (has_temporary_name(each.name)) temporary_.push_back(below);
       if (is_skipped(folder, each, below)) continue;
       const bool is_unselected = !selection_.selects(below, false) && !is_folder(folder, each);
       children.push_back({.name = each.name,
@@ -583,7 +586,7 @@ class Walk {
   PartFilter selection_;
   WalkReport report_;
   std::vector<Entry> entries_;
-  std::vector<std::string> vanished_, skipped_;
+  std::vector<std::string> vanished_, skipped_, temporary_;
   std::vector<FileId> ancestors_;
   std::map<dev_t, fs::path> devices_;
   std::vector<FileStamp> stamps_;  // by entry

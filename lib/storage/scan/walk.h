@@ -45,6 +45,8 @@ struct Walked {
   std::vector<FileStamp> stamps = {};     // one for each file
   std::int64_t began_ns = 0;              // file_clock_ns() before the first of them
   std::vector<std::string> skipped = {};  // the error for each
+  // Paths that have a temporary name, also those that patterns leave out.
+  std::vector<std::string> temporary = {};
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,
