@@ -51,6 +51,14 @@ bool leads_to_itself(const fs::path& link, const fs::path& target) {
          fs::equivalent(end.parent_path(), link.parent_path(), ignored);
 }
 
+bool can_replace_colleagues_file(const fs::path& file) {
+  const fs::path folder = file.parent_path() / ".";
+  struct stat status {};
+  return stat(folder.c_str(), &status) == 0 &&
+         (status.st_uid == geteuid() ||
+          ((status.st_mode & S_ISVTX) == 0 && euidaccess(folder.c_str(), W_OK) == 0));
+}
+
 Error differs(const fs::path& path) {
   return exists_error(path.string() + " already exists, and differs; pass --update to replace it");
 }
@@ -587,7 +595,8 @@ void UpdatePlan::settle_links() {
     const bool may_replace = is_best_effort && !is_unknown && placement_.deletes;
     const mode_t mode = found.status.st_mode;
     const bool cannot_run = manifest_->entries[i].kind == Entry::Kind::kExecutable &&
-                            (mode & (S_IXUSR | S_IWGRP)) == S_IWGRP && !file_system_.is_unknown();
+                            (mode & (S_IXUSR | S_IWGRP)) == S_IWGRP && !file_system_.is_unknown() &&
+                            can_replace_colleagues_file(shown_root_ / path_of(i));
     const bool replaces =
         is_left_to_its_owner("", found.status) &&
         (cannot_run || (may_replace && !is_tolerable_mode(mode, metadata_of(i).mode)));

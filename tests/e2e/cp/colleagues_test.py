@@ -103,6 +103,15 @@ class Updates(Colleagues):
             self.bob.run("fetch", link, "-o", self.copy, "--update")
             self.assertEqual((self.copy / name).stat().st_mode & 0o777, 0o775)
 
+    def test_a_colleagues_file_that_cannot_be_replaced_keeps_its_mode(self):
+        self.cp(self.ann, "--update")
+        (self.source / "raw/scan").chmod(0o775)
+        _, link = self._serve(("seed", self.source), None)
+        for mode in (0o2750, 0o3770):
+            (self.copy / "raw").chmod(mode)
+            self.bob.run("fetch", link, "-o", self.copy, "--update")
+            self.assertFalse((self.copy / "raw/scan").stat().st_mode & 0o111)
+
     def test_an_unwritable_folder_can_be_left_out(self):
         self.shell("chmod g-w set/raw out/set/raw")
         self.assertRegex(self.cp(self.bob, "--update", code=FAILED), "raw/scan.*partly updated.*--except")
