@@ -1,5 +1,6 @@
 #include "replica/import_stamp.h"
 
+#include <algorithm>
 #include <charconv>
 
 #include "absl/strings/str_cat.h"
@@ -7,8 +8,10 @@
 namespace p2p::replica {
 namespace {
 
+constexpr char kEndedMark[] = " [until ", kExpectedMark[] = " [expected ";
+
 std::string stamp_text(const ImportStamp& stamp, std::uint64_t version) {
-  return absl::StrCat(stamp.kind == ImportStamp::Kind::kEnded ? " [until " : " [expected ",
+  return absl::StrCat(stamp.kind == ImportStamp::Kind::kEnded ? kEndedMark : kExpectedMark,
                       stamp.unix_ms, " v", version, "]");
 }
 
@@ -33,6 +36,8 @@ void set_stamp(Request& request, const ImportStamp& stamp) {
       std::string(without_stamp(request.owner).substr(0, kMaxOwnerBytes - text.size())) + text;
 }
 
-std::string_view without_stamp(std::string_view owner) { return owner.substr(0, owner.find(" [")); }
+std::string_view without_stamp(std::string_view owner) {
+  return owner.substr(0, std::min(owner.find(kEndedMark), owner.find(kExpectedMark)));
+}
 
 }  // namespace p2p::replica

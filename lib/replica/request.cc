@@ -9,6 +9,7 @@
 #include "base/limits.h"
 #include "content/link.h"
 #include "crypto/digest.h"
+#include "replica/import_stamp.h"
 
 namespace p2p::replica {
 namespace {
@@ -87,7 +88,7 @@ std::optional<ContentId> Request::content() const {
 }
 
 std::string Request::owner_text() const {
-  if (!owner.empty()) return owner;
+  if (!owner.empty()) return std::string(without_stamp(owner));
   return content() && id != request_id(*content()) ? "a name" : "operator";
 }
 

@@ -3,7 +3,6 @@
 #include <array>
 
 #include "absl/strings/str_cat.h"
-#include "replica/import_stamp.h"
 #include "replica/imports.h"
 
 namespace p2p::replica {
@@ -29,7 +28,6 @@ const char* copy_state_name(const Location& location) {
 agent::RequestRow row_of(const Tally& tally) {
   const Request& request = *tally.request;
   const auto digest = imported_digest(request);
-  const std::string owner = request.owner_text();
   return {.id = request.id.hex(),
           .name = request.name,
           .zone = request.zone,
@@ -42,7 +40,7 @@ agent::RequestRow row_of(const Tally& tally) {
           .complete = tally.complete,
           .fetching = tally.fetching,
           .down = tally.down,
-          .owner = digest ? std::string(without_stamp(owner)) : owner,
+          .owner = request.owner_text(),
           .content = request.content() ? request.content()->hex() : "",
           .digest = digest ? "sha256:" + digest->hex() : "",
           .imported = digest ? request.resolved : 0};

@@ -109,6 +109,13 @@ class Keep(Builds):
         self.assertRegex(job.error_text(), f"(?s)withdrew {deleted}.*withdrew {production}.*spares 1 digest")
         self.assertEqual(self.digests(), {*others, changed, builds[2]})
 
+    def test_the_store_lists_owners_without_their_stamps(self):
+        self.start_tracker()
+        holder = self.mirror()
+        self.build("1"), self.build("1")
+        owners = {owner for row in holder.run("list", "--json").json_lines() for owner in row["owners"]}
+        self.assertEqual({owner for owner in owners if "tag" in owner}, {"replica for tag 1"})
+
     def test_concurrent_imports_keep_each_others_images(self):
         self.start_tracker()
         self.mirror()
