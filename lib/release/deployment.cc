@@ -1,6 +1,7 @@
 #include "release/deployment.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <iterator>
 
 #include "absl/strings/str_cat.h"
@@ -12,7 +13,6 @@
 #include "net/log.h"
 #include "os/remove_tree.h"
 #include "os/state_file.h"
-#include "release/release_check.h"
 #include "storage/download/part_record.h"
 
 namespace p2p::release {
@@ -76,6 +76,16 @@ bool has_pin(const engine::ListedContent& content, const std::string& owner) {
 bool is_in_store(const std::vector<engine::ListedContent>& contents, const ContentId& id) {
   const auto listed = std::ranges::find(contents, id.hex(), &engine::ListedContent::id);
   return listed != contents.end() && listed->source.empty();
+}
+
+// The command after the switch runs again, and may need the published files, as `mv` or `sed -i`
+// does. But a new copy would lack what `before` has made, and shared paths always differ.
+std::optional<std::filesystem::path> change_to_undo(const ReleaseChanges& changes,
+                                                    const DeployOptions& options) {
+  if (!options.before.empty()) return std::nullopt;
+  if (options.restores && changes.rewritten) return changes.rewritten;
+  if (!options.shared.empty()) return std::nullopt;
+  return options.restores && changes.edited_by_hook ? changes.edited_by_hook : changes.removed;
 }
 
 void warn_not_removed(const ContentId& id, const Error& why) {
@@ -225,23 +235,30 @@ Status Deployment::verify(std::function<Status(const Status&)> then) {
                lifetime_.guard([this, then = std::move(then)](const auto& checked) {
                  if (!checked && checked.error().cause == Cause::kOutOfResources)
                    return finish(checked.error());
-                 if (!checked || !*checked)
-                   return fail_unless(then(checked ? Status() : checked.error()));
-                 const std::string change =
-                     "was modified after its installation, at or after " + (*checked)->string();
-                 // A new copy would lack what `before` has made.
-                 is_only_rewritten_ = options_.restores && options_.before.empty();
-                 if (is_only_rewritten_) return fail_unless(then(corrupt_error("it " + change)));
-                 net::log_warn("release ", id_.short_hex(), " ", change, "; the changes are kept");
-                 fail_unless(then({}));
+                 fail_unless(then(checked ? judge(*checked) : checked.error()));
                }));
+  return {};
+}
+
+// An error asks for a new copy.
+Status Deployment::judge(const ReleaseChanges& changes) {
+  constexpr char kModified[] = " was modified after its installation, at or after ";
+  const bool may_fetch = goal_ == Goal::kInstall && folder_.current() != id_;
+  if (const auto path = may_fetch ? change_to_undo(changes, options_) : std::nullopt) {
+    is_only_rewritten_ = true;
+    return corrupt_error("release ", id_.short_hex(), kModified, path->string());
+  }
+
+  if (changes.rewritten)
+    net::log_warn("release ", id_.short_hex(), kModified, changes.rewritten->string(),
+                  "; the changes are kept");
   return {};
 }
 
 Status Deployment::repair(const Link& link, const Error& damage) {
   P2P_ASSIGN(damaged_, folder_.set_aside(id_));
-  net::log_warn("release ", id_.short_hex(), " is corrupt: ", damage.message,
-                ". Fetching it again; its old files are in ", damaged_.string());
+  net::log_warn(is_only_rewritten_ ? "" : "release " + id_.short_hex() + " is corrupt: ",
+                damage.message, ". Fetching it again; its old files are in ", damaged_.string());
   return fetch(link);
 }
 
@@ -484,10 +501,14 @@ Status Deployment::run_command() {
 Status Deployment::run_hook(const std::string& script, std::string failure,
                             std::function<Status()> then) {
   CommandOptions how = options_.command_options;
-  // A follower has set these from its memory, together with the releases' numbers.
-  how.child.environment.try_emplace("P2P_RELEASE_PATH", folder_.path_of(id_));
-  how.child.environment.try_emplace("P2P_PREVIOUS_RELEASE_PATH",
-                                    replaced_ ? folder_.path_of(*replaced_) : "");
+  // A follower has set these from its memory, together with the releases' numbers. A script for
+  // version 0.6.0, which had no `before`, may pass its own.
+  const auto set = [&](const char* name, const std::string& path) {
+    if (!options_.before.empty() || std::getenv(name) == nullptr)
+      how.child.environment.try_emplace(name, path);
+  };
+  set("P2P_RELEASE_PATH", folder_.path_of(id_));
+  set("P2P_PREVIOUS_RELEASE_PATH", replaced_ ? folder_.path_of(*replaced_) : "");
 
   const auto on_end = [this, failure = std::move(failure),
                        then = std::move(then)](const CommandResult& result) -> Status {

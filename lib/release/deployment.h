@@ -20,6 +20,7 @@
 #include "net/lifetime.h"
 #include "os/child_process.h"
 #include "release/backend.h"
+#include "release/release_check.h"
 #include "release/releases_folder.h"
 #include "release/shared_paths.h"
 #include "release/shell_command.h"
@@ -101,6 +102,7 @@ class Deployment {
   Status begin_install(const Link& link);
   Status begin_roll_back(const ContentId& bad);
   Status verify(std::function<Status(const Status& intact)> then);
+  Status judge(const ReleaseChanges& changes);
   Status repair(const Link& link, const Error& damage);
   Status fetch(const Link& link);
   engine::Routes routes_for(const client::Job& job);

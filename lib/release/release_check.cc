@@ -73,6 +73,7 @@ struct ReleaseFile {
   std::size_t entry;
   std::pair<ChunkIndex, ChunkIndex> chunks;
   FileChange change;
+  bool is_present;
 
   void mark_chunks(Bitfield& set) const {
     for (ChunkIndex chunk = chunks.first; chunk < chunks.second; ++chunk) set.set(chunk);
@@ -121,7 +122,8 @@ Result<InstalledFiles> compare_files(const fs::path& root,
     const p2p::Entry& entry = manifest->entries[i];
     if (!entry.is_file()) continue;
     found.files.push_back({i, layout.chunks_touching(offset, offset + entry.size_bytes),
-                           change_of(found.files.size(), entry.path)});
+                           change_of(found.files.size(), entry.path),
+                           now[found.files.size()] != FileStamp()});
     offset += entry.size_bytes;
   }
   return found;
@@ -144,6 +146,26 @@ Bitfield closed_chunks(const InstalledFiles& installed) {
   for (const ReleaseFile& file : installed.files)
     if ((manifest.archive->entries[file.entry].mode & S_IRUSR) == 0) file.mark_chunks(chunks);
   return chunks;
+}
+
+// A hook that has changed only a file's metadata, as by chown, has not edited it.
+Result<ReleaseChanges> accepted_changes(const fs::path& root, const InstalledFiles& installed) {
+  const Manifest& manifest = *installed.manifest;
+  ReleaseChanges changes;
+  Bitfield touched(manifest.layout().chunk_count());
+  for (const ReleaseFile& file : installed.files) {
+    const std::string& path = manifest.entries[file.entry].path;
+    if (file.change == FileChange::kNone || is_cached_bytecode(path)) continue;
+    if (!file.is_present && !changes.removed) changes.removed = root / path;
+    if (file.change == FileChange::kRecorded) file.mark_chunks(touched);
+  }
+  if (changes.removed) return changes;
+
+  touched -= closed_chunks(installed);
+  P2P_ASSIGN(const Bitfield intact, check_chunks(manifest, *installed.reader, touched, {}));
+  if (const ChunkIndex bad = touched.next_set_not_in(intact, 0); bad < intact.size())
+    changes.edited_by_hook = installed.reader->path_of(bad);
+  return changes;
 }
 
 Status save_hook_changes(const ReleasesFolder& folder, const ContentId& id) {
@@ -249,15 +271,14 @@ IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
   };
 }
 
-Result<std::optional<fs::path>> check_release(const ReleasesFolder& folder, const ContentId& id) {
-  std::optional<fs::path> rewritten;
+Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const ContentId& id) {
   const auto manifest = load_release_manifest(folder, id);
   if (!manifest && manifest.error().cause == Cause::kOutOfResources) return manifest.error();
   // Several users may deploy to one folder, and only one of them can read its records.
   if (!manifest || !*manifest) {
     net::log_warn("release ", id.short_hex(), " is not verified: ",
                   manifest ? "its manifest was not saved" : manifest.error().message);
-    return rewritten;
+    return ReleaseChanges();
   }
 
   const fs::path root = folder.path_of(id);
@@ -269,6 +290,7 @@ Result<std::optional<fs::path>> check_release(const ReleasesFolder& folder, cons
     if (file.change == FileChange::kMissing)
       return corrupt_error(
           system_error("find", root / expected.entries[file.entry].path, ENOENT).message);
+  P2P_ASSIGN(ReleaseChanges changes, accepted_changes(root, installed));
 
   Bitfield checked(expected.layout().chunk_count(), true);
   checked -= closed_chunks(installed);
@@ -283,11 +305,11 @@ Result<std::optional<fs::path>> check_release(const ReleasesFolder& folder, cons
     if (!record || !written.test(bad))  // only its stamp shows that a file was rewritten
       return corrupt_error("the data differs at or after " +
                            installed.reader->path_of(bad).string());
-    if (!rewritten) rewritten = installed.reader->path_of(bad);
+    if (!changes.rewritten) changes.rewritten = installed.reader->path_of(bad);
   }
 
   if (record && !*record && intact.all()) record_installation(folder, id, *manifest);
-  return rewritten;
+  return changes;
 }
 
 }  // namespace p2p::release

@@ -42,11 +42,16 @@ using IsPublished = std::function<bool(const std::filesystem::path&)>;
 IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
                             const std::filesystem::path& inner);
 
-// kCorrupt if a file is missing, or has changed without a write. It ignores added files, the
-// changes of hooks, Python's bytecode, and paths that have become symlinks. The result is the first
-// other file that was rewritten, if any. A release without a saved manifest is only logged, and an
-// intact one without saved stamps gets them.
-Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder& folder,
-                                                           const ContentId& id);
+// Where a usable release differs from the published one. Each is the first such file.
+struct ReleaseChanges {
+  std::optional<std::filesystem::path> rewritten;  // not by a hook
+  std::optional<std::filesystem::path> edited_by_hook;
+  std::optional<std::filesystem::path> removed;  // by a hook, or for a symlink
+};
+
+// kCorrupt if a file is missing otherwise, or has changed without a write. It ignores added files,
+// and Python's bytecode. A release without a saved manifest is only logged, and an intact one
+// without saved stamps gets them.
+Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const ContentId& id);
 
 }  // namespace p2p::release

@@ -57,6 +57,23 @@ class Hooks(Applications):
         self.assertNotIn("warning", self.deploy("rollback", 2) + self.deploy("release", 1))
         self.assertEqual(self.version(), 1)
 
+    def test_a_hook_finds_the_files_that_it_has_removed_before(self):
+        for number in (1, 2, 1):
+            self.deploy("release", number, "--then", 'cd "$P2P_RELEASE_PATH" && mv config/.env .')
+        self.assertEqual(self.version(), 1)
+
+    def test_without_a_peer_the_changed_copy_serves(self):
+        seeder, self.links[1] = self.seed(self.build(1))
+        self.two_releases("--then", self.CHANGES)
+        seeder.stop()
+        self.assertIn("using the modified copy", self.deploy("release", 1, "--then", self.CHANGES))
+        self.assertEqual(self.version(), 1)
+
+    def test_a_script_may_pass_its_own_release_path(self):
+        self.web.env["P2P_RELEASE_PATH"] = "own"
+        self.deploy("release", 1, "--then", 'test "$P2P_RELEASE_PATH" = own')
+        self.deploy("release", 2, "--before", "grep -qx 2 version")
+
     def test_damage_in_the_same_chunk_is_still_corruption(self):
         first = self.two_releases("--then", self.CHANGES)
         flip_bytes(first / "server", [0])
@@ -240,6 +257,23 @@ class Following(Applications):
         (self.current / BYTECODE).write_text("rewritten")
         self.serve_name(self.build(2))
         self.wait_log("release 1 of app is current", 2)
+        self.assertNotIn("Fetching it again", self.follower.error_text())
+
+    def roll_back_after(self, hook):
+        self.start_cluster()
+        self.web.start_agent(*self.tracker_flags)
+        self.name = self.serve_name(self.build(1))[1]
+        self.follower = self.web.follow(self.name, self.app, "--rollback-on-failure", "--then", f'cd "$P2P_RELEASE_PATH" && {hook} && grep -qx 1 version')
+        wait_release(self.follower, 1)
+        self.serve_name(self.build(2))
+        self.wait_log("release 1 of app is current", 2)
+
+    def test_a_rollback_gives_the_hook_the_published_files(self):
+        self.roll_back_after('sed -i "s/^1$/after $P2P_PREVIOUS_RELEASE_NUMBER/" config/.env')
+        wait_until(lambda: (self.current / "config/.env").read_text() == "after 2\n", "the hook has filled in its template")
+
+    def test_a_rollback_keeps_a_release_whose_hook_changes_only_metadata(self):
+        self.roll_back_after("touch server && chmod 600 config/.env")
         self.assertNotIn("Fetching it again", self.follower.error_text())
 
     def test_a_corrupt_release_stays_corrupt_on_a_retry(self):
