@@ -75,7 +75,8 @@ Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, s
                        ", to keep the earlier versions of a file that is still being written");
   if (problems.empty()) return results;
   return corrupt_error(Cause::kSourceChanged, absl::StrJoin(problems, "; "),
-                       "; run it again with --update, or exclude such files");
+                       spared > 0 ? "; run it again once that file is saved"
+                                  : "; run it again with --update, or exclude such files");
 }
 
 }  // namespace
