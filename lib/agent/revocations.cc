@@ -287,9 +287,10 @@ void Revocations::save(engine::OnDone done) {
   // If the corrupt file could not be set aside, it is the only sign that ids are missing.
   const auto outcome =
       std::make_shared<Status>(is_incomplete_ && !is_set_aside_ ? file_->problem() : Status());
+  const std::string text = encode_revoked(saved_);
   // The cache would log each failed attempt, so the outcome bypasses it.
   engine_.cache().change(
-      [write = file_->writer(encode_revoked(saved_)), is_whole = !is_incomplete_,
+      [write = file_->writer(Bytes(text.begin(), text.end())), is_whole = !is_incomplete_,
        outcome](const engine::Catalog& catalog) {
         if (*outcome) *outcome = write();
         if (std::error_code ignored; *outcome && is_whole)

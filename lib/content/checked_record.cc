@@ -28,16 +28,26 @@ Bytes wrap_record(const RecordKind& kind, ByteView subject, ByteView body) {
 
 Bytes wrap_record(const RecordKind& kind, ByteView subject, std::size_t body_bytes,
                   const std::function<void(MutableBytes)>& write_body) {
+  Bytes bytes = begin_record(kind, subject, body_bytes);
+  bytes.resize(kBodyAt + body_bytes);
+  write_body(MutableBytes(bytes).subspan(kBodyAt));
+  return end_record(std::move(bytes));
+}
+
+Bytes begin_record(const RecordKind& kind, ByteView subject, std::size_t body_bytes) {
   P2P_CHECK(subject.size() == kSubjectBytes);
-  Bytes bytes(kBodyAt + body_bytes + Digest::kSize);
+  Bytes bytes(kBodyAt);
   std::copy(kind.magic.begin(), kind.magic.end(), bytes.begin());
   put_u32(bytes.data() + kVersionAt, kind.version);
   std::copy(subject.begin(), subject.end(), bytes.begin() + kSubjectAt);
-  write_body(MutableBytes(bytes).subspan(kBodyAt, body_bytes));
-  const auto checksum_at = bytes.end() - Digest::kSize;
-  const Digest checksum = chunk_digest(ByteView(bytes.begin(), checksum_at));
-  std::copy(checksum.bytes.begin(), checksum.bytes.end(), checksum_at);
+  bytes.reserve(kBodyAt + body_bytes + Digest::kSize);
   return bytes;
+}
+
+Bytes end_record(Bytes record) {
+  const Digest checksum = chunk_digest(record);
+  record.insert(record.end(), checksum.bytes.begin(), checksum.bytes.end());
+  return record;
 }
 
 std::uint32_t record_version(ByteView bytes) {

@@ -26,6 +26,9 @@ Bytes wrap_record(const RecordKind& kind, ByteView subject, ByteView body);
 // The same without a second copy of a large body, which `write_body` writes in place.
 Bytes wrap_record(const RecordKind& kind, ByteView subject, std::size_t body_bytes,
                   const std::function<void(MutableBytes)>& write_body);
+// The same in two steps, between which the caller appends the body. Space for it is reserved.
+Bytes begin_record(const RecordKind& kind, ByteView subject, std::size_t body_bytes);
+Bytes end_record(Bytes record);
 // The body, within `bytes`. kMalformed for anything that is not a whole, unharmed record of this
 // kind and subject.
 Result<ByteView> unwrap_record(const RecordKind& kind, ByteView subject, ByteView bytes);

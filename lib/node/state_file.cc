@@ -63,8 +63,7 @@ void StateFile::set_aside(const std::string& suffix) const {
 }
 
 std::function<Status()> StateFile::writer() const {
-  return [folder = file_.path().parent_path(),
-          write = file_.writer(std::string(text_of(encode_())))]() -> Status {
+  return [folder = file_.path().parent_path(), write = file_.writer(encode_())]() -> Status {
     P2P_TRY(make_private_folders(folder));
     return write();
   };

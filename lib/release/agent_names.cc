@@ -350,7 +350,7 @@ struct NameService::State {
   void save_published() {
     std::string text;
     for (const Relay* relay : published) text += encode_request(relay->request()).dump() + "\n";
-    writer.post([write = file.writer(std::move(text))] {
+    writer.post([write = file.writer(Bytes(text.begin(), text.end()))] {
       if (const Status saved = write(); !saved) net::log_warn(saved.error().message);
     });
   }

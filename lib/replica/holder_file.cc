@@ -1,5 +1,6 @@
 #include "replica/holder_file.h"
 
+#include <functional>
 #include <map>
 #include <utility>
 
@@ -17,49 +18,47 @@ constexpr Digest kNoSubject{};
 
 // Each file is a checked record around canonical msgpack.
 Bytes encode_file(const RecordKind& kind, auto list) {
-  Bytes body;
-  body.reserve(FieldWriter::measure(list));
-  return wrap_record(kind, kNoSubject.view(), FieldWriter::encode(list, std::move(body)));
+  Bytes head = begin_record(kind, kNoSubject.view(), FieldWriter::measure(list));
+  return end_record(FieldWriter::encode(list, std::move(head)));
 }
 
-// request_field() for the requests of one file.
-class RequestField {
- public:
-  explicit RequestField(EncodedRequests* last = nullptr) : current_(last) {
-    if (last != nullptr) earlier_.swap(*last);
+// Afterwards `last` has the requests of `items`, in their order.
+void encode_requests(const auto& items, auto request_of, EncodedRequests& last) {
+  EncodedRequests earlier = std::exchange(last, {});
+  last.reserve(items.size());
+  auto next = earlier.begin();
+  for (const auto& item : items) {
+    const RequestPtr& request = std::invoke(request_of, item);
+    while (next != earlier.end() && next->first != request && next->first->id <= request->id)
+      ++next;
+    if (next != earlier.end() && next->first == request)
+      last.push_back(std::move(*next++));
+    else
+      last.emplace_back(request, request->encode()).second.shrink_to_fit();
   }
+}
 
-  void operator()(FieldReader& fields, RequestPtr& request) { request_field(fields, request); }
-  void operator()(FieldWriter& fields, const RequestPtr& request) {
-    if (current_ == nullptr) return request_field(fields, request);
-    current_->insert(earlier_.extract(request));
-    Bytes& bytes = (*current_)[request];
-    if (bytes.empty()) {
-      bytes = request->encode();
-      bytes.shrink_to_fit();
-    }
-    fields.bytes(bytes, kMaxRequestBytes, "request");
-  }
+// request_field() with the encodings of a list, for one pass over it.
+auto encoded_field(const EncodedRequests& encoded) {
+  return [next = encoded.begin()](FieldWriter& fields, const RequestPtr&) mutable {
+    fields.bytes(next++->second, kMaxRequestBytes, "request");
+  };
+}
 
- private:
-  EncodedRequests* const current_;
-  EncodedRequests earlier_;
-};
+void read_request(FieldReader& fields, RequestPtr& request) { request_field(fields, request); }
 
 Status decode_file(const RecordKind& kind, ByteView bytes, auto list) {
   P2P_ASSIGN(const ByteView body, unwrap_record(kind, kNoSubject.view(), bytes));
   return FieldReader::decode(body, "replica file", list);
 }
 
-auto holder_file_fields(auto& stored, RequestField& field) {
-  return [&](auto& fields) {
-    fields.list(stored, UINT32_MAX, "requests", [&](auto& each) {
-      fields.tuple("request", [&] {
-        field(fields, each.request);
-        fields.flag(each.is_held, "is_held");
-      });
+void holder_file_fields(auto& fields, auto& stored, auto field) {
+  fields.list(stored, UINT32_MAX, "requests", [&](auto& each) {
+    fields.tuple("request", [&] {
+      field(fields, each.request);
+      fields.flag(each.is_held, "is_held");
     });
-  };
+  });
 }
 
 struct Expiry {
@@ -81,27 +80,30 @@ auto extras_fields(auto& is_draining, std::vector<Expiry>& expiries) {
   };
 }
 
-auto planner_file_fields(auto& state, RequestField& field) {
-  return [&](auto& fields) {
-    fields.tuple("state", [&] {
-      fields.bytes(state.key_hints, kMaxKeys * sizeof(KeyHint), "key_hints");
-      fields.list(state.requests, UINT32_MAX, "requests",
-                  [&](auto& request) { field(fields, request); });
-    });
-  };
+void planner_file_fields(auto& fields, auto& state, auto field) {
+  fields.tuple("state", [&] {
+    fields.bytes(state.key_hints, kMaxKeys * sizeof(KeyHint), "key_hints");
+    fields.list(state.requests, UINT32_MAX, "requests",
+                [&](auto& request) { field(fields, request); });
+  });
 }
 
 }  // namespace
 
 Bytes encode_holder_file(const std::vector<StoredRequest>& stored, EncodedRequests* last) {
-  RequestField field(last);
-  return encode_file(kHolderFile, holder_file_fields(stored, field));
+  EncodedRequests own;
+  EncodedRequests& encoded = last != nullptr ? *last : own;
+  encode_requests(stored, &StoredRequest::request, encoded);
+  return encode_file(kHolderFile, [&](FieldWriter& fields) {
+    holder_file_fields(fields, stored, encoded_field(encoded));
+  });
 }
 
 Result<std::vector<StoredRequest>> decode_holder_file(ByteView bytes) {
   std::vector<StoredRequest> stored;
-  RequestField field;
-  P2P_TRY(decode_file(kHolderFile, bytes, holder_file_fields(stored, field)));
+  P2P_TRY(decode_file(kHolderFile, bytes, [&](FieldReader& fields) {
+    holder_file_fields(fields, stored, read_request);
+  }));
   return stored;
 }
 
@@ -128,14 +130,19 @@ Status decode_holder_extras(ByteView bytes, HolderState& state) {
 }
 
 Bytes encode_planner_file(const PlannerState& state, EncodedRequests* last) {
-  RequestField field(last);
-  return encode_file(kPlannerFile, planner_file_fields(state, field));
+  EncodedRequests own;
+  EncodedRequests& encoded = last != nullptr ? *last : own;
+  encode_requests(state.requests, std::identity(), encoded);
+  return encode_file(kPlannerFile, [&](FieldWriter& fields) {
+    planner_file_fields(fields, state, encoded_field(encoded));
+  });
 }
 
 Result<PlannerState> decode_planner_file(ByteView bytes) {
   PlannerState state;
-  RequestField field;
-  P2P_TRY(decode_file(kPlannerFile, bytes, planner_file_fields(state, field)));
+  P2P_TRY(decode_file(kPlannerFile, bytes, [&](FieldReader& fields) {
+    planner_file_fields(fields, state, read_request);
+  }));
   return state;
 }
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include <optional>
-#include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "replica/request.h"
@@ -27,8 +27,9 @@ inline constexpr char kHolderExtrasName[] = "replica-extras";
 inline constexpr std::uint64_t kMaxHolderFileBytes = std::uint64_t{2} << 30;
 
 // The encodings of the requests in a file. A file is written whole for each change, and encoding
-// its thousands of unchanged requests again would take most of that time.
-using EncodedRequests = std::unordered_map<RequestPtr, Bytes>;
+// its thousands of unchanged requests again would take most of that time. They are reused if
+// the requests are sorted by id.
+using EncodedRequests = std::vector<std::pair<RequestPtr, Bytes>>;
 
 // `last` is used and updated if it is given. Errors: kMalformed.
 Bytes encode_holder_file(const std::vector<StoredRequest>& stored, EncodedRequests* last = nullptr);

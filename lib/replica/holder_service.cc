@@ -15,6 +15,7 @@
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "net/state/saved_state.h"
+#include "os/atomic_file.h"
 #include "os/host_name.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
@@ -331,8 +332,7 @@ void HolderService::save() {
        saved, last = encoded_](const engine::Catalog& catalog) {
         const auto write = [&](const char* name, const Bytes& bytes) {
           if (*saved && !bytes.empty())
-            *saved = write_private_file(catalog.folder() / name, std::string(text_of(bytes)),
-                                        Replace::kYes);
+            *saved = write_file_atomically(catalog.folder() / name, text_of(bytes));
         };
         write(kHolderFileName, encode_holder_file(stored, last.get()));
         write(kHolderExtrasName, extras);

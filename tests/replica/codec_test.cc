@@ -217,6 +217,8 @@ TEST_CASE("remembered encodings change no file, and end with their requests") {
     while (random.chance(0.8))
       stored.push_back({shared(content_request(stored.size(), 1, 100, version))});
     for (StoredRequest& each : stored) each.is_held = random.chance(0.5);
+    if (version % 4 != 0)
+      std::ranges::sort(stored, {}, [](const StoredRequest& each) { return each.request->id; });
 
     REQUIRE(encode_holder_file(stored, &last) == encode_holder_file(stored));
     REQUIRE(last.size() == stored.size());

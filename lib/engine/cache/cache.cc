@@ -55,7 +55,8 @@ void Cache::change(std::function<Status(const Catalog&)> apply, OnDone done) {
 }
 
 void Cache::write(const net::SavedState& file, std::string bytes, OnDone done) {
-  change([job = file.writer(std::move(bytes))](const Catalog&) { return job(); }, std::move(done));
+  change([job = file.writer(Bytes(bytes.begin(), bytes.end()))](const Catalog&) { return job(); },
+         std::move(done));
 }
 
 // Pending changes come first: an entry that was just removed may still be on the disk.

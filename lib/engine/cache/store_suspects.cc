@@ -41,7 +41,7 @@ void StoreSuspects::apply(Suspects added, OnDone done) {
   for (const auto& [id, transfer] : contents_.all()) entries->push_back(id);
   context_.cache->change(
       [entries, added = std::move(added),
-       save = file_.writer(std::string(text_of(all_.encode())))](const Catalog& catalog) {
+       save = file_.writer(all_.encode())](const Catalog& catalog) {
         std::erase_if(*entries, [&](const ContentId& id) { return !catalog.distrust(id, added); });
         catalog.copied_paths().distrust(added);
         return save();

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "net/log.h"
-#include "os/private_file.h"
+#include "os/atomic_file.h"
 #include "os/state_file.h"
 
 namespace p2p::net {
@@ -42,9 +42,9 @@ void SavedState::read() {
   if (on_recovered_) on_recovered_();
 }
 
-std::function<Status()> SavedState::writer(std::string bytes) const {
+std::function<Status()> SavedState::writer(Bytes bytes) const {
   return [allowed = readable(), path = path_, bytes = std::move(bytes)] {
-    return allowed ? write_private_file(path, bytes, Replace::kYes) : allowed;
+    return allowed ? write_file_atomically(path, text_of(bytes)) : allowed;
   };
 }
 

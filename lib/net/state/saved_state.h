@@ -8,6 +8,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/bytes.h"
 #include "base/result.h"
 #include "net/loop.h"
 
@@ -36,7 +37,7 @@ class SavedState {
   const std::filesystem::path& path() const { return path_; }
 
   // Returns a job for any thread, which replaces the file, or fails as readable() does now.
-  std::function<Status()> writer(std::string bytes) const;
+  std::function<Status()> writer(Bytes bytes) const;
 
  private:
   void read();
