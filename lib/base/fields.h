@@ -101,7 +101,8 @@ class FieldWriter {
     text(value.substr(0, most), most, field);
   }
   void bytes(ByteView value, std::size_t, std::string_view) {
-    if (std::uint8_t* const out = binary(value.size())) std::ranges::copy(value, out);
+    // With g++ 12, std::ranges::copy moves a span byte by byte.
+    if (std::uint8_t* const out = binary(value.size())) std::copy(value.begin(), value.end(), out);
   }
   void bytes(const std::string& value, std::size_t most, std::string_view field) {
     bytes(bytes_of(value), most, field);

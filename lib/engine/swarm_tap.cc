@@ -49,7 +49,7 @@ class SwarmTap::Window : public ChunkReader, public ChunkWriter {
       const std::size_t count = std::min(out.size(), layout_.length_of(chunk) - first);
       const auto bytes = await(chunk, count, stop);
       if (!bytes) return unreachable_error("the peers have stopped sending");
-      std::ranges::copy(ByteView(*bytes).subspan(first, count), out.begin());
+      std::copy_n(bytes->data() + first, count, out.begin());
       out = out.subspan(count);
       offset += count;
     }

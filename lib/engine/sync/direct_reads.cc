@@ -17,7 +17,7 @@ Status read_listed(origin::Client& client, const origin::Listing& listing,
   request.end_byte = first + out.size();
 
   const auto take = [&](ByteView bytes) {
-    std::ranges::copy(bytes, out.begin());
+    std::copy(bytes.begin(), bytes.end(), out.begin());
     out = out.subspan(bytes.size());
     return Status();
   };

@@ -151,8 +151,9 @@ void ParallelConnections::send(ByteView messages, ByteView data) {
   std::rotate(found, found + 1, parallel_.end());
   parallel.out.resize(kFragmentHeadBytes + messages.size() + data.size());
   put_fragment_head(parallel.out.data(), sent_++, messages.size() + data.size());
-  const auto behind = std::ranges::copy(messages, parallel.out.begin() + kFragmentHeadBytes).out;
-  std::ranges::copy(data, behind);
+  const auto behind =
+      std::copy(messages.begin(), messages.end(), parallel.out.begin() + kFragmentHeadBytes);
+  std::copy(data.begin(), data.end(), behind);
   uv_buf_t bytes = uv_buffer(parallel.out);
   parallel.write.data = &parallel;
   parallel.writing = true;
