@@ -85,7 +85,15 @@ std::optional<std::filesystem::path> change_to_undo(const ReleaseChanges& change
   if (!options.before.empty()) return std::nullopt;
   if (options.restores && changes.rewritten) return changes.rewritten;
   if (!options.shared.empty()) return std::nullopt;
-  return options.restores && changes.edited_by_hook ? changes.edited_by_hook : changes.removed;
+  if (changes.removed_by_hook) return changes.removed_by_hook;
+  return options.restores && changes.edited_by_hook ? changes.edited_by_hook : changes.linked;
+}
+
+// A hook such as `rm -r /srv/www; mv static /srv/www` does harm without its input, and scripts for
+// version 0.6.0 rely on the refusal. A follower has nobody to turn to, so it takes that risk.
+bool needs_removed_files(const DeployOptions& options) {
+  return !options.command.empty() && !options.restores && options.before.empty() &&
+         options.shared.empty();
 }
 
 void warn_not_removed(const ContentId& id, const Error& why) {
@@ -243,7 +251,12 @@ Status Deployment::verify(std::function<Status(const Status&)> then) {
 // An error asks for a new copy.
 Status Deployment::judge(const ReleaseChanges& changes) {
   constexpr char kModified[] = " was modified after its installation, at or after ";
-  const bool may_fetch = goal_ == Goal::kInstall && folder_.current() != id_;
+  const bool switches = folder_.current() != id_;
+  if (switches && changes.removed_by_hook && needs_removed_files(options_))
+    return corrupt_error("a hook has removed ", changes.removed_by_hook->string(),
+                         ", which --then may need again");
+
+  const bool may_fetch = goal_ == Goal::kInstall && switches;
   if (const auto path = may_fetch ? change_to_undo(changes, options_) : std::nullopt) {
     is_only_rewritten_ = true;
     return corrupt_error("release ", id_.short_hex(), kModified, path->string());

@@ -156,10 +156,13 @@ Result<ReleaseChanges> accepted_changes(const fs::path& root, const InstalledFil
   for (const ReleaseFile& file : installed.files) {
     const std::string& path = manifest.entries[file.entry].path;
     if (file.change == FileChange::kNone || is_cached_bytecode(path)) continue;
-    if (!file.is_present && !changes.removed) changes.removed = root / path;
+    if (!file.is_present && !changes.removed_by_hook) {
+      auto& first = has_become_symlink(root, path) ? changes.linked : changes.removed_by_hook;
+      if (!first) first = root / path;
+    }
     if (file.change == FileChange::kRecorded) file.mark_chunks(touched);
   }
-  if (changes.removed) return changes;
+  if (changes.removed_by_hook || changes.linked) return changes;
 
   touched -= closed_chunks(installed);
   P2P_ASSIGN(const Bitfield intact, check_chunks(manifest, *installed.reader, touched, {}));

@@ -46,7 +46,8 @@ IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
 struct ReleaseChanges {
   std::optional<std::filesystem::path> rewritten;  // not by a hook
   std::optional<std::filesystem::path> edited_by_hook;
-  std::optional<std::filesystem::path> removed;  // by a hook, or for a symlink
+  std::optional<std::filesystem::path> removed_by_hook;
+  std::optional<std::filesystem::path> linked;  // it or a folder above it has become a symlink
 };
 
 // kCorrupt if a file is missing otherwise, or has changed without a write. It ignores added files,

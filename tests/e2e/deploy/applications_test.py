@@ -3,7 +3,7 @@
 import os
 import shutil
 
-from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, USAGE, flip_bytes
+from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import Host, Hosts, wait_release
 from tests.kit.waiting import wait_until
 
@@ -64,10 +64,31 @@ class Hooks(Applications):
 
     def test_without_a_peer_the_changed_copy_serves(self):
         seeder, self.links[1] = self.seed(self.build(1))
-        self.two_releases("--then", self.CHANGES)
+        hook = ("--then", self.CHANGES + " && ln -s ../../logs log")
+        self.two_releases(*hook)
         seeder.stop()
-        self.assertIn("using the modified copy", self.deploy("release", 1, "--then", self.CHANGES))
+        self.assertIn("using the modified copy", self.deploy("release", 1, *hook))
         self.assertEqual(self.version(), 1)
+
+    def test_a_hook_does_not_run_again_without_the_files_that_it_has_moved(self):
+        hook = ("--then", f'rm -rf {self.folder}/www; mv "$P2P_RELEASE_PATH/config" {self.folder}/www; true')
+        seeder, self.links[1] = self.seed(self.build(1))
+        self.two_releases(*hook)
+        self.assertIn("--then may need", self.deploy("rollback", 2, *hook, code=CORRUPT))
+        seeder.stop()
+        self.deploy("release", 1, *hook, "--stall-timeout", "1s", code=UNREACHABLE)
+        self.assertEqual((self.version(), (self.folder / "www/.env").read_text()), (2, "2\n"))
+
+        del self.links[1]
+        self.deploy("release", 1, *hook)
+        self.assertEqual((self.version(), (self.folder / "www/.env").read_text()), (1, "1\n"))
+
+    def test_a_hook_that_links_or_has_a_new_flag_runs_again_in_a_rollback(self):
+        for flags in (("--then", self.CHANGES + " && ln -s ../../logs log"), ("--then", self.CHANGES, "--before", "true")):
+            self.two_releases(*flags)
+            self.deploy("rollback", 2, *flags)
+            self.assertEqual(self.version(), 1)
+            shutil.rmtree(self.app)
 
     def test_a_script_may_pass_its_own_release_path(self):
         self.web.env["P2P_RELEASE_PATH"] = "own"
