@@ -44,7 +44,8 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   job.dereferences = seed.tree.dereference;
   job.doubts = seed.doubts;
   // As in rsync, what is excluded is not deleted either. Only an update can keep it.
-  if (job.placement.deletes || job.overwrite)
+  const bool defers_deletions = source.is_folder && !source.round.is_last();
+  if ((job.placement.deletes || job.overwrite) && !defers_deletions)
     job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());
   const bool has_rounds = source.is_folder && source.round.kind != Round::Kind::kWhole;
   const bool has_patterns = !job.part.empty() || seed.excludes_from_files > 0;
@@ -58,11 +59,17 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
 Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, std::size_t host) {
   std::vector<Done> results;
   std::vector<std::string> problems;
-  std::size_t withheld = 0, spared = 0;
+  std::size_t withheld = 0;
+  bool has_spared = false;
   for (const RoundTracker& source : sources) {
     const Round& round = source.offer().round;
-    (round.spared_extensions.empty() ? withheld : spared) +=
-        results.emplace_back(source.result(host)).withheld_deletions;
+    const std::size_t count = results.emplace_back(source.result(host)).withheld_deletions;
+    if (round.spared_extensions.empty()) {
+      withheld += count;
+    } else if (count > 0) {
+      has_spared = true;
+      problems.push_back("withheld " + describe_spared(count, round));
+    }
     if (!round.failure.empty()) problems.push_back(round.failure);
   }
 
@@ -70,12 +77,9 @@ Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, s
     problems.push_back(
         "withheld " + counted(withheld, "deletion") +
         (problems.empty() ? ", since a file that vanished may have been renamed" : ""));
-  if (spared > 0)
-    problems.push_back("withheld " + counted(spared, "deletion") +
-                       ", to keep the earlier versions of a file that is still being written");
   if (problems.empty()) return results;
   return corrupt_error(Cause::kSourceChanged, absl::StrJoin(problems, "; "),
-                       spared > 0 ? "; run it again once that file is saved"
+                       has_spared ? "; run it again once that file is saved"
                                   : "; run it again with --update, or exclude such files");
 }
 

@@ -161,6 +161,7 @@ Status LiveSource::add_vanished(const std::vector<std::string>& paths) {
 // Also warns, since a checkpoint that is being saved cannot be told from a binary log.
 void LiveSource::add_open_files(Round& round) {
   using enum VersionTrust::Warning;
+  using enum VersionTrust::Spares;
   const bool deletes = job_.deletes && whole_->manifest().root == Manifest::Root::kFolder;
   std::vector<std::string> names;
   for (const LiveScan::File& file : latest_->files()) {
@@ -171,7 +172,9 @@ void LiveSource::add_open_files(Round& round) {
     if (trust.max_replaced_bytes) round.half_saved.emplace(entry.path, *trust.max_replaced_bytes);
     if (trust.warning == kIfShorter) round.open_text.emplace(entry.path, entry.size_bytes);
     if (trust.warning == kHalfSaved) names.push_back(shown(entry.path));
-    if (trust.spares_others && deletes) spared_extensions_.insert(saved_extension(entry.path));
+    if (!deletes || trust.spares == kNothing) continue;
+    spared_extensions_.insert(trust.spares == kAnywhere ? saved_extension(entry.path)
+                                                        : extension_at_depth(entry.path));
   }
 
   if (!names.empty())

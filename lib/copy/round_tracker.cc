@@ -3,6 +3,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+#include "base/counted.h"
+
 namespace p2p::copy {
 
 RoundTracker::RoundTracker(Seeding first, std::size_t hosts)
@@ -81,6 +84,16 @@ std::optional<Rescan> RoundTracker::take_rescan(bool is_stalled) {
 
 bool RoundTracker::is_complete(std::size_t host) const {
   return hosts_[host].step == Step::kDone && offer_.round.is_last();
+}
+
+std::string describe_spared(std::size_t deletions, const Round& round) {
+  std::string kinds;
+  for (const std::string& extension : round.spared_extensions)
+    absl::StrAppend(&kinds, kinds.empty() ? "" : ", ", extension.starts_with('.') ? "*" : "",
+                    extension.empty() ? "no extension" : extension);
+  return absl::StrCat(counted(deletions, "deletion"),
+                      ", to keep the earlier versions of a file that is still being written (",
+                      kinds, ")");
 }
 
 }  // namespace p2p::copy

@@ -49,4 +49,7 @@ class RoundTracker {
   std::size_t pending_writers_ = 0;  // hosts that have written in an earlier round
 };
 
+// Continues the words "withheld " for deletions that the round's extensions have spared.
+std::string describe_spared(std::size_t deletions, const Round& round);
+
 }  // namespace p2p::copy

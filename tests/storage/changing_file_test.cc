@@ -11,20 +11,23 @@ TEST_CASE("the trust in a changing file follows from its writer, its name and it
   using namespace std::literals;
   using enum ChangingFile::Activity;
   using Warning = VersionTrust::Warning;
+  using Spares = VersionTrust::Spares;
   constexpr auto kText = "1,2\n"sv, kBinary = "\0\n"sv;
   constexpr std::uint64_t kSize = 9000;
   const VisibleWriter in_place, plain{.is_at_end = true}, appender{true, false, true},
       errors{false, true, true};
   const VersionTrust whole, log{.warning = Warning::kIfShorter},
-      guarded{kSize, Warning::kHalfSaved}, sparing{kSize, Warning::kHalfSaved, true};
+      guarded{kSize, Warning::kHalfSaved}, sparing{kSize, Warning::kHalfSaved, Spares::kAnywhere},
+      exported{kSize, Warning::kHalfSaved, Spares::kAtItsDepth};
 
   const std::vector<std::tuple<const char*, ChangingFile, VersionTrust>> table = {
       {"no writer", {kNone, "a.pt", kBinary, kSize}, whole},
-      {"an export", {kGrowing, "a.csv", kText, kSize, plain}, sparing},
-      {"a paused export", {kOpen, "a.csv", kText, kSize, plain, 9min}, sparing},
-      {"the same on NFS", {kNone, "a.csv", kText, kSize, plain, 9min}, sparing},
+      {"an export", {kGrowing, "a.csv", kText, kSize, plain}, exported},
+      {"a temporary name", {kGrowing, "a.csv.tmp", kText, kSize, plain}, sparing},
+      {"a paused export", {kOpen, "a.csv", kText, kSize, plain, 9min}, exported},
+      {"the same on NFS", {kNone, "a.csv", kText, kSize, plain, 9min}, exported},
       {"a finished export", {kOpen, "a.csv", kText, kSize, plain, kIdleWriterTime}, whole},
-      {"a late clock", {kGrowing, "a.csv", kText, kSize, plain, 1h}, sparing},
+      {"a late clock", {kGrowing, "a.csv", kText, kSize, plain, 1h}, exported},
       {"a pid file", {kOpen, "pid", kText, 4, plain}, {kSingleWriteBytes, Warning::kIfShorter}},
       {"text that is only open", {kOpen, "a.csv", kText, kSize, in_place}, log},
       {"an invisible writer", {kGrowing, "a.csv", kText, kSize}, log},
@@ -58,4 +61,12 @@ TEST_CASE("files with the extension of a half saved one are spared, and so are t
   spare_extensions(surplus, manifest, {saved_extension(manifest.entries[0].path)});
   CHECK(surplus.all == std::vector<std::string>{"run/1x", "x.pt/y", "x.pt/"});
   CHECK(surplus.withheld == 5);
+}
+
+TEST_CASE("half saved text spares only files at its own depth") {
+  Manifest manifest{Manifest::Root::kFolder};
+  manifest.entries.push_back({.path = "day2/a.csv"});
+  Surplus surplus{{"b.csv", "day1/b.csv", "day1/", "old/deep/a.csv", "old/deep/", "old/"}};
+  spare_extensions(surplus, manifest, {extension_at_depth(manifest.entries[0].path)});
+  CHECK(surplus.all == std::vector<std::string>{"b.csv", "old/deep/a.csv", "old/deep/", "old/"});
 }

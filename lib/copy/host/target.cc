@@ -5,6 +5,7 @@
 
 #include "copy/live_source.h"
 #include "copy/location.h"
+#include "copy/round_tracker.h"
 #include "copy/target_turn.h"
 #include "net/jobs.h"
 #include "net/log.h"
@@ -145,12 +146,19 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
   withheld_deletions_ = plan->surplus().withheld;
   const std::string prefix =
       job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
+  // An earlier round of a dry run has reported all other changes, and has left them undone.
+  const bool reports_only_deletions = job_.dry_run && !job_.source.round.has_files();
   if (job_.dry_run || job_.lists)
     for (const UpdatePlan::Line& line : plan->lines())
-      handlers_.send(PendingChange{word_for(line.change), prefix + line.path, line.detail});
+      if (!reports_only_deletions || line.change == Change::kDelete)
+        handlers_.send(PendingChange{word_for(line.change), prefix + line.path, line.detail});
   if (job_.dry_run) {
     for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
-    return end(Done{plan->target(), 0, plan->counts()});
+    if (withheld_deletions_ > 0)
+      net::log_warn("would withhold ", describe_spared(withheld_deletions_, job_.source.round));
+    const UpdateCounts counts = plan->counts();
+    return end(Done{plan->target(), 0,
+                    reports_only_deletions ? UpdateCounts{.deleted = counts.deleted} : counts});
   }
   if (!choice.only_compares) return open_unless_source(choice, choice.target);
   // Overwriting replaces a symlink itself, and otherwise also the files that were not compared.

@@ -33,7 +33,7 @@ struct VersionTrust {
   std::optional<std::uint64_t> max_replaced_bytes = std::nullopt;
   enum class Warning : std::uint8_t { kNone, kIfShorter, kHalfSaved } warning = Warning::kNone;
   // No file with its saved_extension() is deleted, since that may be the last whole version.
-  bool spares_others = false;
+  enum class Spares : std::uint8_t { kNothing, kAtItsDepth, kAnywhere } spares = Spares::kNothing;
 
   bool operator==(const VersionTrust&) const = default;
 };
@@ -44,5 +44,7 @@ bool begins_like_text(std::string_view head);
 bool has_temporary_name(std::string_view path);
 // The extension that a file will have once it is saved: ".pt" for "a.pt.tmp". It may be empty.
 std::string saved_extension(std::string_view path);
+// The extension together with the depth of the path: "/*/*.csv" for "a/b.csv".
+std::string extension_at_depth(std::string_view path);
 
 }  // namespace p2p

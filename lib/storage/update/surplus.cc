@@ -19,6 +19,7 @@
 #include "storage/download/target_folders.h"
 #include "storage/files/folders.h"
 #include "storage/files/placeholders.h"
+#include "storage/scan/changing_file.h"
 
 namespace p2p {
 namespace {
@@ -291,11 +292,13 @@ void spare_extensions(Surplus& surplus, const Manifest& manifest,
                       const std::vector<std::string>& extensions) {
   if (extensions.empty()) return;
 
+  const auto is_spared = [&](const std::string& file) {
+    return std::ranges::count(extensions, std::filesystem::path(file).extension().native()) > 0 ||
+           std::ranges::count(extensions, extension_at_depth(file)) > 0;
+  };
   std::set<std::string> spared;
   for (const std::string& path : surplus.all)
-    if (!path.ends_with('/') &&
-        std::ranges::count(extensions, std::filesystem::path(path).extension().native()) > 0)
-      spared.insert(top_of_surplus(manifest, path));
+    if (!path.ends_with('/') && is_spared(path)) spared.insert(top_of_surplus(manifest, path));
 
   surplus.withheld = std::erase_if(surplus.all, [&](const std::string& path) {
     return spared.contains(top_of_surplus(manifest, path));

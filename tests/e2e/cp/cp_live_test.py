@@ -226,6 +226,25 @@ class GoodCopies(Jobs):
             self.assertFalse(last.exists())
             whole.unlink()
 
+    def test_redirected_output_spares_no_old_checkpoint(self):
+        old = self.random_file("hosts/a/model/step1/merges.txt", 10)
+        with growing(self.source / "log.txt", "wb", b"step\n", first=1000):
+            self.cp("model", "a:", "--update", "--delete")
+        self.assertFalse(old.parent.exists())
+
+    def test_a_dry_run_lists_each_change_once_and_warns_of_spared_files(self):
+        self.cp("model", "a:")
+        kept, gone = (self.random_file(f"hosts/a/model/{name}", 10) for name in ("1.csv", "old.bin"))
+        flags = ("--update", "--delete", "--exclude", "*.bak")
+        with growing(self.source / "2.csv", "wb", b"1,2\n", first=2000):
+            self.cp("model", "a:", *flags, "--dry-run")
+            changes = [(line["change"], line["path"]) for line in self.process.json_lines() if line["event"] == "change"]
+            self.assertCountEqual(changes, [("metadata", "./"), ("add", "2.csv"), ("delete", "old.bin")])
+            self.assertRegex(self.process.error_text(), r"would withhold 1 deletion, .*/\*\.csv")
+            self.assertIn("/*.csv", self.cp("model", "a:", *flags, code=CORRUPT)["a"]["message"])
+        self.assertNotIn("nothing in model matches", self.process.error_text())
+        self.assertEqual((kept.exists(), gone.exists()), (True, False))
+
     def test_a_rotated_log_and_an_idle_open_file_arrive(self):
         (log := self.source / "access").write_text("GET\n" * 100)
         self.cp("model", "a:")
