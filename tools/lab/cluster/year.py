@@ -3,6 +3,7 @@
 
   builds     CI imports 3,000 images, each with its own tag and layer and 20 common layers; both hosts keep all
   releases   CI publishes 3,000 releases in which one file changes, and a host follows them
+  bounded    the same with stores of 8 MiB, which are full after a tenth; from then on only an agent's checksums may take more memory
   syncs      both hosts sync a prefix 365 times, in which one object is replaced, one added and one deleted
 
 All processes share one loopback, where the tracker's rate limits do not pause a follower of three releases a second.
@@ -31,15 +32,18 @@ from tools.lab.cluster.testbed import Command, Failed, executable, positive, run
 FOLLOWER = "follower"
 TRACKER_ADDRESS, FIRST_PORT = "127.0.0.1:7000", 7001
 FILES, FILE_BYTES, COMMON_LAYERS, TIMED_OPERATIONS = 100, 20_000, 20, 9
-AGENT_FLAGS = ("--min-free=0", "--replica-space=100GiB", "--images=127.0.0.1:0", "--registry=p2p.invalid")
+AGENT_FLAGS = ("--min-free=0", "--images=127.0.0.1:0", "--registry=p2p.invalid")
 OPERATION, IDLE_CPU = "one more operation, s", "agent idle, % of a core"
 MAX_SLOWDOWN, MAX_IDLE_PERCENT = 1.5, 1
+# For each release. An agent fills its table of block checksums by 2 KiB, until that has 32 MiB.
+MAX_BOUNDED_GROWTH_KIB = {"agent memory": 2.5, "tracker memory": 0.5, "follower memory": 0.5, "store on disk": 0.5}
 
 
 class Work:
     """One kind of operation, which is repeated all year."""
 
     COUNT, AT_ONCE = 3000, 1
+    STORE_FLAG = "--replica-space=100GiB"
 
     def __init__(self, bed: S3Testbed, binary: str) -> None:
         self.bed, self.binary = bed, binary
@@ -124,6 +128,10 @@ class Releases(Work):
         return read_tree(self.current.resolve()) == read_tree(self.bed.sources)
 
 
+class BoundedReleases(Releases):
+    STORE_FLAG = "--max-size=8MiB"
+
+
 class Syncs(Work):
     COUNT, PREFIX = 365, f"s3://{BUCKET}/data/"
 
@@ -144,7 +152,7 @@ class Syncs(Work):
         return all(read_tree(self.bed.copy_on(host)) == read_tree(self.bed.sources) for host in self.bed.hosts)
 
 
-ROWS: dict[str, type[Work]] = {"builds": Builds, "releases": Releases, "syncs": Syncs}
+ROWS: dict[str, type[Work]] = {"builds": Builds, "releases": Releases, "bounded": BoundedReleases, "syncs": Syncs}
 
 
 def loopback_bytes(pid: int) -> int:
@@ -190,10 +198,15 @@ def run_period(work: Work, numbers: range, idle_s: float) -> Figures:
     return figures
 
 
+def excess_growth(early: Figures, late: Figures, releases: int) -> list[str]:
+    growth_kib = {what: (late[f"{what}, MiB"] - early[f"{what}, MiB"]) * 1024 / releases for what in MAX_BOUNDED_GROWTH_KIB}
+    return [f"bounded: {what} grows by {kib:.1f} KiB for each release" for what, kib in growth_kib.items() if kib > MAX_BOUNDED_GROWTH_KIB[what]]
+
+
 def run(options: argparse.Namespace) -> int:
     tools, misses = find_tools(options.tools), []
-    load = Load(objects=FILES, mib=FILES * FILE_BYTES / MIB, hosts=2, flags=(*AGENT_FLAGS, f"--max-size={options.max_size}"))
     for row in options.rows or ROWS:
+        load = Load(objects=FILES, mib=FILES * FILE_BYTES / MIB, hosts=2, flags=(*AGENT_FLAGS, ROWS[row].STORE_FLAG))
         count = options.count or ROWS[row].COUNT
         tenth = max(1, count // 10)
         with S3Testbed(load, tools, options.folder, options.keep_logs / row if options.keep_logs else None) as bed:
@@ -207,6 +220,8 @@ def run(options: argparse.Namespace) -> int:
             misses.append(f"{row}: an operation takes {late[OPERATION] / early[OPERATION]:.1f} times as long")
         if late[IDLE_CPU] >= MAX_IDLE_PERCENT:
             misses.append(f"{row}: an idle agent takes {late[IDLE_CPU]:.1f} % of a core")
+        if isinstance(work, BoundedReleases):
+            misses += excess_growth(early, late, max(1, count - tenth))
 
     if misses and not options.count:
         raise Failed("; ".join(misses))
@@ -219,7 +234,6 @@ def main() -> int:
     parser.add_argument("--binary", type=executable, default=str(BUILD / "release/bin/p2p"))
     parser.add_argument("--tools", type=pathlib.Path, default=BUILD / "s3-tools", metavar="FOLDER", help="conda environment with the programs")
     parser.add_argument("--count", type=positive(int), help="operations in each row; the targets then do not apply")
-    parser.add_argument("--max-size", default="0", metavar="SIZE", help="of each store, like 8MiB; by default all versions stay")
     parser.add_argument("--idle", type=positive(float), default=60, help="seconds of each idle period (default: %(default)s)")
     parser.add_argument("--folder", default="/dev/shm", help="for sources, stores and copies (default: %(default)s)")
     parser.add_argument("--keep-logs", type=pathlib.Path, metavar="FOLDER", help="keep the logs of each row in a subfolder")
