@@ -85,15 +85,21 @@ std::optional<std::filesystem::path> change_to_undo(const ReleaseChanges& change
   if (!options.before.empty()) return std::nullopt;
   if (options.restores && changes.rewritten) return changes.rewritten;
   if (!options.shared.empty()) return std::nullopt;
-  if (changes.removed_by_hook) return changes.removed_by_hook;
-  return options.restores && changes.edited_by_hook ? changes.edited_by_hook : changes.linked;
+  return options.restores && changes.edited_by_hook ? changes.edited_by_hook : changes.removed;
 }
 
-// A hook such as `rm -r /srv/www; mv static /srv/www` does harm without its input, and scripts for
-// version 0.6.0 rely on the refusal. A follower has nobody to turn to, so it takes that risk.
-bool needs_removed_files(const DeployOptions& options) {
-  return !options.command.empty() && !options.restores && options.before.empty() &&
-         options.shared.empty();
+// Without its input, a hook can destroy data: `rm -r uploads/; ln -s ...` follows its own symlink.
+// Scripts for version 0.6.0 rely on a refusal. A follower has nobody to turn to, and takes the
+// risk.
+bool needs_removed_files(const ReleasesFolder& folder, const ContentId& id,
+                         const DeployOptions& options) {
+  if (options.command.empty() || options.restores) return false;
+
+  // A rollback need not repeat the flags with which the release was installed.
+  const bool shares = !options.shared.empty() || folder.served_path(id) != folder.path_of(id);
+  const bool has_before =
+      !options.before.empty() || folder.before(id).value_or(Before::kUnused) == Before::kDone;
+  return !shares && !has_before;
 }
 
 void warn_not_removed(const ContentId& id, const Error& why) {
@@ -252,9 +258,13 @@ Status Deployment::verify(std::function<Status(const Status&)> then) {
 Status Deployment::judge(const ReleaseChanges& changes) {
   constexpr char kModified[] = " was modified after its installation, at or after ";
   const bool switches = folder_.current() != id_;
-  if (switches && changes.removed_by_hook && needs_removed_files(options_))
-    return corrupt_error("a hook has removed ", changes.removed_by_hook->string(),
-                         ", which --then may need again");
+  if (switches && changes.removed && needs_removed_files(folder_, id_, options_)) {
+    if (goal_ != Goal::kRollBack || changes.empty_files.empty())
+      return corrupt_error(changes.removed->string(),
+                           " was removed or replaced, and --then may need it");
+    net::log_info("restoring ", changes.removed->string(), ", since --then runs again");
+    P2P_TRY(restore_empty_files(folder_, id_, changes.empty_files));
+  }
 
   const bool may_fetch = goal_ == Goal::kInstall && switches;
   if (const auto path = may_fetch ? change_to_undo(changes, options_) : std::nullopt) {

@@ -12,6 +12,7 @@
 #include "content/hash_chunks.h"
 #include "crypto/digest.h"
 #include "net/log.h"
+#include "os/atomic_file.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "storage/files/file_set.h"
@@ -153,16 +154,19 @@ Result<ReleaseChanges> accepted_changes(const fs::path& root, const InstalledFil
   const Manifest& manifest = *installed.manifest;
   ReleaseChanges changes;
   Bitfield touched(manifest.layout().chunk_count());
+  bool can_restore = true;
   for (const ReleaseFile& file : installed.files) {
-    const std::string& path = manifest.entries[file.entry].path;
-    if (file.change == FileChange::kNone || is_cached_bytecode(path)) continue;
-    if (!file.is_present && !changes.removed_by_hook) {
-      auto& first = has_become_symlink(root, path) ? changes.linked : changes.removed_by_hook;
-      if (!first) first = root / path;
-    }
+    const p2p::Entry& entry = manifest.entries[file.entry];
+    if (file.change == FileChange::kNone || is_cached_bytecode(entry.path)) continue;
     if (file.change == FileChange::kRecorded) file.mark_chunks(touched);
+    if (file.is_present) continue;
+
+    if (!changes.removed) changes.removed = root / entry.path;
+    can_restore &= file.change == FileChange::kRecorded && entry.size_bytes == 0;
+    if (can_restore) changes.empty_files.emplace_back(entry.path);
   }
-  if (changes.removed_by_hook || changes.linked) return changes;
+  if (!can_restore) changes.empty_files.clear();
+  if (changes.removed) return changes;
 
   touched -= closed_chunks(installed);
   P2P_ASSIGN(const Bitfield intact, check_chunks(manifest, *installed.reader, touched, {}));
@@ -313,6 +317,21 @@ Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const Content
 
   if (record && !*record && intact.all()) record_installation(folder, id, *manifest);
   return changes;
+}
+
+Status restore_empty_files(const ReleasesFolder& folder, const ContentId& id,
+                           const std::vector<fs::path>& files) {
+  for (const fs::path& file : files) {
+    fs::path path = folder.path_of(id);
+    for (const fs::path& name : file.parent_path()) {
+      path /= name;
+      if (std::error_code ignored; fs::is_symlink(path, ignored) && unlink(path.c_str()) != 0)
+        return system_error("remove the symlink", path, errno);
+      P2P_TRY(make_folder(path, 0777));
+    }
+    P2P_TRY(write_file_atomically(path / file.filename(), "", {.mode = 0644}));
+  }
+  return {};
 }
 
 }  // namespace p2p::release

@@ -10,6 +10,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <vector>
 
 #include "content/manifest.h"
 #include "release/releases_folder.h"
@@ -46,13 +47,18 @@ IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
 struct ReleaseChanges {
   std::optional<std::filesystem::path> rewritten;  // not by a hook
   std::optional<std::filesystem::path> edited_by_hook;
-  std::optional<std::filesystem::path> removed_by_hook;
-  std::optional<std::filesystem::path> linked;  // it or a folder above it has become a symlink
+  std::optional<std::filesystem::path> removed;  // by a hook, or for a symlink
+  // All removed files, if a hook has removed them and each was empty, like log/.keep.
+  std::vector<std::filesystem::path> empty_files;
 };
 
 // kCorrupt if a file is missing otherwise, or has changed without a write. It ignores added files,
 // and Python's bytecode. A release without a saved manifest is only logged, and an intact one
 // without saved stamps gets them.
 Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const ContentId& id);
+
+// Creates ReleaseChanges::empty_files again, with real folders in place of any symlinks above them.
+Status restore_empty_files(const ReleasesFolder& folder, const ContentId& id,
+                           const std::vector<std::filesystem::path>& files);
 
 }  // namespace p2p::release

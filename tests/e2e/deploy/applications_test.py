@@ -62,12 +62,11 @@ class Hooks(Applications):
             self.deploy("release", number, "--then", 'cd "$P2P_RELEASE_PATH" && mv config/.env .')
         self.assertEqual(self.version(), 1)
 
-    def test_without_a_peer_the_changed_copy_serves(self):
+    def test_without_a_peer_or_a_hook_the_changed_copy_serves(self):
         seeder, self.links[1] = self.seed(self.build(1))
-        hook = ("--then", self.CHANGES + " && ln -s ../../logs log")
-        self.two_releases(*hook)
+        self.two_releases("--then", self.CHANGES)
         seeder.stop()
-        self.assertIn("using the modified copy", self.deploy("release", 1, *hook))
+        self.assertIn("using the modified copy", self.deploy("release", 1))
         self.assertEqual(self.version(), 1)
 
     def test_a_hook_does_not_run_again_without_the_files_that_it_has_moved(self):
@@ -83,10 +82,30 @@ class Hooks(Applications):
         self.deploy("release", 1, *hook)
         self.assertEqual((self.version(), (self.folder / "www/.env").read_text()), (1, "1\n"))
 
-    def test_a_hook_that_links_or_has_a_new_flag_runs_again_in_a_rollback(self):
-        for flags in (("--then", self.CHANGES + " && ln -s ../../logs log"), ("--then", self.CHANGES, "--before", "true")):
+    def test_a_hook_does_not_run_again_on_its_own_symlink(self):
+        hook = ("--then", 'cd "$P2P_RELEASE_PATH" && rm -rf log/; ln -s ../../shared/log log')
+        (log := self.shared / "log/app.log").parent.mkdir(parents=True)
+        log.touch()
+        self.two_releases(*hook)
+        self.assertIn("--then may need", self.deploy("rollback", 2, *hook, code=CORRUPT))
+
+        (self.build(3) / "log/README").write_text("")
+        for action, number in (("release", 3), ("release", 2), ("rollback", 2)):
+            self.deploy(action, number, *hook)
+        self.assertEqual((self.version(), os.listdir(self.current / "log")), (3, [log.name]))
+
+    def test_a_symlink_that_no_hook_has_made_is_never_removed(self):
+        (self.build(1) / "log/README").write_text("")
+        first = self.two_releases()
+        shutil.rmtree(first / "log")
+        (first / "log").symlink_to("../../shared/log")
+        self.deploy("rollback", 2, "--then", "true", code=CORRUPT)
+        self.assertTrue((first / "log").is_symlink())
+
+    def test_a_release_with_shared_or_before_returns_as_it_is(self):
+        for flags in (("--before", self.CHANGES), ("--shared", "log")):
             self.two_releases(*flags)
-            self.deploy("rollback", 2, *flags)
+            self.deploy("rollback", 2, "--then", "true")
             self.assertEqual(self.version(), 1)
             shutil.rmtree(self.app)
 
