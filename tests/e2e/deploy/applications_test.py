@@ -303,7 +303,8 @@ class Following(Applications):
         self.start_cluster()
         self.web.start_agent(*self.tracker_flags)
         self.name = self.serve_name(self.build(1))[1]
-        self.follower = self.web.follow(self.name, self.app, "--rollback-on-failure", "--then", f'cd "$P2P_RELEASE_PATH" && {hook} && grep -qx 1 version')
+        then = f'cd "$P2P_RELEASE_PATH" && {hook} && grep -qx 1 version'
+        self.follower = self.web.follow(self.name, self.app, "--rollback-on-failure", "--then", then)
         wait_release(self.follower, 1)
         self.serve_name(self.build(2))
         self.wait_log("release 1 of app is current", 2)
