@@ -238,8 +238,17 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
       return intact.error().reworded("the previous release is corrupt: ", intact.error().message,
                                      ". Release ", id_.hex(), " again to repair it, or remove ",
                                      folder_.manifest_of(id_).string(), " to use it as it is");
-    return prepare();
+    return to_restore_.empty() ? prepare() : restore_and_prepare();
   });
+}
+
+Status Deployment::restore_and_prepare() {
+  net::log_info("restoring ", (folder_.path_of(id_) / to_restore_.front().path).string(),
+                ", since --then runs again");
+  const auto restore = [id = id_, files = to_restore_](ReleasesFolder& folder) {
+    return restore_empty_files(folder, id, files);
+  };
+  return on_disk(restore, [this] { return prepare(); });
 }
 
 Status Deployment::verify(std::function<Status(const Status&)> then) {
@@ -262,8 +271,7 @@ Status Deployment::judge(const ReleaseChanges& changes) {
     if (goal_ != Goal::kRollBack || changes.empty_files.empty())
       return corrupt_error(changes.removed->string(),
                            " was removed or replaced, and --then may need it");
-    net::log_info("restoring ", changes.removed->string(), ", since --then runs again");
-    P2P_TRY(restore_empty_files(folder_, id_, changes.empty_files));
+    to_restore_ = changes.empty_files;
   }
 
   const bool may_fetch = goal_ == Goal::kInstall && switches;

@@ -2,7 +2,7 @@
 //
 //   install     fetch or verify, pin, prepare, switch, run the command, remove old releases
 //   prefetch    fetch, pin, remove earlier prefetches
-//   roll back   verify, prepare, switch, run the command
+//   roll back   verify, restore empty files, prepare, switch, run the command
 //
 // To prepare is to link the shared paths, and then to run `before` unless it has succeeded there.
 // It may be destroyed or killed at any point; repeating the change completes it.
@@ -101,6 +101,7 @@ class Deployment {
   Status on_disk(std::function<Status(ReleasesFolder&)> job, std::function<Status()> then);
   Status begin_install(const Link& link);
   Status begin_roll_back(const ContentId& bad);
+  Status restore_and_prepare();
   Status verify(std::function<Status(const Status& intact)> then);
   Status judge(const ReleaseChanges& changes);
   Status repair(const Link& link, const Error& damage);
@@ -150,6 +151,7 @@ class Deployment {
   std::unique_ptr<engine::AttemptDriver> fetch_, fetched_;
   std::optional<client::AgentEngine> agent_;
   bool is_only_rewritten_ = false;       // `damaged_` is usable
+  std::vector<EmptyFile> to_restore_;    // for the command of a rollback
   std::set<ContentId> unpinned_;         // to free space
   std::set<ContentId> ended_pins_;       // those of them that had a pin, and are in the folder
   std::optional<ShellCommand> command_;  // while a hook runs

@@ -149,6 +149,11 @@ Bitfield closed_chunks(const InstalledFiles& installed) {
   return chunks;
 }
 
+mode_t published_mode(const Manifest& manifest, std::size_t entry) {
+  if (manifest.archive) return manifest.archive->entries[entry].mode & ACCESSPERMS;
+  return manifest.entries[entry].kind == p2p::Entry::Kind::kExecutable ? 0755 : 0644;
+}
+
 // A hook that has changed only a file's metadata, as by chown, has not edited it.
 Result<ReleaseChanges> accepted_changes(const fs::path& root, const InstalledFiles& installed) {
   const Manifest& manifest = *installed.manifest;
@@ -163,7 +168,8 @@ Result<ReleaseChanges> accepted_changes(const fs::path& root, const InstalledFil
 
     if (!changes.removed) changes.removed = root / entry.path;
     can_restore &= file.change == FileChange::kRecorded && entry.size_bytes == 0;
-    if (can_restore) changes.empty_files.emplace_back(entry.path);
+    if (can_restore)
+      changes.empty_files.push_back({entry.path, published_mode(manifest, file.entry)});
   }
   if (!can_restore) changes.empty_files.clear();
   if (changes.removed) return changes;
@@ -320,8 +326,8 @@ Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const Content
 }
 
 Status restore_empty_files(const ReleasesFolder& folder, const ContentId& id,
-                           const std::vector<fs::path>& files) {
-  for (const fs::path& file : files) {
+                           const std::vector<EmptyFile>& files) {
+  for (const auto& [file, mode] : files) {
     fs::path path = folder.path_of(id);
     for (const fs::path& name : file.parent_path()) {
       path /= name;
@@ -329,7 +335,7 @@ Status restore_empty_files(const ReleasesFolder& folder, const ContentId& id,
         return system_error("remove the symlink", path, errno);
       P2P_TRY(make_folder(path, 0777));
     }
-    P2P_TRY(write_file_atomically(path / file.filename(), "", {.mode = 0644}));
+    P2P_TRY(write_file_atomically(path / file.filename(), "", {.mode = mode}));
   }
   return {};
 }

@@ -43,13 +43,18 @@ using IsPublished = std::function<bool(const std::filesystem::path&)>;
 IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
                             const std::filesystem::path& inner);
 
+struct EmptyFile {
+  std::filesystem::path path;  // relative to the release
+  mode_t mode;
+};
+
 // Where a usable release differs from the published one. Each is the first such file.
 struct ReleaseChanges {
   std::optional<std::filesystem::path> rewritten;  // not by a hook
   std::optional<std::filesystem::path> edited_by_hook;
   std::optional<std::filesystem::path> removed;  // by a hook, or for a symlink
   // All removed files, if a hook has removed them and each was empty, like log/.keep.
-  std::vector<std::filesystem::path> empty_files;
+  std::vector<EmptyFile> empty_files;
 };
 
 // kCorrupt if a file is missing otherwise, or has changed without a write. It ignores added files,
@@ -59,6 +64,6 @@ Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const Content
 
 // Creates ReleaseChanges::empty_files again, with real folders in place of any symlinks above them.
 Status restore_empty_files(const ReleasesFolder& folder, const ContentId& id,
-                           const std::vector<std::filesystem::path>& files);
+                           const std::vector<EmptyFile>& files);
 
 }  // namespace p2p::release

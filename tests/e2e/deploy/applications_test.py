@@ -94,6 +94,17 @@ class Hooks(Applications):
             self.deploy(action, number, *hook)
         self.assertEqual((self.version(), os.listdir(self.current / "log")), (3, [log.name]))
 
+    def test_a_restored_file_has_its_published_mode(self):
+        hook = ("--then", 'cd "$P2P_RELEASE_PATH" && mv config/.env .env')
+        for mode, flags in ((0o600, ["--archive"]), (0o755, [])):
+            (self.build(1) / "config/.env").write_text("")
+            (self.build(1) / "config/.env").chmod(mode)
+            self.links[1] = self.seed(self.build(1), *flags)[1]
+            self.two_releases(*hook)
+            self.assertIn("restoring", self.deploy("rollback", 2, *hook))
+            self.assertEqual((self.current / ".env").stat().st_mode & 0o777, mode)
+            shutil.rmtree(self.app)
+
     def test_a_symlink_that_no_hook_has_made_is_never_removed(self):
         (self.build(1) / "log/README").write_text("")
         first = self.two_releases()
