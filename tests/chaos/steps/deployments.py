@@ -12,7 +12,7 @@ from tests.chaos.steps.outcomes import ROLLOUT_FAILED, disturb, expecting, ship_
 from tests.chaos.steps.owners import require_pair, seeded
 from tests.chaos.steps.replicas import source_of
 from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, ORDERS, check, eventually, require
-from tests.kit.harness import FAILED, OK
+from tests.kit.harness import CORRUPT, FAILED, OK
 
 SHARED = ("--shared", "log", "--shared", "conf/env", "--shared", "uploads/")
 
@@ -24,14 +24,15 @@ def state_of(folder):
 
 
 @contextlib.contextmanager
-def application(world, host):
+def application(world, host, has_empty_log=False):
     """Yields a new folder, and the links of three releases that are in the host's store."""
     other = require_pair(world, host)
     require(b"--before" in host.run("deploy", "--help").out + host.run("deploy", "app", "release", "--help").out)
     folder, links = world.new_path(host.folder), []
     with contextlib.ExitStack() as stack:
         for number in range(3):
-            tree = {"main.bin": noise(f"{folder.name} {number}", 1000), "log/published": b"%d" % number, "conf/env": b"%d" % number}
+            log = b"" if has_empty_log else b"%d" % number
+            tree = {"main.bin": noise(f"{folder.name} {number}", 1000), "log/published": log, "conf/env": b"%d" % number}
             path = stack.enter_context(source_of(other, folder.name, tree))
             links.append(stack.enter_context(seeded(other, path)))
             stack.callback(host.run, "rm", links[-1])
@@ -100,6 +101,31 @@ def deploy_with_shared_data(world, host, kill):
         host.transfer("deploy", folder, "release", links[0], "--keep", "1", *SHARED, must=True)
         check(not (folder / "releases" / content_id(links[1])).exists(), LIVENESS, "a release with shared paths is not pruned")
         use_data()
+
+
+@step(0.3, host=HOSTS, log=("empty", "filled"), hook=("links", "moves"))
+def roll_back_with_changing_hook(world, host, log, hook):
+    """Each hook destroys the data if it runs on what it has left behind."""
+    with application(world, host, has_empty_log=log == "empty") as (folder, links):
+        data = folder / "data"
+        script = {"links": f"rm -rf log/; ln -s {data} log", "moves": f"rm -f {data}/env; mv conf/env {data}/"}[hook]
+        then = ("--then", f'cd "$P2P_RELEASE_PATH" || exit; {script}')
+        write_tree(data, {"env": b"data"})
+
+        def check_current(number):
+            check((folder / "current").resolve().name == content_id(links[number]), ORDERS, "another release is current")
+            check((data / "env").exists(), DESTROYS, "a hook has run again without its input")
+
+        for link in links[:2]:
+            host.transfer("deploy", folder, "release", link, *then, must=True)
+
+        can_restore = (log, hook) == ("empty", "links")
+        process = host.run("deploy", folder, "rollback", content_id(links[1]), *then)
+        check(process.code == (OK if can_restore else CORRUPT), EXIT_CODE, f"exit code {process.code} in {world.step}", process)
+        check_current(0 if can_restore else 1)
+
+        host.transfer("deploy", folder, "release", links[0], *then, must=True)
+        check_current(0)
 
 
 @step(0.3, plan=("baked", "waves", "limited", "all"), event=("none", "restart", "crash"), way_out=("fix", "rollback"))
