@@ -42,6 +42,10 @@ def matches(pattern, path):
     return from_here(["**"] * (not is_anchored) + pattern.strip("/").split("/"), path.split("/"))
 
 
+def has_old_agent(difference):
+    return not any(line.startswith("upgrade") and "agents" in line for line in difference.lines)
+
+
 class Command:
     """The last step of a Difference. A subclass sets `target`, `wanted` (the source's files) and `patterns` (its excludes)."""
 
@@ -261,10 +265,15 @@ class Sync(Command):
     def record_shows_other_version(self, path):
         return self.recorded_version(path) not in (None, self.new["facts"].get(f"version {path}"))
 
-    def has_only_a_crc(self, path):
-        """Whether the object has no MD5, and no record and mtime vouch for its file."""
+    def has_only_weak_evidence(self, path):
+        """Whether only a CRC or Azure's Content-MD5 tells, and no record and mtime vouch for the file. 0.4.0's agent lists no MD5 of Google."""
         is_older = f"download {self.words[1]} {self.target} older" in self.difference.lines
-        return self.object_kind == "composite" and (is_older or self.recorded_version(path) != self.new["facts"].get(f"version {path}"))
+        if self.scheme == "az":
+            return is_older and self.object_kind == "plain"
+
+        asks_old_agent = not self.has("--no-agent") and has_old_agent(self.difference)
+        has_only_a_crc = self.scheme == "gs" and (self.object_kind == "composite" or asks_old_agent)
+        return has_only_a_crc and (is_older or self.recorded_version(path) != self.new["facts"].get(f"version {path}"))
 
     def changes_plan(self, is_right):
         """Whether the fact follows from the differences of two dry runs, for each of which is_right(path, old, new) holds."""

@@ -13,7 +13,7 @@ import posixpath
 import re
 
 from tests.kit.harness import DISK_FULL, EXISTS, LIMIT, OK, REFUSED, USAGE
-from tests.upgrade.commands import Copy, CopyOfTwo, Sync
+from tests.upgrade.commands import Copy, CopyOfTwo, Sync, has_old_agent
 from tests.upgrade.sources import BYTES, DISK_BYTES
 
 # After a correction that is `final`, the two hosts differ in so much that the rest of the script is not compared.
@@ -82,9 +82,8 @@ def a_fetch_onto_an_existing_target_changes_nothing(difference):
 def an_old_agent_gets_no_default_login(difference):
     """It would send the login before the server has asked for one. So a newer command fetches alone, and leaves the store as it is."""
     entries = [line for line in difference.lines if line.startswith("netrc")]
-    has_old_agent = not any(line.startswith("upgrade") and "agents" in line for line in difference.lines)
-    return (has_old_agent and entries[-1:] == ["netrc default"] and "/private/" in difference.lines[-1] and exits(difference) == (OK, OK) and
-            not difference.fact.startswith(("file ", "key ")))
+    return (has_old_agent(difference) and entries[-1:] == ["netrc default"] and "/private/" in difference.lines[-1] and
+            exits(difference) == (OK, OK) and not difference.fact.startswith(("file ", "key ")))
 
 
 @correction("724bd89")
@@ -343,7 +342,7 @@ def a_file_that_was_not_compared_is_not_replaced(sync):
     def is_right(path, old, new):
         if new is None:
             return old == "replace" and sync.is_equal(path)
-        was_assumed = sync.has_only_a_crc(path) if old is None else sync.was_not_compared(path)
+        was_assumed = sync.has_only_weak_evidence(path) if old is None else sync.was_not_compared(path)
         return was_assumed and not sync.has("--rehash") and new == ("replace" if sync.record_shows_other_version(path) else "unverified")
 
     if sync.difference.fact == "key change.detail":
@@ -353,9 +352,9 @@ def a_file_that_was_not_compared_is_not_replaced(sync):
 
 @correction("e5ca2ea", of=Sync)
 def a_file_without_evidence_is_downloaded(sync):
-    """Version 0.4.0 trusted a CRC alone. With --rehash it also trusted Azure's Content-MD5, and in a dry run downloaded nothing."""
+    """Version 0.4.0 trusted a CRC alone, and Azure's Content-MD5 even for an older file or with --rehash. A dry run downloaded nothing."""
     rehashes = sync.has("--rehash") and (sync.is_dry or sync.scheme == "az" or sync.object_kind == "composite")
-    return sync.kind == "downloads" and (rehashes or (not sync.is_dry and any(map(sync.has_only_a_crc, sync.selected()))))
+    return sync.kind == "downloads" and (rehashes or (not sync.is_dry and any(map(sync.has_only_weak_evidence, sync.selected()))))
 
 
 @correction("2c84110", of=Sync)
