@@ -8,7 +8,7 @@ import time
 import unittest
 
 from tests.kit.harness import FAILED, OK, UNREACHABLE, USAGE, EndToEnd, Proxy
-from tests.kit.waiting import DEADLINE
+from tests.kit.waiting import DEADLINE, wait_until
 
 MIB = 1024 * 1024
 
@@ -295,15 +295,22 @@ class Looks(Cluster):
         first, second, third = self.start_nodes(3)
         well = self.run_p2p("reachability", "--join", first)
         self.assertEqual((well.wait(), well.out[0]), (OK, "3 of 3 members reachable"), well.error_text())
-        self.nodes[second].process.send_signal(signal.SIGSTOP)
-        for at in (first, third):
+
+        def ping_while_stopped(at):
+            """None if the cluster has found the member dead before the command starts, so that it is not pinged."""
+            self.nodes[second].process.send_signal(signal.SIGSTOP)
             ill = self.run_p2p("reachability", "--join", at)
+            ill.wait()
+            self.nodes[second].process.send_signal(signal.SIGCONT)
+            self.wait_alive([first, second, third], at)
+            return None if ill.out[0] == "2 of 2 members reachable" else ill
+
+        for at in (first, third):
+            ill = wait_until(lambda: ping_while_stopped(at), "the stopped member is pinged")
             self.assertEqual(ill.wait(), FAILED, ill.error_text())
             said = "\n".join(line for line in ill.out if line)
             self.assertIn(second, said)
             self.assertNotIn(third, said)
-        self.nodes[second].process.send_signal(signal.SIGCONT)
-        self.wait_alive([first, second, third])
         self.assertEqual(self.run_p2p("reachability", "--join", third).wait(), OK)
 
     def test_who_looks_on_is_in_nobodys_view(self):

@@ -278,7 +278,9 @@ class Resume(Folders):
             got.mkdir()
         relay, link = self.serve_link(self.source, hold_at=6 * MIB)
         fetch = host.start("fetch", link, "-o", got, "--update", "--json", *self.flags)
-        wait_until(lambda: any(each.get("bytes_verified", 0) > 6 * MIB - 3 * CHUNK for each in fetch.json_lines()), "most has arrived")
+        wait_until(relay.is_holding, "the relay holds")
+        # The hold may leave several chunks incomplete.
+        wait_until(lambda: any(each.get("bytes_verified", 0) > 5 * MIB for each in fetch.json_lines()), "most has arrived")
         fetch.stop(signal.SIGINT)
         self.stop_seeder()
         arrived = max(each.get("bytes_verified", 0) for each in fetch.json_lines())
