@@ -13,7 +13,7 @@ import posixpath
 import re
 
 from tests.kit.harness import DISK_FULL, EXISTS, LIMIT, OK, REFUSED, USAGE
-from tests.upgrade.commands import Copy, CopyOfTwo, Sync, has_old_agent
+from tests.upgrade.commands import Copy, CopyOfTwo, Sync, files_in, has_old_agent
 from tests.upgrade.sources import BYTES, DISK_BYTES
 
 # After a correction that is `final`, the two hosts differ in so much that the rest of the script is not compared.
@@ -273,6 +273,13 @@ def cp_writes_where_the_manual_says(cp):
     is_new = not cp.has("--update", "--overwrite", "-T") and not cp.has_same_name
     is_the_copy = not cp.has("-T") and len(cp.held_by(cp.inner)) > len(cp.held_by(cp.destination))
     return cp.is_folder and cp.exits[0] == USAGE and (is_new or is_the_copy) and cp.is_carried_out() and cp.is_about_result()
+
+
+@correction("2c84110", of=Copy)
+def an_empty_folder_is_no_copy(cp):
+    """Version 0.5.0 took an empty folder with the source's name for the copy, and refused -T above it."""
+    is_empty = cp.before["facts"].get(f"file {cp.inner}") == "folder" and not files_in(cp.before, cp.inner)
+    return cp.has("-T") and is_empty and cp.exits[0] == USAGE and cp.is_carried_out() and cp.is_about_result()
 
 
 @correction("2c84110", of=Copy)
