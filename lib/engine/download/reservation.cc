@@ -12,7 +12,26 @@ namespace {
 // After the cache refused space for read-ahead, it is not asked again for this long.
 constexpr Duration kGrowthRetry = std::chrono::milliseconds(500);
 
-bool lacks_space(const Consumer& consumer) { return consumer.wants_files() && !consumer.has_space; }
+// Whether its command was copying a blob from another command's target, which is gone. A blob is
+// downloaded whole, however little of it is read. A repair has a consumer of its own for that.
+bool has_lost_blob(const CacheEntry& entry, const Consumer& consumer) {
+  if (!entry.record.is_blob() || entry.is_repairing) return false;
+  return consumer.is_complete() && consumer.request.expects_full_store;
+}
+
+Consumers::Filter lacking_space(const CacheEntry& entry) {
+  return [&entry](const Consumer& each) {
+    return !each.has_space && (each.wants_files() || has_lost_blob(entry, each));
+  };
+}
+
+Selection selection_of(const CacheEntry& entry, const Consumers& consumers,
+                       const Consumers::Filter& filter) {
+  Selection selection = consumers.selection(filter);
+  selection.whole |= consumers.any(
+      [&](const Consumer& each) { return has_lost_blob(entry, each) && filter(each); });
+  return selection;
+}
 
 }  // namespace
 
@@ -39,9 +58,10 @@ void Reservation::on_manifest() {
 
 void Reservation::update() {
   consumers_.apply_manifest(context_.cache != nullptr);
-  if (evictor_ == nullptr || !consumers_.any(lacks_space)) return admit();
+  if (evictor_ == nullptr || !consumers_.any(lacking_space(entry_))) return admit();
   if (std::exchange(is_admitting_, true)) return;
-  evictor_->measure(missing_bytes(consumers_.selection()), lifetime_.guard([this] {
+  const Selection wanted = selection_of(entry_, consumers_, &Consumer::is_active);
+  evictor_->measure(missing_bytes(wanted), lifetime_.guard([this] {
     is_admitting_ = false;
     consumers_.apply_manifest(true);
     admit();
@@ -71,9 +91,13 @@ bool Reservation::fits_with_copy(const Consumer& consumer) const {
 }
 
 void Reservation::admit() {
-  for (const auto& consumer : consumers_.all(lacks_space)) {
+  for (const auto& consumer : consumers_.all(lacking_space(entry_))) {
     consumer->has_space = true;
     if (evictor_ == nullptr) continue;
+    // It has come too late to take the download over, and adds nothing to the store.
+    const bool has_all_chunks = consumers_.is_readable() && consumers_.have().all();
+    if (has_all_chunks && consumer->wants_only_copy()) continue;
+
     if (!fits_with_copy(*consumer)) {
       consumer->has_space = false;
       refuse_(*consumer, disk_full_error("no space on the store's disk for ", entry_.record.name,
@@ -81,7 +105,7 @@ void Reservation::admit() {
       continue;
     }
 
-    const std::uint64_t bytes = bytes_for(consumers_.selection(&Consumer::has_space));
+    const std::uint64_t bytes = bytes_for(selection_of(entry_, consumers_, &Consumer::has_space));
     const Status reserved = evictor_->reserve(edit_, bytes);
     if (reserved) continue;
     consumer->has_space = false;
@@ -98,7 +122,7 @@ void Reservation::admit() {
     const bool would_fit = spare > 0 && evictor_->reserve(edit_, bytes - std::min(bytes, spare));
     would_fit ? evict_chunks(reserved.error()) : refuse_(*consumer, reserved.error());
   }
-  selection_ = consumers_.selection(&Consumer::is_admitted);
+  selection_ = selection_of(entry_, consumers_, &Consumer::is_admitted);
   edit_.set_reserved(std::min(entry_.reserved_bytes, bytes_for(selection_)));
 }
 

@@ -1,10 +1,12 @@
 """What follows a failed attempt: a command skips the store, waits for the agent, runs without it, or fails with the real cause."""
 
 import concurrent.futures
+import json
 import os
 import pathlib
 import shutil
 import signal
+import socket
 import subprocess
 import unittest
 
@@ -174,6 +176,23 @@ class SkippedStore(Attempts):
 
         self.assertEqual(fetch.wait(), OK, fetch.error_text())
         self.assert_has(host.got, files)
+
+    def test_the_deletion_of_a_copy_that_is_being_read_does_not_overfill_the_store(self):
+        host, (origin, (url,), _) = self.small_host(), self.offer(WEB)
+        host.run("fetch", url, "-o", first := host.folder / "first")
+
+        # This stands for a command that is about to copy the file.
+        with socket.socket(socket.AF_UNIX) as command, command.makefile("r") as lines:
+            command.settimeout(DEADLINE)
+            command.connect(host.env["P2P_AGENT"])
+            request = {"op": "fetch", "url": url, "tell_open": True, "has_fallback": True, "store_only": False}
+            command.sendall(json.dumps(request).encode() + b"\n")
+            self.assertIn("ready", (json.loads(line)["event"] for line in lines))
+
+            first.unlink()
+            host.run("list")  # the agent notices the deletion
+            self.assertIn("no space in the store", lines.readline())
+        self.assertLess(origin.sent, 1.5 * self.total())
 
     @cases((WEB,), (URL,), (PART,))
     def test_parallel_jobs_delete_their_copies_at_once(self, kind):
