@@ -243,10 +243,9 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
 }
 
 Status Deployment::restore_and_prepare() {
-  net::log_info("restoring ", (folder_.path_of(id_) / to_restore_.front().path).string(),
-                ", since --then runs again");
-  const auto restore = [id = id_, files = to_restore_](ReleasesFolder& folder) {
-    return restore_empty_files(folder, id, files);
+  const auto restore = [id = id_, files = to_restore_,
+                        how = options_.restore](ReleasesFolder& folder) {
+    return restore_empty_files(folder, id, files, how);
   };
   return on_disk(restore, [this] { return prepare(); });
 }

@@ -151,7 +151,7 @@ class Deployment {
   std::unique_ptr<engine::AttemptDriver> fetch_, fetched_;
   std::optional<client::AgentEngine> agent_;
   bool is_only_rewritten_ = false;       // `damaged_` is usable
-  std::vector<EmptyFile> to_restore_;    // for the command of a rollback
+  std::vector<std::size_t> to_restore_;  // for the command of a rollback
   std::set<ContentId> unpinned_;         // to free space
   std::set<ContentId> ended_pins_;       // those of them that had a pin, and are in the folder
   std::optional<ShellCommand> command_;  // while a hook runs

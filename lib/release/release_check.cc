@@ -12,9 +12,9 @@
 #include "content/hash_chunks.h"
 #include "crypto/digest.h"
 #include "net/log.h"
-#include "os/atomic_file.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
+#include "storage/download/target_folders.h"
 #include "storage/files/file_set.h"
 #include "storage/records/hash_record.h"
 #include "storage/records/suspects.h"
@@ -149,11 +149,6 @@ Bitfield closed_chunks(const InstalledFiles& installed) {
   return chunks;
 }
 
-mode_t published_mode(const Manifest& manifest, std::size_t entry) {
-  if (manifest.archive) return manifest.archive->entries[entry].mode & ACCESSPERMS;
-  return manifest.entries[entry].kind == p2p::Entry::Kind::kExecutable ? 0755 : 0644;
-}
-
 // A hook that has changed only a file's metadata, as by chown, has not edited it.
 Result<ReleaseChanges> accepted_changes(const fs::path& root, const InstalledFiles& installed) {
   const Manifest& manifest = *installed.manifest;
@@ -168,8 +163,7 @@ Result<ReleaseChanges> accepted_changes(const fs::path& root, const InstalledFil
 
     if (!changes.removed) changes.removed = root / entry.path;
     can_restore &= file.change == FileChange::kRecorded && entry.size_bytes == 0;
-    if (can_restore)
-      changes.empty_files.push_back({entry.path, published_mode(manifest, file.entry)});
+    if (can_restore) changes.empty_files.push_back(file.entry);
   }
   if (!can_restore) changes.empty_files.clear();
   if (changes.removed) return changes;
@@ -202,6 +196,25 @@ Status save_hook_changes(const ReleasesFolder& folder, const ContentId& id) {
       [&](ChunkIndex chunk, const Digest& hash) { record.chunk_hashes[chunk] = hash; }));
   write_record(folder.stamps_of(id), encode_hash_record(record, record_key(id)));
   return {};
+}
+
+Status remove_if_symlink(const fs::path& path) {
+  if (std::error_code ignored; fs::is_symlink(path, ignored) && unlink(path.c_str()) != 0)
+    return system_error("remove the symlink", path, errno);
+  return {};
+}
+
+// `parent` is the open folder of `path`.
+Status create_empty_file(int parent, const fs::path& path, const Manifest& manifest,
+                         std::size_t entry, RestoreJob job) {
+  P2P_TRY(remove_if_symlink(path));
+  const Opened file = try_open_beneath(parent, path.filename(), O_WRONLY | O_CREAT | O_EXCL,
+                                       manifest.archive ? 0600 : 0666);
+  if (!file.fd) return open_error(path, file.error_number);
+
+  if (!manifest.archive) return finish_mode(file, manifest.entries[entry], job, path);
+  job.keeps_access = false;
+  return restore_metadata(file.fd.get(), manifest.archive->entries[entry], job, path);
 }
 
 }  // namespace
@@ -326,18 +339,33 @@ Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const Content
 }
 
 Status restore_empty_files(const ReleasesFolder& folder, const ContentId& id,
-                           const std::vector<EmptyFile>& files) {
-  for (const auto& [file, mode] : files) {
-    fs::path path = folder.path_of(id);
-    for (const fs::path& name : file.parent_path()) {
-      path /= name;
-      if (std::error_code ignored; fs::is_symlink(path, ignored) && unlink(path.c_str()) != 0)
-        return system_error("remove the symlink", path, errno);
-      P2P_TRY(make_folder(path, 0777));
-    }
-    P2P_TRY(write_file_atomically(path / file.filename(), "", {.mode = mode}));
+                           const std::vector<std::size_t>& entries, Restore restore) {
+  const fs::path root = folder.path_of(id);
+  P2P_ASSIGN(const auto manifest, load_release_manifest(folder, id));
+  if (!manifest) return system_error("find", folder.manifest_of(id), ENOENT);
+  const Fd opened = open_folder(root);
+  if (!opened) return system_error("open the folder", root, errno);
+  net::log_info("restoring ", (root / manifest->entries[entries.front()].path).string(),
+                ", since --then runs again");
+
+  // The folders that are still there keep the permissions that a hook has given them.
+  std::vector<bool> chosen(manifest->entries.size());
+  for (const std::size_t entry : entries) chosen[entry] = true;
+  std::vector<ContentFolder> missing;
+  for (const ContentFolder& each : folders_of(*manifest, chosen, restore)) {
+    P2P_TRY(remove_if_symlink(root / each.path));
+    if (!may_exist(root / each.path)) missing.push_back(each);
   }
-  return {};
+
+  RestoreJob job{.restore = restore, .file_system = FileSystem::at(root)};
+  TargetFolders folders(std::move(missing), opened.get(), root, job);
+  P2P_TRY(folders.prepare(false));
+  for (const std::size_t entry : entries) {
+    const std::string& path = manifest->entries[entry].path;
+    P2P_ASSIGN(const int parent, folders.open_for_change(folder_part(path)));
+    P2P_TRY(create_empty_file(parent, root / path, *manifest, entry, job));
+  }
+  return folders.finish(false);
 }
 
 }  // namespace p2p::release

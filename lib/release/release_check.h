@@ -43,18 +43,13 @@ using IsPublished = std::function<bool(const std::filesystem::path&)>;
 IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
                             const std::filesystem::path& inner);
 
-struct EmptyFile {
-  std::filesystem::path path;  // relative to the release
-  mode_t mode;
-};
-
 // Where a usable release differs from the published one. Each is the first such file.
 struct ReleaseChanges {
   std::optional<std::filesystem::path> rewritten;  // not by a hook
   std::optional<std::filesystem::path> edited_by_hook;
   std::optional<std::filesystem::path> removed;  // by a hook, or for a symlink
   // All removed files, if a hook has removed them and each was empty, like log/.keep.
-  std::vector<EmptyFile> empty_files;
+  std::vector<std::size_t> empty_files;  // indexes of the manifest's entries
 };
 
 // kCorrupt if a file is missing otherwise, or has changed without a write. It ignores added files,
@@ -63,7 +58,8 @@ struct ReleaseChanges {
 Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const ContentId& id);
 
 // Creates ReleaseChanges::empty_files again, with real folders in place of any symlinks above them.
+// Both get the permissions that an installation gives them.
 Status restore_empty_files(const ReleasesFolder& folder, const ContentId& id,
-                           const std::vector<EmptyFile>& files);
+                           const std::vector<std::size_t>& entries, Restore restore);
 
 }  // namespace p2p::release

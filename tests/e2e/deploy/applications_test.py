@@ -94,15 +94,24 @@ class Hooks(Applications):
             self.deploy(action, number, *hook)
         self.assertEqual((self.version(), os.listdir(self.current / "log")), (3, [log.name]))
 
-    def test_a_restored_file_has_its_published_mode(self):
-        hook = ("--then", 'cd "$P2P_RELEASE_PATH" && mv config/.env .env')
-        for mode, flags in ((0o600, ["--archive"]), (0o755, [])):
-            (self.build(1) / "config/.env").write_text("")
-            (self.build(1) / "config/.env").chmod(mode)
+    def test_restored_files_and_folders_have_the_modes_of_an_installation(self):
+        hook = ("--then", 'cd "$P2P_RELEASE_PATH" && stat -c %a config config/.env >modes && rm -r config && ln -s log config')
+        file = self.build(1) / "config/.env"
+        file.write_text("")
+        file.parent.chmod(0o710)
+        self.addCleanup(os.umask, os.umask(0o022))
+
+        for mode, flags, umask, expected in ((0o640, ["--archive"], 0o022, ["710", "640"]), (0o755, [], 0o022, ["755", "755"]),
+                                             (0o644, [], 0o077, ["700", "600"]), (0o644, [], 0o002, ["775", "664"])):
+            os.umask(umask)
+            file.chmod(mode)
             self.links[1] = self.seed(self.build(1), *flags)[1]
-            self.two_releases(*hook)
+            modes = self.two_releases(*hook) / "modes"
+            self.assertEqual(modes.read_text().split(), expected)
+
+            modes.unlink()
             self.assertIn("restoring", self.deploy("rollback", 2, *hook))
-            self.assertEqual((self.current / ".env").stat().st_mode & 0o777, mode)
+            self.assertEqual(modes.read_text().split(), expected)
             shutil.rmtree(self.app)
 
     def test_a_symlink_that_no_hook_has_made_is_never_removed(self):
