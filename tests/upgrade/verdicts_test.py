@@ -104,6 +104,17 @@ class Verdicts(unittest.TestCase):
         self.assertIsNone(compare(script, downloads, saves)[0])
         self.assertIsNotNone(compare(script, saves, downloads)[0])
 
+    def test_an_azure_file_may_be_downloaded_only_if_it_is_older_than_its_blob(self):
+        def agrees(commit, age):
+            url = "az://bucket/plain/job1/"
+            script = [f"setup {commit} syncs", f"download {url} job1 {age}", f"fetch {url} -o job1 --update"]
+            copy = {"exit": 0, "file job1/a": "data", "object a": "data"}
+            return not compare(script, *(records(copy, copy | {"downloads": each}) for each in (False, True)))[0]
+
+        self.assertTrue(agrees("e5ca2ea", "older"))
+        self.assertFalse(agrees("e5ca2ea", "newer"))
+        self.assertFalse(agrees("2c84110", "older"))
+
     def test_a_script_must_reach_its_limit_in_its_first_half(self):
         script = ["setup 724bd89 max-size", *["fetch"] * 4]
         self.assertIsNone(check_limit(script, records(stored("a"), stored("b"), stored("c"), stored("d"))))
@@ -157,6 +168,16 @@ class Refusals(unittest.TestCase):
         self.assertFalse(agrees(a="other"))
         self.assertFalse(agrees(a="new", secret="key"))
         self.assertFalse(agrees())
+
+    def test_cp_may_go_ahead_only_above_an_empty_namesake(self):
+        def agrees(inside):
+            script = ["setup 2c84110 cp", "write", "cp job1/app a:job1/run -T"]
+            before = {"file job1/app": "folder", "file job1/app/a": "new", "file hosts/a/job1/run/app": "folder"} | inside
+            copied = before | {"exit": 0, "file hosts/a/job1/run/a": "new"}
+            return not compare(script, records(before, before | {"exit": 2}), records(before, copied))[0]
+
+        self.assertTrue(agrees({}))
+        self.assertFalse(agrees({"file hosts/a/job1/run/app/a": "old"}))
 
 
 class Patterns(unittest.TestCase):
