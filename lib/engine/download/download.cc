@@ -625,9 +625,15 @@ void Download::complete_parts() {
         disk_.checkpoint(swarm_->session().swarm().have(), true);
       continue;
     }
-    consumer->complete({});
-    has_unfinished_ = consumers_.any(&Consumer::wants_files);
-    consumers_.notify_change();
+
+    // After a crash, the chunks are of use only with the entry's record and manifest.
+    edit_.flush();
+    context_.cache->change(nullptr, lifetime_.guard([this, consumer](const Status&) {
+      if (!consumer->is_waiting()) return;
+      consumer->complete({});
+      has_unfinished_ = consumers_.any(&Consumer::wants_files);
+      consumers_.notify_change();
+    }));
   }
 }
 

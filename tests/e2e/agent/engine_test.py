@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import http.client
+import json
 import os
 import pathlib
 import random
@@ -11,6 +12,7 @@ import subprocess
 import time
 import unittest
 
+from tests.e2e.troubleshooting.doctor_test import SLOW_DISK_ENV
 from tests.kit.harness import BINARY, CORRUPT, LIMIT, OK, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import (COPIES_WITH_READERS, IN_FLIGHT, MIB, NO_FUSE, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted,
                              wait_release)
@@ -275,6 +277,13 @@ class Parts(Scenario):
         self.host.restart_agent().run("fetch", "data", "-o", self.got)
         self.assert_files(self.source, self.got)
         self.assert_copies(self.relay, self.source)
+
+    def test_a_part_is_recorded_before_its_fetch_ends(self):
+        self.serve_folder()
+        self.host.env |= SLOW_DISK_ENV
+        self.host.start_agent().run("fetch", self.link, "--store-only", "--only", "b.bin")
+        self.host.agent.stop(signal.SIGKILL)
+        self.assertEqual([json.loads(record.read_text())["name"] for record in self.host.store.rglob("holding")], ["data"])
 
     def test_a_stored_part_needs_no_peer_and_never_passes_for_the_whole(self):
         self.serve_folder()

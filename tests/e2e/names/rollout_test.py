@@ -1,12 +1,11 @@
 """A CI job ships releases: publish --wait, health checks, rollbacks, and keys in variables."""
 
 import json
-import os
 import signal
 import subprocess
 import unittest
 
-from tests.e2e.troubleshooting.doctor_test import SLOW_DISK
+from tests.e2e.troubleshooting.doctor_test import SLOW_DISK_ENV
 from tests.kit.harness import DISK_FULL, OK
 from tests.kit.hosts import Host, Hosts, wait_release
 from tests.kit.waiting import wait_until
@@ -202,7 +201,7 @@ class OpenCluster(Rollouts):
 
     def test_an_agent_with_a_slow_disk_copies_a_release_into_its_store(self):
         machine = Host(self, "ci")
-        machine.env.update(LD_PRELOAD=str(SLOW_DISK), ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
+        machine.env.update(SLOW_DISK_ENV)
         self.publish(machine.start_agent(*self.tracker_flags), self.build("one"))
         self.assertEqual(machine.listed()["one"]["source"], "")
 

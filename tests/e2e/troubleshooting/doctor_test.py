@@ -17,6 +17,7 @@ from tests.kit.ports import free_port
 from tests.kit.waiting import wait_until
 
 SLOW_DISK = pathlib.Path(os.environ.get("P2P_BUILD", pathlib.Path(BINARY).parents[1]), "tests/e2e/libslow_disk.so")
+SLOW_DISK_ENV = {"LD_PRELOAD": str(SLOW_DISK), "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
 
 
 class Report:
@@ -369,7 +370,7 @@ class Bottlenecks(Doctor):
 
     def test_the_disk(self):
         self.assertTrue(SLOW_DISK.exists())
-        self.host.env.update(LD_PRELOAD=str(SLOW_DISK), ASAN_OPTIONS=self.env.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
+        self.host.env.update(SLOW_DISK_ENV)
         self.host.start_agent("--down-limit", "1GB/s")
         del self.host.env["LD_PRELOAD"]
         self.assertIn("writes are in progress", self.assert_bottleneck(self.serve(size=64 * MIB), "disk").text)
