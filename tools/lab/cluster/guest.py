@@ -71,7 +71,7 @@ def run(options: argparse.Namespace) -> int:
     steps = [STEPS[name] for name in options.steps or ([] if options.hold else DEFAULT_STEPS)]
 
     with Testbed(network.Network({OTHER: Link(GIGABIT, GIGABIT)}), None, LOGS) as bed:
-        lab = GuestLab(bed, Machine(bed, image), options.package)
+        lab = GuestLab(bed, Machine(bed, image, options.no_kvm), options.package)
         try:
             print("STEP    SECONDS  RESULT", flush=True)
             if not run_step(lab, GuestLab.boot):
@@ -94,6 +94,7 @@ def main() -> int:
     parser.add_argument("steps", nargs="*", metavar="STEP", help="only these, in this order")
     parser.add_argument("--package", type=pathlib.Path, default=max(ROOT.glob("build/deb/p2p_*_amd64.deb"), default=None),
                         help="the Debian package to install; by default `./dev` builds one")
+    parser.add_argument("--no-kvm", action="store_true", help="emulate the processor, in a VM whose /dev/kvm cannot boot the guest")
     parser.add_argument("--hold", action="store_true", help="keep the guest up after the named steps, if any, and print how to log in")
     options = parser.parse_args()
     if unknown := set(options.steps) - set(STEPS):

@@ -17,8 +17,9 @@ KERNEL_ARGUMENTS = "root=LABEL=system console=ttyS0 quiet mitigations=off crypto
 class Machine:
     """Starts with fresh disks, which last until the testbed ends."""
 
-    def __init__(self, bed: Testbed, image: Image) -> None:
+    def __init__(self, bed: Testbed, image: Image, emulates: bool) -> None:
         self.bed, self.image = bed, image
+        self._accelerators = "tcg" if emulates else "kvm:tcg"  # qemu uses the first that it can initialise
         self.door = bed.folder / "ssh"  # a script that takes the arguments of ssh; the host is `guest`
         self._system_disk, self._data_disk = bed.folder / "system.qcow2", bed.folder / "data.raw"
 
@@ -41,8 +42,7 @@ class Machine:
         self.door.chmod(0o700)
 
     def boot(self) -> None:
-        # qemu uses the first accelerator that works.
-        options = [("-accel", "kvm"), ("-accel", "tcg"), ("-cpu", "Nehalem"), ("-m", MEMORY), ("-display", "none"), ("-serial", "stdio"),
+        options = [("-machine", f"accel={self._accelerators}"), ("-cpu", "Nehalem"), ("-m", MEMORY), ("-display", "none"), ("-serial", "stdio"),
                    ("-kernel", self.image.kernel), ("-initrd", self.image.initrd), ("-append", KERNEL_ARGUMENTS),
                    ("-drive", f"if=virtio,cache=unsafe,format=qcow2,file={self._system_disk}"),
                    ("-drive", f"if=virtio,cache=unsafe,format=raw,file={self._data_disk}"),
