@@ -9,7 +9,7 @@ from tests.e2e.object_stores.live_objects_test import Live
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES
 from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
 from tests.kit.harness import OK, USAGE
-from tests.kit.hosts import MIB
+from tests.kit.hosts import MIB, http_get
 from tests.kit.ports import free_port
 from tests.kit.waiting import wait_until
 
@@ -147,9 +147,16 @@ class Syncs(Shards):
     def test_a_copy_that_has_skipped_the_store_is_served_after_a_change(self):
         holder = self.host().start_agent(*self.network_flags, "--max-size", 3 * OBJECT)
         self.sync(holder)
+
+        def is_announced():
+            swarms = [row["swarm"] for row in holder.run("list", "--json").json_lines() if row["state"] == "complete"]
+            return swarms and all(http_get(self.tracker_http, f"/api/swarms/{swarm}")[0] == 200 for swarm in swarms)
+
         for change, reads in ((lambda: self.put("d/2.bin"), OBJECT), (lambda: self.drop("d/3.bin"), 0), (lambda: None, 0)):
             change()
             self.sync(holder, reads=reads)
+            # An agent paces its announces, and a sync without a download does not wait for the tracker.
+            wait_until(is_announced, "the tracker knows the new version")
             self.sync(self.host(), *self.network_flags, reads=0)
 
     def test_the_store_gets_a_whole_version_by_default(self):
