@@ -64,6 +64,7 @@ add_library(p2p_engine STATIC
   sync/check_notes.cc
   sync/checksum_comparison.cc
   sync/direct_reads.cc
+  sync/listed_objects.cc
   sync/object_spool.cc
   sync/saved_listing.cc
   sync/stored_trees.cc

@@ -1,8 +1,7 @@
-#include "engine/sync/saved_listing.h"
-
 #include <catch2/catch.hpp>
 
 #include "base/random.h"
+#include "engine/sync/listed_objects.h"
 
 using namespace p2p;
 using namespace p2p::engine;

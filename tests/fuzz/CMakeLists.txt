@@ -26,20 +26,20 @@ file(CONFIGURE OUTPUT ${unity} @ONLY CONTENT "@headers@\n@bodies@FuzzTargets fuz
 add_executable(p2p_fuzz ${unity} select_target.cc)
 target_compile_options(p2p_fuzz PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
 target_link_libraries(p2p_fuzz PRIVATE p2p_copy_core p2p_gossip p2p_http p2p_kube_core p2p_net p2p_origin p2p_release_core p2p_replica_core p2p_tools)
-# The targets need only these sources of three libraries that take long to compile. Every build declares the library,
-# so that a renamed source is noticed.
+# The targets need only these sources of three libraries that take long to compile. Every build links them in this way,
+# so that CI notices a missing source.
 set(parts agent/caller_json.cc agent/fetch_json.cc agent/grant.cc agent/read_channel.cc agent/revocation_list.cc
-          agent/target_channel.cc engine/cache/limits.cc images/hub_path.cc images/login_file.cc images/name.cc
-          images/image_manifest.cc images/import/saved_image.cc images/import/spooled_tar.cc images/tag_page.cc)
+          agent/target_channel.cc engine/cache/limits.cc engine/sync/listed_objects.cc images/hub_path.cc
+          images/login_file.cc images/name.cc images/image_manifest.cc images/import/saved_image.cc
+          images/import/spooled_tar.cc images/tag_page.cc)
 list(TRANSFORM parts PREPEND ${CMAKE_SOURCE_DIR}/lib/)
 add_library(fuzz_parts OBJECT EXCLUDE_FROM_ALL ${parts})
 set_target_properties(fuzz_parts PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
+target_link_libraries(fuzz_parts PRIVATE p2p_net p2p_origin lib_archive)
+p2p_unity(fuzz_parts)
+target_link_libraries(p2p_fuzz PRIVATE fuzz_parts)
 if(P2P_FUZZ)
-  target_link_libraries(fuzz_parts PRIVATE p2p_net p2p_origin lib_archive)
-  p2p_unity(fuzz_parts)
-  target_link_libraries(p2p_fuzz PRIVATE fuzz_parts)
   target_link_options(p2p_fuzz PRIVATE -fsanitize=fuzzer)
 else()
   target_sources(p2p_fuzz PRIVATE replay_main.cc)
-  target_link_libraries(p2p_fuzz PRIVATE p2p_images)
 endif()

@@ -2,12 +2,12 @@
 
 #include <utility>
 
-#include "base/fields.h"
 #include "base/hex_id.h"
 #include "content/checked_record.h"
 #include "content/object_list.h"
 #include "crypto/digest.h"
 #include "engine/cache/cache.h"
+#include "engine/sync/listed_objects.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
 
@@ -33,27 +33,6 @@ void remove_orphaned_listings(const Catalog& catalog) {
     if (!has_entry && each->last_write_time(ignored) < oldest)
       std::filesystem::remove(each->path(), ignored);
   }
-}
-
-void listed_checksum_fields(auto& fields, auto& checksum) {
-  fields.number(checksum.kind, Checksum::Kind::kCrc64Nvme, "kind");
-  fields.bytes(checksum.value, Sha256::kSize, "checksum");
-  fields.check(checksum.has_valid_length(), "checksum", "wrong length");
-  fields.number(checksum.parts, UINT16_MAX, "parts");
-}
-
-void listed_objects_fields(auto& fields, auto& objects) {
-  fields.list(objects, kMaxEntries, "objects", [&](auto& object) {
-    if constexpr (requires { object.state.bytes.emplace(); }) object.state.bytes.emplace();
-    fields.tuple("object", [&] {
-      fields.bytes(object.path, SIZE_MAX, "path");
-      fields.bytes(object.state.etag, SIZE_MAX, "etag");
-      fields.numbers("size or time", *object.state.bytes, object.modified, object.updated);
-      fields.flag(object.is_archived, "archived");
-      listed_checksum_fields(fields, object.checksum);
-      listed_checksum_fields(fields, object.md5);
-    });
-  });
 }
 
 }  // namespace
@@ -82,19 +61,6 @@ Status load_listing(const Catalog& catalog, const ContentId& content, origin::Li
                            bytes_of(*record)));
   P2P_ASSIGN(listing.objects, decode_listed_objects(body));
   return {};
-}
-
-Bytes encode_listed_objects(const std::vector<origin::Object>& objects) {
-  return FieldWriter::encode([&](FieldWriter& fields) { listed_objects_fields(fields, objects); });
-}
-
-Result<std::vector<origin::Object>> decode_listed_objects(ByteView bytes) {
-  std::vector<origin::Object> objects;
-  P2P_TRY(FieldReader::decode(bytes, kListingRecord.name, [&](FieldReader& fields) {
-    listed_objects_fields(fields, objects);
-    fields.check(!objects.empty(), "objects", "there are none");
-  }));
-  return objects;
 }
 
 }  // namespace p2p::engine

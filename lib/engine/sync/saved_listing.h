@@ -3,7 +3,6 @@
 #pragma once
 
 #include <memory>
-#include <vector>
 
 #include "origin/listing.h"
 
@@ -20,8 +19,5 @@ void save_listing(Cache& cache, const ContentId& content,
                   std::shared_ptr<const origin::Listing> listing);
 // Replaces the objects by the saved ones, if there are any. Blocks.
 Status load_listing(const Catalog& catalog, const ContentId& content, origin::Listing& listing);
-
-Bytes encode_listed_objects(const std::vector<origin::Object>& objects);
-Result<std::vector<origin::Object>> decode_listed_objects(ByteView bytes);
 
 }  // namespace p2p::engine
