@@ -305,6 +305,7 @@ class ResumeTheOnlyCopy(ResumeThroughAnAgent):
 
 class Beside9568d6f(Versions, Copies):
     commit = "9568d6f"
+    compresses_binary = False  # that version's loop waits for gzip, on a loaded machine until its timeout
 
     def test_an_unfinished_cp_is_resumed_after_a_change(self):
         self.random_file("model/weights", 8 * MIB)
