@@ -16,7 +16,7 @@ import time
 import unittest
 
 from tests.kit.checkout import ROOT
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import DEADLINE
 
 BINARY = os.environ.get("P2P_BINARY", str(ROOT / "build/release/bin/p2p"))
@@ -175,9 +175,9 @@ class EndToEnd(unittest.TestCase):
         process.wait()
         return process
 
-    def seed(self, path, *arguments, listen="127.0.0.1:0"):
+    def seed(self, path, *arguments, listen=None):
         """A seeder and its link."""
-        process = self.start("seed", path, "--listen", listen, *arguments)
+        process = self.start("seed", path, "--listen", listen or reserved_address(), *arguments)
         return process, process.first_line()
 
     def seed_behind(self, proxy, path, *arguments):
@@ -186,8 +186,8 @@ class EndToEnd(unittest.TestCase):
         return self.seed(path, "--advertise", f"127.0.0.1:{proxy.port}", *arguments,
                          listen=f"127.0.0.1:{proxy.target_port}")
 
-    def tracker(self, *arguments, listen="127.0.0.1:0"):
-        process = self.start("tracker", "--listen", listen, *arguments)
+    def tracker(self, *arguments, listen=None):
+        process = self.start("tracker", "--listen", listen or reserved_address(), *arguments)
         return process, process.first_line()
 
     def fetch(self, link, output, *arguments, listen="127.0.0.1:0"):

@@ -19,6 +19,11 @@ def free_port():
         return port
 
 
+def reserved_address() -> str:
+    """For a server whose address is used after it has stopped. Port 0 would let another test's process answer there."""
+    return f"127.0.0.1:{free_port()}"
+
+
 def is_listening(port: int) -> bool:
     try:
         socket.create_connection(("127.0.0.1", port), timeout=1).close()

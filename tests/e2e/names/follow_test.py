@@ -22,7 +22,7 @@ class Fleet(EndToEnd):
         self.finish("keygen", "--publisher", "-o", "publisher.key")
         self.finish("keygen", "-o", "cluster.key")
         self.key = ("--cluster-key", self.folder / "cluster.key")
-        self.tracking, self.address = self.tracker(*self.key, listen=f"127.0.0.1:{free_port()}")
+        self.tracking, self.address = self.tracker(*self.key)
         self.network = ("--tracker", self.address)
         self.shared = os.urandom(SIZE)
 

@@ -8,7 +8,6 @@ from tests.e2e.names.orders_test import Fleet
 from tests.e2e.names.rollout_test import FAILED, TIMED_OUT
 from tests.kit.harness import LIMIT, OK
 from tests.kit.hosts import Host, http_get, wait_release
-from tests.kit.ports import free_port
 from tests.kit.waiting import wait_until
 
 
@@ -131,7 +130,7 @@ class Canaries(Checked):
 
 class Trackers(Checked):
     def add_tracker(self):
-        return self.tracker(*self.key_flags, listen=f"127.0.0.1:{free_port()}")
+        return self.tracker(*self.key_flags)
 
     def test_followers_use_the_present_trackers_of_their_agents(self):
         self.begin("ab", agents=True)
