@@ -175,9 +175,9 @@ class EndToEnd(unittest.TestCase):
         process.wait()
         return process
 
-    def seed(self, path, *arguments, listen=None):
+    def seed(self, path, *arguments, listen="127.0.0.1:0"):
         """A seeder and its link."""
-        process = self.start("seed", path, "--listen", listen or reserved_address(), *arguments)
+        process = self.start("seed", path, "--listen", listen, *arguments)
         return process, process.first_line()
 
     def seed_behind(self, proxy, path, *arguments):

@@ -13,6 +13,7 @@ import urllib.parse
 import urllib.request
 
 from tests.kit.harness import EXISTS, INTERRUPTED, LIMIT, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process, Proxy, flip_bytes
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import DEADLINE, wait_until
 
 
@@ -107,7 +108,7 @@ class Names(Agents):
 
     def test_who_fetches_by_an_agent_hears_what_it_waits_for(self):
         self.agent("host")
-        seeder, link = self.seed(self.random_file("file", 1000))
+        seeder, link = self.seed(self.random_file("file", 1000), listen=reserved_address())
         seeder.stop()
         fetch = self.fetch_by("host", link, "-o", "copy", "--json", "--patience", "5")
         self.assertEqual(fetch.wait(), UNREACHABLE)

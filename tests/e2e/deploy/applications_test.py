@@ -5,6 +5,7 @@ import shutil
 
 from tests.kit.harness import CORRUPT, EXISTS, FAILED, OK, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import Host, Hosts, wait_release
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 SHARED = ("--shared", "log", "--shared", "config/.env", "--shared", "tmp/uploads/")
@@ -71,7 +72,7 @@ class Hooks(Applications):
 
     def test_a_hook_does_not_run_again_without_the_files_that_it_has_moved(self):
         hook = ("--then", f'rm -rf {self.folder}/www; mv "$P2P_RELEASE_PATH/config" {self.folder}/www; true')
-        seeder, self.links[1] = self.seed(self.build(1))
+        seeder, self.links[1] = self.seed(self.build(1), listen=reserved_address())
         self.two_releases(*hook)
         self.assertIn("--then may need", self.deploy("rollback", 2, *hook, code=CORRUPT))
         seeder.stop()

@@ -9,6 +9,7 @@ import subprocess
 import unittest
 
 from tests.kit.harness import DISK_FULL, EXISTS, INTERRUPTED, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, Proxy, port_of
+from tests.kit.ports import reserved_address
 
 MIB = 1024 * 1024
 
@@ -46,7 +47,7 @@ class ExitCodes(EndToEnd):
         self.assertIn("secret", result.error_text())
 
     def test_nobody_there(self):
-        seeder, link = self.seed(self.random_file("source.bin", 10))
+        seeder, link = self.seed(self.random_file("source.bin", 10), listen=reserved_address())
         seeder.stop()
         result = self.fetch(link, self.folder / "got", "--patience", "0.5")
         self.assertEqual(result.wait(), UNREACHABLE)

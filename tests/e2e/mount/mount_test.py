@@ -14,6 +14,7 @@ import unittest
 
 from tests.kit.fuse import what_is_missing
 from tests.kit.harness import EXISTS, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import DEADLINE
 
 BLOCK = 4096
@@ -208,7 +209,7 @@ class Mount(EndToEnd):
         self.assertEqual(self.run_p2p("mount", link, self.folder / "full").process.returncode, EXISTS)
 
     def test_without_any_peer_there_is_nothing_to_mount(self):
-        seeder, link = self.seed(self.random_file("file", 1000))
+        seeder, link = self.seed(self.random_file("file", 1000), listen=reserved_address())
         seeder.stop(signal.SIGKILL)
         self.assertEqual(self.run_p2p("mount", link, self.at, "--patience", "0.5").process.returncode, UNREACHABLE)
         process = self.start("mount", link, self.at)

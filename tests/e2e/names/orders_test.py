@@ -10,7 +10,7 @@ from tests.e2e.support import browser
 from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossip_port
 from tests.kit.harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import Host, http_get, wait_release
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import wait_until
 
 
@@ -295,7 +295,7 @@ class Visibility(Fleet):
         wait_shown("#names", r"release 2 is in canary stage 1 of 2\s*9 min \d+ s of bake time left")
         self.job(self.build("bad"), "--canary", "a")
         wait_shown("#names", r"release 3 has failed in canary stage 1 of 1.+: its command failed")
-        seeder, link = self.seed(self.build("lost"), "--no-agent", *self.network_flags)
+        seeder, link = self.seed(self.build("lost"), "--no-agent", *self.network_flags, listen=reserved_address())
         seeder.stop()
         self.publisher.start("fetch", link, "-o", "got", "--stall-timeout", "0", *self.key_flags)
         wait_shown("#swarms", "no source")

@@ -12,6 +12,7 @@ import unicodedata
 import unittest
 
 from tests.kit.harness import BINARY, OK, UNREACHABLE, EndToEnd
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import DEADLINE
 
 CTRL_C = b"\x03"
@@ -132,7 +133,7 @@ class OnATerminal(EndToEnd):
 
     def test_a_narrow_terminal_says_until_when_a_fetch_waits(self):
         self.random_file("f", 3_000_000)
-        seeder, link = self.seed("f", "--up-limit", "1MB/s")
+        seeder, link = self.seed("f", "--up-limit", "1MB/s", listen=reserved_address())
         fetcher = self.on_terminal(50, "fetch", link, "-o", "copy", "--listen", "127.0.0.1:0", "--patience", "4")
         fetcher.wait_for(r"[1-9]\S* %")
         seeder.stop()
@@ -143,7 +144,7 @@ class OnATerminal(EndToEnd):
         self.random_file("f", 1000)
         _, tracker = self.tracker()
         address = re.search(r"127\.0\.0\.1:\d+", tracker).group(0)
-        seeder, link = self.seed("f", "--tracker", address)
+        seeder, link = self.seed("f", "--tracker", address, listen=reserved_address())
         seeder.stop()
         began = time.monotonic()
         fetcher = self.on_terminal(120, "fetch", link, "-o", "copy", "--listen", "127.0.0.1:0", "--patience", "4")
@@ -162,7 +163,7 @@ class WithoutATerminal(EndToEnd):
 
     def test_the_log_says_once_what_a_fetch_waits_for(self):
         self.random_file("f", 1000)
-        seeder, link = self.seed("f")
+        seeder, link = self.seed("f", listen=reserved_address())
         seeder.stop()
         fetcher = self.start("fetch", link, "-o", "copy", "--patience", "4", "--listen", "127.0.0.1:0")
         self.assertEqual(fetcher.wait(), UNREACHABLE)

@@ -6,6 +6,7 @@ import signal
 import unittest
 
 from tests.kit.harness import CORRUPT, EXISTS, OK, UNREACHABLE, EndToEnd, Proxy, flip_bytes, port_of
+from tests.kit.ports import reserved_address
 
 MIB = 1024 * 1024
 
@@ -114,7 +115,7 @@ class Resume(EndToEnd):
         self.assertEqual(second.json_lines()[-1]["bytes_fetched"], 0)
 
     def test_a_fetch_stops_waiting_for_one_that_is_stalled_or_suspended(self):
-        seeder, link = self.seed(self.random_file("source.bin", MIB))
+        seeder, link = self.seed(self.random_file("source.bin", MIB), listen=reserved_address())
         seeder.stop()
         for name, timeout in (("stalled", "0"), ("suspended", "1h")):
             with self.subTest(name):

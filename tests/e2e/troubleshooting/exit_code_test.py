@@ -7,7 +7,7 @@ import socket
 import unittest
 
 from tests.kit.harness import CORRUPT, EXISTS, FAILED, LIMIT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 
 LINKED = ("fetch", "inspect", "verify", "lookup", "members", "reachability")
 
@@ -43,7 +43,7 @@ class ExitCodes(EndToEnd):
 
     def test_where_nobody_answers_is_unreachable(self):
         self.random_file("other", 10)
-        seeder, link = self.seed(self.source)
+        seeder, link = self.seed(self.source, listen=reserved_address())
         seeder.stop()
         nobody = f"127.0.0.1:{free_port()}"
         self.check([(UNREACHABLE, *self.command(name, link)) for name in ("fetch", "inspect", "verify", "lookup")])
