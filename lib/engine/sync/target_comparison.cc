@@ -1,5 +1,6 @@
 #include "engine/sync/target_comparison.h"
 
+#include <algorithm>
 #include <map>
 #include <utility>
 
@@ -99,6 +100,12 @@ void touch_lenders(SyncScope& scope, const std::set<std::filesystem::path>& data
       transfer->edit().touch(scope.context.store_time());
 }
 
+bool has_all(const std::vector<FileSource>& sources, const std::set<std::filesystem::path>& data) {
+  std::set<std::filesystem::path> present;
+  for (const FileSource& source : sources) present.insert(source.data);
+  return std::ranges::includes(present, data);
+}
+
 struct ComparisonJob {
   Result<Comparison> operator()() {
     P2P_ASSIGN(const Bitfield held,
@@ -116,10 +123,9 @@ struct ComparisonJob {
     const bool is_mostly_held = held_bytes >= std::max(kMinLentBytes, lacking_bytes);
     const bool fits_note = lenders.data.size() <= kMaxLenders &&
                            lenders.listed_objects + held.size() - held.count() <= kMaxNoteObjects;
-    if (may_store_changes && is_mostly_held && fits_note) {
-      found.is_cached = false;
-      found.lenders = std::move(lenders.data);
-    }
+    found.lenders = std::move(lenders.data);
+    found.stores_changes = may_store_changes && is_mostly_held && fits_note;
+    if (found.stores_changes) found.is_cached = false;
 
     if (!found.is_cached && serves_target && source.only_copy_at.is_absolute())
       hash_target(uncached, found);
@@ -178,13 +184,11 @@ void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects
   // Hosts without a cluster key share a hub's files only as a whole version.
   const bool needs_whole = scope.request.pin || scope.consumer.wants_only_copy();
   job.may_store_changes = scope.context.stores_changes && blob.listing->bucket && !needs_whole;
-  const std::size_t stored = job.stored.size();
   scope.run(std::move(job),
-            [&scope, find_stored, stored, done = std::move(done)](Result<Comparison> found) {
+            [&scope, find_stored, done = std::move(done)](Result<Comparison> found) {
               // The command may have had entries evicted for its target.
-              if (found && !found->held.none() && find_stored().size() < stored)
-                found->is_cached = false;
-              if (found) touch_lenders(scope, found->lenders);
+              if (found && !has_all(find_stored(), found->lenders)) found->is_cached = false;
+              if (found && found->stores_changes) touch_lenders(scope, found->lenders);
               done(found);
             });
 }

@@ -19,8 +19,10 @@ struct Comparison {
   bool is_unchecked = false;             // the target's files were to be served, but cannot be
   // The disk is so full that the update may delete files before it downloads.
   bool may_delete_first = false;
-  // The data of the entries that go on serving the held objects, in place of a whole version.
+  // The data of the entries that have held objects.
   std::set<std::filesystem::path> lenders = {};
+  // The lenders go on serving the held objects, in place of a whole version.
+  bool stores_changes = false;
 };
 
 // Calls UrlSource::compare. `serves_target`: the target is to become this host's only copy of the

@@ -240,6 +240,26 @@ class Confirmed(Sources):
         self.sync(host, *self.UPDATE, reads=0)
         self.assert_serves(PREFIX)
 
+    def test_a_target_is_served_if_another_content_is_evicted_during_the_comparison(self):
+        self.start_cluster(key=True)
+        self.hide_md5s()
+        self.sync(host := self.host(agent=True), *self.UPDATE)
+        wait_until(lambda: host.run("gc") and not host.listed(), "the entry is evicted")
+        seeder, link = self.seed(self.random_file("other", 1000), "--no-agent")
+        host.run("fetch", link, "--store-only")
+        seeder.stop()
+        self.assertEqual(list(host.listed()), ["other"])
+
+        def evict_at_checksum_request(request):
+            if request.command == "HEAD" and request.decoded.endswith("/d/3.bin"):
+                wait_until(lambda: host.run("gc") and not host.listed(), "the other content is evicted")
+            self.respond(request)
+        self.s3.respond = evict_at_checksum_request
+        self.sync(host, *self.UPDATE, reads=0)
+        self.s3.respond = self.respond
+        self.assertEqual(list(host.listed()), [PREFIX])
+        self.assert_serves(PREFIX)
+
     @cases((True,), (False,))
     def test_a_file_that_was_damaged_without_a_trace_reaches_no_peer(self, has_crcs):
         self.start_cluster(key=True)
