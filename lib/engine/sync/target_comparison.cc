@@ -187,7 +187,8 @@ void compare_target(SyncScope& scope, const BlobSource& blob, ObjectList objects
   scope.run(std::move(job),
             [&scope, find_stored, done = std::move(done)](Result<Comparison> found) {
               // The command may have had entries evicted for its target.
-              if (found && !has_all(find_stored(), found->lenders)) found->is_cached = false;
+              if (found && found->is_cached && !found->lenders.empty())
+                found->is_cached = has_all(find_stored(), found->lenders);
               if (found && found->stores_changes) touch_lenders(scope, found->lenders);
               done(found);
             });
