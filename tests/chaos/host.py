@@ -11,6 +11,7 @@ from tests.chaos.losses import Losses
 from tests.chaos.processes import Daemon
 from tests.chaos.verdict import DAEMONS, DEADLINE, EXIT_CODE, LIVENESS, SILENT, check, eventually
 from tests.kit.harness import CORRUPT, DISK_FULL, FAILED, LIMIT, OK, REFUSED, UNREACHABLE
+from tests.kit.ports import reserved_address
 
 HOSTS = ("a", "b", "c")
 DISK_BYTES = 32 << 20
@@ -31,7 +32,7 @@ class Host:
         self.disk = self.folder / "disk"
         self.disk.mkdir(parents=True)
         self.store, self.socket = self.disk / "store", self.folder / "sock"
-        self.listen, self.gossip, self.http, self.mirror, self.grants = (world.new_address() for _ in range(5))
+        self.listen, self.gossip, self.http, self.mirror, self.grants = (reserved_address() for _ in range(5))
         self.env = {"HOME": str(self.folder), "TMPDIR": str(self.folder), "XDG_RUNTIME_DIR": str(self.folder),
                     "XDG_CACHE_HOME": str(self.disk / "cache"), "P2P_AGENT": str(self.socket), "P2P_CHUNKING": world.setup["cuts"]}
         self.origin, self.agent_options = world.origin, {}

@@ -7,7 +7,6 @@ from tests.chaos.host import HOSTS, Host
 from tests.chaos.model import Model
 from tests.chaos.origin import Origin
 from tests.chaos.processes import Daemon, Processes
-from tests.kit.ports import free_port
 
 OWNERS = ("t1", "t2")  # trackers, or members without contents
 SMALL_STORE = "1200KiB"  # holds any one content, but not all
@@ -74,9 +73,6 @@ class World:
     def add_source(self, item, tree):
         write_tree(self.source(item), tree)
         self.model.user_files[self.source(item)] = tree
-
-    def new_address(self):
-        return f"127.0.0.1:{free_port()}"
 
     def new_host(self):
         """A machine that remembers nothing."""

@@ -14,7 +14,7 @@ import unittest
 
 from tests.kit.fuse import what_is_missing
 from tests.kit.harness import BINARY, OK, EndToEnd
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import DEADLINE
 from tests.kit.wire import Origin, Relay
 
@@ -73,7 +73,7 @@ class Host:
         self.folder = test.folder / name
         self.store = self.folder / "store"
         self.agent = None
-        self.http = f"127.0.0.1:{free_port()}"
+        self.http = reserved_address()
         (self.folder / "tmp").mkdir(parents=True)
         self.env = {"XDG_STATE_HOME": str(self.folder / "state"), "XDG_CACHE_HOME": str(self.folder / "cache"),
                     "TMPDIR": str(self.folder / "tmp"), "P2P_NO_AGENT": "true", "P2P_LISTEN": "127.0.0.1:0",
@@ -91,7 +91,7 @@ class Host:
     def start_agent(self, *flags, **options):
         self.env.pop("P2P_NO_AGENT", None)
         self.env["P2P_AGENT"] = str(self.folder / "agent.sock")
-        self._agent_flags = ("--store", self.store, "--socket", self.env["P2P_AGENT"], "--listen", f"127.0.0.1:{free_port()}",
+        self._agent_flags = ("--store", self.store, "--socket", self.env["P2P_AGENT"], "--listen", reserved_address(),
                              "--http", self.http, *flags)
         return self.restart_agent(**options)
 
@@ -156,7 +156,7 @@ class Hosts(EndToEnd):
         if key:
             self.publisher.run("keygen", "-o", "cluster.key")
             self.key_flags = ("--cluster-key", self.folder / "cluster.key")
-        self.tracker_http = f"127.0.0.1:{free_port()}"
+        self.tracker_http = reserved_address()
         self.tracker_flags = ("--tracker", self.tracker("--http", self.tracker_http, *self.key_flags)[1])
 
     def public_binary(self):

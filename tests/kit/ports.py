@@ -20,7 +20,7 @@ def free_port():
 
 
 def reserved_address() -> str:
-    """For a server whose address is used after it has stopped. Port 0 would let another test's process answer there."""
+    """Unlike with port 0, no other test's process answers there before the server starts or after it has stopped."""
     return f"127.0.0.1:{free_port()}"
 
 

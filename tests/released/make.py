@@ -21,7 +21,7 @@ from tests.e2e.replicas.replicas_images_test import Registry  # noqa: E402
 from tests.kit.harness import BINARY, CORRUPT, flip_bytes  # noqa: E402
 from tests.kit.hosts import Host, Hosts, files_in, http_get, wait_release  # noqa: E402
 from tests.kit.object_stores import Hub  # noqa: E402
-from tests.kit.ports import free_port  # noqa: E402
+from tests.kit.ports import free_port, reserved_address  # noqa: E402
 from tests.kit.saved_images import Layout  # noqa: E402
 from tests.kit.upstream import Upstream, request, sha256  # noqa: E402
 from tests.kit.waiting import wait_until  # noqa: E402
@@ -120,7 +120,7 @@ class Maker(Hosts):
     def keep_member(self):
         places, nodes = [], []
         for _ in range(2):
-            places.append(f"127.0.0.1:{free_port()}")
+            places.append(reserved_address())
             nodes.append(self.start("node", "--gossip", places[-1], *(("--join", places[0]) if nodes else ())))
             self.assertEqual(nodes[-1].first_line(), places[-1])
         while len(list(self.kept.rglob("*.members"))) < 2:
@@ -149,7 +149,7 @@ class Maker(Hosts):
     def keep_blobs(self):
         """A second store, with a URL known by its digest, one known by its ETag, and a layer."""
         by_digest, by_etag, layer = (self.serve_url(self.sources / name) for name in contents.BLOBS)
-        host, mirror = Host(self, "blobs"), f"127.0.0.1:{free_port()}"
+        host, mirror = Host(self, "blobs"), reserved_address()
         host.store = self.kept / "blob-store"
         host.start_agent("--images", mirror, "--registry", f"registry.test=http://{layer.address}", "--hub", f"http://{layer.address}")
         self.assertEqual(http_get(mirror, f"/v2/team/app/blobs/sha256:{layer.sha256}?ns=registry.test")[0], 200)
@@ -199,7 +199,7 @@ class Maker(Hosts):
 
     def keep_cluster(self):
         """A tracker's control state, and a drained agent with a replica, pins of two owners, a revoked grant and a valid one."""
-        self.key_flags, address = ("--cluster-key", self.kept / "cluster.key"), f"127.0.0.1:{free_port()}"
+        self.key_flags, address = ("--cluster-key", self.kept / "cluster.key"), reserved_address()
         self.tracker_flags = ("--tracker", address)
         self.env["XDG_STATE_HOME"] = str(self.folder / "tracker")
         tracker, _ = self.tracker(*self.key_flags, listen=address)
@@ -239,7 +239,7 @@ class Maker(Hosts):
 
     def keep_operators(self):
         """The keys and the invite of `init`, and a request that a user has signed. That user gets the grant records of keep_cluster()."""
-        first, address, kept = Host(self, "first"), f"127.0.0.1:{free_port()}", self.kept / "operators"
+        first, address, kept = Host(self, "first"), reserved_address(), self.kept / "operators"
         config = first.folder / "config/p2p"
         config.mkdir(parents=True)
         (config / "tracker.toml").write_text(f'[tracker]\nlisten = "{address}"\n')
@@ -292,7 +292,7 @@ class Maker(Hosts):
         path = f"/v2/app/blobs/sha256:{sha256(layer)}"
         registry.resources[path], registry.quirk = ({}, layer), demand_login
 
-        host, mirror = Host(self, "private"), f"127.0.0.1:{free_port()}"
+        host, mirror = Host(self, "private"), reserved_address()
         host.store = self.kept / "private-store"
         host.start_agent("--images", mirror, "--registry", f"r.test={registry.url}", "--hub", registry.url, *OPT_IN, *self.key_flags)
         self.assertEqual(request(mirror, f"{path}?ns=r.test", **LOGIN).body, layer)
@@ -310,7 +310,7 @@ class Maker(Hosts):
 
         host = Host(self, "images")
         host.store = self.kept / "image-store"
-        host.start_agent("--images", f"127.0.0.1:{free_port()}", "--registry", f"r.test={registry.url}", "--hub", registry.url)
+        host.start_agent("--images", reserved_address(), "--registry", f"r.test={registry.url}", "--hub", registry.url)
         for image in contents.IMAGES:
             registry.put("app", manifest["mediaType"], layout.blobs[manifest["digest"]], image.split(":")[1])
             host.run("images", "fetch", image)

@@ -16,6 +16,7 @@ from tests.chaos.steps.prefixes import Bucket, can_fetch
 from tests.chaos.steps.store import entries
 from tests.chaos.verdict import DEADLINE, DESTROYS, LIVENESS, SILENT, check, eventually, require
 from tests.kit.harness import OK
+from tests.kit.ports import reserved_address
 
 
 @contextlib.contextmanager
@@ -142,7 +143,7 @@ def replace_open_files(world, host, flags):
 @step(0.3, sees=("nothing", "other"))
 def publish_from_private_folder(world, sees):
     require(world.has_tmpfs and not world.outsider.released and world.model.keys_settled())
-    host, tracker = world.new_host(), world.new_address()
+    host, tracker = world.new_host(), reserved_address()
     ours, theirs, key, target = (host.disk / name for name in ("tmp", "private", "publisher.key", "got"))
     write_tree(ours / "build", tree := {"main.bin": noise(host.name)})
     write_tree(theirs / ("build" if sees == "other" else "unrelated"), {"main.bin": b"another build"})

@@ -16,7 +16,7 @@ from tests.e2e.troubleshooting.doctor_test import SLOW_DISK_ENV
 from tests.kit.harness import BINARY, CORRUPT, LIMIT, OK, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import (COPIES_WITH_READERS, IN_FLIGHT, MIB, NO_FUSE, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted,
                              wait_release)
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import DEADLINE, wait_until
 
 NOBODY = 65534
@@ -356,7 +356,7 @@ class Resume(Scenario):
         self.check_changed_file(etag=False)
 
     def check_mirror(self, path):
-        mirror, origin = f"127.0.0.1:{free_port()}", f"http://{self.relay.address}"
+        mirror, origin = reserved_address(), f"http://{self.relay.address}"
         self.host.start_agent("--images", mirror, "--registry", f"registry.test={origin}", "--hub", origin)
         first = self.background.submit(http_get, mirror, path)
         self.kill(self.host.agent)

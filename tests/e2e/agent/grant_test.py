@@ -10,7 +10,7 @@ import unittest
 from tests.e2e.upgrade.released_test import free_gossip_port
 from tests.kit.harness import CORRUPT, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, Proxy, flip_bytes
 from tests.kit.hosts import MIB, Host, Hosts, files_in, http_get, needs_fuse
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import DEADLINE, wait_until
 
 
@@ -285,7 +285,7 @@ class Grants(Hosts):
         self.pod.run("fetch", valid, "-o", "got")
 
     def test_the_tracker_restores_truncated_revocations(self):
-        self.tracker_flags = ("--tracker", f"127.0.0.1:{free_port()}")
+        self.tracker_flags = ("--tracker", reserved_address())
         tracker = self.tracker(*self.key_flags, listen=self.tracker_flags[1])[0]
         file, revoked, valid = self.stopped_after_a_revocation()
         tracker.stop()

@@ -10,7 +10,7 @@ import unittest
 
 from tests.kit.harness import CORRUPT, OK, USAGE, flip_bytes
 from tests.kit.hosts import MIB, Host, Hosts, files_in
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 NOBODY = 65534
@@ -236,7 +236,7 @@ class Connections(Fetching):
 
     def test_a_second_connection_is_tried_unless_the_peer_has_a_limit(self):
         def is_tried(*limit):
-            seeder = self.publisher.start("seed", self.source, "--listen", f"127.0.0.1:{free_port()}", *limit, *self.network_flags)
+            seeder = self.publisher.start("seed", self.source, "--listen", reserved_address(), *limit, *self.network_flags)
             fetch = self.host.run("fetch", seeder.first_line(), "-o", self.got, "--overwrite", "--json", "-v", *self.network_flags)
             self.assertLessEqual(max(event.get("peers", 0) for event in fetch.json_lines()), 1)
             self.assert_files(self.source, self.got)

@@ -10,7 +10,7 @@ from tests.e2e.object_stores.sync_test import OBJECT, stored_bytes
 from tests.e2e.upgrade.released_test import OLD, Versions
 from tests.kit.harness import DISK_FULL, LIMIT, OK
 from tests.kit.hosts import IN_FLIGHT, MIB, SAMPLE_STEP, http_get, needs_fuse, samples, wait_release
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 DISK, MAX_SIZE = "disk", "max_size"
@@ -29,7 +29,7 @@ class SmallStore(Sources):
     def small_host(self, limit=MAX_SIZE):
         """Its store has room for one object, and an unused content."""
         host = self.host_on_disk(MIB // 2) if limit == DISK else self.host()
-        host.got, host.metrics = host.folder / "got", f"127.0.0.1:{free_port()}"
+        host.got, host.metrics = host.folder / "got", reserved_address()
         host.start_agent(*self.network_flags, "--metrics", host.metrics, "--min-free", 0, *["--max-size", "512KiB"] * (limit == MAX_SIZE))
         self.s3.files["unused"] = os.urandom(UNUSED_BYTES)
         host.run("fetch", "s3://bucket/unused", "--store-only")

@@ -6,7 +6,7 @@ import unittest
 from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
 from tests.kit.harness import OK, REFUSED, USAGE
 from tests.kit.hosts import MIB, Host, wait_release
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 # A rotation from key a to key b. Each letter is a line of the key file.
@@ -268,7 +268,7 @@ class Closing(Access):
         self.assertEqual([entry["access"] for entry in host.listed().values()], ["none"])
 
     def test_followers_close_a_release_that_is_published_again(self):
-        address = f"127.0.0.1:{free_port()}"
+        address = reserved_address()
         tracker, _ = self.tracker(listen=address)
         publisher = self.publish(KeyedHost(self, ""), "--tracker", address)
         name, with_agent, alone = publisher.first_line(), self.agent_with(""), KeyedHost(self, "a")

@@ -8,7 +8,7 @@ import signal
 
 from tests.kit.harness import OK, UNREACHABLE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import DEADLINE, wait_until
 from tests.kit.wire import Relay
 
@@ -227,7 +227,7 @@ class Blobs(Hosts):
 
     def start_mirror(self, name):
         host = Host(self, name)
-        host.mirror = f"127.0.0.1:{free_port()}"
+        host.mirror = reserved_address()
         return host.start_agent("--images", host.mirror, "--hub", f"http://{self.origin.address}",
                                 "--registry", f"r.test=http://{self.origin.address}", *self.network_flags)
 

@@ -19,7 +19,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.harness import CORRUPT, FAILED, OK, REFUSED, UNREACHABLE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, files_in, samples, wait_release
 from tests.kit.object_stores import Hub
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.upstream import Upstream, request
 from tests.kit.waiting import wait_until
 
@@ -167,7 +167,7 @@ class Faults:
 class Store(Faults, Setting):
     def setUp(self):
         super().setUp()
-        self.upstream, self.mirror = self.own(Upstream()), f"127.0.0.1:{free_port()}"
+        self.upstream, self.mirror = self.own(Upstream()), reserved_address()
         self.link, self.url = self.serve_link(self.source)[1], self.serve_url(self.source / "a.bin").url
         self.machine.env["HF_ENDPOINT"] = self.own(Hub({"config.json": b"{}"})).url
         self.machine.start_agent(*self.network_flags, "--images", self.mirror, "--registry", f"r.test={self.upstream.url}").agent.stop()
@@ -207,7 +207,7 @@ class Store(Faults, Setting):
 class Cluster(Faults, Setting):
     def setUp(self):
         super().setUp()
-        self.grants = f"127.0.0.1:{free_port()}"
+        self.grants = reserved_address()
         self.machine.start_agent(*self.network_flags, "--replica-space", "20MiB", "--grants", self.grants)
         self.link = self.ci_run("seed", self.source, "--copies", 1, "--for", "1d").first_line()
         self.revoked = self.machine.run("grant", self.link, "--for", "1d").first_line()
@@ -462,7 +462,7 @@ class Doubts(Setting):
         self.assert_fetchable(link)
 
     def test_a_grant_is_refused_while_the_revocations_are_unreadable(self):
-        grants = f"127.0.0.1:{free_port()}"
+        grants = reserved_address()
         self.machine.start_agent(*self.network_flags, "--grants", grants).run("seed", self.source)
         valid, revoked = (self.machine.run("grant", "app", "--for", "1d").first_line() for _ in range(2))
         self.machine.run("grant", "--revoke", revoked)

@@ -11,7 +11,7 @@ import socket
 from tests.kit.harness import CORRUPT, OK, REFUSED
 from tests.kit.hosts import Host, Hosts, http_get
 from tests.kit.http_mock import MockHandler, MockServer
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import DEADLINE
 
 SIZE = 300_000
@@ -86,7 +86,7 @@ class Scenario(Hosts):
 
     def agent(self, name, *flags):
         host = Host(self, name)
-        host.mirror = f"127.0.0.1:{free_port()}"
+        host.mirror = reserved_address()
         return host.start_agent("--images", host.mirror, "--registry", f"r.test={self.server.url}", "--hub", self.server.url,
                                 *self.network_flags, *flags)
 

@@ -4,7 +4,7 @@ import shutil
 import unittest
 
 from tests.e2e.images.images_setup_test import NAME, Setup, needs
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 
 MAIN = "etc/containers/registries.conf"
 OURS = "etc/containers/registries.conf.d/001-p2p.conf"
@@ -65,7 +65,7 @@ class PodmanPolicy(Policy):
 
     @needs("docker-registry", "skopeo")
     def test_skopeo_is_still_blocked(self):
-        mirror = self.start_registry(f"127.0.0.1:{free_port()}")
+        mirror = self.start_registry(reserved_address())
         self.write(MAIN, '[[registry]]\nprefix = "*.0.0.1"\nblocked = true\n')
         self.set_up("--podman", "--mirror", mirror.address, "--registry", mirror.registry)
         joined = self.folder / "joined.conf"

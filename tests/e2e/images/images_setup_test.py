@@ -18,7 +18,7 @@ import urllib.request
 
 from tests.kit.harness import OK, USAGE, EndToEnd, Process
 from tests.kit.http_mock import MockHandler, MockServer
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import DEADLINE, LONG_DEADLINE
 
 NAME = "team/app"
@@ -189,7 +189,7 @@ class Command(Setup):
 @needs("containerd", "docker-registry", "skopeo", "curl")
 class Containerd(Setup):
     def test_containerd_asks_the_mirror_first_and_then_the_registry(self):
-        mirror = self.start_registry(f"127.0.0.1:{free_port()}")
+        mirror = self.start_registry(reserved_address())
         config = self.write("etc/containerd/config.toml", f"""version = 2
 root = "{self.folder}/root"
 state = "{self.folder}/state"

@@ -7,7 +7,7 @@ import signal
 from tests.e2e.images.import_test import APP, Imports
 from tests.e2e.upgrade.released_test import OLD, Versions
 from tests.kit.harness import LIMIT, OK, REFUSED, USAGE
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.saved_images import Layout, digest, docker_files, layer
 from tests.kit.upstream import request
 from tests.kit.waiting import wait_until
@@ -128,12 +128,12 @@ class Keep(Builds):
         self.start_tracker()
         self.mirror()
         builds = {self.build("1"), self.build("1")}
-        done = self.tag(APP, "1", "--keep", 0, "--tracker", f"127.0.0.1:{free_port()}")
+        done = self.tag(APP, "1", "--keep", 0, "--tracker", reserved_address())
         self.assertIn("cannot list all tags", done["keep_problem"])
         self.assertEqual(self.digests(), builds)
 
     def test_gossip_members_list_and_withdraw(self):
-        self.tracker_flags = ("--gossip", address := f"127.0.0.1:{free_port()}")
+        self.tracker_flags = ("--gossip", address := reserved_address())
         first = self.mirror()
         self.tracker_flags = ("--join", address)
         self.build("1", host=first)

@@ -13,7 +13,7 @@ from tests.e2e.replicas.replicas_test import Cluster
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions
 from tests.kit.harness import CORRUPT, INTERRUPTED, LIMIT, MALFORMED, REFUSED, USAGE
 from tests.kit.hosts import files_in
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.saved_images import Layout, config_of, digest, docker_files, layer, tar
 from tests.kit.upstream import request
 from tests.kit.waiting import wait_until
@@ -23,7 +23,7 @@ APP = "p2p.invalid/app:1"
 
 class Imports(Cluster):
     def mirror(self, *flags, space="20MiB"):
-        address = f"127.0.0.1:{free_port()}"
+        address = reserved_address()
         host = self.holder("--images", address, "--registry", "p2p.invalid", *flags, space=space)
         host.mirror = address
         return host
@@ -181,7 +181,7 @@ class Tags(Imports):
         self.assert_refused(holder.start("rm", f"p2p.invalid/app@{earlier}"), (USAGE, "as a replica"))
 
     def test_gossip_members_resolve_a_tag(self):
-        self.tracker_flags = ("--gossip", address := f"127.0.0.1:{free_port()}")
+        self.tracker_flags = ("--gossip", address := reserved_address())
         first = self.mirror()
         self.tracker_flags = ("--join", address, "--gossip", "127.0.0.1:0")
         self.imported(docker_files(layers := [layer()]), host=first)
@@ -214,7 +214,7 @@ class Trust(Imports):
         registry = Registry()
         self.addCleanup(registry.close)
         secret, = registry.push_image()[1]["s390x"]
-        liar = self.holder("--images", address := f"127.0.0.1:{free_port()}", "--registry", f"p2p.invalid={registry.url}")
+        liar = self.holder("--images", address := reserved_address(), "--registry", f"p2p.invalid={registry.url}")
         liar.run("images", "fetch", "p2p.invalid/app:v1")
         self.assertEqual(request(address, "/v2/p2p.invalid/app/manifests/v1").status, 200)
         reader = self.mirror("--registry", f"r.test={registry.url}")

@@ -9,7 +9,7 @@ import time
 
 from tests.kit.hosts import MIB, Host, Hosts, http_get
 from tests.kit.object_stores import S3
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.upstream import REGISTRY, Upstream, request, sha256, snapshot
 from tests.kit.waiting import DEADLINE, wait_until
 from tests.kit.wire import Relay
@@ -25,7 +25,7 @@ class Scenario(Hosts):
 
     def agent(self, name, *flags, url=None):
         host = Host(self, name)
-        host.mirror, url = f"127.0.0.1:{free_port()}", url or self.upstream.url
+        host.mirror, url = reserved_address(), url or self.upstream.url
         host.env["no_proxy"] = "*"
         return host.start_agent("--images", host.mirror, "--registry", f"r.test={url}", "--hub", url, *self.network_flags, *flags)
 
@@ -57,7 +57,7 @@ class Scenario(Hosts):
         """An agent whose peers get `hold_at` bytes from it, and then nothing."""
         port, host = free_port(), Host(self, "holder")
         relay = self._own(Relay(port), hold_at)
-        host.mirror, host.env["no_proxy"] = f"127.0.0.1:{free_port()}", "*"
+        host.mirror, host.env["no_proxy"] = reserved_address(), "*"
         host.agent = host.start("agent", "--store", host.store, "--socket", host.folder / "sock", "--listen", f"127.0.0.1:{port}", "--advertise",
                                 relay.address, "--images", host.mirror, "--registry", f"r.test={self.upstream.url}", *self.network_flags)
         host.agent.wait_line(host.agent.err, lambda line: "an agent with" in line)

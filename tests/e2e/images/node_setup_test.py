@@ -10,7 +10,7 @@ import unittest
 
 from tests.e2e.images.images_setup_test import NAME, Setup, needs
 from tests.kit.harness import BINARY, OK, Process, make_certificate
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import wait_until
 
 OLD, NEW = 'plugins."io.containerd.grpc.v1.cri"', 'plugins."io.containerd.cri.v1.images"'
@@ -39,7 +39,7 @@ class Nodes(Setup):
         if self.run_program(*self.on_node("true")).returncode != 0:
             self.skipTest("this process cannot make a mount namespace")
         self.is_version_2 = bool(re.search(r" v?2\.", self.run_program("containerd", "--version").stdout))
-        self.mirror = self.start_registry(f"127.0.0.1:{free_port()}")
+        self.mirror = self.start_registry(reserved_address())
         self.images, self.config, self.daemon = [f"{self.mirror.registry}/{NAME}:v1"], CONFIG, None
         (self.folder / "c.sock").symlink_to(self.root / "run/containerd/containerd.sock")
         self.env = {name: value for name, value in self.env.items() if "proxy" not in name.lower() and not name.startswith("SSL_")}

@@ -11,7 +11,7 @@ from tests.e2e.images.images_setup_test import needs
 from tests.e2e.images.mirror_test import Scenario
 from tests.e2e.upgrade.released_test import OLD, Versions, both_ways
 from tests.kit.harness import USAGE, make_certificate
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.upstream import MANIFEST, Upstream, request, sha256, snapshot
 from tests.kit.waiting import LONG_DEADLINE, wait_until
 
@@ -200,7 +200,7 @@ class Containerd(Scenario):
             except ConnectionError:
                 return False
 
-        self.address = f"127.0.0.1:{free_port()}"
+        self.address = reserved_address()
         (self.folder / "users").write_text(HTPASSWD)
         (self.folder / "registry.yml").write_text(json.dumps({
             "version": "0.1", "http": {"addr": self.address}, "storage": {"inmemory": {}},

@@ -7,7 +7,7 @@ from tests.e2e.images.mirror_test import Scenario
 from tests.e2e.replicas.retention_test import A_YEAR_AHEAD, FAKETIME
 from tests.kit.harness import OK, flip_bytes
 from tests.kit.hosts import MIB, Host, http_get
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.upstream import Upstream, request
 from tests.kit.waiting import wait_until
 
@@ -70,7 +70,7 @@ class Recovery(Scenario):
 
     @unittest.skipUnless(FAKETIME, "needs libfaketime")
     def test_corrupt_control_state_is_reported_for_an_hour(self):
-        port, metrics = free_port(), f"127.0.0.1:{free_port()}"
+        port, metrics = free_port(), reserved_address()
         folder = self.folder / f"state/p2p/trackers/127.0.0.1-{port}"
         folder.mkdir(parents=True)
         (folder / "names").write_text("garbage")

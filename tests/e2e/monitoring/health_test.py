@@ -4,7 +4,7 @@ import shutil
 import signal
 
 from tests.kit.hosts import Host, Hosts, http_get, needs_fuse, wait_release
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 
@@ -16,7 +16,7 @@ class Health(Hosts):
     def setUp(self):
         super().setUp()
         self.start_cluster(key=True)
-        self.live, self.other = self.tracker_flags[1], f"127.0.0.1:{free_port()}"
+        self.live, self.other = self.tracker_flags[1], reserved_address()
         self.source = self.random_folder("source", 1000)
 
     def start_other_tracker(self):
@@ -79,7 +79,7 @@ class Health(Hosts):
             logged(process, f"tracker {self.other} is failing")
 
     def test_a_dead_join_address_is_reported_until_a_member_runs_there(self):
-        own = f"127.0.0.1:{free_port()}"
+        own = reserved_address()
         host = Host(self, "host").start_agent(*self.key_flags, "--gossip", own, "--join", own, "--join", self.other)
         node = Host(self, "node").start("node", *self.key_flags, "--gossip", "127.0.0.1:0", "--join", self.other)
         for process in (host.agent, node):

@@ -9,7 +9,7 @@ import socket
 import unittest
 
 from tests.kit.harness import MALFORMED, OK, EndToEnd
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import DEADLINE, wait_until
 
 SIZE = 2_000_000
@@ -139,7 +139,7 @@ class WithAgents(Fleet):
         self.assert_served(link, moved, *self.key)
 
     def test_agents_keep_a_name_by_gossip(self):
-        first = f"127.0.0.1:{free_port()}"
+        first = reserved_address()
         self.network = ()
         publisher = self.agent("ci", "--gossip", first)
         self.agent("web", "--gossip", "127.0.0.1:0", "--join", first)

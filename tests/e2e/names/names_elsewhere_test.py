@@ -10,7 +10,7 @@ from tests.e2e.clusters.store_access_test import RIGHTS
 from tests.e2e.clusters.store_test import SERVER, Redis
 from tests.e2e.support import browser
 from tests.kit.harness import OK, EndToEnd
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import wait_until
 
 
@@ -66,7 +66,7 @@ class NamesElsewhere(EndToEnd):
         # A user with no other rights than the peers of contents need.
         self.assertEqual(redis.ask("ACL", "SETUSER", "p2p", "on", ">secret", *RIGHTS.split()), b"+OK\r\n")
         store = f"redis://p2p:secret@127.0.0.1:{redis.port}"
-        places = [f"127.0.0.1:{free_port()}" for _ in range(2)]
+        places = [reserved_address() for _ in range(2)]
 
         def track():
             trackers = [self.tracker("--store", store, listen=place)[0] for place in places]

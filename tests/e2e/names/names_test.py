@@ -8,7 +8,7 @@ import time
 import unittest
 
 from tests.kit.harness import OK, REFUSED, UNREACHABLE, USAGE, EndToEnd
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import DEADLINE, wait_until
 
 
@@ -62,7 +62,7 @@ class Names(EndToEnd):
         return hosts
 
     def test_a_host_follows_a_name_wherever_it_moves(self):
-        self.env["P2P_LISTEN"] = f"127.0.0.1:{free_port()}"  # of each fetch, while the release before is offered to others
+        self.env["P2P_LISTEN"] = reserved_address()  # of each fetch, while the release before is offered to others
         link = self.publish("one", "--note", "the first")
         follower = self.follow(link, "--then", f"cat {self.into}/current/text >> {self.folder}/switched")
         self.wait_current("one")
@@ -258,7 +258,7 @@ class Names(EndToEnd):
                                 (("releases", link[:60]), "incomplete name link"),
                                 (("fetch", link, "--release", "9"), "release 9 of app was not found")):
             self.assertIn(said, self.ask(*arguments)[2])
-        moved = link.replace(self.address, f"127.0.0.1:{free_port()}")
+        moved = link.replace(self.address, reserved_address())
         self.assertIn("1 current", self.ask("releases", moved, "--tracker", self.address)[1][1])
         self.tracking.stop()
         code, _, text = self.ask("releases", link, "--patience", "1")

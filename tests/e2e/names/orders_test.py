@@ -10,7 +10,7 @@ from tests.e2e.support import browser
 from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossip_port
 from tests.kit.harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import Host, http_get, wait_release
-from tests.kit.ports import free_port, reserved_address
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 
@@ -18,8 +18,8 @@ class Fleet(Rollouts):
     def start_cluster(self, key):
         self.publisher.run("keygen", "-o", "cluster.key")
         self.key_flags = ("--cluster-key", self.folder / "cluster.key")
-        self.tracker_http = f"127.0.0.1:{free_port()}"
-        self.tracker_flags = ("--tracker", f"127.0.0.1:{free_port()}")
+        self.tracker_http = reserved_address()
+        self.tracker_flags = ("--tracker", reserved_address())
         self.start_tracker()
 
     def start_tracker(self):

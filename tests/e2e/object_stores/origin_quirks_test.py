@@ -11,7 +11,7 @@ from tests.e2e.object_stores.object_store_test import ObjectStore
 from tests.kit.harness import REFUSED
 from tests.kit.hosts import MIB, http_get
 from tests.kit.object_stores import S3, Hub, Mock, etag_of
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 
 
 def intercept(mock, handler):
@@ -34,7 +34,7 @@ class Quirks(ObjectStore):
         self.assert_has(host.got, self.files)
 
     def mirror(self, *flags):
-        address = f"127.0.0.1:{free_port()}"
+        address = reserved_address()
         self.host().start_agent("--images", address, *flags)
         return address
 

@@ -10,7 +10,7 @@ from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES
 from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
 from tests.kit.harness import OK, USAGE
 from tests.kit.hosts import MIB, http_get
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 SHARD = 20_000
@@ -72,7 +72,7 @@ class Selections(Shards):
         self.deal({self.host(agent=True): ["d/0.bin", "d/1.bin"]}, reads=OBJECT)
 
     def test_a_holder_that_cannot_be_dialled_still_lends(self):
-        self.sync(self.host().start_agent(*self.network_flags, "--advertise", f"127.0.0.1:{free_port()}"))
+        self.sync(self.host().start_agent(*self.network_flags, "--advertise", reserved_address()))
 
         def borrows():
             host, before = self.host(), self.s3.sent

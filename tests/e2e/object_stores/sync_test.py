@@ -16,7 +16,7 @@ from tests.e2e.upgrade.released_test import NEW, OLD, Versions
 from tests.kit.harness import CORRUPT, LIMIT, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, files_in
 from tests.kit.object_stores import S3, Hub
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 PREFIX = "s3://bucket/data/"
@@ -317,7 +317,7 @@ class Store(Synced):
         self.assertEqual(stored_bytes(host), 6 * OBJECT + 3)
 
     def test_the_hub_mirror_shares_its_files_with_fetch(self):
-        hub, mirror = self.own(Hub(self.files)), f"127.0.0.1:{free_port()}"
+        hub, mirror = self.own(Hub(self.files)), reserved_address()
         self.env["HF_ENDPOINT"] = hub.url
         host = self.host().start_agent("--images", mirror, "--hub", hub.url)
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -14,7 +14,7 @@ from tests.e2e.support.command_help import all_commands, command_help
 from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, CORRUPT, FAILED, OK, UNREACHABLE, USAGE
 from tests.kit.hosts import NO_FUSE, Host, Hosts
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.saved_images import docker_files, tar
 from tests.kit.waiting import wait_until
 
@@ -76,7 +76,7 @@ class Json(Hosts):
         self.registry = Registry()
         self.addCleanup(self.registry.close)
         self.registry.push_image()
-        self.host.start_agent(*self.network_flags, "--replica-space", "100MiB", "--images", f"127.0.0.1:{free_port()}",
+        self.host.start_agent(*self.network_flags, "--replica-space", "100MiB", "--images", reserved_address(),
                               "--registry", f"r.test={self.registry.url}")
         seeder = self.publisher.start("seed", self.source, "--archive", *self.network_flags, "--json")
         self.link, self.id = (json.loads(seeder.first_line())[key] for key in ("link", "id"))

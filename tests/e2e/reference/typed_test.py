@@ -7,7 +7,7 @@ import subprocess
 import unittest
 
 from tests.kit.harness import BINARY, OK, USAGE, EndToEnd
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 
 
 class Typed(EndToEnd):
@@ -248,7 +248,7 @@ class OneEnvironment(Typed):
     def test_the_agent_does_what_only_its_own_variables_speak_against(self):
         self.run_p2p("keygen", "-o", "key")
         source = self.random_file("source.bin", 100_000)
-        host = {"XDG_RUNTIME_DIR": str(self.folder / "run"), "P2P_LISTEN": f"127.0.0.1:{free_port()}", "P2P_CLUSTER_KEY": "key",
+        host = {"XDG_RUNTIME_DIR": str(self.folder / "run"), "P2P_LISTEN": reserved_address(), "P2P_CLUSTER_KEY": "key",
                 "P2P_UP_LIMIT": "100MB/s"}
         (self.folder / "run/p2p").mkdir(parents=True)
         agent = self.start("agent", "--store", "store", "--socket", "run/p2p/agent.sock", env=host)

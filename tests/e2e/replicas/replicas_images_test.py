@@ -16,7 +16,7 @@ from tests.e2e.replicas.replicas_test import Cluster
 from tests.e2e.replicas.retention_test import A_YEAR_AHEAD, FAKETIME
 from tests.kit.harness import REFUSED, UNREACHABLE, USAGE, make_certificate
 from tests.kit.hosts import files_in, http_get
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.saved_images import INDEX, OWN
 from tests.kit.upstream import MANIFEST, Upstream, request, sha256
 from tests.kit.waiting import DEADLINE, wait_until
@@ -94,7 +94,7 @@ class Images(Cluster):
                      "PATH": f"{self.home}:{os.environ['PATH']}"}
 
     def mirror(self, *more, space="20MiB"):
-        address = f"127.0.0.1:{free_port()}"
+        address = reserved_address()
         flags = ("--images", address, *self.registry_flags, *more)
         host = self.holder(*flags, space=space) if space else self.host().start_agent(*self.network_flags, *flags)
         host.mirror = address

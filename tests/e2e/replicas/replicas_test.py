@@ -12,7 +12,7 @@ from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossi
 from tests.kit.harness import CORRUPT, FAILED, INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, Host, files_in, http_get
 from tests.kit.object_stores import S3, Hub
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 SHORT_GRACE = ("--replica-grace", "2s")
@@ -29,8 +29,8 @@ class Cluster(ObjectStore):
 
     def start_tracker(self):
         if not self.tracker_flags:
-            self.tracker_flags = ("--tracker", f"127.0.0.1:{free_port()}")
-            self.tracker_http = f"127.0.0.1:{free_port()}"
+            self.tracker_flags = ("--tracker", reserved_address())
+            self.tracker_http = reserved_address()
         self.tracker_process = self.tracker("--http", self.tracker_http, *self.key_flags, listen=self.tracker_flags[1])[0]
 
     def holder(self, *flags, space="20MiB"):

@@ -12,7 +12,7 @@ from tests.e2e.replicas.replicas_test import SHORT_GRACE, Cluster
 from tests.e2e.upgrade.released_test import NEW, OLD, Versions, both_ways, free_gossip_port
 from tests.kit.harness import CORRUPT, DISK_FULL, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, files_in, http_get, wait_release
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import wait_until
 
 FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
@@ -574,7 +574,7 @@ class ControlState(Fleet):
 
     @unittest.skipUnless(FAKETIME, "needs libfaketime")
     def test_a_wrong_clock_ends_no_request_and_is_reported(self):
-        second = f"127.0.0.1:{free_port()}"
+        second = reserved_address()
         self.tracker_flags += ("--tracker", second)
         self.start("tracker", "--listen", second, *self.key_flags, env=A_YEAR_AHEAD).first_line()
         hosts = [self.holder(*SHORT_GRACE) for _ in range(2)]

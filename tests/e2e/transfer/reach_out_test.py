@@ -4,7 +4,7 @@ import time
 import unittest
 
 from tests.kit.harness import OK, UNREACHABLE, EndToEnd
-from tests.kit.ports import free_port
+from tests.kit.ports import reserved_address
 
 MIB = 1024 * 1024
 
@@ -20,7 +20,7 @@ class ReachOut(EndToEnd):
 
     def seed_unreachable(self, *arguments):
         """As behind address translation: the address that it names takes no connection."""
-        return self.seed(self.source, *self.keyed, "--tracker", self.address, "--advertise", f"127.0.0.1:{free_port()}", *arguments)
+        return self.seed(self.source, *self.keyed, "--tracker", self.address, "--advertise", reserved_address(), *arguments)
 
     def test_several_fetchers_get_it_soon(self):
         seeder, link = self.seed_unreachable("--verbose")
@@ -34,7 +34,7 @@ class ReachOut(EndToEnd):
     def test_who_cannot_be_reached_either_is_told_so(self):
         _, link = self.seed_unreachable()
         agent = self.start("agent", "--store", "store", "--socket", "agent.sock", "--listen", "127.0.0.1:0", *self.keyed,
-                           "--advertise", f"127.0.0.1:{free_port()}")
+                           "--advertise", reserved_address())
         agent.wait_line(agent.err, lambda line: "an agent with" in line)
         fetch = self.start("fetch", link, "-o", "got", "--agent", "agent.sock", "--patience", "2")
         self.assertEqual(fetch.wait(), UNREACHABLE, fetch.error_text())

@@ -13,7 +13,7 @@ from tests.e2e.clusters import sites_test
 from tests.e2e.upgrade import released_test
 from tests.kit.harness import BINARY, FAILED, OK, USAGE, Proxy, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.waiting import wait_until
 
 SLOW_DISK = pathlib.Path(os.environ.get("P2P_BUILD", pathlib.Path(BINARY).parents[1]), "tests/e2e/libslow_disk.so")
@@ -63,8 +63,8 @@ class Doctor(Hosts):
         return link
 
     def mirror_flags(self):
-        self.mirror = f"127.0.0.1:{free_port()}"
-        return "--images", self.mirror, "--registry", f"127.0.0.1:{free_port()}"
+        self.mirror = reserved_address()
+        return "--images", self.mirror, "--registry", reserved_address()
 
 
 class Healthy(Doctor):
@@ -89,9 +89,9 @@ class Healthy(Doctor):
         self.assertRegex("\n".join(self.host.run("doctor").out[:-1]), r"(?s)^ok +agent .*\n\nno problems")
 
     def test_a_cluster_of_members(self):
-        key, first = ("--cluster-key", self.new_key("cluster.key")), f"127.0.0.1:{free_port()}"
+        key, first = ("--cluster-key", self.new_key("cluster.key")), reserved_address()
         self.publisher.start_agent("--gossip", first, "--join", first, *key)
-        self.host.start_agent("--gossip", f"127.0.0.1:{free_port()}", "--join", first, *key)
+        self.host.start_agent("--gossip", reserved_address(), "--join", first, *key)
         for host in (self.publisher, self.host):
             wait_until(lambda: self.doctor(host=host).of("inbound") == [("unknown", "same_host")], "the other member connects back")
             self.assert_alarms(self.doctor(host=host))
@@ -160,7 +160,7 @@ class Broken(Doctor):
                     client.recv(1000)
         threading.Thread(target=greet, daemon=True).start()
         agent = self.publisher.start_agent(*self.key_flags).run("status", "--json").json_lines()[0]["addresses"][0]
-        broken = {f"127.0.0.1:{free_port()}": "refused", f"127.0.0.1:{other.getsockname()[1]}": "wrong_service", agent: "rejected",
+        broken = {reserved_address(): "refused", f"127.0.0.1:{other.getsockname()[1]}": "wrong_service", agent: "rejected",
                   "x" * 64 + ".invalid:7000": "dns"}  # a label that is too long fails without a query
         flags = [word for address in broken for word in ("--tracker", address)]
         self.host.start_agent(*flags, *self.key_flags)
@@ -183,11 +183,11 @@ class Broken(Doctor):
         self.assert_alarms(self.doctor(), "problem key unusable")
 
     def test_no_member_is_at_the_join_address(self):
-        self.host.start_agent("--gossip", f"127.0.0.1:{free_port()}", "--join", f"127.0.0.1:{free_port()}", *self.key_flags)
+        self.host.start_agent("--gossip", reserved_address(), "--join", reserved_address(), *self.key_flags)
         self.assertEqual(self.doctor().of("member"), [("problem", "refused")])
 
     def test_the_advertised_port_is_wrong(self):
-        self.host.start_agent(*self.network_flags, "--advertise", f"127.0.0.1:{free_port()}")
+        self.host.start_agent(*self.network_flags, "--advertise", reserved_address())
         self.assert_alarms(self.doctor(), "problem inbound wrong_advertise")
 
     def test_the_disk_is_below_its_reserve(self):
@@ -273,7 +273,7 @@ class Sources(Doctor):
         grant = self.publisher.run("grant", link, *self.key_flags).first_line()
         self.assertEqual(self.doctor(grant).of("peers"), [("unknown", "key_missing")])
         self.publisher.start_agent(*self.network_flags)
-        self.host.start_agent(*self.network_flags, "--grants", f"127.0.0.1:{free_port()}")
+        self.host.start_agent(*self.network_flags, "--grants", reserved_address())
         wait_until(lambda: "complete" in str(self.host.run("lookup", link).out), "the seeder is announced")
         report = self.doctor(grant)
         self.assertEqual(report.of("source") + report.of("peers") + report.of("space"), [("ok", "")] * 3, report.text)

@@ -7,7 +7,7 @@ import socket
 import unittest
 
 from tests.kit.harness import CORRUPT, EXISTS, FAILED, LIMIT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd
-from tests.kit.ports import free_port, reserved_address
+from tests.kit.ports import reserved_address
 
 LINKED = ("fetch", "inspect", "verify", "lookup", "members", "reachability")
 
@@ -45,7 +45,7 @@ class ExitCodes(EndToEnd):
         self.random_file("other", 10)
         seeder, link = self.seed(self.source, listen=reserved_address())
         seeder.stop()
-        nobody = f"127.0.0.1:{free_port()}"
+        nobody = reserved_address()
         self.check([(UNREACHABLE, *self.command(name, link)) for name in ("fetch", "inspect", "verify", "lookup")])
         self.check([(UNREACHABLE, "members", "--join", nobody), (UNREACHABLE, "reachability", "--join", nobody)])
         self.check([(UNREACHABLE, *arguments, "--agent", "nowhere.sock") for arguments in (

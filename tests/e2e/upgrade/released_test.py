@@ -19,7 +19,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.harness import BINARY, MALFORMED, OK, REFUSED, USAGE, Proxy
 from tests.kit.hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, samples, wait_release
 from tests.kit.object_stores import Hub
-from tests.kit.ports import free_port
+from tests.kit.ports import free_port, reserved_address
 from tests.kit.released_binaries import NoBinary, released_binary
 from tests.kit.upstream import Upstream, sha256
 from tests.kit.waiting import DEADLINE, Poll, wait_until
@@ -719,7 +719,7 @@ class AgentsWithGrants(AgentsWithUrls):
     @both_ways
     def test_an_archive_and_its_grant_outlive_a_change_of_version(self, first, second):
         self.start_cluster(key=True)
-        source, grants = self.random_folder("source/data", MIB), f"127.0.0.1:{free_port()}"
+        source, grants = self.random_folder("source/data", MIB), reserved_address()
         os.utime(source / "a.bin", (1000, 1000))
         with self.by(first):
             seeder, link = self.seed(source, "--archive", "--no-agent", *self.network_flags)
@@ -869,7 +869,7 @@ class Stored95243c0(Archive):
 
     def test_blobs_are_served_without_reading_their_origins(self):
         file, layer = (self.serve_url(self.sources / name) for name in (contents.BY_DIGEST, contents.LAYER))
-        mirror = f"127.0.0.1:{free_port()}"
+        mirror = reserved_address()
         self.host.store = self.folder / "blob-store"
         self.host.start_agent(*self.network_flags, "--images", mirror, "--registry", f"registry.test=http://{layer.address}",
                               "--hub", f"http://{layer.address}")
@@ -952,7 +952,7 @@ class Stored6581126(Stored95243c0):
     stored_by = "6581126"
 
     def start_keyed_tracker(self, state=None, *flags, key="cluster.key"):
-        address = f"127.0.0.1:{free_port()}"
+        address = reserved_address()
         if state:
             shutil.copytree(state, self.folder / "state/p2p/trackers" / address.replace(":", "-"))
         self.key_flags, self.tracker_flags = ("--cluster-key", self.folder / key), ("--tracker", address)
@@ -985,7 +985,7 @@ class Stored6581126(Stored95243c0):
         self.assertRegex(" ".join(self.host.listed()[contents.RELEASES[0]]["owners"]), r"^name shop \(\w+\), release 1$")
 
     def test_a_revoked_grant_stays_revoked(self):
-        grants, pod = f"127.0.0.1:{free_port()}", Host(self, "pod")
+        grants, pod = reserved_address(), Host(self, "pod")
         self.start_stored_agent("--grants", grants)
         del pod.env["P2P_NO_AGENT"]
         pod.env["P2P_AGENT"] = f"tcp://{grants}"
@@ -1052,7 +1052,7 @@ class Stored2c84110(Storede5ca2ea):
         self.assertEqual((self.host.store / "suspects").read_bytes(), (self.folder / "suspects").read_bytes())
 
     def test_a_private_layer_is_served_in_an_outage(self):
-        registry, mirror = Upstream(), f"127.0.0.1:{free_port()}"
+        registry, mirror = Upstream(), reserved_address()
         self.addCleanup(registry.close)
         registry.quirk = lambda handler: handler.respond(503, {})
         self.start_keyed_tracker()
