@@ -67,6 +67,33 @@ TEST_CASE("a live scan keeps a file that grows, and drops those that are rewritt
   CHECK(serves_all(scan));
 }
 
+TEST_CASE("a live scan drops a file that is rewritten at a greater length before it is hashed") {
+  LiveTree tree;
+  const std::string head = random_text(GENERATE(0U, 20'000U), 7);
+  write_file(tree.root / "c", head + random_text(kLiveBytes, 8));
+  const Scan scan =
+      tree.hash([&] { write_file(tree.root / "c", head + random_text(kLiveBytes + 1, 9)); });
+  CHECK(tree.dropped() == "c");
+  CHECK(serves_all(scan));
+}
+
+TEST_CASE("a file that grows without having been watched is tried again, as a possible log") {
+  LiveTree tree;
+  Walked walked = walk_paths({tree.root}, {.tree = {.archive = true}}).value();
+  walked.began_ns += std::chrono::nanoseconds(kRecentChange + kQuietTime).count();
+  tree.live.emplace(std::move(walked), FileSet::Mode::kRead);
+  std::ofstream(tree.root / "b", std::ios::app) << "more";
+  write_file(tree.root / "c", random_text(kLiveBytes + 1, 9));
+  REQUIRE(tree.live->hash({}, tree.space));
+  REQUIRE(tree.dropped() == "bc");
+  CHECK(tree.live->files()[1].is_log);
+
+  const auto retry = tree.live->retry({tree.live->files()[1], tree.live->files()[2]});
+  const Scan scan = retry->hash({}, tree.space).value();
+  CHECK(scan.manifest->layout().total_bytes == 2 * kLiveBytes + 5);
+  CHECK(serves_all(scan));
+}
+
 TEST_CASE("a revision hashes only the chunks of the dropped file") {
   LiveTree tree;
   const Scan first = tree.hash();

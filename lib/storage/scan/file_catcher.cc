@@ -7,6 +7,7 @@
 #include <map>
 #include <thread>
 
+#include "crypto/digest.h"
 #include "os/file_system.h"
 #include "storage/files/metadata.h"
 #include "storage/records/hash_record.h"
@@ -26,11 +27,11 @@ Writers writers_of(const Fd& file) {
   return Writers::kNone;
 }
 
-std::string head_of(const Fd& file) {
-  std::string head(kSingleWriteBytes, '\0');
-  head.resize(static_cast<std::size_t>(
-      std::max<ssize_t>(pread(file.get(), head.data(), head.size(), 0), 0)));
-  return head;
+std::string read_up_to(const Fd& file, std::size_t size_bytes, std::uint64_t offset) {
+  std::string bytes(size_bytes, '\0');
+  const ssize_t got = pread(file.get(), bytes.data(), bytes.size(), static_cast<off_t>(offset));
+  bytes.resize(static_cast<std::size_t>(std::max<ssize_t>(got, 0)));
+  return bytes;
 }
 
 bool still_holds(const Fd& file, const CaughtFile& caught) {
@@ -55,7 +56,7 @@ class FileCatcher {
     // A lease says nothing about the programs of other hosts.
     const bool is_on_host = is_local(file.status.st_dev, shown);
     const Writers writers = is_on_host ? writers_of(file.fd) : Writers::kUnknown;
-    const std::string head = head_of(file.fd);
+    const std::string head = read_up_to(file.fd, kSingleWriteBytes, 0);
     const std::chrono::nanoseconds age(file_clock_ns() - caught.stamp.ctime_ns);
     const auto verdict = watch.on_look(
         {std::chrono::steady_clock::now().time_since_epoch(), age, caught.stamp, writers, head});
@@ -74,6 +75,7 @@ class FileCatcher {
     const auto fd = std::make_shared<const Fd>(std::move(file.fd));
     if (wanted.snapshot && !preserve(wanted, fd, is_on_host, caught)) return CaughtFile{kChanging};
 
+    if (!caught.snapshot) caught.ends = digest_of_ends(*fd, caught.stamp.size_bytes);
     if (still_holds(*fd, caught)) return caught;
     if (caught.snapshot) space_.take_back(*caught.snapshot);
     return CaughtFile{kChanging};
@@ -129,6 +131,12 @@ class FileCatcher {
 };
 
 }  // namespace
+
+Digest digest_of_ends(const Fd& file, std::uint64_t size_bytes) {
+  const std::size_t each = std::min<std::uint64_t>(size_bytes, kSingleWriteBytes);
+  const std::string ends = read_up_to(file, each, 0) + read_up_to(file, each, size_bytes - each);
+  return chunk_digest(bytes_of(ends));
+}
 
 Result<std::vector<CaughtFile>> catch_files(const FileSet& files,
                                             const std::vector<WantedFile>& wanted,

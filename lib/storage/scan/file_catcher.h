@@ -29,11 +29,15 @@ struct CaughtFile {
   Metadata metadata = {};
   bool hides_changes = false;  // a mapping, or a coarse timestamp, may leave its stamp as it is
   bool is_text = false;
+  Digest ends = {};  // see digest_of_ends
   VersionTrust trust = {};
   std::optional<FileSet::Substitute> snapshot = std::nullopt;
   std::shared_ptr<const Fd> held = nullptr;  // keeps this version if another file takes its name
   bool lacks_space = false;                  // for a snapshot on disk
 };
+
+// Covers the first and the last bytes of the file's first `size_bytes`. Appending keeps them.
+Digest digest_of_ends(const Fd& file, std::uint64_t size_bytes);
 
 // Returns a result for each wanted file. Blocks for about kWatchTime at most, plus the time that
 // the snapshots take.

@@ -151,6 +151,8 @@ Status LiveScan::catch_versions(SnapshotSpace& space) {
     if (caught.snapshot) {
       file.state = State::kSnapshot;
       substitutes_[wanted[i].file] = *caught.snapshot;
+    } else {
+      ends_[wanted[i].file] = caught.ends;
     }
   }
   update_links();
@@ -204,7 +206,15 @@ Bitfield LiveScan::drop(const std::vector<std::size_t>& files) {
   return chunks_of(files);
 }
 
-// Returns the files within `chunks` that may no longer match their hashes.
+// False if that cannot be told.
+Result<bool> LiveScan::was_appended(const FileSet& reader, std::size_t file) const {
+  const auto ends = ends_.find(file);
+  if (ends == ends_.end()) return false;
+  P2P_ASSIGN(const Opened opened, reader.open_file(file));
+  return opened.fd && digest_of_ends(opened.fd, files_[file].stamp.size_bytes) == ends->second;
+}
+
+// Returns the files within `chunks` whose hashes may not be those of one whole version.
 Result<std::vector<std::size_t>> LiveScan::find_changed(const Bitfield& chunks,
                                                         const HashJob& job) {
   P2P_ASSIGN(const auto reader, open_files());
@@ -228,8 +238,18 @@ Result<std::vector<std::size_t>> LiveScan::find_changed(const Bitfield& chunks,
   // The chunks of the changed files are about to be hashed again, which leads back here.
   Bitfield differing = chunks_of(doubtful) -= chunks_of(changed);
   P2P_ASSIGN(const Bitfield same, check_chunks(*manifest_, *reader, differing, job));
-  std::ranges::set_intersection(doubtful, in_place_within(differing -= same),
-                                std::back_inserter(changed));
+  const std::vector<std::size_t> mismatched = in_place_within(differing -= same);
+
+  for (const std::size_t i : doubtful) {
+    if (std::ranges::binary_search(mismatched, i)) {
+      changed.push_back(i);
+    } else if (now[i].size_bytes > files_[i].stamp.size_bytes) {
+      // If it was rewritten before it was hashed, the hashes match the start of the new version.
+      P2P_ASSIGN(const bool is_appended, was_appended(*reader, i));
+      if (!is_appended) changed.push_back(i);
+      files_[i].is_log |= !ends_.contains(i);
+    }
+  }
   return changed;
 }
 

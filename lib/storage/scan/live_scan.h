@@ -35,7 +35,7 @@ class LiveScan {
     std::uint32_t entry = 0;
     std::uint32_t link_group = 0;  // equal for the names of one file
     State state = State::kInPlace;
-    bool is_log = false;                                 // text that was seen to grow
+    bool is_log = false;                                 // may grow during a retry
     bool hides_changes = false, lacks_space = false;     // see CaughtFile
     std::uint64_t earlier_bytes = 0, earlier_inode = 0;  // see WantedFile
     VersionTrust trust = {};
@@ -77,6 +77,7 @@ class LiveScan {
   Status catch_versions(SnapshotSpace& space);
   Status hash_until_consistent(Bitfield chunks, const HashJob& job);
   Result<std::vector<std::size_t>> find_changed(const Bitfield& chunks, const HashJob& job);
+  Result<bool> was_appended(const FileSet& reader, std::size_t file) const;
   Bitfield drop(const std::vector<std::size_t>& files);
   void update_links();
   std::vector<std::size_t> in_place_within(const Bitfield& chunks) const;
@@ -92,6 +93,7 @@ class LiveScan {
   std::vector<File> files_;
   FileSet::Substitutes substitutes_;
   FileSet::HeldFiles held_;
+  std::map<std::size_t, Digest> ends_;  // of the watched files that are read in place
   std::shared_ptr<Failures> failures_ = std::make_shared<Failures>();
 };
 
