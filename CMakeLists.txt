@@ -84,11 +84,11 @@ if(P2P_STATIC AND NOT P2P_SANITIZE AND NOT P2P_FUZZ)
 endif()
 p2p_common_headers(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_release_core p2p_release p2p_replica_core p2p_replica
                    p2p_tracker p2p_gossip p2p_peer p2p_net p2p_http p2p_redis
-                   p2p_origin p2p_mount p2p_node p2p_engine p2p_agent p2p_client p2p_images p2p_images_setup p2p_doctor p2p_copy_core p2p_copy
+                   p2p_origin p2p_mount p2p_node p2p_engine_core p2p_engine p2p_agent p2p_client p2p_images p2p_images_setup p2p_doctor p2p_copy_core p2p_copy
                    p2p_kube_core p2p_kube p2p_tools p2p)
 p2p_unity(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_tracker p2p_gossip p2p_peer p2p_net p2p_http
           p2p_release_core p2p_release p2p_replica_core p2p_replica
-          p2p_redis p2p_origin p2p_mount p2p_node p2p_engine p2p_agent p2p_client p2p_images p2p_images_setup p2p_doctor p2p_copy_core p2p_copy
+          p2p_redis p2p_origin p2p_mount p2p_node p2p_engine_core p2p_engine p2p_agent p2p_client p2p_images p2p_images_setup p2p_doctor p2p_copy_core p2p_copy
           p2p_kube_core p2p_kube p2p_tools p2p)
 p2p_control_code(p2p_client p2p_replica p2p_images_setup p2p_doctor p2p_copy_core p2p_copy p2p_kube_core p2p_kube p2p_tools p2p)
 # In two halves, since it is compiled last, and one core would be idle meanwhile.

@@ -1,4 +1,8 @@
 find_package(nlohmann_json REQUIRED)
+# The decision to give up on a download, which the simulator runs too.
+add_library(p2p_engine_core STATIC download/peer_search.cc download/stall_detector.cc)
+target_link_libraries(p2p_engine_core PUBLIC p2p_base)
+
 add_library(p2p_engine STATIC
   access.cc
   attempts/driver.cc
@@ -27,12 +31,11 @@ add_library(p2p_engine STATIC
   download/object_check.cc
   download/old_search.cc
   download/origin_reader.cc
-  download/peer_search.cc
   download/progress_meter.cc
   download/repeat_fill.cc
   download/reservation.cc
+  download/search_state.cc
   download/sibling_search.cc
-  download/stall_detector.cc
   entry_editor.cc
   fetch_progress.cc
   heard_tables.cc
@@ -81,4 +84,4 @@ add_library(p2p_engine STATIC
   transfer.cc
   transfer_queries.cc
 )
-target_link_libraries(p2p_engine PUBLIC p2p_node PRIVATE nlohmann_json::nlohmann_json)
+target_link_libraries(p2p_engine PUBLIC p2p_engine_core p2p_node PRIVATE nlohmann_json::nlohmann_json)

@@ -7,6 +7,7 @@
 #include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
+#include "engine/download/search_state.h"
 #include "engine/network.h"
 #include "net/log.h"
 #include "storage/update/update_plan.h"
@@ -516,7 +517,7 @@ void Download::tick() {
   if (repeats_) repeats_->tick(now);
   stalls_.observe(observe(), now);
   if (!stalls_.is_hopeful())
-    stalls_.set_search(PeerSearch::of(*swarm_, entry_.record, context_.network));
+    stalls_.set_search(search_state(*swarm_, entry_.record, context_.network));
   // A suspended command must not hold other requests back. It copies from the store afterwards.
   if (!disk_.is_writing() || meter_.rate() > 0) unblocked_at_ = now;
   if (keeper_ && keeper_->wants_only_copy() && now - unblocked_at_ >= kTargetTimeout &&
@@ -787,7 +788,7 @@ FetchSample Download::sample() const {
   sample.is_queued = seen.is_queued;
   sample.limits = consumers_.limits();
   if (!sample.has_source) {
-    const PeerSearch search = PeerSearch::of(*swarm_, entry_.record, context_.network);
+    const PeerSearch search = search_state(*swarm_, entry_.record, context_.network);
     sample.search = search.text();
     sample.unreadable_peer = search.unreadable;
   }

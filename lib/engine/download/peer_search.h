@@ -4,19 +4,9 @@
 #include <string>
 #include <vector>
 
-namespace p2p::node {
-class HostedSwarm;
-}
-
 namespace p2p::engine {
 
-class Network;
-struct EntryRecord;
-
 struct PeerSearch {
-  static PeerSearch of(const node::HostedSwarm& swarm, const EntryRecord& record,
-                       const Network& network);
-
   // One line for a progress display.
   std::string text() const;
   // For an error: the failures, or else that nothing was found.

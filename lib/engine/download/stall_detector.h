@@ -21,6 +21,8 @@ inline constexpr Duration kCorruptTimeout = std::chrono::seconds(5);
 inline constexpr Duration kRefusedTimeout = std::chrono::seconds(3);
 // The stall timeout once the origin has failed. Hosts take turns at it, and each looks useful.
 inline constexpr Duration kFailedOriginStall = std::chrono::seconds(8);
+// Peers that claim to have chunks and send nothing for this long count as having none.
+inline constexpr Duration kSilentSourceTimeout = std::chrono::minutes(2);
 // Less than this within the stall timeout is no progress.
 inline constexpr std::uint64_t kMinProgressBytes = 64 * 1024;
 

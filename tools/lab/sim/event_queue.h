@@ -42,8 +42,11 @@ enum class EventKind : std::uint8_t {
   kOwnerTimer,    // a: owner
   kTrackerDown,
   kTrackerUp,
-  kListed,      // a: its number in the scenario's list
-  kStartFetch,  // a: session
+  kListed,            // a: its number in the scenario's list
+  kStartFetch,        // a: session
+  kOwnerUnreachable,  // as kOwnerUp: the dial has timed out
+  kMeterLink,         // a: link
+  kStallCheck,        // a: session, c: the host's life
   kCount,
 };
 

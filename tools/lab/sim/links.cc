@@ -26,6 +26,12 @@ LinkId Links::add(double bytes_per_second) {
   return static_cast<LinkId>(links_.size() - 1);
 }
 
+void Links::set_capacity(LinkId id, double bytes_per_second) {
+  P2P_CHECK(bytes_per_second > 0);
+  links_[id].capacity = bytes_per_second;
+  enqueue(id);
+}
+
 void Links::enqueue(LinkId id) {
   if (std::exchange(queued_[id], true)) return;
   queue_.push_back(id);

@@ -27,6 +27,8 @@ class Links {
   static constexpr double kFull = 0.95;
 
   LinkId add(double bytes_per_second);
+  // Takes effect at the next settle().
+  void set_capacity(LinkId link, double bytes_per_second);
 
   void start(FlowId flow, std::span<const LinkId> path);
   void stop(FlowId flow);

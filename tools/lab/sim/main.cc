@@ -118,6 +118,11 @@ void add_options(CLI::App& app, Options& options) {
   add_parsed(app, "--slow", "share and rate of slow peers: 0.1:2.5Mbit/s", with(parse_slow));
   add_parsed(app, "--parts", "share of the peers that want a part, and how much: 0.5:0.1",
              with(parse_parts));
+  app.add_option("--closed", s.closed, "share of the peers that accept no connections")
+      ->check(CLI::Range(0.0, 1.0));
+  app.add_option("--seeder-connections", s.seeder_connections, "the most that a seeder accepts")
+      ->check(CLI::PositiveNumber);
+  add_parsed(app, "--stall-timeout", "of each fetch; 0s: it never gives up", time(s.stall_timeout));
   app.add_option("--liars", s.liars, "share of the peers whose chunks are corrupt");
   add_parsed(app, "--tracker-down", "from and to, as 20%:80% of the fluid bound, or 2s:8s",
              with(parse_tracker_down));

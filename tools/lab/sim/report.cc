@@ -109,7 +109,10 @@ Report make_report(const World& world, double wall_seconds) {
   const auto size = static_cast<double>(scenario.total_bytes());
   if (scenario.racks > 1) report.rack_last_s.resize(scenario.racks);
   for (const HostReport& host : world.hosts()) {
-    if (host.seeder) continue;
+    if (host.seeder) {
+      report.seeder_accepts += static_cast<double>(host.accepted) / scenario.peers;
+      continue;
+    }
     first = std::min(first, host.arrived);
     uplinks += host.slow ? scenario.slow_rate : scenario.up;
     report.completed += host.completed != kNever;
@@ -154,6 +157,7 @@ std::string to_json(const Scenario& scenario, const Report& report) {
   json["share"] = report.share;
   json["share_fluid"] = report.share_fluid;
   json["seeder_copies"] = report.seeder_copies;
+  json["seeder_accepts"] = report.seeder_accepts;
   json["duplicate_bytes"] = report.duplicate_bytes;
   json["events_per_s"] = static_cast<double>(report.events) / report.wall_s;
   json["peak_rss_bytes"] = peak_rss_bytes();
@@ -218,8 +222,9 @@ std::string to_text(const Scenario& scenario, const Report& report) {
                       report.share * 100, report.share_fluid * 100),
       absl::StrFormat("times bound  last host %.3f, median fetch %.3f\n", report.last_host_ratio,
                       report.median_fetch_ratio),
-      absl::StrFormat("seeders      %.3f copies sent\n", report.seeder_copies), "duplicates   ",
-      format_bytes(report.duplicate_bytes), "\n");
+      absl::StrFormat("seeders      %.3f copies sent, %.1f connections accepted for each peer\n",
+                      report.seeder_copies, report.seeder_accepts),
+      "duplicates   ", format_bytes(report.duplicate_bytes), "\n");
   if (scenario.racks > 1) {
     const auto [first, last] =
         std::minmax_element(report.rack_last_s.begin(), report.rack_last_s.end());

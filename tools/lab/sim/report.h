@@ -32,9 +32,10 @@ struct Report {
   Percentiles whole;              // who wants everything
   double last_s = 0;              // when the last was complete, since the first came
   double bound_fluid_s = 0, bound_chunks_s = 0;
-  double share = 0;          // bound_chunks_s / all.max
-  double share_fluid = 0;    // bound_fluid_s / all.max
-  double seeder_copies = 0;  // bytes sent by seeders / size of all contents
+  double share = 0;           // bound_chunks_s / all.max
+  double share_fluid = 0;     // bound_fluid_s / all.max
+  double seeder_copies = 0;   // bytes sent by seeders / size of all contents
+  double seeder_accepts = 0;  // connections that the seeders accepted, for each peer
   std::uint64_t duplicate_bytes = 0;
   double cross_rack_copies = 0;  // bytes that crossed into a rack, in contents, mean of the racks
   std::vector<double> rack_last_s;  // `all.max` of each rack's peers; empty where there is one rack

@@ -267,6 +267,11 @@ std::string to_flags(const Scenario& s) {
   }
   if (s.slow > 0) absl::StrAppend(&flags, " --slow ", s.slow, ":", rate_text(s.slow_rate));
   if (s.parts > 0) absl::StrAppend(&flags, " --parts ", s.parts, ":", s.part_share);
+  if (s.closed > 0) absl::StrAppend(&flags, " --closed ", s.closed);
+  if (s.stall_timeout != kDefaultStallTimeout)
+    absl::StrAppend(&flags, " --stall-timeout ", time_text(s.stall_timeout));
+  if (s.seeder_connections != kDefaultSeederConnections)
+    absl::StrAppend(&flags, " --seeder-connections ", s.seeder_connections);
   if (s.liars > 0) absl::StrAppend(&flags, " --liars ", s.liars);
   if (s.has_tracker_down)
     absl::StrAppend(&flags, " --tracker-down ", moment_text(s.tracker_from), ":",
@@ -286,7 +291,7 @@ std::string to_flags(const Scenario& s) {
 void make_origin(Scenario& scenario) {
   scenario.origin = true;
   scenario.gather = false;
-  scenario.parts = 0;
+  scenario.parts = scenario.closed = 0;
   scenario.smallest_file = scenario.largest_file = 0;  // a blob has chunks of equal size
   scenario.seeders = 1;
   scenario.tracker = true;

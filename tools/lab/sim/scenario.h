@@ -22,6 +22,10 @@ using ContentIndex = std::uint32_t;
 // Limit on hosts times contents.
 inline constexpr std::uint64_t kMaxSessions = 1'000'000;
 
+// As in the product.
+inline constexpr Duration kDefaultStallTimeout = std::chrono::seconds(30);
+inline constexpr std::uint32_t kDefaultSeederConnections = 1000;
+
 // A moment of the run: "3s", or "50%" of the fluid bound.
 struct Moment {
   double value = 0;  // seconds, or a share of the bound
@@ -76,7 +80,8 @@ struct Scenario {
 
   double slow = 0;  // share of the peers with slow_rate, both ways
   double slow_rate = 0;
-  double liars = 0;  // share of the peers whose chunks are corrupt
+  double closed = 0;  // share of the peers that accept no connections
+  double liars = 0;   // share of the peers whose chunks are corrupt
   // Share of the peers that want only a part of the content, and how much of it. Their parts follow
   // one another, and begin anew at its end.
   double parts = 0, part_share = 0;
@@ -89,6 +94,8 @@ struct Scenario {
   // How long a peer stays that has neighbours left who are not complete when it is; by default as
   // long as `p2p fetch` does.
   Duration linger = std::chrono::seconds(2);
+  Duration stall_timeout = kDefaultStallTimeout;  // as `--stall-timeout` of a fetch; 0: none
+  std::uint32_t seeder_connections = kDefaultSeederConnections;  // the most that each accepts
   double disk = 0;         // bytes a second that a peer verifies and writes; 0: no limit
   double disk_faults = 0;  // share of the peers whose disk loses chunks that it serves
   bool tracker = true;     // the link names a tracker...

@@ -82,8 +82,8 @@ World::World(const Scenario& scenario, Tape* tape)
     Host& host = hosts_[i];
     const bool slow = host.report.slow;
     const double up = host.report.seeder ? scenario_.seeder_up() : scenario_.up;
-    host.up = links_.add(slow ? scenario_.slow_rate : up);
-    host.down = links_.add(slow ? scenario_.slow_rate : scenario_.down);
+    host.up = add_host_link(slow ? scenario_.slow_rate : up);
+    host.down = add_host_link(slow ? scenario_.slow_rate : scenario_.down);
     if (!host.report.seeder && !host.report.liar) ++unfinished_;
   }
   sessions_.resize(std::size_t{count} * scenario_.content_count());
@@ -160,6 +160,9 @@ void World::run(Duration limit) {
   }
   for (Session& session : sessions_)
     if (session.core) collect(*session.core);
+  if (gave_up_ > 0)
+    throw Broken(absl::StrCat(gave_up_, " of ", scenario_.peers, " peers gave up, the first ",
+                              first_to_give_up_));
 }
 
 void World::dispatch(const Event& event) {
@@ -205,7 +208,12 @@ void World::dispatch(const Event& event) {
       if (hosts_[event.a].process && hosts_[event.a].lives == event.c) leave(event.a);
       return;
     case EventKind::kOwnerUp:
-      return on_owner_up(event.a, event.b, event.c);
+    case EventKind::kOwnerUnreachable:
+      return on_owner_up(event.a, event.b, event.c, event.kind() == EventKind::kOwnerUp);
+    case EventKind::kMeterLink:
+      return on_meter_link(event.a);
+    case EventKind::kStallCheck:
+      return on_stall_check(event.a, event.c);
     case EventKind::kOwnerGone:
       return on_owner_gone(event.a);
     case EventKind::kOwnerLost:
@@ -257,6 +265,7 @@ void World::start_session(SessionIndex index) {
     core.manifest = std::make_unique<peer::ManifestFetch>(content_of(index).id);
   }
   start_announcer(index);
+  start_stall_checks(index);
   if (scenario_.direct && !session.report.seeds) {
     std::vector<Endpoint> seeders;
     for (HostIndex i = scenario_.peers; i < hosts_.size(); ++i)
@@ -478,27 +487,30 @@ std::string World::describe_unfinished(std::size_t most) const {
     const HostReport& host = hosts_[session.host].report;
     if (session.report.seeds || session.report.completed != kNever || host.liar) continue;
     --most;
-    absl::StrAppend(&text, name_of(i), host.slow ? " (slow)" : "", " has ",
-                    session.verified.count(), " of ", content_of(i).layout.chunk_count(),
-                    " chunks");
-    if (!session.core) {
-      absl::StrAppend(&text, " and does not run\n");
-      continue;
-    }
-    const Core& core = *session.core;
-    absl::StrAppend(&text, "; dials ", core.book->dialing(),
-                    core.hunger == peer::Hunger::kFed      ? ""
-                    : core.hunger == peer::Hunger::kHungry ? "; hungry"
-                                                           : "; starved",
-                    core.book->has_candidates() ? "" : "; knows nobody else", "\n");
-    for (EndIndex end : core.ends) {
-      const End& theirs = ends_[end ^ 1];
-      absl::StrAppend(&text, "  ", ends_[end].joined ? "neighbour " : "dialled ",
-                      session_at(end ^ 1).host, host_at(end ^ 1).report.slow ? " (slow)" : "",
-                      " has ", sessions_[theirs.session].verified.count(), ", sends ",
-                      theirs.queue.size(), " chunks at ", format_rate(theirs.rate), ", is sent ",
-                      ends_[end].queue.size(), ", asked for ", ends_[end].expected.size(), "\n");
-    }
+    text += describe_session(i);
+  }
+  return text;
+}
+
+std::string World::describe_session(SessionIndex index) const {
+  const Session& session = sessions_[index];
+  std::string text = absl::StrCat(name_of(index), hosts_[session.host].report.slow ? " (slow)" : "",
+                                  " has ", session.verified.count(), " of ",
+                                  content_of(index).layout.chunk_count(), " chunks");
+  if (!session.core) return text + " and does not run\n";
+  const Core& core = *session.core;
+  absl::StrAppend(&text, "; dials ", core.book->dialing(),
+                  core.hunger == peer::Hunger::kFed      ? ""
+                  : core.hunger == peer::Hunger::kHungry ? "; hungry"
+                                                         : "; starved",
+                  core.book->has_candidates() ? "" : "; knows nobody else", "\n");
+  for (EndIndex end : core.ends) {
+    const End& theirs = ends_[end ^ 1];
+    absl::StrAppend(&text, "  ", ends_[end].joined ? "neighbour " : "dialled ",
+                    session_at(end ^ 1).host, host_at(end ^ 1).report.slow ? " (slow)" : "",
+                    " has ", sessions_[theirs.session].verified.count(), ", sends ",
+                    theirs.queue.size(), " chunks at ", format_rate(theirs.rate), ", is sent ",
+                    ends_[end].queue.size(), ", asked for ", ends_[end].expected.size(), "\n");
   }
   return text;
 }

@@ -8,9 +8,9 @@
 // What stands for the product's shell is in world_sessions.cc (connections and messages),
 // world_owners.cc (discovery), world_data.cc (chunks on links and disks) and world_origin.cc (what
 // is read from an origin); world_faults.cc kills,
-// restarts and lies. Messages take the latency and no bandwidth: the product sends them ahead of
-// chunk data. A dial takes five latencies (TCP, then the three handshake messages), as in the
-// product.
+// restarts and lies, and world_stalls.cc lets fetches give up. Handshakes and messages go ahead of
+// chunk data, and take their share of the links (ControlTraffic). A dial takes five latencies (TCP,
+// then the three handshake messages), and has the product's timeout.
 //
 // Everything that a core does is held against what it may do (Broken names what was broken):
 // - only verified chunks are advertised, and sent;
@@ -19,7 +19,7 @@
 //   banned;
 // - bytes that are requested and not here stay within the window's cap; no queue grows past its
 // cap;
-// - every peer that is alive, and no liar, completes.
+// - every peer that is alive, and no liar, completes, and none gives up.
 #pragma once
 
 #include <array>
@@ -37,11 +37,13 @@
 #include "base/cache.h"
 #include "base/random.h"
 #include "content/bitfield.h"
+#include "engine/download/stall_detector.h"
 #include "peer/manifest_fetch.h"
 #include "peer/messages.h"
 #include "peer/origin_turn.h"
 #include "peer/peer_book.h"
 #include "peer/swarm.h"
+#include "tools/lab/sim/control_traffic.h"
 #include "tools/lab/sim/event_queue.h"
 #include "tools/lab/sim/links.h"
 #include "tools/lab/sim/scenario.h"
@@ -67,8 +69,10 @@ class Broken : public std::runtime_error {
 struct HostReport {
   bool seeder = false, slow = false, liar = false;
   bool wants_part = false;
+  bool closed = false;  // accepts no connections
   bool killed = false;  // or named by an event that the scenario lists
   std::uint32_t rack = 0;
+  std::uint32_t accepted = 0;  // connections, including those that it turned away
   Time arrived = kNever;
   Time completed = kNever;  // its last fetch
 };
@@ -133,12 +137,14 @@ class World {
     bool announcer_dirty = true;  // and so may it; outer_wake is to be computed again
     Time outer_wake = kNever;     // of both
     Time wake_at = kNever;
-    std::unique_ptr<peer::OriginTurn> turn;        // where the content lies at an origin
-    std::optional<EndIndex> origin;                // that sends to this host, while it reads
-    ChunkIndex read_from = 0;                      // what it reads next
-    Time next_look = kNever;                       // for chunks that are nowhere
-    std::vector<EndIndex> ends;                    // open ones
-    std::vector<std::uint32_t> owner_connections;  // of the announcer, by owner; 0: none
+    std::unique_ptr<peer::OriginTurn> turn;         // where the content lies at an origin
+    std::optional<EndIndex> origin;                 // that sends to this host, while it reads
+    ChunkIndex read_from = 0;                       // what it reads next
+    Time next_look = kNever;                        // for chunks that are nowhere
+    std::vector<EndIndex> ends;                     // open ones
+    std::vector<std::uint32_t> owner_connections;   // of the announcer, by owner; 0: none
+    std::unique_ptr<engine::StallDetector> stalls;  // null if the fetch cannot give up
+    Time started{};
   };
   struct alignas(kCacheLineBytes) Session {
     std::unique_ptr<Core> core;  // while it runs
@@ -157,6 +163,7 @@ class World {
     std::uint32_t rack = 0;
     LinkId up, down;
     std::uint32_t lives = 0;
+    std::uint32_t connections = 0;  // open ones, of peers and announcers
     HostReport report;
     std::uint32_t unfinished = 0;  // fetches, including those that start later
     bool seeds = false;            // at least one content, so it never leaves
@@ -191,6 +198,7 @@ class World {
     Time scheduled = kNever;          // its kFlowEnd
     Time progress_at = kNever;        // its kProgress
     Time last_arrival = Time::min();  // of a message at this side
+    Time last_sent = Time::min();     // messages of one moment share a packet
     Time next_peers = Time::min();
     Endpoint endpoint;  // where this side dialled
     std::optional<peer::Chunks> early;
@@ -206,6 +214,7 @@ class World {
   // The tracker (the first, where there is one), or a seeder that answers announces.
   struct OwnerNode {
     std::unique_ptr<tracker::Owner> owner;  // none while the tracker is down
+    std::optional<HostIndex> host = {};     // none for the tracker, whose link has no limit
     Time wake_at = kNever;
   };
   // Between a host's announcer and an owner.
@@ -214,6 +223,7 @@ class World {
     std::uint32_t life;
     std::uint32_t owner;
     bool open = true;
+    Time at_owner{}, at_host{};  // when the last message arrives there
   };
 
   // world.cc
@@ -261,6 +271,7 @@ class World {
   }
   Bitfield wanted_by(SessionIndex index) const;
   std::string name_of(SessionIndex index) const;
+  std::string describe_session(SessionIndex index) const;
 
   Tape* tape_of(SessionIndex index) const {
     return tape_ != nullptr && tape_->host() == index ? tape_ : nullptr;
@@ -311,14 +322,31 @@ class World {
     const Bitfield& verified = sessions_[session].verified;
     return chunk < verified.size() && verified.test(chunk);
   }
-  Time arrival(EndIndex to);
+  // `delay`: in addition to the path's.
+  Time arrival(EndIndex to, Duration delay = {});
+  LinkId add_host_link(double bytes_per_second);
+  Duration carry(LinkId link, std::size_t bytes);
+  // The time that these bytes spend on the hosts' links. No host: the tracker.
+  Duration transmit(std::optional<HostIndex> from, std::optional<HostIndex> to, std::size_t bytes);
+  // The same for a handshake, with its latencies. Nothing: it times out.
+  std::optional<Duration> shake_hands(HostIndex from, std::optional<HostIndex> to, int latencies);
+  // False: the host turns the connection away.
+  bool accept(HostIndex index);
+  void on_meter_link(LinkId link);
+
+  // world_stalls.cc
+  void start_stall_checks(SessionIndex index);
+  void on_stall_check(SessionIndex index, std::uint32_t life);
+  engine::StallDetector::Observation observe(const Core& core) const;
 
   // world_owners.cc
   void start_owners();
   void start_announcer(SessionIndex index);
   bool drain_announcer(SessionIndex index);
   void drain_owner(std::uint32_t owner);
-  void on_owner_up(SessionIndex session, std::uint32_t owner, std::uint32_t life);
+  void connect_owner(SessionIndex session, std::uint32_t owner);
+  void on_owner_up(SessionIndex session, std::uint32_t owner, std::uint32_t life, bool is_reached);
+  void close_at_owner(OwnerConnection& connection);
   void on_owner_gone(std::uint32_t connection);
   void on_owner_lost(std::uint32_t connection);
   void on_to_owner(const OwnerInFlight& message);
@@ -385,6 +413,7 @@ class World {
   Time end_of_time_ = kNever;
   EventQueue events_;
   Links links_;
+  ControlTraffic control_;
   std::vector<LinkId> rack_up_, rack_down_;
   std::vector<Host> hosts_;        // peers first, then seeders
   std::vector<Session> sessions_;  // after hosts_: cores are destroyed before their process
@@ -397,6 +426,8 @@ class World {
   std::vector<OwnerConnection> owner_connections_;  // by connection - 1
 
   std::uint32_t unfinished_ = 0;  // peers that should complete and have not
+  std::uint32_t gave_up_ = 0;
+  std::string first_to_give_up_;  // who, when and why
   std::uint64_t trace_hash_ = 0xcbf29ce484222325u;
   std::uint64_t events_done_ = 0;
   std::array<std::uint64_t, static_cast<std::size_t>(EventKind::kCount)> by_kind_{};

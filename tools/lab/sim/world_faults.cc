@@ -29,6 +29,8 @@ void World::plan_faults() {
   deal(scenario_.liars, [](Host& host, HostIndex) { host.report.liar = true; });
   deal(scenario_.slow, [](Host& host, HostIndex) { host.report.slow = true; });
   deal(scenario_.disk_faults, [](Host& host, HostIndex) { host.loses_chunks = true; });
+  if (scenario_.closed > 0)
+    deal(scenario_.closed, [](Host& host, HostIndex) { host.report.closed = true; });
   // Whom the scenario's list names is left to it.
   for (const ListedEvent& event : scenario_.events)
     if (const auto fetcher = scenario_.fetcher_of(event)) hosts_[*fetcher].report.killed = true;

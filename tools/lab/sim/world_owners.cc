@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "net/connection/connection_limits.h"
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {
@@ -24,7 +25,8 @@ void World::start_owners() {
     tracker::OwnerConfig config;
     config.own_swarms_only = true;
     owners_.push_back(
-        {std::make_unique<tracker::Owner>(config, random_.fork(absl::StrCat("owner ", i)), now_)});
+        {std::make_unique<tracker::Owner>(config, random_.fork(absl::StrCat("owner ", i)), now_),
+         i});
     PeerId self;
     self.bytes[0] = 1;
     for (const Content& content : contents_)
@@ -72,8 +74,7 @@ bool World::drain_announcer(SessionIndex index) {
   while (auto action = core.announcer->poll_action()) {
     any = true;
     if (const auto* connect = std::get_if<tracker::ConnectOwner>(&*action)) {
-      events_.push(now_ + kConnectLatencies * scenario_.latency, EventKind::kOwnerUp, index,
-                   connect->owner, core.life);
+      connect_owner(index, connect->owner);
     } else if (const auto* disconnect = std::get_if<tracker::DisconnectOwner>(&*action)) {
       const std::uint32_t connection = std::exchange(core.owner_connections[disconnect->owner], 0);
       if (connection != 0) drop_owner_connection(connection);
@@ -96,16 +97,34 @@ bool World::drain_announcer(SessionIndex index) {
   return any;
 }
 
-void World::send_owner(EventKind kind, std::uint32_t connection, tracker::Message message) {
-  events_.push(now_ + scenario_.latency, kind,
-               owner_in_flight_.put({connection, std::move(message)}));
+void World::send_owner(EventKind kind, std::uint32_t id, tracker::Message message) {
+  OwnerConnection& connection = owner_connection(id);
+  std::optional<HostIndex> from = sessions_[connection.session].host;
+  std::optional<HostIndex> to = owners_[connection.owner].host;
+  if (kind == EventKind::kFromOwner) std::swap(from, to);
+  const Duration delay = transmit(from, to, kPacketBytes + wire_bytes(message));
+  if (kind == EventKind::kFromOwner) transmit(to, from, kPacketBytes);
+
+  Time& arrives = kind == EventKind::kToOwner ? connection.at_owner : connection.at_host;
+  arrives = std::max(arrives, now_ + scenario_.latency + delay);
+  events_.push(arrives, kind, owner_in_flight_.put({id, std::move(message)}));
+}
+
+void World::connect_owner(SessionIndex index, std::uint32_t owner) {
+  const Session& session = sessions_[index];
+  const auto time = shake_hands(session.host, owners_[owner].host, kConnectLatencies);
+  events_.push(now_ + time.value_or(net::ConnectionTimeouts().handshake),
+               time ? EventKind::kOwnerUp : EventKind::kOwnerUnreachable, index, owner,
+               session.core->life);
 }
 
 // The connection stands, or could not be made.
-void World::on_owner_up(SessionIndex index, std::uint32_t owner, std::uint32_t life) {
+void World::on_owner_up(SessionIndex index, std::uint32_t owner, std::uint32_t life,
+                        bool is_reached) {
   Session& session = sessions_[index];
   if (!session.core || session.core->life != life) return;
-  if (owners_[owner].owner == nullptr) {
+  const OwnerNode& node = owners_[owner];
+  if (!is_reached || node.owner == nullptr || (node.host && !accept(*node.host))) {
     announcer_of(*session.core).on_owner_disconnected(owner, now_);
     return drain(index);
   }
@@ -130,10 +149,16 @@ void World::on_owner_gone(std::uint32_t id) {
   drain(connection.session);
 }
 
+void World::close_at_owner(OwnerConnection& connection) {
+  const std::optional<HostIndex> host = owners_[connection.owner].host;
+  if (std::exchange(connection.open, false) && host) --hosts_[*host].connections;
+}
+
 // The owner hears that its connection is gone.
 void World::on_owner_lost(std::uint32_t id) {
   OwnerConnection& connection = owner_connection(id);
-  if (!std::exchange(connection.open, false) || owners_[connection.owner].owner == nullptr) return;
+  if (!connection.open) return;
+  close_at_owner(connection);
   owners_[connection.owner].owner->on_disconnected(id, now_);
   drain_owner(connection.owner);
 }
@@ -142,7 +167,7 @@ void World::on_owner_lost(std::uint32_t id) {
 void World::drop_owner_connection(std::uint32_t id) {
   OwnerConnection& connection = owner_connection(id);
   if (!connection.open) return;
-  events_.push(now_ + scenario_.latency, EventKind::kOwnerLost, id);
+  events_.push(std::max(now_ + scenario_.latency, connection.at_owner), EventKind::kOwnerLost, id);
 }
 
 void World::on_to_owner(const OwnerInFlight& message) {
@@ -179,7 +204,7 @@ void World::drain_owner(std::uint32_t index) {
       if (session.core && session.core->life == connection.life &&
           session.core->owner_connections[connection.owner] == id)
         broken(connection.session, absl::StrCat("an owner closes its connection: ", close.reason));
-      connection.open = false;
+      close_at_owner(connection);
     }
   }
   const Time wake = node.owner->next_timeout();

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "net/connection/connection_limits.h"
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {
@@ -11,6 +12,10 @@ namespace {
 
 // TCP's three packets and the three of the handshake, the last with the Join behind it.
 constexpr int kDialLatencies = 5;
+// A dial that gets no response sends this many packets before its timeout.
+constexpr std::size_t kSynRetries = 3;
+// A delay below this part of the latency is ignored.
+constexpr int kNegligibleDelays = 8;
 constexpr Duration kMinPeersInterval = std::chrono::seconds(5);
 // A lost packet is noticed by those behind it, or by a timer; this much later at least.
 constexpr int kLateLatencies = 3;
@@ -41,7 +46,60 @@ void World::dial(SessionIndex index, const Endpoint& endpoint) {
   ends_[dialler].dialled = true;
   ends_[dialler].life = core.life;
   core.ends.push_back(dialler);
-  events_.push(now_ + kDialLatencies * scenario_.latency, EventKind::kDialArrived, dialler + 1);
+  ++hosts_[sessions_[index].host].connections;
+  if (const auto time = shake_hands(sessions_[index].host, host_of(endpoint), kDialLatencies))
+    events_.push(now_ + *time, EventKind::kDialArrived, dialler + 1);
+  else
+    events_.push(now_ + net::ConnectionTimeouts().handshake, EventKind::kClosed, dialler);
+}
+
+LinkId World::add_host_link(double bytes_per_second) {
+  const LinkId link = links_.add(bytes_per_second);
+  control_.add(link, bytes_per_second);
+  return link;
+}
+
+Duration World::carry(LinkId link, std::size_t bytes) {
+  const auto [delay, starts_metering] = control_.carry(link, bytes, now_);
+  if (starts_metering) events_.push(now_ + ControlTraffic::kPeriod, EventKind::kMeterLink, link);
+  return delay;
+}
+
+void World::on_meter_link(LinkId link) {
+  const auto [capacity, is_free] = control_.meter(link, now_);
+  links_.set_capacity(link, capacity);
+  if (!is_free) events_.push(now_ + ControlTraffic::kPeriod, EventKind::kMeterLink, link);
+}
+
+Duration World::transmit(std::optional<HostIndex> from, std::optional<HostIndex> to,
+                         std::size_t bytes) {
+  const Duration up = from ? carry(hosts_[*from].up, bytes) : Duration{};
+  const Duration down = to ? carry(hosts_[*to].down, bytes) : Duration{};
+  // Most messages then take just the latency, for which the EventQueue is fastest.
+  const Duration delay = std::max(up, down);
+  return delay * kNegligibleDelays < scenario_.latency ? Duration{} : delay;
+}
+
+std::optional<Duration> World::shake_hands(HostIndex from, std::optional<HostIndex> to,
+                                           int latencies) {
+  if (to && hosts_[*to].report.closed) {
+    transmit(from, to, kSynRetries * kPacketBytes);
+    return std::nullopt;
+  }
+
+  // Each side waits for its queue twice.
+  const Duration queued = transmit(from, to, kDiallerBytes) + transmit(to, from, kListenerBytes);
+  const Duration time = latencies * scenario_.latency + 2 * queued;
+  if (to) ++hosts_[*to].report.accepted;
+  if (time >= net::ConnectionTimeouts().handshake) return std::nullopt;
+  return time;
+}
+
+bool World::accept(HostIndex index) {
+  Host& host = hosts_[index];
+  if (host.report.seeder && host.connections >= scenario_.seeder_connections) return false;
+  ++host.connections;
+  return true;
 }
 
 void World::on_dial_arrived(EndIndex index) {
@@ -49,7 +107,7 @@ void World::on_dial_arrived(EndIndex index) {
   if (!ends_[dialler].open || !is_alive(dialler)) return;
   End& end = ends_[index];
   Session& session = sessions_[end.session];
-  if (!session.core || host_at(index).endpoint != end.endpoint) {
+  if (!session.core || host_at(index).endpoint != end.endpoint || !accept(session.host)) {
     events_.push(arrival(dialler), EventKind::kClosed, dialler);
     return;
   }
@@ -60,23 +118,26 @@ void World::on_dial_arrived(EndIndex index) {
   drain(end.session);
 }
 
-Time World::arrival(EndIndex to) {
-  Time at = now_ + scenario_.latency;
+Time World::arrival(EndIndex to, Duration delay) {
+  Time at = now_ + scenario_.latency + delay;
   if (scenario_.queue > Duration::zero()) {
     at += scenario_.queue * (links_.is_full(host_at(to ^ 1).up) + links_.is_full(host_at(to).down));
   }
   if (scenario_.loss > 0 && loss_random_.chance(scenario_.loss))
     at += std::max(kLateLatencies * scenario_.latency, kLeastLate);
-  if (scenario_.loss > 0 || scenario_.queue > Duration::zero()) {
-    at = std::max(at, ends_[to].last_arrival);
-    ends_[to].last_arrival = at;
-  }
-  return at;
+  return ends_[to].last_arrival = std::max(at, ends_[to].last_arrival);
 }
 
 void World::send(EndIndex from, peer::Message&& message) {
-  if (!ends_[from].open) return;
-  events_.push(arrival(from ^ 1), EventKind::kMessage, from ^ 1,
+  End& end = ends_[from];
+  if (!end.open) return;
+  const HostIndex sender = session_at(from).host, receiver = session_at(from ^ 1).host;
+  std::size_t bytes = wire_bytes(message);
+  if (std::exchange(end.last_sent, now_) != now_) {
+    bytes += kPacketBytes;
+    transmit(receiver, sender, kPacketBytes);
+  }
+  events_.push(arrival(from ^ 1, transmit(sender, receiver, bytes)), EventKind::kMessage, from ^ 1,
                in_flight_.put(std::move(message)));
 }
 
@@ -229,6 +290,7 @@ void World::say_bye(EndIndex index, peer::Bye bye) {
 void World::shut(EndIndex index) {
   End& end = ends_[index];
   end.open = false;
+  --hosts_[sessions_[end.session].host].connections;
   forget_asked(index);
   drop_queue(index);
   std::erase(sessions_[end.session].core->ends, index);
