@@ -4,7 +4,7 @@
 
 namespace p2p {
 
-inline constexpr char kProgramVersion[] = "0.7.0";
+inline constexpr char kProgramVersion[] = "0.8.0";
 inline constexpr char kReleaseDate[] = "2027-01-02";
 
 // The commit that was built: "abc1234", "abc1234-dirty", or "" if it is unknown. Defined in the
