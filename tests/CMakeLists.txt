@@ -6,6 +6,7 @@ find_package(Python3 REQUIRED COMPONENTS Interpreter)
 set(P2P_PYTHON ${CMAKE_CURRENT_SOURCE_DIR}/env.sh ${Python3_EXECUTABLE} -B)
 include(Catch)
 include(unity.cmake)
+include(released/releases.cmake)
 # The code under test is compiled as it is shipped. The tests themselves are compiled for a short build.
 add_compile_options($<$<CONFIG:RelWithDebInfo,Sanitize>:-Og> $<$<CONFIG:RelWithDebInfo>:-g0>)
 add_compile_definitions(CATCH_CONFIG_FAST_COMPILE)

@@ -9,11 +9,11 @@ import subprocess
 import tempfile
 import threading
 
-from tests.chaos.plan import RELEASES
 from tests.chaos.verdict import TEST_ERROR
 from tests.kit.checkout import ROOT, python_command
 from tests.kit.harness import memory_folder
 from tests.kit.released_binaries import NoBinary, released_binary
+from tests.kit.releases import COMMITS
 
 NAMESPACES = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
               "sh", "-c", 'PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@"', "sh"]
@@ -64,7 +64,7 @@ class Machine:
             return str(library)
 
     def _released(self):
-        for commit in RELEASES:
+        for commit in COMMITS:
             try:
                 yield commit, describe(released_binary(commit))
             except NoBinary as why:

@@ -3,13 +3,14 @@
 import collections
 import random
 
-RELEASES = ("1cb07e5", "95243c0", "724bd89", "6581126", "e5ca2ea", "2c84110", "9568d6f")
+from tests.kit.releases import COMMITS
+
 YES_NO = ("no", "yes")
 RARELY = ("no", "no", "no", "yes")
 SETUP = {
     "discovery": ("tracker", "trackers", "members"),
     "trust": ("key", "key", "key", "none", "none", "peers"),
-    "released": ("none", "none", "none", "none", *RELEASES),  # the version of host c and of the second tracker
+    "released": ("none", "none", "none", "none", *COMMITS),  # the version of host c and of the second tracker
     "store": ("unlimited", "unlimited", "small"),
     "cuts": ("fixed", "files", "files"),  # of all seeds and releases; "fixed" beside a released host, which reads no others
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../env.sh" python3 -B "$0" "$@"'
 """Makes an archive of what a released p2p keeps on disk, for the tests of later ones.
 
-    make.py BINARY COMMIT     writes COMMIT.tar.xz beside this script
+    make.py BINARY COMMIT     writes COMMIT.tar.xz beside this script; COMMIT must be in releases.txt
 """
 
 import contextlib
@@ -22,12 +22,14 @@ from tests.kit.harness import BINARY, CORRUPT, flip_bytes  # noqa: E402
 from tests.kit.hosts import Host, Hosts, files_in, http_get, wait_release  # noqa: E402
 from tests.kit.object_stores import Hub  # noqa: E402
 from tests.kit.ports import free_port, reserved_address  # noqa: E402
+from tests.kit.releases import is_since  # noqa: E402
 from tests.kit.saved_images import Layout  # noqa: E402
 from tests.kit.upstream import Upstream, request, sha256  # noqa: E402
 from tests.kit.waiting import wait_until  # noqa: E402
 from tests.kit.wire import Relay  # noqa: E402
 from tests.released import contents  # noqa: E402
 
+COMMIT = sys.argv[2]
 UNFINISHED_SHARE = 0.45  # that an unfinished fetch has received
 
 
@@ -44,29 +46,29 @@ class Maker(Hosts):
         self.keep_store()
         self.keep_member()
         self.keep_store_record()
-        if sys.argv[2] != "1cb07e5":
+        if is_since(COMMIT, "95243c0"):
             self.keep_blobs()
             self.keep_mount_cache()
             self.keep_part()
             self.keep_name()
-        if sys.argv[2] not in ("1cb07e5", "95243c0", "724bd89"):
+        if is_since(COMMIT, "6581126"):
             self.keep_cluster()
-        if sys.argv[2] not in ("1cb07e5", "95243c0", "724bd89", "6581126"):
+        if is_since(COMMIT, "e5ca2ea"):
             self.keep_hub_commit()
             first = self.keep_operators()
-        if sys.argv[2] not in ("1cb07e5", "95243c0", "724bd89", "6581126", "e5ca2ea"):
+        if is_since(COMMIT, "2c84110"):
             self.keep_expiring_invite(first)
             self.keep_suspects()
             self.keep_unsigned_proofs()
             self.keep_private_layer()
             self.keep_copy_frames()
-        if sys.argv[2] not in ("1cb07e5", "95243c0", "724bd89", "6581126", "e5ca2ea", "2c84110"):
+        if is_since(COMMIT, "9568d6f"):
             self.keep_image_pins()
         for path in self.kept.glob("*/first-path"):
             path.write_text(path.read_text().replace(str(self.kept), "/srv"))
         for path in files_in(self.kept):
             self.assertFalse(self.folder.name.encode() in path.read_bytes(), f"{path} contains a path of this machine")
-        with tarfile.open(HERE / f"{sys.argv[2]}.tar.xz", "w:xz", format=tarfile.PAX_FORMAT, preset=9) as archive:
+        with tarfile.open(HERE / f"{COMMIT}.tar.xz", "w:xz", format=tarfile.PAX_FORMAT, preset=9) as archive:
             archive.add(self.kept, ".", filter=self.without_owner)
 
     @staticmethod

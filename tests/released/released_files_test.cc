@@ -6,8 +6,10 @@
 #include <fstream>
 #include <iterator>
 #include <map>
+#include <optional>
 
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_split.h"
 #include "content/invite.h"
 #include "crypto/digest.h"
 #include "crypto/keyring.h"
@@ -39,10 +41,13 @@ IdType id_of(const std::string& hex) {
   return *id;
 }
 
-// That of each version from which there is an archive.
-std::vector<fs::path> stored() {
+// The unpacked archive of each release from the commit `since` on; by default, of all.
+std::vector<fs::path> stored(const std::optional<std::string>& since = std::nullopt) {
+  const std::vector<std::string> commits = absl::StrSplit(P2P_RELEASES, ',');
   std::vector<fs::path> folders;
-  for (const auto& entry : fs::directory_iterator(P2P_STORED)) folders.push_back(entry.path());
+  for (auto commit = since ? std::ranges::find(commits, *since) : commits.begin();
+       commit != commits.end(); ++commit)
+    folders.push_back(fs::path(P2P_STORED) / *commit);
   REQUIRE_FALSE(folders.empty());
   return folders;
 }
@@ -93,10 +98,8 @@ TEST_CASE("a store's records, manifests and hashes are read") {
 }
 
 TEST_CASE("the file indexes of stores since 0.3.0 are read") {
-  const std::string commit =
-      GENERATE(as<std::string>{}, "6581126", "e5ca2ea", "2c84110", "9568d6f");
-  CAPTURE(commit);
-  const fs::path store = fs::path(P2P_STORED) / commit / "cluster-store";
+  const fs::path store = GENERATE(from_range(stored("6581126"))) / "cluster-store";
+  CAPTURE(store);
   const TempFolder copy;
   fs::copy(store, copy.path() / "store", fs::copy_options::recursive);
   const auto catalog = engine::Catalog::open(copy.path() / "store");

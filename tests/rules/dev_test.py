@@ -9,6 +9,7 @@ import tempfile
 import unittest
 
 DEV = pathlib.Path(__file__).resolve().parents[2] / "dev"
+RELEASES = "tests/released/releases.txt"
 RECORDERS = ("sudo", "cmake", "ctest", "clang-format", "clang-tidy", "micromamba", "helm", "systemctl")
 ANSWERS = {"id": "echo 1000", "dpkg-query": "true", "apt-cache": "echo Candidate: 1"}  # not root, and no package is installed
 LARGE = {"docker-ce", "podman", "chromium-driver", "promtool"}
@@ -22,6 +23,7 @@ class Scratch(unittest.TestCase):
             # A pipe into sudo must not break.
             self.write(f"bin/{name}", f'#!/bin/sh\n{body}\n[ "$1" != tee ] || cat >/dev/null\n').chmod(0o755)
         self.write("dev", DEV.read_text())
+        self.write(RELEASES, "1cb07e5 0.1.0\n")
         self.write("build/release/compile_commands.json", "[]")
 
     def write(self, name, text):
@@ -100,8 +102,8 @@ class Lint(Scratch):
         first = self.commit()
         for name, included in {"used.h": "", "user.cc": "a/used.h", "edited.cc": "", "other.cc": ""}.items():
             self.write(f"lib/a/{name}", f'#include "{included}"\n')
-        text = re.sub(r"(?<=LINTED_SINCE=)\w+", first, DEV.read_text())
-        self.write("dev", re.sub(r"(?<=LAST_RELEASE=)\w+", self.commit(), text))
+        self.write("dev", re.sub(r"(?<=LINTED_SINCE=)\w+", first, DEV.read_text()))
+        self.write(RELEASES, f"# a comment\n{first} 0.1.0\n{self.commit()} 0.2.0\n")
         self.assertEqual(self.linted("changed"), set())
         for name in ("used.h", "edited.cc"):
             self.write(f"lib/a/{name}", "// changed\n")

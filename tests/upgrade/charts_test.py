@@ -7,12 +7,13 @@ import shutil
 import unittest
 
 from tests.kit.checkout import ROOT
+from tests.kit.releases import commits
 from tools.lab.cluster import network
 from tools.lab.cluster.kube_control import CHART, CONTROL, CONTROL_PROGRAMS, ControlPlane, extract_chart
 from tools.lab.cluster.testbed import Command, Failed
 
 PATH = os.pathsep.join([str(ROOT / "build/lab/kubernetes/bin"), os.environ["PATH"]])
-VERSION_0_3, VERSION_0_4, VERSION_0_5, VERSION_0_6 = "6581126", "e5ca2ea", "2c84110", "9568d6f"
+VERSION_0_3, VERSION_0_4 = "6581126", "e5ca2ea"
 AFFINITY = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "gpu", "operator": "Exists"}]}]}}
 PLACEMENTS = ({}, {"tolerations": [{"key": "gpu", "operator": "Exists"}]}, {"nodeAffinity": AFFINITY, "nodeSelector": {"pool": "a"}})
 
@@ -26,7 +27,7 @@ class Charts(unittest.TestCase):
             network.check_possible()
             cls.plane = cls.enterClassContext(ControlPlane(PATH, (), ROOT / "build/lab/kubernetes-logs/charts"))
             cls.charts = {}
-            for commit in (VERSION_0_3, VERSION_0_4, VERSION_0_5, VERSION_0_6):
+            for commit in commits(since=VERSION_0_3):
                 (cls.plane.folder / commit).mkdir()
                 cls.charts[commit] = extract_chart(commit, cls.plane.folder / commit)
         except network.CannotRun as reason:

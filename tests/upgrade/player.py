@@ -18,11 +18,12 @@ import sys
 import zlib
 
 from tests.kit.harness import UNREACHABLE, Process
+from tests.kit.releases import is_since
 from tests.kit.waiting import DEADLINE, eventually
 from tests.upgrade import sources
 from tests.upgrade.clouds import Clouds
 from tests.upgrade.edits import Edits
-from tests.upgrade.scripts import CAPACITY, LISTED, REPLICAS, has_jobs, offers
+from tests.upgrade.scripts import CAPACITY, LISTED, REPLICAS, has_jobs
 
 HOME = pathlib.Path("/run/p2p-upgrade")
 WORK, DISK = HOME / "work", HOME / "disk"
@@ -278,7 +279,7 @@ class Cluster:
                 self.require("rm", entry["id"], host="host")
 
     def do_publish(self, *words):
-        flags = ("--json",) if offers(self.commit, "724bd89") else ("--tracker", TRACKER)
+        flags = ("--json",) if is_since(self.commit, "724bd89") else ("--tracker", TRACKER)
         done = self.command("publish", "app", *words, "--key", "../publisher.key", *flags, host="build")
         if link := re.search(r'p2p://[^"\s]+', done.stdout):  # also if --wait has timed out
             self.name_link = link[0]
@@ -418,7 +419,7 @@ class Cluster:
             self.action(name)(*words)
             self.settle(name)
             # The build host of 0.1.0 seeds releases in place, and pins none.
-            for agent in ("host", "build") if "releases" in self.theme and offers(self.commit, "724bd89") else ("host",):
+            for agent in ("host", "build") if "releases" in self.theme and is_since(self.commit, "724bd89") else ("host",):
                 self.seen |= {f"{agent} {content}": state for content, state in self.store(agent).items()}
             self.record_printed(name)
             self.record_files(WORK)

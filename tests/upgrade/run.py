@@ -21,6 +21,7 @@ from tests.chaos.machine import NAMESPACES, why_not
 from tests.chaos.shrink import shrink
 from tests.kit.checkout import python_command
 from tests.kit.released_binaries import NoBinary, released_binary
+from tests.kit.releases import COMMITS, is_since
 from tests.upgrade import scripts
 from tests.upgrade.verdicts import check_limit, compare
 
@@ -28,7 +29,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 JOBS_PER_CORE = 8  # scripts with names and replicas mostly wait
 SKIPPED = 77
 MAX_DETAILS = 12
-SETUPS = {f"setup {commit} {name}" for commit in scripts.COMMITS for name, theme in scripts.THEMES.items() if scripts.offers(commit, theme.first)}
+SETUPS = {f"setup {commit} {name}" for commit in COMMITS for name, theme in scripts.THEMES.items() if is_since(commit, theme.first)}
 # A change to one of these outdates the results in --cache.
 RECORDER = ("player.py", "sources.py", "edits.py", "clouds.py", "../kit/object_stores.py", "../kit/cloud_stores.py")
 
@@ -66,7 +67,7 @@ def parse_options():
     mode.add_argument("--seeds", type=seed_of, nargs="+", metavar="SEED[:COMMIT:THEME]", help="run exactly these")
     mode.add_argument("--replay", type=script_of, metavar="SCRIPT", help="run a script that a failure printed")
     parser.add_argument("--scripts", type=positive, default=100, help="how many to run (default: 100)")
-    parser.add_argument("--released", nargs="+", choices=scripts.COMMITS, default=scripts.COMMITS, help="skip the seeds of other commits")
+    parser.add_argument("--released", nargs="+", choices=COMMITS, default=COMMITS, help="skip the seeds of other commits")
     parser.add_argument("--themes", nargs="+", choices=scripts.THEMES, default=scripts.THEMES, help="skip the seeds of other themes")
     parser.add_argument("--jobs", type=positive, default=JOBS_PER_CORE * len(os.sched_getaffinity(0)), help="runs at once")
     parser.add_argument("--cache", type=pathlib.Path, metavar="FOLDER", help="keep the results of the released runs here, and reuse them")
@@ -86,7 +87,7 @@ def chosen_scripts(options):
     if options.seeds:
         return dict(options.seeds)
     chosen, seed = {}, random.randrange(10 ** 9) if options.seed is None else options.seed
-    if not any(scripts.offers(commit, scripts.THEMES[theme].first) for commit in options.released for theme in options.themes):
+    if not any(is_since(commit, scripts.THEMES[theme].first) for commit in options.released for theme in options.themes):
         sys.exit("these commits have none of these themes")
     while len(chosen) < options.scripts:
         script = scripts.draw(seed)

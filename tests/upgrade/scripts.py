@@ -7,19 +7,15 @@ In a command, @NAME is the link of a content, %NAME its id, $WEB the web server,
 import collections
 import random
 
+from tests.kit.releases import COMMITS, is_since
 from tests.upgrade import jobs
 
-VERSIONS = {"1cb07e5": "0.1.0", "95243c0": "0.1.0", "724bd89": "0.2.0", "6581126": "0.3.0", "e5ca2ea": "0.4.0", "2c84110": "0.5.0",
-            "9568d6f": "0.6.0"}  # oldest first
-COMMITS = tuple(VERSIONS)
+# How often each of the first releases is drawn, and each later one.
+FIRST_WEIGHTS, LATER_WEIGHT = (1, 2, 3, 3), 6
 # Contents that fit under --max-size and the disk reserve, replicas that fit the replica space, and releases that a name lists.
 CAPACITY, REPLICAS, LISTED = 4, 3, 8
 # The order in which the parts of the cluster are upgraded. The follower is restarted with the agents.
 UPGRADES = (["tracker agents commands"],) * 5 + (["tracker agents", "commands"], ["commands", "tracker agents"], ["tracker", "agents commands"])
-
-
-def offers(commit, first):
-    return COMMITS.index(commit) >= COMMITS.index(first)
 
 
 class Author:
@@ -35,7 +31,7 @@ class Author:
         self.stores_differ = theme == "reserve" and not self.has("724bd89")
 
     def has(self, first):
-        return offers(self.commit, first)
+        return is_since(self.commit, first)
 
     def json(self, first="1cb07e5"):
         return " --json" * self.has(first)
@@ -312,7 +308,7 @@ def has_jobs(name):
 
 def draw_jobs(rng, commit, name):
     """The jobs take turns at random, so the upgrade finds each at another point."""
-    pending = [THEMES[name].job(rng, f"job{number + 1}", lambda first: offers(commit, first)).lines() for number in range(JOBS_PER_SCRIPT)]
+    pending = [THEMES[name].job(rng, f"job{number + 1}", lambda first: is_since(commit, first)).lines() for number in range(JOBS_PER_SCRIPT)]
     turns = [lines for lines in pending for _ in lines]
     rng.shuffle(turns)
     return [lines.pop(0) for lines in turns]
@@ -340,9 +336,9 @@ def draw_halves(rng, commit, name):
 def draw(seed, commit=None, name=None):
     """With a given commit and theme, a seed keeps its script when others are added."""
     rng = random.Random(seed)
-    drawn = rng.choices(COMMITS, (1, 2, 3, 3, 6, 6, 6))[0]
+    drawn = rng.choices(COMMITS, FIRST_WEIGHTS + (LATER_WEIGHT,) * (len(COMMITS) - len(FIRST_WEIGHTS)))[0]
     commit = commit or drawn
-    themes = [name] if name else [each for each, theme in THEMES.items() if offers(commit, theme.first)]
+    themes = [name] if name else [each for each, theme in THEMES.items() if is_since(commit, theme.first)]
     name = rng.choices(themes, [THEMES[each].weight for each in themes])[0]
 
     steps = (draw_jobs if has_jobs(name) else draw_halves)(rng, commit, name)

@@ -3,6 +3,7 @@
 import unittest
 from unittest import mock
 
+from tests.kit.releases import COMMITS, is_since
 from tests.upgrade import scripts
 from tests.upgrade.commands import matches
 from tests.upgrade.corrections import Correction
@@ -19,8 +20,8 @@ def stored(*names):
 
 class Scripts(unittest.TestCase):
     def test_every_commit_gets_every_theme_that_it_offers(self):
-        wanted = {f"setup {commit} {name}" for commit in scripts.COMMITS for name, theme in scripts.THEMES.items()
-                  if scripts.offers(commit, theme.first)}
+        wanted = {f"setup {commit} {name}" for commit in COMMITS for name, theme in scripts.THEMES.items()
+                  if is_since(commit, theme.first)}
         self.assertEqual({scripts.draw(seed)[0] for seed in range(5000)}, wanted)
 
     def test_each_part_is_upgraded_once_and_steps_follow(self):

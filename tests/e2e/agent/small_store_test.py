@@ -11,6 +11,7 @@ from tests.e2e.upgrade.released_test import OLD, Versions
 from tests.kit.harness import DISK_FULL, LIMIT, OK
 from tests.kit.hosts import IN_FLIGHT, MIB, SAMPLE_STEP, http_get, needs_fuse, samples, wait_release
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 DISK, MAX_SIZE = "disk", "max_size"
@@ -170,9 +171,8 @@ class Beside2c84110(Versions):
         self.assert_files(source, self.got)
 
 
+@for_releases(since="9568d6f")
 class Beside9568d6f(Versions):
-    commit = "9568d6f"
-
     def test_a_released_agent_takes_parts_too(self):
         self.start_cluster(key=True)
         _, link = self.serve_link(source := self.random_folder("data", MIB))

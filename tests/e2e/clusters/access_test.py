@@ -7,6 +7,7 @@ from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
 from tests.kit.harness import OK, REFUSED, USAGE
 from tests.kit.hosts import MIB, Host, wait_release
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 # A rotation from key a to key b. Each letter is a line of the key file.
@@ -299,9 +300,8 @@ class Closing(Access):
         self.assertEqual(host.listed(), {})
 
 
+@for_releases(since="1cb07e5")
 class Beside1cb07e5(Access):
-    commit = "1cb07e5"
-
     def test_released_hosts_fetch_under_either_key(self):
         with self.by(OLD):
             tracker = self.tracker_with("ab")
@@ -329,30 +329,6 @@ class Beside1cb07e5(Access):
             # An agent of 0.1.0 refuses peers while it checks its store, and a fetch of that version does not ask again.
             wait_until(lambda: host.listed()["data.bin"]["activity"] == "serving", "the agent has read its store", host.agent)
             self.assert_gets("b", link)
-
-
-class Beside95243c0(Beside1cb07e5):
-    commit = "95243c0"
-
-
-class Beside724bd89(Beside1cb07e5):
-    commit = "724bd89"
-
-
-class Beside6581126(Beside1cb07e5):
-    commit = "6581126"
-
-
-class Besidee5ca2ea(Beside1cb07e5):
-    commit = "e5ca2ea"
-
-
-class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ from tests.e2e.upgrade.released_test import OLD, Versions
 from tests.kit.harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, Host, Hosts
 from tests.kit.ports import free_port
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 
@@ -474,9 +475,8 @@ class Besidee5ca2ea(Versions, Cluster):
         self.assertEqual(self.copies(), [])
 
 
+@for_releases(since="2c84110")
 class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
     def check_expiring_invite(self):
         """The version that prints the invite also joins with it."""
         late = self.new_host("late")
@@ -493,7 +493,3 @@ class Beside2c84110(Besidee5ca2ea):
             self.new_host(f"new-{number}").run("join", invite)
             with self.by(OLD):
                 self.new_host(f"old-{number}").run("join", invite)
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"

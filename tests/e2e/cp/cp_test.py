@@ -19,6 +19,7 @@ from tests.e2e.upgrade.released_test import NEW, OLD, Versions
 from tests.kit.harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
 from tests.kit.hosts import MIB
 from tests.kit.ports import free_port
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 from tests.kit.wire import Origin
 
@@ -992,8 +993,7 @@ class Beside2c84110(Besidee5ca2ea):
         self.assertEqual((results[OLD]["cause"], results[NEW]["ok"]), ("unsupported", True))
 
 
+@for_releases(since="9568d6f")
 class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
-
     def check_what_the_released_version_lacks(self):
         self.assertNotIn("warning", self.process.error_text())

@@ -9,6 +9,7 @@ import unittest
 from tests.e2e.upgrade.released_test import OLD, Versions
 from tests.kit.harness import BINARY, CORRUPT, FAILED, MALFORMED, OK, USAGE
 from tests.kit.hosts import Host, Hosts
+from tests.kit.releases import for_releases
 
 
 def listed(process):
@@ -144,9 +145,8 @@ class Archives(Hosts):
         self.publisher.run("verify", link, "tree", "--same-owner")
 
 
+@for_releases(since="1cb07e5", before="724bd89")
 class Beside1cb07e5(Versions):
-    commit = "1cb07e5"
-
     def test_a_released_version_refuses_an_archive_and_the_new_flags(self):
         self.random_file("tree/a", 100)
         _, link = self.seed("tree", "--archive")
@@ -156,10 +156,6 @@ class Beside1cb07e5(Versions):
         for flags in (("--archive",), ("-L",), ("--exclude", "a")):
             self.assert_refused(self.start("seed", "tree", "--agent", "agent.sock", *flags), (USAGE, "older version"))
         self.asked("seed", "tree")
-
-
-class Beside95243c0(Beside1cb07e5):
-    commit = "95243c0"
 
 
 if __name__ == "__main__":

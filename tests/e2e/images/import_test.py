@@ -14,6 +14,7 @@ from tests.e2e.upgrade.released_test import NEW, OLD, Versions
 from tests.kit.harness import CORRUPT, INTERRUPTED, LIMIT, MALFORMED, REFUSED, USAGE
 from tests.kit.hosts import files_in
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.saved_images import Layout, config_of, digest, docker_files, layer, tar
 from tests.kit.upstream import request
 from tests.kit.waiting import wait_until
@@ -254,9 +255,8 @@ class Beside2c84110(Imports, Versions):
         self.assertEqual(self.pull(self.mirror(space="0")), layers)
 
 
+@for_releases(since="9568d6f")
 class Beside9568d6f(Imports, Versions):
-    commit = "9568d6f"
-
     def test_each_version_imports_through_the_others_agent(self):
         del self.host  # it hides the method of Cluster
         with self.by(OLD):

@@ -12,6 +12,7 @@ from tests.e2e.images.mirror_test import Scenario
 from tests.e2e.upgrade.released_test import OLD, Versions, both_ways
 from tests.kit.harness import USAGE, make_certificate
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.upstream import MANIFEST, Upstream, request, sha256, snapshot
 from tests.kit.waiting import LONG_DEADLINE, wait_until
 
@@ -173,9 +174,8 @@ class Besidee5ca2ea(Private, Versions):
         self.assertEqual(self.get(self.agent("new", *OPT_IN), self.layer).status, 503)
 
 
+@for_releases(since="2c84110")
 class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
     @both_ways
     def test_an_agent_serves_the_private_image_of_a_peer_in_an_outage(self, first, second):
         with self.by(first):
@@ -316,7 +316,3 @@ class PlainStorage(Private):
         response = self.get(self.host, self.layer, Authorization="Bearer mine")
         self.assertEqual((response.status, response.headers["WWW-Authenticate"]), (401, None))
         self.assertEqual({login for _, _, login in self.upstream.requests}, {None})
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"

@@ -11,6 +11,7 @@ from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossi
 from tests.kit.harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import Host, http_get, wait_release
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 
@@ -301,9 +302,8 @@ class Visibility(Fleet):
         wait_shown("#swarms", "no source")
 
 
+@for_releases(since="95243c0", before="6581126")
 class Beside95243c0(Versions, Fleet):
-    commit = "95243c0"
-
     def test_an_outcome_survives_the_upgrade_of_all_followers(self):
         with self.by(OLD):
             self.tracking.stop()
@@ -354,13 +354,8 @@ class Beside95243c0(Versions, Fleet):
         self.assertNotIn("release 2 of app is current", old.error_text())
 
 
-class Beside724bd89(Beside95243c0):
-    commit = "724bd89"
-
-
+@for_releases(since="6581126")
 class Beside6581126(Versions, Fleet):
-    commit = "6581126"
-
     @both_ways
     def test_followers_of_both_versions_take_turns_in_waves(self, tracking, publishing):
         with self.by(tracking):
@@ -376,18 +371,6 @@ class Beside6581126(Versions, Fleet):
         for follower in self.followers.values():
             wait_release(follower, 2)
         self.assertEqual(self.most_unavailable(), 1)
-
-
-class Besidee5ca2ea(Beside6581126):
-    commit = "e5ca2ea"
-
-
-class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ from tests.kit.cloud_stores import Azure, Google
 from tests.kit.harness import CORRUPT, OK, REFUSED, USAGE
 from tests.kit.hosts import MIB, needs_fuse
 from tests.kit.object_stores import S3
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 needs_openssl = unittest.skipUnless(shutil.which("openssl"), "there is no openssl here")
@@ -241,9 +242,8 @@ class Beside6581126(Versions, Clouds):
                 self.assertEqual(len(host.listed()), 1)
 
 
+@for_releases(since="e5ca2ea")
 class Besidee5ca2ea(Versions, Clouds):
-    commit = "e5ca2ea"
-
     def test_credentials_of_azure_are_relayed_both_ways(self):
         del self.host  # the attribute of Versions hides the method
         self.cloud = self.own(Azure(self.objects))
@@ -253,14 +253,6 @@ class Besidee5ca2ea(Versions, Clouds):
             with self.by(command):
                 self.assert_fetches(host, "az://bucket/data/")
                 self.assertEqual(len(host.listed()), 1)
-
-
-class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ from tests.kit.cloud_stores import Azure, Google
 from tests.kit.harness import OK, REFUSED, USAGE
 from tests.kit.hosts import MIB, needs_fuse
 from tests.kit.object_stores import S3, Mock
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 DATA = b"some bytes"
@@ -233,9 +234,8 @@ class Sources(Callers):
         mount.stop()
 
 
+@for_releases(since="e5ca2ea")
 class Besidee5ca2ea(Versions, Callers):
-    commit = "e5ca2ea"
-
     def test_either_side_withholds_the_default_login(self):
         proxy = self.own(PrivateSite())
         for agent, command in ((OLD, NEW), (NEW, OLD)):
@@ -259,14 +259,6 @@ class Besidee5ca2ea(Versions, Callers):
         host.got = host.folder / "big.bin"
         self.assert_survives_rotation(host)
         self.assertEqual(len(host.listed()), 2)
-
-
-class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
 
 
 if __name__ == "__main__":

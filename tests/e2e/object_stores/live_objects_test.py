@@ -17,6 +17,7 @@ from tests.e2e.upgrade.released_test import NEW, OLD, Versions, for_each
 from tests.kit.harness import CORRUPT, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples
 from tests.kit.object_stores import Hub, etag_of
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 README = 1000
@@ -1004,9 +1005,8 @@ class Beside6581126(Versions, Live):
         self.assertLess(self.s3.sent, 2.1 * self.total())
 
 
+@for_releases(since="e5ca2ea")
 class Besidee5ca2ea(Beside6581126):
-    commit = "e5ca2ea"
-
     @cases((OLD, NEW), (NEW, OLD))
     def test_a_changed_and_a_damaged_object_in_a_mix_of_versions(self, agent, command):
         del self.host
@@ -1017,14 +1017,6 @@ class Besidee5ca2ea(Beside6581126):
             self.damage("d/1.bin")
         with self.by(command):
             self.sync(host, "--update", "--copy", "none")
-
-
-class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
 
 
 if __name__ == "__main__":

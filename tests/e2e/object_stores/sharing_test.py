@@ -11,6 +11,7 @@ from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
 from tests.kit.harness import OK, USAGE
 from tests.kit.hosts import MIB, http_get
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 SHARD = 20_000
@@ -204,9 +205,8 @@ class Limits(Shards):
         self.assertEqual((len(whole), max(whole)), (2, self.total()))
 
 
+@for_releases(since="9568d6f")
 class Beside9568d6f(Versions, Shards):
-    commit = "9568d6f"
-
     def setUp(self):
         super().setUp()
         del self.host  # the attribute of Versions hides the method

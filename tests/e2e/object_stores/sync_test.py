@@ -17,6 +17,7 @@ from tests.kit.harness import CORRUPT, LIMIT, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, files_in
 from tests.kit.object_stores import S3, Hub
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 PREFIX = "s3://bucket/data/"
@@ -384,9 +385,8 @@ class Store(Synced):
         self.assertEqual([(each["state"], each["pinned"]) for each in host.listed().values()], [("complete", True)])
 
 
+@for_releases(since="724bd89")
 class Beside724bd89(Versions, Synced):
-    commit = "724bd89"
-
     def setUp(self):
         super().setUp()
         del self.host  # the attribute of Versions hides the method
@@ -416,22 +416,6 @@ class Beside724bd89(Versions, Synced):
             host.agent.stop()
             with self.by(version):
                 self.sync(host.restart_agent(), "--overwrite", reads=reads)
-
-
-class Beside6581126(Beside724bd89):
-    commit = "6581126"
-
-
-class Besidee5ca2ea(Beside724bd89):
-    commit = "e5ca2ea"
-
-
-class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
 
 
 if __name__ == "__main__":

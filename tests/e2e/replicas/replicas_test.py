@@ -13,6 +13,7 @@ from tests.kit.harness import CORRUPT, FAILED, INTERRUPTED, LIMIT, OK, REFUSED, 
 from tests.kit.hosts import MIB, Host, files_in, http_get
 from tests.kit.object_stores import S3, Hub
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 SHORT_GRACE = ("--replica-grace", "2s")
@@ -470,9 +471,8 @@ class Beside95243c0(Versions, Cluster):
         self.assertEqual(self.holders([new]), [new])
 
 
+@for_releases(since="724bd89")
 class Beside724bd89(Versions, Cluster):
-    commit = "724bd89"
-
     @both_ways
     def test_replicas_of_a_link_and_a_prefix_outlive_a_change_of_version(self, first, second):
         self.publisher.env["AWS_ENDPOINT_URL"] = self.own(S3({f"data/{name}": data for name, data in self.files.items()})).url
@@ -492,22 +492,6 @@ class Beside724bd89(Versions, Cluster):
         self.ci_run("fetch", link, "-o", self.got)
         self.assert_files(self.source, self.got)
         self.assertEqual([(entry["state"], entry["replica"]) for entry in self.host.listed().values()], [("complete", True)] * 2)
-
-
-class Beside6581126(Beside724bd89):
-    commit = "6581126"
-
-
-class Besidee5ca2ea(Beside724bd89):
-    commit = "e5ca2ea"
-
-
-class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ from tests.e2e.upgrade.released_test import NEW, OLD, Versions, both_ways, free_
 from tests.kit.harness import CORRUPT, DISK_FULL, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, files_in, http_get, wait_release
 from tests.kit.ports import reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
@@ -729,9 +730,8 @@ class Upgraded724bd89(Deployments, Versions, Fleet):
         self.assertEqual({name: row["owner"] for name, row in self.rows().items() if not name.startswith("build")}, {"kept": "operator"})
 
 
+@for_releases(since="6581126")
 class Upgraded6581126(Upgraded724bd89):
-    commit = "6581126"
-
     def test_the_operators_request_stays_when_the_names_was_withdrawn(self):
         self.holder()
         with self.by(OLD):
@@ -742,18 +742,6 @@ class Upgraded6581126(Upgraded724bd89):
         for number in range(8):
             self.publish("app", self.random_file(f"build{number}", 10), "--copies", 1)
         self.assertEqual(self.rows()["app"]["owner"], "operator")
-
-
-class Upgradede5ca2ea(Upgraded6581126):
-    commit = "e5ca2ea"
-
-
-class Upgraded2c84110(Upgraded6581126):
-    commit = "2c84110"
-
-
-class Upgraded9568d6f(Upgraded2c84110):
-    commit = "9568d6f"
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from tests.e2e.upgrade import released_test
 from tests.kit.harness import BINARY, FAILED, OK, USAGE, Proxy, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts
 from tests.kit.ports import free_port, reserved_address
+from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 SLOW_DISK = pathlib.Path(os.environ.get("P2P_BUILD", pathlib.Path(BINARY).parents[1]), "tests/e2e/libslow_disk.so")
@@ -423,12 +424,9 @@ class BesideReleased:
         self.assertEqual(report.of("peers"), [("ok", "")])
 
 
+@for_releases(since="1cb07e5", before="724bd89")
 class Beside1cb07e5(BesideReleased, Doctor, released_test.Versions):
-    commit = "1cb07e5"
-
-
-class Beside95243c0(BesideReleased, Doctor, released_test.Versions):
-    commit = "95243c0"
+    pass
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ from tests.kit.hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs
 from tests.kit.object_stores import Hub
 from tests.kit.ports import free_port, reserved_address
 from tests.kit.released_binaries import NoBinary, released_binary
+from tests.kit.releases import COMMITS, for_releases
 from tests.kit.upstream import Upstream, sha256
 from tests.kit.waiting import DEADLINE, Poll, wait_until
 from tests.released import contents
@@ -42,9 +43,13 @@ def for_each(cases):
     return of
 
 
+def archive_of(commit):
+    return ROOT / f"tests/released/{commit}.tar.xz"
+
+
 def archives():
     """What released versions stored."""
-    return [(archive,) for archive in sorted((ROOT / "tests/released").glob("*.tar.xz"))]
+    return [(archive_of(commit),) for commit in COMMITS]
 
 
 both_ways = for_each(lambda: ((OLD, NEW), (NEW, OLD)))
@@ -517,9 +522,8 @@ class Agents1cb07e5(Agents, AgentsWithoutRateLimits, AgentsWithoutQueries, Versi
     commit = "1cb07e5"
 
 
+@for_releases(since="95243c0")
 class Beside95243c0(Beside, Versions):
-    commit = "95243c0"
-
     @both_ways
     def test_a_url_is_shared_between_versions(self, holding, fetching):
         self.start_cluster()
@@ -695,10 +699,6 @@ class Names95243c0(Names, Versions):
         self.assertNotIn("release 2 of app is current", old.error_text())
 
 
-class Beside724bd89(Beside95243c0):
-    commit = "724bd89"
-
-
 class AgentsWithGrants(AgentsWithUrls):
     @both_ways
     def test_an_unfinished_url_is_resumed_by_an_agent_of_the_other_version(self, first, second):
@@ -741,60 +741,22 @@ class Agents724bd89(AgentsWithGrants, AgentsWithoutRateLimits, Versions):
     commit = "724bd89"
 
 
+@for_releases(since="724bd89")
 class Names724bd89(Names, Versions):
-    commit = "724bd89"
+    pass
 
 
-class Beside6581126(Beside95243c0):
-    commit = "6581126"
-
-
+@for_releases(since="6581126")
 class Agents6581126(AgentsWithGrants, Versions):
-    commit = "6581126"
-
-
-class Names6581126(Names, Versions):
-    commit = "6581126"
-
-
-class Besidee5ca2ea(Beside95243c0):
-    commit = "e5ca2ea"
-
-
-class Agentse5ca2ea(AgentsWithGrants, Versions):
-    commit = "e5ca2ea"
-
-
-class Namese5ca2ea(Names, Versions):
-    commit = "e5ca2ea"
-
-
-class Beside2c84110(Beside95243c0):
-    commit = "2c84110"
-
-
-class Agents2c84110(AgentsWithGrants, Versions):
-    commit = "2c84110"
-
-
-class Names2c84110(Names, Versions):
-    commit = "2c84110"
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
-
-
-class Agents9568d6f(Agents2c84110):
-    commit = "9568d6f"
-
-
-class Names9568d6f(Names2c84110):
-    commit = "9568d6f"
+    pass
 
 
 class Archive(Versions):
     """Unpacks an archive of tests/released. Needs no released binary."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.binaries = {NEW: BINARY}
 
     def unpack(self, archive):
         with tarfile.open(archive) as file:
@@ -853,14 +815,13 @@ class Stored(Archive):
         self.assertEqual(len(self.run_p2p("keys", "list", "cluster.key").out[:-1]), 2)
 
 
+@for_releases(since="95243c0", before="6581126")
 class Stored95243c0(Archive):
-    """The formats that 95243c0 added."""
-
-    stored_by = "95243c0"
+    """The formats that 95243c0 added. Since 724bd89, the mount cache is a store, and the follower keeps `.rollout` and `.records`."""
 
     def setUp(self):
         super().setUp()
-        self.unpack(ROOT / f"tests/released/{self.stored_by}.tar.xz")
+        self.unpack(archive_of(self.commit))
         self.start_cluster()
 
     def link_without_peers(self, name):
@@ -940,16 +901,10 @@ class Stored95243c0(Archive):
         self.assert_same(self.sources / contents.RELEASES[0], (into / "current").resolve())
 
 
-class Stored724bd89(Stored95243c0):
-    """Its mount cache is a store, and its follower keeps `.rollout` and `.records`."""
-
-    stored_by = "724bd89"
-
-
 class Stored6581126(Stored95243c0):
     """It added the control state of trackers, drained hosts, the owners of pins, and revoked grants."""
 
-    stored_by = "6581126"
+    commit = "6581126"
 
     def start_keyed_tracker(self, state=None, *flags, key="cluster.key"):
         address = reserved_address()
@@ -997,7 +952,7 @@ class Stored6581126(Stored95243c0):
 class Storede5ca2ea(Stored6581126):
     """It added the file lists of hub commits, a user's grants, invites, and signed requests."""
 
-    stored_by = "e5ca2ea"
+    commit = "e5ca2ea"
 
     def start_tracker_with_operator(self):
         operator = self.host.run("keys", "list", "operators/operator.key").first_line().split()[0]
@@ -1040,7 +995,7 @@ class Storede5ca2ea(Stored6581126):
 class Stored2c84110(Storede5ca2ea):
     """It added suspects, the records of private images, and version 2 of the frames of `cp`."""
 
-    stored_by = "2c84110"
+    commit = "2c84110"
     frames_version = "2"
 
     def test_a_users_suspects_reach_the_agent(self):
@@ -1073,10 +1028,10 @@ class Stored2c84110(Storede5ca2ea):
         self.assertCountEqual(os.listdir(self.got), ["empty", "link", "notes.txt"], "the job excludes the file tool")
 
 
+@for_releases(since="9568d6f")
 class Stored9568d6f(Stored2c84110):
     """It added the pins of images, and version 3 of the frames of `cp`."""
 
-    stored_by = "9568d6f"
     frames_version = "3"
 
     def test_each_image_keeps_its_own_pin(self):

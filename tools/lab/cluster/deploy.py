@@ -47,6 +47,7 @@ import time
 from collections.abc import Iterator
 
 from tests.kit.checkout import ROOT
+from tests.kit.releases import COMMITS
 from tests.kit.waiting import eventually
 from tools.lab.cluster import host, network, released_package
 from tools.lab.cluster.scenario import Link
@@ -82,7 +83,7 @@ class DeployLab:
         self.folder = folder
         self.package = options.package
         self.binary = options.binary
-        self.releases = [options.upgrade_from] if options.upgrade_from else list(released_package.VERSIONS)
+        self.releases = [options.upgrade_from] if options.upgrade_from else list(COMMITS)
         self.names = [f"host-{number + 1}" for number in range(options.hosts)]
         self.debian = options.debian
         self.log = open(folder / "log", "ab", buffering=0)
@@ -854,7 +855,7 @@ def parse_arguments(arguments):
                         help="the last step that is done")
     parser.add_argument("--only", metavar="STEP", choices=["pipeline", "upgrade", "init"],
                         help="do this step alone, after `install` if it needs that")
-    parser.add_argument("--upgrade-from", choices=released_package.VERSIONS, help="upgrade from this release only")
+    parser.add_argument("--upgrade-from", choices=COMMITS, help="upgrade from this release only")
     parser.add_argument("--hosts", type=int, default=20)
     parser.add_argument("--package", default=next(iter(glob.glob(str(ROOT / "build/deb/*.deb"))), None))
     parser.add_argument("--binary", default=ROOT / "build/release/bin/p2p")

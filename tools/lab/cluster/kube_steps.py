@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from tests.kit.checkout import ROOT
+from tests.kit.releases import LAST_RELEASE, VERSIONS
 from tools.kubernetes.oci import Image, Layer, digest, tar_of
 from tools.lab.cluster.kube_cluster import LOGIN, NODES, Cluster
 from tools.lab.cluster.kube_control import CONTROL, LINK_RATE, TIMEOUT_S, extract_chart
@@ -20,7 +21,7 @@ from tools.lab.cluster.testbed import Command, Failed
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
 IMAGE = "registry.example/p2p:0.8.0"
 NAMESPACE = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "p2p"}})
-RELEASED, LAST_RELEASE, LAST_IMAGE = "95243c0", "9568d6f", "p2p:0.6.0"
+RELEASED, LAST_IMAGE = "95243c0", f"p2p:{VERSIONS[LAST_RELEASE]}"
 DATA_BYTES = 16 << 20  # of each test image and model
 ONE_COPY = 1.25  # allows for ranges that two nodes both read
 SLOW_RATE = DATA_BYTES / 60

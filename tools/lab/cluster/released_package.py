@@ -6,11 +6,9 @@ import pathlib
 import subprocess
 
 from tests.kit.checkout import ROOT
+from tests.kit.releases import VERSIONS
 from tools.lab.cluster.network import CannotRun
 
-# By commit, oldest first.
-VERSIONS = {"1cb07e5": "0.1.0", "95243c0": "0.1.0", "724bd89": "0.2.0", "6581126": "0.3.0", "e5ca2ea": "0.4.0", "2c84110": "0.5.0",
-            "9568d6f": "0.6.0"}
 # The released binary replaces the placeholder before cpack runs.
 PROJECT = """cmake_minimum_required(VERSION 3.22)
 project(p2p VERSION {version} LANGUAGES C)
