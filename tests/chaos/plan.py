@@ -12,7 +12,7 @@ SETUP = {
     "trust": ("key", "key", "key", "none", "none", "peers"),
     "released": ("none", "none", "none", "none", *COMMITS),  # the version of host c and of the second tracker
     "store": ("unlimited", "unlimited", "small"),
-    "cuts": ("fixed", "files", "files"),  # of all seeds and releases; "fixed" beside a released host, which reads no others
+    "cuts": ("fixed", "files", "files"),  # of all seeds and releases; "fixed" beside a host before 0.7.0, which reads no others
 }
 # Chance that an argument repeats its previous value. Most faults show only when several steps touch the same host and data.
 LOCALITY = 0.5

@@ -7,6 +7,7 @@ from tests.chaos.host import HOSTS, Host
 from tests.chaos.model import Model
 from tests.chaos.origin import Origin
 from tests.chaos.processes import Daemon, Processes
+from tests.kit.releases import commits
 
 OWNERS = ("t1", "t2")  # trackers, or members without contents
 SMALL_STORE = "1200KiB"  # holds any one content, but not all
@@ -18,7 +19,7 @@ class World:
         self.binaries, self.has_fuse, self.has_tmpfs = job["binaries"], job["fuse"], job["tmpfs"]
         self.faketime = job["faketime"]
         self.setup = setup if setup["released"] in self.binaries else {**setup, "released": "none"}
-        if self.setup["released"] != "none":
+        if self.setup["released"] in commits(before="db85a9e"):
             self.setup = {**self.setup, "cuts": "fixed"}
         self.members = setup["discovery"] == "members"
         self.processes = Processes(self.folder / "output", job.get("trace"))

@@ -51,7 +51,6 @@ set(topics
   reference/json
   reference/man
   reference/settings
-  replicas/cuts
   reference/terminal
   reference/typed
   transfer/address
@@ -134,7 +133,7 @@ add_e2e_classes(cp/cp_live Changes Writers GoodCopies Surroundings)
 add_e2e_classes(cp/cp_rsync BesideRsync BesideRsyncWithAWriter BesideRsyncWithOpenFiles)
 add_e2e_classes(downloads/web_origin Outages Ranges Requests)
 add_e2e_classes(folders/archive Privileges Releases Beside95243c0)
-add_e2e_classes(folders/changes Cuts Names ManyFiles Reads Resume ResumeThroughAnAgent ResumeTheOnlyCopy Beside9568d6f)
+add_e2e_classes(folders/changes Cuts Names ManyFiles Reads Resume ResumeThroughAnAgent ResumeTheOnlyCopy Beside9568d6f+)
 add_e2e_classes(folders/placeholders Placeholders)
 add_e2e_classes(folders/targets Deletes FileSystems)
 add_e2e_classes(folders/update RandomTrees Kills)
@@ -162,6 +161,7 @@ add_e2e_classes(object_stores/narrow_listing AtS3 AtGoogle AtAzure)
 add_e2e_classes(object_stores/origin_cost Requests Access Replicas Mounts Reports)
 add_e2e_classes(object_stores/sharing Selections Keys Syncs Limits Beside9568d6f+)
 add_e2e_classes(object_stores/sync Prefixes RightBytes Store Beside724bd89+)
+add_e2e_classes(replicas/cuts Grants Beside9568d6f)
 add_e2e_classes(replicas/replicas Commands Origins Faults Gossip Beside95243c0+)
 add_e2e_classes(replicas/replicas_images Public AirGap Private Logins)
 add_e2e_classes(replicas/retention References Folders Seeds Purges Drain Damage ControlState HostsAndDoctor Beside724bd89 Upgraded724bd89+)

@@ -2,6 +2,8 @@
 
 import os
 
+from tests.kit.object_stores import S3
+
 SMALL, PINNED, UNFINISHED = "small.txt", "tree", "unfinished.txt"
 # From 95243c0 on.
 BY_DIGEST, BY_ETAG, LAYER = BLOBS = "by-digest.txt", "by-etag.txt", "layer.txt"
@@ -11,11 +13,26 @@ MOUNT_READ_BYTES = 4096  # read from the start of UNFINISHED through an on-deman
 HUB = "http://hub.test"
 # From 9568d6f on. Two tags of one manifest.
 IMAGES = "r.test/app:v1", "r.test/app:stable"
+# From db85a9e on. A saved listing belongs to its endpoint's URL, so that mock is reached as a proxy too.
+S3_ENDPOINT, PREFIX = "http://s3.test", "s3://bucket/set/"
 
 
 def text(size):
     """No two chunks are alike, and yet it takes little room once it is packed."""
     return b"".join(b"line %06d\n" % number for number in range(size // 12 + 1))[:size]
+
+
+class Bucket(S3):
+    """A public bucket with two objects below PREFIX. A host reaches it with the variables in `env`."""
+
+    def __init__(self):
+        super().__init__({"set/a": text(1000), "set/b": text(2000)})
+        self.is_public, self.times = True, dict.fromkeys(self.files, 1e9)
+        self.env = {"AWS_ENDPOINT_URL": S3_ENDPOINT, "AWS_REGION": self.REGION, "AWS_EC2_METADATA_DISABLED": "true", "http_proxy": self.url}
+
+    def respond(self, request):
+        request.decoded = request.decoded.removeprefix(S3_ENDPOINT)
+        super().respond(request)
 
 
 def make(folder):

@@ -64,6 +64,9 @@ class Maker(Hosts):
             self.keep_copy_frames()
         if is_since(COMMIT, "9568d6f"):
             self.keep_image_pins()
+        if is_since(COMMIT, "db85a9e"):
+            self.keep_file_cuts()
+            self.keep_listing()
         for path in self.kept.glob("*/first-path"):
             path.write_text(path.read_text().replace(str(self.kept), "/srv"))
         for path in files_in(self.kept):
@@ -318,6 +321,26 @@ class Maker(Hosts):
             host.run("images", "fetch", image)
             host.run("pin", image)
         host.agent.stop()
+
+    def keep_file_cuts(self):
+        """A store with a folder that is cut at file borders."""
+        seeder, link = self.seed(self.sources / contents.RELEASES[0], "--chunking", "files", "--chunk-size", "64KiB", "--no-agent")
+        host = Host(self, "cuts")
+        host.store = self.kept / "cuts-store"
+        host.start_agent().run("fetch", link, "--store-only", "--pin")
+        host.agent.stop()
+        seeder.stop()
+        with open(self.kept / "links", "a") as file:
+            print("cuts", link, file=file)
+
+    def keep_listing(self):
+        """The listing that an agent saves for a mounted bucket."""
+        bucket, host = contents.Bucket(), Host(self, "bucket")
+        self.addCleanup(bucket.close)
+        host.env |= bucket.env
+        host.start_agent().mount(contents.PREFIX, self.folder / "mounted-bucket", "--on-demand").stop()
+        host.agent.stop()
+        shutil.copytree(host.store / "listings", self.kept / "listings")
 
     def keep_copy_frames(self):
         """The frames that `cp` sends to a remote source. Those for a receiver have the source's real path."""

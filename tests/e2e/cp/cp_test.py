@@ -957,6 +957,7 @@ class Tunnels(Copies):
 
 class Besidee5ca2ea(Versions, Copies):
     commit = "e5ca2ea"
+    has_current_frames = False
 
     def test_hosts_use_their_own_p2p_of_either_version(self):
         for version in (OLD, NEW):
@@ -977,10 +978,10 @@ class Besidee5ca2ea(Versions, Copies):
         results = self.cp(self.source, f"{OLD},{NEW}:from-{NEW}/", "--update", "--delete", "--exclude", "a/b", code=FAILED)
         self.assertEqual((results[OLD]["cause"], results[NEW]["ok"]), ("unsupported", True))
 
-    def test_a_host_with_the_released_version_gets_this_one(self):
+    def test_a_host_gets_this_version_unless_its_own_has_the_current_frames(self):
         self.login(OLD, f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
         self.cp(self.source, f"{OLD}:")
-        self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 1)
+        self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 0 if self.has_current_frames else 1)
 
 
 class Beside2c84110(Besidee5ca2ea):
@@ -993,7 +994,13 @@ class Beside2c84110(Besidee5ca2ea):
         self.assertEqual((results[OLD]["cause"], results[NEW]["ok"]), ("unsupported", True))
 
 
-@for_releases(since="9568d6f")
 class Beside9568d6f(Beside2c84110):
+    commit = "9568d6f"
+
     def check_what_the_released_version_lacks(self):
         self.assertNotIn("warning", self.process.error_text())
+
+
+@for_releases(since="db85a9e")
+class Besidedb85a9e(Beside9568d6f):
+    has_current_frames = True

@@ -14,7 +14,22 @@ from tests.kit.waiting import wait_until
 CUTS = ("--chunking", "files")
 
 
-class Cuts(Releases):
+class Grants(Releases):
+    def test_a_pod_fetches_a_replica_by_a_grant(self):
+        holder, pod, port = self.holder(), self.host(), free_port()
+        self.ci_run("seed", self.source, *CUTS, "--copies", 1)
+        self.plain_agent("--grants", f"127.0.0.1:{port}")
+        del pod.env["P2P_NO_AGENT"]
+        pod.env["P2P_AGENT"] = f"tcp://127.0.0.1:{port}"
+        grant = holder.run("grant", "app").first_line()
+
+        pod.run("fetch", grant, "-o", "part", "--only", "b.bin")
+        self.assert_files(self.source, self.folder / "part", ["b.bin"])
+        pod.run("fetch", grant, "-o", pod.got)
+        self.assert_files(self.source, pod.got)
+
+
+class Beside9568d6f(Releases):
     def released(self, start, *arguments):
         """Calls `start` with the binary of 0.6.0."""
         tested = self.binary
@@ -82,19 +97,6 @@ class Cuts(Releases):
         name = self.publish("app", self.source, *CUTS, "--copies", 1)
         self.assertEqual(self.replicated(), [2, 3, 4])
         self.assert_fetchable(name)
-
-    def test_a_pod_fetches_a_replica_by_a_grant(self):
-        holder, pod, port = self.holder(), self.host(), free_port()
-        self.ci_run("seed", self.source, *CUTS, "--copies", 1)
-        self.plain_agent("--grants", f"127.0.0.1:{port}")
-        del pod.env["P2P_NO_AGENT"]
-        pod.env["P2P_AGENT"] = f"tcp://127.0.0.1:{port}"
-        grant = holder.run("grant", "app").first_line()
-
-        pod.run("fetch", grant, "-o", "part", "--only", "b.bin")
-        self.assert_files(self.source, self.folder / "part", ["b.bin"])
-        pod.run("fetch", grant, "-o", pod.got)
-        self.assert_files(self.source, pod.got)
 
 
 if __name__ == "__main__":

@@ -1028,10 +1028,10 @@ class Stored2c84110(Storede5ca2ea):
         self.assertCountEqual(os.listdir(self.got), ["empty", "link", "notes.txt"], "the job excludes the file tool")
 
 
-@for_releases(since="9568d6f")
 class Stored9568d6f(Stored2c84110):
     """It added the pins of images, and version 3 of the frames of `cp`."""
 
+    commit = "9568d6f"
     frames_version = "3"
 
     def test_each_image_keeps_its_own_pin(self):
@@ -1044,6 +1044,38 @@ class Stored9568d6f(Stored2c84110):
             self.assertEqual(pinned(), 3)
             self.host.run("unpin", image)
         self.assertEqual(pinned(), 0)
+
+
+@for_releases(since="db85a9e")
+class Storeddb85a9e(Stored9568d6f):
+    """It added manifests of version 4, the listings of mounted buckets, and version 4 of the frames of `cp`."""
+
+    frames_version = "4"
+
+    def test_a_folder_with_file_cuts_is_served_and_keeps_its_id(self):
+        source = self.sources / contents.RELEASES[0]
+        self.host.store = self.folder / "cuts-store"
+        self.host.start_agent().run("fetch", self.link_without_peers("cuts"), "-o", self.got)
+        self.assert_files(source, self.got)
+
+        inspected = self.host.run("inspect", source, "--chunking", "files", "--chunk-size", "64KiB")
+        self.assertIn(self.host.listed()[source.name]["id"], inspected.first_line())
+
+    @needs_fuse
+    def test_a_mount_keeps_its_listing_across_an_upgrade_of_the_agent(self):
+        bucket = contents.Bucket()
+        self.addCleanup(bucket.close)
+        self.host.env |= bucket.env
+        mount = self.host.start_agent().mount(contents.PREFIX, self.at, "--on-demand")
+        self.host.agent.stop()
+
+        shutil.rmtree(self.host.store / "listings")
+        shutil.copytree(self.folder / "listings", self.host.store / "listings")
+        bucket.files["set/added"] = b"new"
+        self.host.restart_agent()
+
+        self.assertEqual({path.name: path.read_bytes() for path in self.at.iterdir()}, {name: bucket.files[f"set/{name}"] for name in "ab"})
+        self.assertEqual(mount.stop(), OK)
 
 
 if __name__ == "__main__":
