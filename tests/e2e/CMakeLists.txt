@@ -33,6 +33,7 @@ set(topics
   installation/version
   labs/busy_lab
   labs/cluster
+  labs/crowd_lab
   manual/docs
   monitoring/alert_recovery
   monitoring/health

@@ -24,6 +24,7 @@ LABS = {
     "busy": ["busy.py", "--hosts=2", "--contents=2", "--mib=1", "--rounds=1", "--random=1", "--libtorrent", "all"],
     "change": ["change.py", "rsync", "files/config", "--mib=4", "--large-mib=8", "--files=200", "--rounds=1"],
     "cp": ["cp.py", "--hosts=2", "--mib=2", "--files=200", "--rounds=1"],
+    "crowd": ["crowd.py", "--hosts=3", "--mib=0.25", "--stall-timeout=3", "--libtorrent", "closed", "slow", "medium", "large-1000-nofile", "killed"],
     "disk": ["disk.py", "--hosts=2", "--mib=64", "--files=200", "--rounds=1"],
     "images": ["images.py", "--hosts=2", "--layers=2", "--layer-mib=8"],
     "clients": ["image_clients.py"],

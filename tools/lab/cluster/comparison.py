@@ -5,6 +5,7 @@ import pathlib
 import statistics
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 from tools.lab.cluster.lab import Failed
 
@@ -13,6 +14,11 @@ NAME_WIDTH = 20
 
 Figures = dict[str, float]  # always has "last_s"
 Trial = Callable[[pathlib.Path | None], Figures]  # takes the folder for its logs
+
+
+class Target(NamedTuple):
+    text: str
+    misses: Callable[[Sequence[Figures]], list[str]]  # says how a contender's runs fall short; empty if they meet the target
 
 
 def medians(runs: Sequence[Figures]) -> Figures:
@@ -25,13 +31,17 @@ def ratios(runs: Sequence[Figures], base: Sequence[Figures]) -> Figures:
             for key in runs[0] if all(other.get(key) for other in base)}
 
 
+def number_text(value: float) -> str:
+    return str(value) if isinstance(value, int) else f"{value:.2f}"
+
+
 class Comparison:
     def __init__(self, columns: Mapping[str, str], rounds: int, as_json: bool, logs: pathlib.Path | None) -> None:
         """`columns` maps the keys of figures to their headings."""
         self._columns, self._rounds, self._as_json, self._logs = columns, rounds, as_json, logs
         self.failed = False
 
-    def run(self, row: str, description: str, trials: Mapping[str, Trial]) -> dict[str, list[Figures]]:
+    def run(self, row: str, description: str, trials: Mapping[str, Trial], target: Target | None = None) -> dict[str, list[Figures]]:
         """Returns the runs by contender. A contender that fails once is reported and gets no figures."""
         runs: dict[str, list[Figures]] = {name: [] for name in trials}
         for number in range(self._rounds):
@@ -45,16 +55,18 @@ class Comparison:
         if self._as_json:
             for name, each in runs.items():
                 relative = {"by_other": ratios(each, runs[OTHER])} if OTHER in runs and name != OTHER else {}
-                print(json.dumps({"row": row, "load": description, "contender": name, **medians(each), **relative, "runs": each}), flush=True)
+                verdict = {"target": target.text, "met": not target.misses(each), "misses": target.misses(each)} if target else {}
+                print(json.dumps({"row": row, "load": description, "contender": name, **verdict, **medians(each), **relative, "runs": each}),
+                      flush=True)
         elif runs:
-            self._print_table(f"{row}: {description}", runs)
+            self._print_table(f"{row}: {description}", runs, target)
         return runs
 
-    def _print_table(self, title: str, runs: Mapping[str, Sequence[Figures]]) -> None:
+    def _print_table(self, title: str, runs: Mapping[str, Sequence[Figures]], target: Target | None) -> None:
         columns = {key: heading for key, heading in self._columns.items() if any(key in each[0] for each in runs.values())}
 
         def cells(figures: Figures) -> list[str]:
-            return [(f"{figures[key]:.2f}" if key in figures else "-").rjust(len(heading)) for key, heading in columns.items()]
+            return [(number_text(figures[key]) if key in figures else "-").rjust(len(heading)) for key, heading in columns.items()]
 
         print(title)
         print("".ljust(NAME_WIDTH), *columns.values(), "last of each round, s", sep="  ")
@@ -63,4 +75,9 @@ class Comparison:
         for name, each in runs.items():
             if name.startswith(THIS) and OTHER in runs:
                 print(f"  {name} / {OTHER}".ljust(NAME_WIDTH), *cells(ratios(each, runs[OTHER])), sep="  ")
+        if target:
+            print(f"  target: {target.text}")
+            for name, each in runs.items():
+                misses = target.misses(each)
+                print(f"  {name}: {'MISSED: ' + '; '.join(misses) if misses else 'met'}")
         print(flush=True)

@@ -1,0 +1,147 @@
+"""The rows of the crowd lab, and the target of each."""
+
+import dataclasses
+import enum
+import math
+import signal
+from collections.abc import Iterator, Sequence
+
+from tools.lab.cluster.comparison import Figures
+
+MAX_HOSTS = 4000
+HOLDERS = 3
+DEFAULT_STALL_TIMEOUT_S = 30
+EXIT_UNREACHABLE = 4
+# A fetch prints its progress twice a second, and the lab reads that with a delay of its own.
+STALL_TOLERANCE_S = 2
+
+
+class Route(enum.StrEnum):
+    DIRECT = "direct"
+    TRACKER = "tracker"
+    GOSSIP = "gossip"
+    AGENTS = "agents"
+    FOLLOW = "follow"
+    REPLICAS = "replicas"
+    CP = "cp"
+    HOLDERS = "holders"
+
+
+class Inbound(enum.StrEnum):
+    OPEN = "open"
+    FIREWALL = "firewalled"
+    NAT = "NATed"
+
+
+@dataclasses.dataclass(frozen=True)
+class Row:
+    route: Route
+    hosts: int
+    mib: float
+    host_kbit: int | None  # None: the links are not shaped
+    source_kbit: int
+    inbound: Inbound = Inbound.OPEN
+    source_files: int | None = None  # the source's limit of open files
+    fault: signal.Signals | None = None  # sent to the source when it has sent half a copy
+    stall_timeout_s: float = DEFAULT_STALL_TIMEOUT_S  # passed only in the rows with a fault
+    max_times_bound: float | None = None
+    max_accepts_per_host: float | None = None
+
+    @property
+    def size(self) -> int:
+        return int(self.mib * 2**20)
+
+    @property
+    def bound_s(self) -> float:
+        """Hosts that cannot reach each other need one copy each from the sources."""
+        copies = 1.0 if self.inbound is Inbound.OPEN else self.hosts / (HOLDERS if self.route is Route.HOLDERS else 1)
+        return self.size * 8 / 1000 / min(self.source_kbit / copies, self.host_kbit or math.inf)
+
+    @property
+    def timeout_s(self) -> float:
+        """Far above the target, so that a miss still has figures."""
+        if self.fault:
+            return self.bound_s + 3 * self.stall_timeout_s + 150
+        return self.bound_s * (6 if self.inbound is Inbound.OPEN else 2) + 60 + self.hosts / 5
+
+    def __str__(self) -> str:
+        links = f"at {self.host_kbit} kbit/s" if self.host_kbit else "without a rate limit"
+        parts = [f"{self.route}, {self.hosts} {self.inbound} hosts {links}", f"{self.mib:g} MiB", f"source at {self.source_kbit} kbit/s"]
+        if self.source_files:
+            parts.append(f"with {self.source_files} open files")
+        if self.fault:
+            parts.append(f"{self.fault.name} after half a copy")
+        return ", ".join(parts)
+
+    @property
+    def target(self) -> str:
+        if self.fault:
+            return f"every fetch exits with {EXIT_UNREACHABLE}, {self.stall_timeout_s:g} to {2 * self.stall_timeout_s:g} s after the data has stopped"
+        parts = ["all finish and none gives up"]
+        if self.max_times_bound:
+            parts.append(f"within {self.max_times_bound:g} times the bound")
+        if self.max_accepts_per_host:
+            parts.append(f"the source accepts at most {self.max_accepts_per_host:g} connections for each host")
+        return ", ".join(parts)
+
+    def misses(self, runs: Sequence[Figures]) -> list[str]:
+        """The target must hold in every round."""
+        judge = self._misses_after_fault if self.fault else self._misses_of_transfer
+        return [miss for figures in runs for miss in judge(figures)]
+
+    def _misses_of_transfer(self, figures: Figures) -> Iterator[str]:
+        if figures["complete"] < self.hosts:
+            yield f"{figures['complete']} of {self.hosts} finished"
+        if figures["gave_up"]:
+            yield f"{figures['gave_up']} gave up"
+        if figures.get("command_failed"):
+            yield "the source's command failed or did not end"
+        if self.max_times_bound and figures["last_by_bound"] > self.max_times_bound:
+            yield f"{figures['last_by_bound']:.2f} times the bound"
+        if self.max_accepts_per_host and figures["accepts_per_host"] > self.max_accepts_per_host:
+            yield f"{figures['accepts_per_host']:.1f} connections for each host"
+
+    def _misses_after_fault(self, figures: Figures) -> Iterator[str]:
+        if figures["exited_unreachable"] < self.hosts:
+            yield f"{figures['exited_unreachable']} of {self.hosts} exited with {EXIT_UNREACHABLE}"
+        if figures["shortest_wait_s"] < self.stall_timeout_s - STALL_TOLERANCE_S:
+            yield f"a fetch exited after only {figures['shortest_wait_s']:.1f} s"
+        if figures["longest_wait_s"] > 2 * self.stall_timeout_s + STALL_TOLERANCE_S:
+            yield f"a fetch still ran after {figures['longest_wait_s']:.1f} s"
+
+
+def _closed(route: Route, hosts: int, mib: float, inbound: Inbound = Inbound.FIREWALL) -> Row:
+    """The sizes give a bound of about 80 s, so the last hosts wait for longer than the stall timeout."""
+    return Row(route, hosts, mib, 20_000, 20_000, inbound)
+
+
+def _slow(route: Route) -> Row:
+    return Row(route, 250, 2, 800, 800)
+
+
+def _large(hosts: int, source_files: int | None = None) -> Row:
+    return Row(Route.DIRECT, hosts, 2, None, 8000, source_files=source_files)
+
+
+ROWS = {
+    "closed-24": _closed(Route.TRACKER, 24, 8),
+    "closed-200": _closed(Route.TRACKER, 200, 1),
+    "closed-nat": _closed(Route.AGENTS, 200, 1, Inbound.NAT),
+    "closed-follow": _closed(Route.FOLLOW, 200, 1),
+    "closed-replicas": _closed(Route.REPLICAS, 200, 1),
+    "closed-holders": _closed(Route.HOLDERS, 200, 3),
+    **{f"slow-{route}": dataclasses.replace(_slow(route), max_times_bound=3, max_accepts_per_host=4) for route in (Route.TRACKER, Route.DIRECT)},
+    **{f"slow-{route}": _slow(route) for route in (Route.GOSSIP, Route.AGENTS, Route.FOLLOW, Route.REPLICAS, Route.CP)},
+    "medium": Row(Route.TRACKER, 120, 8, 2000, 2000, max_times_bound=1.45),
+    "large-1000": _large(1000),
+    "large-1500": _large(1500),
+    "large-1000-nofile": _large(1000, 1024),
+    "large-1500-nofile": _large(1500, 1024),
+    **{f"{name}-{route}": dataclasses.replace(_slow(route), fault=fault)
+       for name, fault in (("killed", signal.SIGKILL), ("frozen", signal.SIGSTOP)) for route in (Route.TRACKER, Route.DIRECT)},
+}
+
+
+def rows_named(name: str) -> list[str]:
+    """`name` is a row, the first word of several, or "all"."""
+    return [name] if name in ROWS else [row for row in ROWS if name in ("all", row.partition("-")[0])]
