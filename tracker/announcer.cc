@@ -155,9 +155,11 @@ void Announcer::on_refusal(OwnerLink& link) {
 
 void Announcer::set_progress(std::uint16_t have_permille, bool complete, Time now) {
   now_ = std::max(now_, now);
+  const bool had_part = is_finished_part(have_permille_, complete_);
   have_permille_ = std::min(have_permille, kFullPermille);
   complete_ = complete;
   if (stopped_) return;
+  if (!had_part && is_finished_part(have_permille_, complete_)) announce_to_all();
   for (OwnerLink& link : links_) {
     if (!complete) link.told_complete = false;
     if (complete && link.state == State::kConnected && !link.told_complete)

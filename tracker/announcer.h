@@ -112,7 +112,7 @@ class Announcer {
   void set_spread(std::size_t spread, Time now);
 
   // What the next announces say. Completion is announced at once: each connected owner hears
-  // `completed` once, unless it was told with `started`.
+  // `completed` once, unless it was told with `started`. So is a finished part.
   void set_progress(std::uint16_t have_permille, bool complete, Time now);
   // How many more neighbours the swarm could use; 0 when it has enough or is complete. Best said
   // before the first connection: an announce asks for as many, and a later wish waits for the next.

@@ -142,6 +142,12 @@ struct Announce {
   bool operator==(const Announce&) const = default;
 };
 
+// An incomplete peer announces full progress if it holds a part and wants no more. That needs no
+// capability: earlier peers never announce this pair, and earlier owners accept it.
+constexpr bool is_finished_part(std::uint16_t have_permille, bool complete) {
+  return !complete && have_permille == kFullPermille;
+}
+
 // "Who is in this swarm?" without joining it. Answered by a Handout.
 struct Lookup {
   SwarmId swarm;

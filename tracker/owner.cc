@@ -281,7 +281,8 @@ bool Owner::keep(ConnectionId id, Connection& connection, const Announce& announ
     const SiteAddress site{connection.observed, *announce.local};
     if (accepts_site(site, entry.endpoint)) entry.site = site;
   }
-  if (!entry.complete) entry.have_percent = percent_of(announce.have_permille);
+  entry.has_part = is_finished_part(announce.have_permille, entry.complete);
+  if (!entry.complete && !entry.has_part) entry.have_percent = percent_of(announce.have_permille);
   Status kept = table_.put(announce.swarm, entry, connection.observed);
   if (!kept) {
     refuse(id, announce.swarm, std::move(kept).error().message);
@@ -477,6 +478,7 @@ void Owner::set_self(const SwarmId& swarm, const PeerId& self, std::vector<Endpo
                      bool complete, std::string zone, std::uint16_t have_permille) {
   selves_.insert_or_assign(swarm, Self{self, std::move(endpoints), complete, std::move(zone),
                                        complete ? kFullPercent : percent_of(have_permille)});
+  if (is_finished_part(have_permille, complete)) selves_.at(swarm).have_percent.reset();
 }
 
 // Every entry announces once an interval: entries / interval announces arrive a second.

@@ -317,7 +317,7 @@ class Owner {
     std::vector<Endpoint> endpoints;
     bool complete = false;
     std::string zone;
-    std::uint8_t have_percent = 0;
+    std::optional<std::uint8_t> have_percent;
   };
 
   // A swarm that is shared.

@@ -61,6 +61,7 @@ Status PeerTable::add(const SwarmId& swarm, const TableEntry& entry, const IpAdd
   added.zone = kNoZone;
   added.gateway = kNoGateway;
   added.seeds = entry.complete;
+  added.has_part = entry.has_part;
   enter_zone(slot, entry.zone);
   join_group(slot, group_of(entry.endpoint, entry.complete));
   tally(slot, true);
@@ -94,6 +95,7 @@ Status PeerTable::renew(Slot slot, const TableEntry& entry, const IpAddress& sou
   sites_.set(slot, renewed.swarm, entry.site);
   renewed.endpoint = entry.endpoint;
   renewed.have_percent = entry.have_percent.value_or(kUnknownPercent);
+  renewed.has_part = entry.has_part;
   renewed.connection = entry.connection;
   renewed.expires = entry.expires;
   tally(slot, true);
@@ -153,16 +155,18 @@ TableEntry PeerTable::entry_at(Slot slot) const {
                         ? std::nullopt
                         : std::optional<std::uint8_t>(entry.have_percent),
                     entry.seeds,
-                    sites_.find(slot)};
+                    sites_.find(slot),
+                    entry.has_part};
 }
 
 void PeerTable::tally(Slot slot, bool counts) {
   const Entry& entry = at(slot);
-  if (entry.seeds) return;
   Swarm& swarm = swarms_[entry.swarm];
   const auto add = [counts](std::uint32_t& to, std::uint32_t number) {
     to = counts ? to + number : to - number;
   };
+  if (entry.has_part) return add(swarm.parts, 1);
+  if (entry.seeds) return;
   add(swarm.fetchers, 1);
   if (entry.group % 2 == 1)
     add(swarm.finished, 1);
@@ -182,8 +186,8 @@ SwarmSummary PeerTable::summary_of(const Swarm& swarm) const {
   std::size_t complete = 0;
   for (std::size_t group = 1; group < kGroupCount; group += 2)
     complete += swarm.groups[group].size();
-  return {swarm.id,       size_of(swarm.groups), complete,         swarm.fetchers,
-          swarm.finished, swarm.left_finished,   swarm.percent_sum};
+  return {swarm.id,       size_of(swarm.groups), complete,          swarm.fetchers,
+          swarm.finished, swarm.left_finished,   swarm.percent_sum, swarm.parts};
 }
 
 std::optional<SwarmSummary> PeerTable::summary(const SwarmId& swarm) const {
@@ -265,7 +269,7 @@ std::vector<PeerRecord> PeerTable::draw_records(const Groups& lists, Skip skip, 
     PeerRecord record{entry.endpoint, entry.group % 2 == 1};
     if (with_shares && record.complete)
       record.have_percent = kFullPercent;
-    else if (with_shares && entry.have_percent != kUnknownPercent)
+    else if (with_shares && !entry.has_part && entry.have_percent != kUnknownPercent)
       record.have_percent = entry.have_percent;
     return record;
   });

@@ -92,6 +92,7 @@ struct TableEntry {
   bool seeds =
       false;  // it was complete at its first put(); answered by find(), not heeded by put()
   std::optional<SiteAddress> site = {};  // of a peer behind NAT
+  bool has_part = false;                 // see is_finished_part()
 };
 
 // How far a swarm is. Its fetchers are the peers that were not complete when they came.
@@ -102,6 +103,7 @@ struct SwarmSummary {
   std::size_t finished = 0;       // of those the ones that are complete now
   std::size_t left_finished = 0;  // fetchers that became complete and are gone, ever
   std::uint64_t percent_sum = 0;  // of the other fetchers, where it is known
+  std::size_t parts = 0;  // peers with a finished part, which are neither fetchers nor seeders
 };
 
 class PeerTable {
@@ -200,7 +202,8 @@ class PeerTable {
     PeerId peer;
     Endpoint endpoint;
     IpAddress source;  // its network()
-    std::uint8_t group = 0;
+    std::uint8_t group : 7 = 0;
+    bool has_part : 1 = false;
     std::uint8_t have_percent : 7 = kUnknownPercent;
     bool seeds : 1 = false;
     std::uint32_t swarm = 0;
@@ -223,7 +226,7 @@ class PeerTable {
     IpAddress founder;  // its network()
     // As in SwarmSummary.
     std::uint32_t fetchers = 0, finished = 0, left_finished = 0;
-    std::uint32_t percent_sum = 0;
+    std::uint32_t percent_sum = 0, parts = 0;
   };
   struct Use {
     std::uint32_t entries = 0, swarms = 0;

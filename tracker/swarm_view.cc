@@ -14,6 +14,7 @@ PeerView peer_of(const TableEntry& entry, const WatchedPeer* watched, Time now) 
   peer.zone = std::string(entry.zone);
   peer.complete = entry.complete;
   peer.seeds = entry.seeds;
+  peer.has_part = entry.has_part;
   peer.percent = entry.complete ? kFullPercent : entry.have_percent;
   if (watched == nullptr || !watched->report || now - watched->reported > kReportKept) return peer;
   peer.report = watched->report;
@@ -35,19 +36,19 @@ void mark_slow(SwarmView& view) {
   std::vector<unsigned> percents;
   std::vector<double> rates;
   for (const PeerView& peer : view.peers) {
-    if (peer.complete) continue;
+    if (!peer.is_fetching()) continue;
     if (peer.percent) percents.push_back(*peer.percent);
     if (peer.report) rates.push_back(peer.down);
   }
   if (percents.size() >= kMinForMedian) {
     const unsigned middle = median(percents);
     for (PeerView& peer : view.peers)
-      peer.behind = !peer.complete && peer.percent && *peer.percent + kBehindPercent < middle;
+      peer.behind = peer.is_fetching() && peer.percent && *peer.percent + kBehindPercent < middle;
   }
   if (rates.size() >= kMinForMedian) {
     const double middle = median(rates);
     for (PeerView& peer : view.peers)
-      peer.slow = !peer.complete && peer.report && peer.down < middle * kSlowShare;
+      peer.slow = peer.is_fetching() && peer.report && peer.down < middle * kSlowShare;
   }
 }
 
@@ -68,7 +69,7 @@ std::optional<double> limit_of(const SwarmView& view) {
   for (const PeerView& peer : view.peers) {
     const auto up = static_cast<double>(peer.best_up), down = static_cast<double>(peer.best_down);
     of_all += up;
-    if (peer.complete) {
+    if (!peer.is_fetching()) {
       of_seeders += up;
       continue;
     }
@@ -91,7 +92,7 @@ std::optional<SwarmView> view_of(const Owner& owner, const SwarmId& swarm, Time 
     const PeerView& peer = view.peers.emplace_back(peer_of(entry, known, now));
     if (!peer.report) return;
     ++view.reporting;
-    view.down += peer.complete ? 0 : peer.down;
+    view.down += peer.is_fetching() ? peer.down : 0;
     view.up += peer.up;
   };
   if (watched != nullptr)
@@ -108,7 +109,8 @@ std::optional<SwarmView> view_of(const Owner& owner, const SwarmId& swarm, Time 
   take_content(view);
   mark_slow(view);
   view.limit = limit_of(view);
-  view.lacks_source = summary->complete == 0 && view.reporting > 0 &&
+  view.lacks_source = summary->complete == 0 && summary->parts < summary->peers &&
+                      view.reporting > 0 &&
                       std::ranges::none_of(view.peers, [](const PeerView& peer) {
                         return peer.report && peer.report->down_rate > 0;
                       });

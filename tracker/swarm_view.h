@@ -32,6 +32,9 @@ struct PeerView {
   double down = 0, up = 0;  // bytes a second, smoothed
   std::uint64_t best_down = 0, best_up = 0;
   bool behind = false, slow = false;
+  bool has_part = false;  // see is_finished_part()
+
+  bool is_fetching() const { return !complete && !has_part; }
 };
 
 struct SwarmView {

@@ -128,8 +128,9 @@ TEST_CASE("a lookup tells how much each had when it announced last, an announce 
   };
   CHECK(has(0) == 0);
   CHECK(has(379) == 37);
-  // Complete is who says so.
-  CHECK(has(1000) == 99);
+  CHECK(has(999) == 99);
+  // A finished part is not complete, and has no progress to show.
+  CHECK_FALSE(has(1000));
   f.announce(2);
   const auto handed = f.handout().peers;
   REQUIRE(handed.size() == 1);

@@ -69,7 +69,7 @@ Json swarm_json(const SwarmView& view, const SwarmHistory& past, std::size_t poi
   const SwarmSummary& summary = view.summary;
   const std::optional<double> completion = past.completion(summary);
   Json json = {
-      {"seeders", summary.peers - summary.fetchers},
+      {"seeders", summary.peers - summary.fetchers - summary.parts},
       {"fetchers", past.fetchers(summary)},
       {"finished", past.finished(summary)},
       {"reporting", view.reporting},
@@ -127,6 +127,7 @@ Json peer_json(const PeerView& peer) {
           {"zone", valid_utf8(peer.zone)},
           {"complete", peer.complete},
           {"seeds", peer.seeds},
+          {"part", peer.has_part},
           {"percent", peer.percent ? Json(*peer.percent) : Json()},
           {"reports", peer.report.has_value()},
           {"down", rounded(peer.down)},

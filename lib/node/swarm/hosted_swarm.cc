@@ -17,8 +17,10 @@ std::uint64_t rate(std::uint64_t bytes, Duration span) {
                   tracker::kMaxReportedRate);
 }
 
-std::uint16_t permille_of(const Bitfield& have) {
-  if (have.size() == 0) return tracker::kFullPermille;
+std::uint16_t permille_of(const peer::Swarm& swarm) {
+  const Bitfield& have = swarm.have();
+  // See tracker::is_finished_part().
+  if (have.size() == 0 || swarm.is_done()) return tracker::kFullPermille;
   return static_cast<std::uint16_t>(std::uint64_t{have.count()} * tracker::kFullPermille /
                                     have.size());
 }
@@ -168,7 +170,7 @@ void HostedSwarm::refresh(OwnerService* own_table) {
       continue;
     }
     if (session_.running())
-      announcer.set_progress(permille_of(session_.swarm().have()), session_.swarm().complete());
+      announcer.set_progress(permille_of(session_.swarm()), session_.swarm().complete());
     announcer.set_wanted(session_.wanted(), starving);
   }
   if (own_table) tell_own_table(*own_table);
@@ -177,7 +179,7 @@ void HostedSwarm::refresh(OwnerService* own_table) {
 void HostedSwarm::tell_own_table(OwnerService& table) {
   const bool complete = session_.running() && session_.swarm().complete();
   // In steps of a percent, as owners tell it.
-  const std::uint16_t have = session_.running() ? permille_of(session_.swarm().have()) : 0;
+  const std::uint16_t have = session_.running() ? permille_of(session_.swarm()) : 0;
   if (own_entry_ == std::pair(complete, have / 10)) return;
   own_entry_ = {complete, have / 10};
   if (own_endpoints_.empty()) own_endpoints_ = session_.config().advertised;

@@ -634,6 +634,7 @@ function drawFacts(swarm) {
 
 function stateOf(peer) {
   if (peer.left) return [peer.complete ? 'left, complete' : 'left', 'left'];
+  if (peer.part) return ['has a part', ''];
   if (peer.seeds) return ['seeding', ''];
   if (peer.complete) return ['complete', ''];
   if (peer.behind && peer.slow) return ['slow and behind', 'slow'];
