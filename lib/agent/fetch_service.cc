@@ -1,6 +1,7 @@
 #include "agent/fetch_service.h"
 
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <map>
@@ -14,11 +15,13 @@
 #include "agent/grant.h"
 #include "agent/read_channel.h"
 #include "agent/requests.h"
+#include "content/pasted_link.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "engine/sync/checksum_comparison.h"
 #include "net/inbox.h"
 #include "net/log.h"
+#include "os/rooted.h"
 
 namespace p2p::agent {
 namespace {
@@ -236,6 +239,32 @@ class FetchSession : public Session {
   net::Timer admission_timer_{engine_.loop(), [this] { admit_again(); }};
 };
 
+// Blocks.
+Result<Bytes> read_manifest_from(const std::shared_ptr<const Fd>& file) {
+  struct stat status {};
+  if (fstat(file->get(), &status) != 0 || !S_ISREG(status.st_mode) ||
+      static_cast<std::uint64_t>(status.st_size) > kMaxManifestBytes)
+    return malformed_error("the command sent an invalid manifest");
+
+  Bytes encoded(static_cast<std::size_t>(status.st_size));
+  P2P_TRY(read_all(file->get(), encoded.data(), encoded.size(), 0, "the manifest"));
+  return encoded;
+}
+
+Service updated_service(engine::LocalEngine& engine, const std::shared_ptr<const Fd>& manifest) {
+  return [&engine, manifest](const nlohmann::json& json, Tell tell) -> Started {
+    P2P_ASSIGN(const auto request, decode_json<UpdatedRequest>(json));
+    P2P_ASSIGN(Link link, parse_pasted_link(request.link));
+    if (!request.path.starts_with('/')) return usage_error("the path of a target must be absolute");
+    if (is_grant(link, engine.network().config().cluster_keys)) link.secret.reset();
+
+    engine.serve_updated(
+        {link, request.path, request.identity, std::bind_front(read_manifest_from, manifest)},
+        [tell](const Status& served) { served ? tell(event_of("done")) : tell(served.error()); });
+    return std::make_unique<Session>();
+  };
+}
+
 }  // namespace
 
 void serve_fetches(Control& control, engine::LocalEngine& engine, Admit admit) {
@@ -257,6 +286,9 @@ void serve_fetches(Control& control, engine::LocalEngine& engine, Admit admit) {
   control.serve_channel("read", channel(&FetchSession::on_read_channel));
   if (!admit) control.serve_channel("target", channel(&FetchSession::on_target_channel));
   if (!admit) control.serve_channel("supply", channel(&FetchSession::on_supply_channel));
+  if (!admit && engine.config().is_daemon)
+    control.serve_with_file(UpdatedRequest::kOp,
+                            std::bind_front(updated_service, std::ref(engine)));
 }
 
 }  // namespace p2p::agent

@@ -52,7 +52,8 @@ Requests own_requests() {
                   RemoveRequest, GcRequest, CopyInRequest, VerifyRequest, SuspectsRequest,
                   GrantRequest, RevokeRequest, RevocationsRequest, NameRequest, ReplicateRequest,
                   ReplicasRequest, HostsRequest, DrainRequest, HolderStatusRequest, DoctorRequest,
-                  MirrorStatusRequest, StoredImagesRequest, UploadRequest, StopRequest>();
+                  MirrorStatusRequest, StoredImagesRequest, UploadRequest, StopRequest,
+                  UpdatedRequest>();
   for (const char* op : kQueryOps) requests[op] = keys_of(QueryRequest{op});
   for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});
   return requests;

@@ -104,6 +104,14 @@ struct SpaceRequest {
   }
 };
 
+// See LocalEngine::serve_updated(). Comes with a file that holds the manifest; see
+// Control::serve_with_file().
+struct UpdatedRequest {
+  static constexpr const char* kOp = "updated";
+  std::string link, path, identity;
+  friend void json_fields(auto& f, UpdatedRequest& r) { P2P_KEYS(kRequired, link, path, identity); }
+};
+
 struct VerifyRequest {
   static constexpr const char* kOp = "verify";
   std::string id;

@@ -1,5 +1,7 @@
 #include "client/agent_engine.h"
 
+#include <sys/mman.h>
+
 #include <algorithm>
 #include <functional>
 #include <nlohmann/json.hpp>
@@ -19,6 +21,7 @@
 #include "net/sockets/line_server.h"
 #include "origin/url.h"
 #include "os/private_file.h"
+#include "os/rooted.h"
 
 namespace p2p::client {
 namespace {
@@ -26,6 +29,7 @@ namespace {
 constexpr Duration kChannelCheck = std::chrono::seconds(1);
 // A busy agent is asked again after a random part of this.
 constexpr Duration kMaxQueuedPause = std::chrono::seconds(1);
+constexpr Duration kStopPoll = std::chrono::milliseconds(100);
 
 struct OpenChannel {
   Fd socket;
@@ -378,6 +382,38 @@ class RemoteHandle final : public CachedHandle {
   net::Lifetime jobs_;
 };
 
+// Blocks; for any thread. After the timeout the agent goes on alone.
+Status serve_target(const Client& client, const Link& link, const Manifest& manifest,
+                    const std::filesystem::path& target, const std::stop_token& stop) {
+  std::error_code failure;
+  const std::filesystem::path path = std::filesystem::canonical(target, failure);
+  if (failure) return system_error("resolve", target, failure.value());
+
+  // The agent lacks the manifest if the update has needed no chunk, and there may be no peer.
+  const Bytes encoded = encode_manifest(manifest);
+  const Fd file(memfd_create("manifest", MFD_CLOEXEC));
+  if (!file) return system_error("pass the manifest of", path, errno);
+  P2P_TRY(write_all(file.get(), encoded.data(), encoded.size(), 0, "the manifest"));
+
+  net::Loop loop;
+  Status outcome = agent_hangs();
+  const auto on_event = [&](const Result<nlohmann::json>& event) {
+    outcome = event ? Status() : event.error();
+    loop.stop();
+  };
+  const agent::UpdatedRequest request{link.to_string(), path, engine::identity_of({path})};
+  P2P_ASSIGN(const auto connection, client.start(loop, request, on_event, file));
+
+  const Time deadline = net::Loop::now() + agent::kResponseTimeout;
+  net::Timer poll(loop, [&] {
+    if (stop.stop_requested() || net::Loop::now() >= deadline) return loop.stop();
+    poll.arm(net::Loop::now() + kStopPoll);
+  });
+  poll.arm(net::Loop::now());
+  loop.run();
+  return outcome;
+}
+
 }  // namespace
 
 // For some files of a link, that came with the key `has_fallback`.
@@ -412,6 +448,12 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
   if (takes_only_copy(client_, request))
     source.request_space =
         std::bind_front(request_space, client_, request.target->placement.deletes);
+  if (request.link() != nullptr && !client_.is_remote() &&
+      client_.knows(agent::UpdatedRequest::kOp)) {
+    Link link = *request.link();
+    add_addresses(link.trackers, request.trackers);
+    source.serve_target = std::bind_front(serve_target, client_, link);
+  }
   return open_target_writer(loop_, std::move(source), std::move(request), std::move(events));
 }
 

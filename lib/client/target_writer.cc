@@ -292,6 +292,17 @@ class TargetWriter final : public engine::ProxyHandle {
     return *lost_;
   }
 
+  // Whether the target is about to have a whole content that the store lacks. For `--copy none`,
+  // the source of the copy may be an updated target, which the new one then replaces.
+  bool offers_target(const CopyOut& job) const {
+    const engine::Target& target = *request_.target;
+    if (request_.pin || !request_.part.empty() || !target.placement.skipped.empty()) return false;
+    if (is_only_copy()) return job.is_seeded;
+
+    const bool is_in_store = !job.data.empty() && !job.is_seeded;
+    return target.copy == CopyMode::kAuto && job.store && target.placement.updates && !is_in_store;
+  }
+
   Status copy(const engine::FetchProgress& fetched) {
     if (early_.is_placed) {
       engine::FetchProgress done = fetched;
@@ -307,8 +318,14 @@ class TargetWriter final : public engine::ProxyHandle {
     phase_ = Phase::kCopying;
     run_job(
         loop_,
-        [job, done = fetched, stop = stop_.get_token()]() mutable -> Result<engine::FetchProgress> {
+        [job, done = fetched, serve = offers_target(job) ? source_.serve_target : nullptr,
+         stop = stop_.get_token()]() mutable -> Result<engine::FetchProgress> {
           P2P_TRY(copy_out(job, stop, done));
+          // The fetch has succeeded, whether or not the agent can read the target.
+          if (const Status served = serve ? serve(*job.manifest, done.path, stop) : Status();
+              !served)
+            net::log_debug("the agent does not serve ", done.path.string(), ": ",
+                           served.error().message);
           return done;
         },
         jobs_.guard(

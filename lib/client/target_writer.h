@@ -34,6 +34,9 @@ struct CopySource {
   bool reports_is_folder = true;
   std::filesystem::path folder = {};
   RequestSpace request_space = nullptr;  // null unless the cache can download into a target
+  // Has the cache serve the link's content from the finished target. Blocks. Null if it cannot.
+  std::function<Status(const Manifest&, const std::filesystem::path&, const std::stop_token&)>
+      serve_target = nullptr;
 };
 
 std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,

@@ -34,7 +34,7 @@ struct CacheEntry {
   std::uint64_t partial_bytes = 0;   // stored so far
   std::uint64_t reserved_bytes = 0;  // the size that is reserved for the selected chunks
   std::uint64_t read_bytes = 0;      // the same with on-demand reads; the Evictor may take it back
-  std::string former_target;         // a download into the store reuses its intact chunks
+  std::optional<TargetCopy> former_target;  // a download into the store reuses its intact chunks
   FileIds ids;  // of the objects of an unfinished blob, if a request has brought them
   std::int64_t started_ms = 0;      // see ObjectTable::started
   std::vector<ContentId> borrowed;  // older versions that the download reads
@@ -50,7 +50,7 @@ struct CacheEntry {
   }
   // As the cache's size limit counts it.
   std::uint64_t counted_bytes() const {
-    if (record.target() != nullptr) return 0;
+    if (record.target() != nullptr) return record.has_updated_target() ? partial_bytes : 0;
     if (record.is_seeded()) return reserved_bytes;  // for a copy into the store
     // A request counts only with the space that it has got, or concurrent ones would all be
     // refused.

@@ -47,7 +47,7 @@ void EntryEditor::complete() {
 }
 
 void EntryEditor::begin_look() {
-  entry_.former_target.clear();
+  entry_.former_target.reset();
   entry_.problem = {};
   entry_.is_unreadable = false;
 }
@@ -88,9 +88,13 @@ void EntryEditor::seal(std::int64_t now) {
 }
 
 void EntryEditor::on_downloaded(std::string target) {
-  entry_.former_target.clear();
-  if (target.empty()) return;
-  record().move_to_target(std::move(target));
+  entry_.former_target.reset();
+  if (!target.empty()) use_target({std::move(target)});
+}
+
+void EntryEditor::use_target(TargetCopy target) {
+  entry_.former_target.reset();
+  record().move_to_target(std::move(target.path), target.is_updated);
   complete();
 }
 
@@ -102,12 +106,12 @@ void EntryEditor::move_to_store(std::int64_t now) {
 
 void EntryEditor::leave_place() {
   EntryRecord& left = record();
-  if (left.target() != nullptr) entry_.former_target = left.target()->path;
+  if (left.target() != nullptr) entry_.former_target = *left.target();
+  if (!left.has_updated_target()) entry_.partial_bytes = 0;
   if (left.is_seeded() && !std::exchange(left.is_transient, false))
     left.spare_paths.push_back(std::get<SeededPath>(left.kind));
   left.move_to_store();
   left.state = EntryRecord::State::kPartial;
-  entry_.partial_bytes = 0;
 }
 
 void EntryEditor::use_spare_path(bool keeps_path) {

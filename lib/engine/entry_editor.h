@@ -35,10 +35,14 @@ class EntryEditor {
   void seal(std::int64_t now);
   // `target` has the complete data. It is empty if the store has, which seal() then completes.
   void on_downloaded(std::string target);
+  // This target has the complete data.
+  void use_target(TargetCopy target);
   // A seeded path was copied into the store, and now stays there.
   void move_to_store(std::int64_t now);
   // Gives up a seeded path or a target, so that the store must fetch the data.
   void leave_place();
+  // The entry neither returns to the target that it has left, nor takes chunks from it.
+  void forget_former_target() { entry_.former_target.reset(); }
   // There must be one. `keeps_path`: the present seeded path becomes the last spare.
   void use_spare_path(bool keeps_path);
   // What the next start is to fetch. True if that has changed.

@@ -22,6 +22,7 @@
 #include "engine/sync/url_blob.h"
 #include "engine/sync/url_resolver.h"
 #include "engine/transfer_queries.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "origin/url.h"
 
@@ -131,8 +132,26 @@ bool needs_rescan(const CacheEntry& entry) {
 bool has_usable_copy(const Transfer& transfer, const Link& link, bool is_daemon) {
   const CacheEntry& entry = transfer.entry();
   const bool can_serve_link = is_daemon || link.secret || !entry.record.has_link_secret;
+  if (entry.record.has_updated_target()) return false;
   return entry.is_complete() && can_serve_link && transfer.step() != Step::kIdle &&
          entry.problem.kind == Problem::Kind::kNone;
+}
+
+// `known` may be null. Blocks.
+Result<std::shared_ptr<const Manifest>> check_updated(const UpdatedTarget& target,
+                                                      std::shared_ptr<const Manifest> known) {
+  // An agent in a container may have other files at this path.
+  if (target.identity.empty() || identity_of({target.path}) != target.identity)
+    return io_error("the agent cannot see it");
+  if (!known) {
+    P2P_ASSIGN(const Bytes encoded, target.read_manifest());
+    if (content_id_of(encoded) != target.link.content)
+      return corrupt_error("the command sent the manifest of another content");
+    P2P_ASSIGN(Manifest manifest, decode_manifest(encoded));
+    known = std::make_shared<const Manifest>(std::move(manifest));
+  }
+  P2P_TRY(check_readable(*known, target.path));
+  return known;
 }
 
 // Other hosts that use a link without a secret cannot fetch a copy that is served under one.
@@ -415,6 +434,40 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
   return {};
 }
 
+void LocalEngine::serve_updated(UpdatedTarget target, OnDone done) {
+  const ContentId id = target.link.content;
+  if (const Status usable = check_link(target.link, *network_); !usable)
+    return refuse(std::move(done), usable.error());
+  const Transfer* const known = contents_->get(id);
+  if (known != nullptr && !known->accepts_updated_target())
+    return context_->cache->change(nullptr, std::move(done));
+
+  const auto serve = [=, this](const Result<std::shared_ptr<const Manifest>>& manifest) -> Status {
+    if (stopping()) return context_->stopping_error();
+    if (!manifest) {
+      net::log_info("not serving ", id.short_hex(), " from ", target.path, ": ",
+                    manifest.error().message);
+      return manifest.error();
+    }
+
+    Transfer* transfer = contents_->get(id);
+    if (transfer == nullptr) {
+      P2P_TRY(evictor_->admit(false));
+      transfer = &contents_->add(id, context_->cache);
+      transfer->edit().set_transient(true);
+    }
+    notes_->end_question(id);
+    transfer->serve_updated(target.path, target.link, *manifest, done);
+    return {};
+  };
+  run_job(
+      context_->loop, target.path, net::Loop::Job::kShort,
+      std::bind_front(check_updated, target, known != nullptr ? known->entry().manifest : nullptr),
+      lifetime_.guard([serve, done](const Result<std::shared_ptr<const Manifest>>& manifest) {
+        if (const Status served = serve(manifest); !served) done(served);
+      }));
+}
+
 // ---- the cache ----
 
 Result<Transfer*> LocalEngine::existing(const ContentId& id) const {
@@ -595,11 +648,16 @@ Result<Link> LocalEngine::link_of(const ContentId& id) const {
 void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDone done) {
   const auto transfer = existing(id);
   if (!transfer) return refuse(std::move(done), transfer.error());
-  if (const CacheEntry& entry = (*transfer)->entry();
-      change.pinned && entry.record.target() != nullptr)
-    return refuse(std::move(done), usage_error(entry.title(),
-                                               " was fetched with --copy none, so the store has no "
-                                               "copy to pin; fetch it with --store-only --pin"));
+  const CacheEntry& entry = (*transfer)->entry();
+  // A pin keeps only the stored chunks, so the entry must not pass for complete.
+  if (change.pinned && entry.record.has_updated_target() && entry.partial_bytes > 0)
+    (*transfer)->leave_target("it is pinned");
+  if (change.pinned && entry.record.target() != nullptr)
+    return refuse(
+        std::move(done),
+        usage_error(entry.title(), " was fetched with ",
+                    entry.record.has_updated_target() ? "--update" : "--copy none",
+                    ", so the store has no copy to pin; fetch it with --store-only --pin"));
   const std::string owner = change.owner.empty() ? kOperator : change.owner;
   EntryEditor& edit = (*transfer)->edit();
   std::size_t bytes = owner.size();

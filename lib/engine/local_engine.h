@@ -32,6 +32,14 @@ class Transfer;
 inline constexpr std::size_t kMaxDetachedPatternBytes = 32 * 1024;
 inline constexpr std::size_t kMaxPinBytes = 128 * 1024;  // the names of its owners together
 
+// A target that a command has just made equal to the content of a link.
+struct UpdatedTarget {
+  Link link;
+  std::string path;                              // absolute
+  std::string identity;                          // identity_of() the path, as the command sees it
+  std::function<Result<Bytes>()> read_manifest;  // blocks
+};
+
 struct EngineConfig {
   NetworkConfig network;
   // Without a cache, data goes straight to each request's target. With one, requests have no
@@ -69,6 +77,9 @@ class LocalEngine : public Engine {
   bool stopping() const;
 
   std::unique_ptr<SeedHandle> seed(SeedRequest request, SeedEvents events) override;
+  // Serves the target as that of `--copy none`, unless the host has the content elsewhere. Fails,
+  // and changes nothing, if this process cannot read it. Needs a cache.
+  void serve_updated(UpdatedTarget target, OnDone done);
   // With `pinned_and`, it lists only the pinned contents and these.
   void list(std::optional<std::vector<ContentId>> pinned_and, OnListed done);
   // `content` is a name or an id prefix, as list() shows them. The name of an image stands for all

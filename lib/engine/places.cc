@@ -19,6 +19,13 @@ bool awaits_data_of_link(const Consumer& consumer) {
          consumer.request.demand != Demand::kManifest;
 }
 
+// A fetch that leaves its chunks in the store, unless the host has an only copy.
+bool fills_store(const Consumer& consumer) {
+  const Request& request = consumer.request;
+  return consumer.is_waiting() && request.demand == Demand::kNow && request.remote_target &&
+         !consumer.wants_only_copy();
+}
+
 }  // namespace
 
 bool SeededPaths::use_spare_path(bool keeps_path) {
@@ -66,13 +73,33 @@ bool SeededPaths::leave(const Error& why) {
 }
 
 bool OnlyCopies::needs_store() const {
-  return context.is_kept(transfer.entry().record) ||
-         transfer.consumers().any([](const Consumer& each) {
-           const Request& request = each.request;
-           const bool is_store_only = each.has_handle() && each.is_waiting() &&
-                                      request.demand == Demand::kNow && !request.accepts_only_copy;
-           return request.is_replica || request.detach || is_store_only;
-         });
+  // Nobody has asked for an updated target to be the only copy. But a fetch of a part must not take
+  // the other chunks away from a mount.
+  const Consumers& consumers = transfer.consumers();
+  if (transfer.entry().record.has_updated_target() && consumers.any(fills_store) &&
+      (consumers.selection(fills_store).whole || !consumers.selection().on_read))
+    return true;
+
+  return context.is_kept(transfer.entry().record) || consumers.any([](const Consumer& each) {
+    const Request& request = each.request;
+    const bool is_store_only = each.has_handle() && each.is_waiting() &&
+                               request.demand == Demand::kNow && !request.accepts_only_copy;
+    return request.is_replica || request.detach || is_store_only;
+  });
+}
+
+bool OnlyCopies::accepts_updated_target() const {
+  const CacheEntry& entry = transfer.entry();
+  const Consumers& consumers = transfer.consumers();
+  if (entry.is_unknown || entry.is_repairing || entry.has_damaged) return false;
+  if (needs_store() || !entry.record.spare_paths.empty()) return false;
+  if (consumers.any(&Consumer::wants_files)) return false;
+  if (entry.record.has_updated_target()) return true;
+
+  // The store may be about to have it all.
+  const bool has_all_chunks = consumers.is_readable() && consumers.have().all();
+  const bool is_examined = transfer.step() == Step::kChecking || transfer.step() == Step::kSealing;
+  return !entry.is_complete() && !has_all_chunks && !is_examined;
 }
 
 std::shared_ptr<Consumer> OnlyCopies::next_keeper() const {
@@ -105,9 +132,14 @@ void OnlyCopies::leave(const std::string& why) {
   net::log_info("no longer serving ", record.title(), " from ", record.target()->path, ": ", why);
   const Download* const download = transfer.last_download();
   const auto keeper = download != nullptr ? download->keeper() : nullptr;
+  const bool was_updated = record.has_updated_target();
+  const bool is_given_up = was_updated && !needs_store();
   steps.unhost();
   transfer.edit().leave_place();
-  const auto needs_data = [moves = needs_store()](const Consumer& each) {
+  if (is_given_up) transfer.edit().forget_former_target();
+
+  const auto needs_data = [was_updated, moves = needs_store()](const Consumer& each) {
+    if (was_updated && each.request.remote_target) return needs_download(each);
     // `p2p verify` must report the damage, and not hide it behind a second copy.
     if (std::holds_alternative<StoredSource>(each.request.source) && !moves) return false;
     return needs_download(each);
@@ -116,18 +148,23 @@ void OnlyCopies::leave(const std::string& why) {
   consumers.fail(corrupt_error(why).on(Side::kStore),
                  [&](const Consumer& each) { return !needs_data(each) && &each != keeper.get(); });
   for (const auto& consumer : consumers.all(needs_data)) choice.adopt(consumer->request);
-  transfer.edit().set_transient(!consumers.any(needs_data) && record.spare_paths.empty());
+
+  const bool is_needed = consumers.any(needs_data);
+  const bool has_part = transfer.entry().partial_bytes > 0;
+  transfer.edit().set_transient(!is_needed && !has_part && record.spare_paths.empty());
   transfer.edit().save();
-  consumers.any(needs_data) ? steps.download(false) : steps.remove_if_disposable();
+  if (is_needed) return steps.download(false);
+  has_part ? steps.serve_part() : steps.remove_if_disposable();
 }
 
 bool OnlyCopies::return_to_target() {
   const CacheEntry& entry = transfer.entry();
-  if (entry.former_target.empty() || context.is_kept(entry.record) || context.is_stopping())
-    return false;
-  context.cache->remove_data(entry);
-  transfer.edit().set_stored(0);
-  transfer.edit().on_downloaded(entry.former_target);
+  if (!entry.former_target || context.is_kept(entry.record) || context.is_stopping()) return false;
+  if (!entry.former_target->is_updated) {
+    context.cache->remove_data(entry);
+    transfer.edit().set_stored(0);
+  }
+  transfer.edit().use_target(*entry.former_target);
   transfer.edit().save();
   steps.look();
   return true;

@@ -12,6 +12,8 @@ class Steps {
   virtual void unhost() = 0;
   virtual void look() = 0;
   virtual void download(bool is_new) = 0;
+  // Serves the stored chunks of an incomplete entry, which must have no consumers.
+  virtual void serve_part() = 0;
   virtual void remove_if_disposable() = 0;
 
  protected:
@@ -45,21 +47,25 @@ class SeededPaths : PlaceRules {
   unsigned failovers_ = 0;  // from paths that may be intact
 };
 
-// The targets of `--copy none`, which their users may delete at any time.
+// The targets of `--copy none` and of updates, which their users may delete at any time.
 class OnlyCopies : PlaceRules {
  public:
   explicit OnlyCopies(const PlaceRules& rules) : PlaceRules(rules) {}
 
   bool needs_store() const;
+  // Whether the entry may be served from a target that a command has just updated.
+  bool accepts_updated_target() const;
   // The consumer whose target the next download writes to. Null: the store.
   std::shared_ptr<Consumer> next_keeper() const;
   // Whether a download of some chunks into the store must give way to this new consumer's target.
   bool takes_over(const Consumer& consumer) const;
   // The keeper's target has its files. They are not the whole content, so they are not served.
   void on_part_placed();
-  // Remaining requests download the content again. Without any, the entry is removed.
+  // Remaining requests download the content again. Without any, the entry is removed,
+  // unless it has the chunks of an update.
   void leave(const std::string& why);
-  // After a move into the store has failed. If the target is damaged, it is left again.
+  // After a move into the store has failed, or has needed only a part of an updated target. If the
+  // target is damaged, it is left again.
   bool return_to_target();
 };
 

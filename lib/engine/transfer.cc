@@ -37,16 +37,6 @@ std::function<void()> posting(net::Loop& loop, std::function<void()> task) {
   return [&loop, task = std::move(task)] { loop.post(task); };
 }
 
-// Fails before any hashing, so that the retries for an unreadable file cost little.
-Status check_access(const Manifest& manifest, const std::filesystem::path& root) {
-  for (const p2p::Entry& entry : manifest.entries)
-    if (const std::filesystem::path path = entry.path.empty() ? root : root / entry.path;
-        entry.is_file() && entry.size_bytes > 0 &&
-        faccessat(AT_FDCWD, path.c_str(), R_OK, AT_EACCESS) != 0 && errno == EACCES)
-      return system_error("read", path, errno);
-  return {};
-}
-
 bool serves_data(const node::HostedSwarm* swarm) {
   return swarm != nullptr && swarm->session().running() && !swarm->session().is_unloaded();
 }
@@ -112,6 +102,15 @@ std::string summary_of(const FetchProgress& done) {
 
 }  // namespace
 
+Status check_readable(const Manifest& manifest, const std::filesystem::path& root) {
+  for (const p2p::Entry& entry : manifest.entries)
+    if (const std::filesystem::path path = entry.path.empty() ? root : root / entry.path;
+        entry.is_file() && entry.size_bytes > 0 &&
+        faccessat(AT_FDCWD, path.c_str(), R_OK, AT_EACCESS) != 0 && errno == EACCES)
+      return system_error("read", path, errno);
+  return {};
+}
+
 Transfer::Transfer(Context& context, std::shared_ptr<Storage> storage, const ContentId& id,
                    EntryKind kind, std::function<void()> remove)
     : context_(context),
@@ -147,6 +146,7 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
     stage_.is(Step::kFetching) ? download_->give_up(self, why) : self.fail(why);
   };
   is_only_for_replicas_ = request.is_replica && (is_only_for_replicas_ || !consumers_.any());
+  only_reopens_part_ &= !wants_data;
   consumers_.add(consumer);
   list_timer_.on_used();
   if (!needs_work || stage_.is(Step::kServing)) load_list();
@@ -190,6 +190,9 @@ void Transfer::update() {
     if (entry_.record.last_used != wall_clock_seconds()) edit_.touch(context_.store_time());
   }
   if (context_.is_stopping()) return;
+  const bool has_left_update = entry_.former_target && entry_.former_target->is_updated;
+  if (has_left_update && stage_.is(Step::kServingPart) && !consumers_.any())
+    only_copies_.return_to_target();
   if (swarm_ != nullptr) swarm_->session().set_limits(consumers_.limits());
   if (stage_.is(Step::kFetching) || stage_.is(Step::kServingPart)) {
     download_->update();
@@ -329,7 +332,9 @@ void Transfer::on_looked(Found found) {
     if (std::exchange(must_check_, false) || (found.has_suspects && !record.is_seeded()))
       return check();
     serve(std::move(found.files), std::move(found.held.encoded_manifest));
-    return found.has_suspects ? verify() : void();
+    if (found.has_suspects) return verify();
+    // The target may have changed while it was not served. A waiting request compares it anyway.
+    return record.has_updated_target() && !consumers_.any(awaits_result) ? check_files() : void();
   }
   update();
   Situation now = situation(After::kLooked, found.problem);
@@ -357,6 +362,11 @@ void Transfer::check() {
     must_check_ = true;
     return load_list();
   }
+  // Most changes are the next update, which must not cost a pass over the target.
+  const auto verifies = [](const Consumer& each) { return each.request.verifies; };
+  if (entry_.record.has_updated_target() && !consumers_.any(verifies))
+    return only_copies_.leave("its files have changed, or cannot be read");
+
   for (const auto& consumer : consumers_.all()) consumer->request.verifies = false;
   stop_check_ = std::stop_source();
   const HashJob job{.stop = stop_check_.get_token()};
@@ -365,7 +375,8 @@ void Transfer::check() {
   const auto hash = [manifest = entry_.manifest, path, record = entry_.record, job,
                      catalog = context_.cache ? context_.cache->catalog() : nullptr,
                      on_suspects = context_.on_suspects]() -> Result<std::vector<FileStamp>> {
-    if (!record.is_seeded()) P2P_TRY(check_access(*manifest, path));
+    // Before any hashing, so that the retries for an unreadable file cost little.
+    if (!record.is_seeded()) P2P_TRY(check_readable(*manifest, path));
     // The stamps come first, so that sealing notices a change during the hashing.
     const FileSet::Mode mode = read_mode(record.tree());
     const auto before = FileSet::open(manifest, path, mode, record.parts());
@@ -566,6 +577,17 @@ void Transfer::download(bool is_new) {
   swarm_->session().set_limits(consumers_.limits());
 }
 
+// Only a download knows which chunks are stored. One that selects none ends at once, and serves
+// them.
+void Transfer::serve_part() {
+  const auto consumer = detached(context_, entry_.record, {});
+  consumer->request.detach = false;
+  consumer->request.chunk_ranges = {{0, 0}};
+  consumers_.add(consumer);
+  only_reopens_part_ = true;
+  look();
+}
+
 // The next download is posted, since the caller may be another transfer's reservation.
 void Transfer::restart() {
   unhost();
@@ -589,11 +611,12 @@ bool Transfer::evict_chunks() {
 
 void Transfer::on_downloaded(bool is_part) {
   const FetchProgress done = download_->progress();
-  ++context_.counters.fetched;
+  const bool is_fetch = !std::exchange(only_reopens_part_, false);
+  context_.counters.fetched += is_fetch;
   repairs_ = 0;
   older_bytes_ = done.bytes_older;
   context_.counters.older_bytes += done.bytes_older;
-  if (context_.is_daemon)
+  if (context_.is_daemon && is_fetch)
     net::log_info("fetched ", is_part ? "a part of " : "", done.name, " (",
                   entry_.record.content.short_hex(), "): ", summary_of(done));
   if (download_->is_part_for_keeper()) return only_copies_.on_part_placed();
@@ -676,6 +699,38 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
 
 // ---- complete data ----
 
+void Transfer::serve_updated(const std::string& path, const Link& link,
+                             std::shared_ptr<const Manifest> manifest, OnDone done) {
+  if (!accepts_updated_target()) return edit_.save(std::move(done));
+
+  // A repeated update must not disconnect the peers.
+  const EntryRecord& record = entry_.record;
+  const bool is_served = stage_.is(Step::kServing) && record.target()->path == path &&
+                         is_same_swarm(record, link, context_.network);
+  if (!is_served) {
+    unhost();
+    choice_.adopt({link});
+    edit_.use_target({path, std::nullopt, true});
+  }
+  must_check_ = false;
+  edit_.set_manifest(std::move(manifest), true);
+  edit_.set_transient(false);
+  edit_.touch(context_.store_time());
+  if (!is_served) net::log_info("serving ", entry_.title(), " from ", path);
+
+  // The save comes after the pending removal of an earlier entry, which would take the stamps
+  // along.
+  edit_.save([this, turn = stage_.begin(Step::kSealing), done](const Status& saved) {
+    if (turn.expired()) return done(saved);
+    storage_->seal(entry_, std::nullopt,
+                   [this, turn, done, until = consumers_.next_number()](auto sealed) {
+                     if (turn.expired()) return done({});
+                     on_sealed(until, std::move(sealed));
+                     context_.cache->change(nullptr, done);
+                   });
+  });
+}
+
 void Transfer::seal(std::optional<std::vector<FileStamp>> as_checked) {
   storage_->seal(
       entry_, std::move(as_checked),
@@ -752,7 +807,7 @@ void Transfer::complete_consumers(std::uint64_t until) {
       consumer->complete(path);
     }
     if (moves && consumers_.any(awaits_result))
-      return only_copies_.leave("a pin or a replica needs it in the store");
+      return only_copies_.leave("a request needs it in the store");
     update();
   }));
 }

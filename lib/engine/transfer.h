@@ -90,6 +90,13 @@ class Transfer final : private Steps {
   void restore();
   // Serves these complete files, in place of whatever it did.
   void serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifest);
+  // Serves the content from a target that a command has updated and verified, without reading it.
+  // Does nothing unless OnlyCopies accepts it. `done` runs once the outcome is saved.
+  void serve_updated(const std::string& path, const Link& link,
+                     std::shared_ptr<const Manifest> manifest, OnDone done);
+  bool accepts_updated_target() const { return only_copies_.accepts_updated_target(); }
+  // The entry must be served from a target.
+  void leave_target(const std::string& why) { only_copies_.leave(why); }
   // Evicts the less recently used half of Consumers::evictable(). False if
   // there are none.
   bool evict_chunks();
@@ -99,7 +106,7 @@ class Transfer final : private Steps {
   void verify();
   // The saved stamps no longer vouch for one of its files; see storage/records/suspects.h.
   void on_suspected();
-  // Stops serving a `--copy none` target if the error proves that it is gone or has changed.
+  // Stops serving a target if the error proves that it is gone or has changed.
   void on_target_failed(const Error& why);
   void tick();
   // Saves a changed record. Returns whether the transfer may rest: it needs no timer, and nothing
@@ -127,6 +134,7 @@ class Transfer final : private Steps {
   void handle_damage();
   bool begin_repair();
   void download(bool is_new) override;
+  void serve_part() override;
   void restart();
   void on_downloaded(bool is_part);
   void on_download_failed(const Download::Outcome& outcome);
@@ -165,6 +173,7 @@ class Transfer final : private Steps {
   bool must_check_ = false;                      // look() may miss unreadable or corrupt files
   bool is_saved_complete_ = false;               // the record on the disk says so
   bool is_only_for_replicas_ = false;            // all consumers since it last had none
+  bool only_reopens_part_ = false;               // no request has come since serve_part()
   std::optional<net::Inbox> damage_watch_;       // of the chunks that are offered now
   std::shared_ptr<SeededChunks> seeded_chunks_;  // null unless a seeded path is offered
   std::weak_ptr<const FileSet> seeded_files_;    // of these chunks
@@ -175,5 +184,8 @@ class Transfer final : private Steps {
   BlobAttempts blob_attempts_;
   std::string unverified_;  // the download's warning, for later requests
 };
+
+// Fails if this process may not read a file. It reads no data, but blocks.
+Status check_readable(const Manifest& manifest, const std::filesystem::path& root);
 
 }  // namespace p2p::engine

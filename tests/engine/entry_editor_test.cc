@@ -49,6 +49,10 @@ const Transition kTransitions[] = {
     {"end the download", always, [](EntryEditor& edit) { edit.end_download(); }},
     {"have it in the store", is_settled, [](EntryEditor& edit) { edit.on_downloaded(""); }},
     {"have it at a target", is_incomplete, [](EntryEditor& edit) { edit.on_downloaded("/got"); }},
+    {"update a target", is_incomplete,
+     [](EntryEditor& edit) {
+       edit.use_target({"/got", std::nullopt, true});
+     }},
     {"seal", is_settled, [](EntryEditor& edit) { edit.seal(7); }},
     {"copy", [](const CacheEntry& entry) { return entry.record.is_seeded(); },
      [](EntryEditor& edit) { edit.move_to_store(7); }},
@@ -87,8 +91,8 @@ std::string_view objection(const CacheEntry& entry, bool is_blob) {
 }
 
 std::string state_of(const CacheEntry& entry) {
-  return absl::StrCat(encode_record(entry.record), entry.is_repairing, entry.former_target,
-                      entry.record.kind.index());
+  return absl::StrCat(encode_record(entry.record), entry.is_repairing,
+                      entry.former_target.value_or(TargetCopy()).path, entry.record.kind.index());
 }
 
 }  // namespace

@@ -99,8 +99,8 @@ std::function<Status(const std::stop_token&)> Cache::preparer(const ContentId& i
 
 OpenStore Cache::opener(const CacheEntry& entry, Resume resume) const {
   const EntryRecord& record = entry.record;
-  const auto salvage = entry.former_target.empty() ? catalog_->damaged_of(record.content)
-                                                   : std::filesystem::path(entry.former_target);
+  const auto salvage = entry.former_target ? std::filesystem::path(entry.former_target->path)
+                                           : catalog_->damaged_of(record.content);
   return [catalog = catalog_, prepare = preparer(record.content, resume), record, resume, salvage](
              const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<DownloadStore>> {
     P2P_TRY(prepare(options.resume_job.stop));
@@ -266,6 +266,7 @@ std::uint64_t Cache::disk_bytes(const CacheEntry& entry) const {
   if (record.is_seeded()) return 0;
   const std::uint64_t damaged = entry.has_damaged ? record.stored_bytes() : 0;
   if (!entry.is_complete() && !entry.is_unknown) return damaged + entry.partial_bytes;
+  if (record.has_updated_target()) return entry.partial_bytes;
   return damaged + (entry.is_linked ? 0 : record.stored_bytes());
 }
 

@@ -196,6 +196,8 @@ Found Catalog::look(const EntryRecord& record) const {
   else
     found.problem = std::move(held).error();
   found.overhead_bytes = overhead_of(record, found.held.manifest.get());
+  if (record.has_updated_target())
+    found.partial_bytes = disk_bytes_of(path_in(folder_, id, kPartial));
   if (found.held.manifest) {
     auto files = open_files(record, found.held.manifest);
     // What is known to be complete is trusted until it is read. Else an agent may have died just

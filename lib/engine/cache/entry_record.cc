@@ -80,6 +80,9 @@ void record_fields(auto&& f, EntryRecord& r) {
   if (is_pinned && r.pins.empty()) r.pins[kLegacyOwner];
 }
 
+// An earlier agent must see only the stored chunks of an update, or it would not count them.
+const char* target_key(bool is_updated) { return is_updated ? "updated_copy" : "only_copy"; }
+
 EntryRecord record_of(const nlohmann::json& json) {
   EntryRecord record;
   record_fields(JsonReader{json}, record);
@@ -91,10 +94,11 @@ EntryRecord record_of(const nlohmann::json& json) {
   if (auto seeded = json.get<SeededPath>(); !seeded.path.empty()) record.kind = std::move(seeded);
   if (json.contains("blob"))
     blob_fields(JsonReader{json.at("blob")}, record.kind.emplace<StoredBlob>());
-  if (const std::string target = json.value("only_copy", ""); !target.empty()) {
-    record.move_to_target(target);
-    record.state = EntryRecord::State::kComplete;
-  }
+  for (const bool is_updated : {false, true})
+    if (const std::string target = json.value(target_key(is_updated), ""); !target.empty()) {
+      record.move_to_target(target, is_updated);
+      record.state = EntryRecord::State::kComplete;
+    }
   return record;
 }
 
@@ -123,7 +127,7 @@ std::string_view state_name(EntryRecord::State state) {
 std::string encode_record(EntryRecord record) {
   nlohmann::json json = SeededPath{record.source(), record.tree(), record.parts()};
   if (record.target() != nullptr && record.is_complete()) {
-    json["only_copy"] = record.target()->path;
+    json[target_key(record.target()->is_updated)] = record.target()->path;
     // An earlier agent would download a complete entry without data into its store.
     record.state = EntryRecord::State::kPartial;
   }

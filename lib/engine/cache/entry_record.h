@@ -50,6 +50,9 @@ struct SeededPath {
 struct TargetCopy {
   std::string path;  // empty until it is complete
   std::optional<StoredBlob> blob;
+  // The target of an ordinary update instead. It only adds to the chunks that the update has
+  // stored, and the entry falls back to these when the target changes.
+  bool is_updated = false;
 };
 
 // A content may move between these places. It never becomes a blob, nor the reverse.
@@ -101,6 +104,7 @@ struct EntryRecord {
   bool is_complete() const { return state == State::kComplete; }
   bool is_seeded() const { return std::holds_alternative<SeededPath>(kind); }
   const TargetCopy* target() const { return std::get_if<TargetCopy>(&kind); }
+  bool has_updated_target() const { return target() != nullptr && target()->is_updated; }
   bool in_store() const { return !is_seeded() && target() == nullptr; }
   bool is_blob() const { return blob() != nullptr; }
   const StoredBlob* blob() const {
@@ -109,8 +113,9 @@ struct EntryRecord {
   }
   StoredBlob* blob() { return const_cast<StoredBlob*>(std::as_const(*this).blob()); }
   // These two keep the blob.
-  void move_to_target(std::string path) {
-    kind = TargetCopy{std::move(path), is_blob() ? std::optional(*blob()) : std::nullopt};
+  void move_to_target(std::string path, bool is_updated = false) {
+    kind =
+        TargetCopy{std::move(path), is_blob() ? std::optional(*blob()) : std::nullopt, is_updated};
   }
   void move_to_store() { kind = is_blob() ? EntryKind(*blob()) : StoredContent(); }
   // These three are empty unless it is a SeededPath.

@@ -11,7 +11,6 @@
 #include "engine/transfer_queries.h"
 #include "net/log.h"
 #include "origin/url.h"
-#include "storage/download/partial_folder.h"
 
 namespace p2p::engine {
 namespace {
@@ -42,6 +41,12 @@ Version version_of(const EntryRecord& record) {
 bool resembles_stored(const Manifest& wanted, const CacheEntry& stored) {
   if (stored.unloaded) return resembles(*stored.unloaded->sample, wanted);
   return stored.manifest && resembles(wanted, *stored.manifest);
+}
+
+// An updated target may be the very one that the download replaces, so only its stored chunks
+// count.
+bool lends_whole(const CacheEntry& entry) {
+  return entry.is_complete() && !entry.record.has_updated_target();
 }
 
 // Compares the newest first, since a store may have thousands of versions.
@@ -259,7 +264,7 @@ std::uint64_t Evictor::disk_bytes() const {
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
     bytes += cache_.overhead_of(id);
-    if (entry.record.in_store())
+    if (entry.record.in_store() || entry.record.has_updated_target())
       bytes += entry.is_complete() ? entry.counted_bytes() : cache_.disk_bytes(entry);
   }
   return minus(bytes, cache_.files().saved_bytes());
@@ -677,9 +682,9 @@ void Evictor::borrow_older(EntryEditor& edit, bool with_complete) {
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& other = transfer->entry();
     const bool has_partial_data = other.partial_bytes > 0 && !other.record.is_blob();
-    if (other.record.is_seeded() || !(other.is_complete() ? with_complete : has_partial_data))
+    if (other.record.is_seeded() || !(lends_whole(other) ? with_complete : has_partial_data))
       continue;
-    (other.is_complete() ? complete : unfinished).push_back(&other);
+    (lends_whole(other) ? complete : unfinished).push_back(&other);
   }
 
   std::vector<ContentId> ids = newest_versions(entry, complete);
@@ -697,9 +702,9 @@ OpenOldSources Evictor::older_versions_of(const CacheEntry& entry) const {
   for (const ContentId& id : entry.borrowed) {
     if (contents_.get(id) == nullptr) continue;
     const CacheEntry& older = contents_.get(id)->entry();
-    const std::filesystem::path data = cache_.data_of(older.record);
-    paths.emplace_back(older.is_complete() ? data : PartialFolder::data_beside(data),
-                       !older.is_complete());
+    const bool is_whole = lends_whole(older);
+    paths.emplace_back(
+        is_whole ? cache_.data_of(older.record) : cache_.catalog()->partial_data_of(id), !is_whole);
     net::log_info("searching ", older.title(), " for data shared with ", entry.title());
   }
   if (paths.empty()) return nullptr;

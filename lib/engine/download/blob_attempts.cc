@@ -79,8 +79,9 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   if (source.spooled) config.places = *source.spooled;
   for (const std::string& path : reread_) config.places.erase(path);
   // A blob that moves from a target into the store is read from there.
-  if (borrows_ && !entry.former_target.empty() && entry.manifest)
-    config.places.merge(places_at_target(entry.manifest, entry.former_target, *config.listing));
+  if (borrows_ && entry.former_target && entry.manifest)
+    config.places.merge(
+        places_at_target(entry.manifest, entry.former_target->path, *config.listing));
   if (const auto& held = source.held_files; borrows_ && held)
     config.places.merge(places_at_target(held->manifest, held->data, *config.listing));
   config.resumes = source.has_version();

@@ -302,6 +302,9 @@ void Download::open_store() {
   }
   StoreOptions options;
   if (!selected_.all()) options.selected = selected_;
+  // The rest stays in the target, and has no space reserved.
+  if (entry_.former_target && entry_.former_target->is_updated && !selection.whole)
+    options.salvage_only = selection.chunks;
   options.resumes = !blob_ || blob_->is_resumable();
   if (blob_ && options.resumes) options.proofs = blob_->proofs();
   if (blob_) options.ids = blob_->ids();

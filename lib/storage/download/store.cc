@@ -201,6 +201,8 @@ Status Store::Impl::salvage() {
   Bytes bytes;
   for (ChunkIndex i = resumed.next_clear(0); i < resumed.size(); i = resumed.next_clear(i + 1)) {
     if (options.resume_job.stop.stop_requested()) return interrupted_error("interrupted");
+    if (const auto& only = options.salvage_only; only && (i >= only->size() || !only->test(i)))
+      continue;
     bytes.resize(layout.length_of(i));
     if (!(*damaged)->read(i, 0, bytes) || chunk_digest(bytes) != manifest->chunk_hashes[i])
       continue;

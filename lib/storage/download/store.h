@@ -42,6 +42,7 @@ struct StoreOptions {
   std::filesystem::path salvage = {};
   bool salvage_dereferences = false;  // it is read through its symlinks
   FileSet::Parts salvage_parts = {};
+  std::optional<Bitfield> salvage_only = std::nullopt;  // these chunks; size 0: none
   // Only what matches; nothing: all of it. A target that has a part of this content already gets
   // what it lacks (storage/download/part_record.h).
   std::optional<PartPatterns> part = std::nullopt;
