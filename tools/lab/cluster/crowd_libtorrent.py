@@ -23,7 +23,7 @@ TRACKER_PORT = 6969
 ANNOUNCE_INTERVAL_S = 5
 PEERS_PER_RESPONSE = 50
 POLL_S = 0.5
-SETTINGS = {
+SETTINGS: dict[str, object] = {
     **dict.fromkeys(("enable_dht", "enable_lsd", "enable_upnp", "enable_natpmp", "enable_outgoing_utp", "enable_incoming_utp"), False),
     "min_announce_interval": ANNOUNCE_INTERVAL_S, "alert_mask": 0, "aio_threads": 1,
 }
@@ -61,7 +61,7 @@ def run_tracker(torrents: pathlib.Path, data: pathlib.Path, tracker: str) -> Non
 
 
 def run_peer(torrents: pathlib.Path, data: pathlib.Path, tracker: str, address: str) -> None:
-    session = libtorrent.session({**SETTINGS, "listen_interfaces": f"{address}:{PORT}"})
+    session = libtorrent.session(SETTINGS | {"listen_interfaces": f"{address}:{PORT}"})
     [torrent] = torrents.iterdir()
     parameters = libtorrent.add_torrent_params()
     parameters.ti = libtorrent.torrent_info(str(torrent))

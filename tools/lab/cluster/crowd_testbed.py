@@ -58,7 +58,9 @@ class CrowdTestbed(Testbed):
             raise Failed(f"{settings.folder} has no room for the copies of {row.hosts} hosts; pass --folder")
 
         sites = {f"gateway-of-{host}": [host] for host in self.hosts} if row.inbound is Inbound.NAT else {}
-        kbit = {TRACKER: None, **dict.fromkeys([SOURCE, *self.holders], row.source_kbit), **dict.fromkeys(sites or self.hosts, row.host_kbit)}
+        kbit: dict[str, int | None] = {TRACKER: None}
+        kbit |= {host: row.source_kbit for host in [SOURCE, *self.holders]}
+        kbit |= {host: row.host_kbit for host in sites or self.hosts}
         firewalled = self.hosts if row.inbound is Inbound.FIREWALL else []
         super().__init__(CrowdNetwork(kbit, firewalled, sites, settings.congestion), settings.folder, logs)
         self.original = self.home(SOURCE) / "release" / FILE_NAME
