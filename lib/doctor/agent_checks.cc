@@ -315,8 +315,9 @@ class DoctorService {
     const auto running = std::make_shared<Running>();
     running->accepts_probes = engine_.network().node().expect_connect_back(setup.probe_psk);
     agent::Started query = run(
-        [setup](net::SteppedLoop& loop, const std::stop_token&) -> Result<json> {
-          P2P_ASSIGN(const NetworkFacts facts, probe_network(loop, setup));
+        [setup, link = request.link](net::SteppedLoop& loop,
+                                     const std::stop_token&) -> Result<json> {
+          P2P_ASSIGN(const NetworkFacts facts, probe_network(loop, setup, link));
           return response_of(judge_network(facts));
         },
         tell);

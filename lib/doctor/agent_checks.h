@@ -2,7 +2,7 @@
 //
 //   check      takes                            result
 //   about                                       version, config, settings
-//   network    timeout, trackers                findings
+//   network    timeout, trackers, link          findings
 //   swarm      timeout, trackers, link, blob;   findings; and bytes, if they are known
 //              or id in place of the last two
 //   http       timeout                          findings

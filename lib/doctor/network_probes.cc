@@ -63,6 +63,14 @@ class Prober {
   void add_peer(std::vector<Contact>& results, const HostPort& where, std::vector<Secret> psks) {
     add(results, where, {std::move(psks), true});
   }
+  // A witness need not answer the lookup: a seeder lists only the peers of its own contents.
+  void add_witness(std::vector<Contact>& results, const HostPort& where, const Secret& psk,
+                   const tracker::ConnectBack& connect_back) {
+    LookupClient::Options options{setup_.keys.secrets(), false, connect_back};
+    options.psks.push_back(psk);
+    add(results, where, std::move(options));
+    pending_.back().is_witness = true;
+  }
 
   // Appends a contact for each address that was added since the last call.
   Status run() {
@@ -84,6 +92,7 @@ class Prober {
     HostPort where;
     std::size_t question;
     Time began;
+    bool is_witness = false;
   };
 
   static net::TransportConfig config_of(const NetworkSetup& setup) {
@@ -126,7 +135,7 @@ class Prober {
     if (trace.opened) contact.peer = trace.opened->peer;
     contact.is_local = address && is_this_host(*address);
     contact.is_loopback = address && address->is_loopback();
-    if (const auto& result = trace.connect_back; result && contact.is_ok())
+    if (const auto& result = trace.connect_back; result && (contact.is_ok() || pending.is_witness))
       contact.connect_back = {result->dialled, result->reached,
                               is_this_host(result->dialled.address), trace.clock_lead};
     return contact;
@@ -152,6 +161,19 @@ Status probe_balancers(Prober& prober, const NetworkSetup& setup, std::vector<Co
     for (const Contact& contact : later[i])
       if (contact.is_ok()) trackers[i].later_peers.push_back(contact.peer);
   return {};
+}
+
+void add_link_witnesses(Prober& prober, const NetworkSetup& setup, const Link& link,
+                        const tracker::ConnectBack& connect_back, std::vector<Contact>& results) {
+  const auto add = [&](std::vector<HostPort> hosts, const Secret& psk) {
+    std::erase_if(
+        hosts, [&](const HostPort& host) { return std::ranges::count(setup.trackers, host) > 0; });
+    hosts.resize(std::min(hosts.size(), kMaxLinkWitnesses));
+    for (const HostPort& host : hosts) prober.add_witness(results, host, psk, connect_back);
+  };
+
+  add(link.trackers, open_tracker_key());
+  add(link.seeders, link.secret.value_or(open_tracker_key()));
 }
 
 // A name that is not resolved in time has no endpoints.
@@ -321,7 +343,8 @@ Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Key
 
 }  // namespace
 
-Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& setup) {
+Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& setup,
+                                   const std::optional<Link>& link) {
   NetworkFacts facts{.key = key_state_of(setup),
                      .is_agent = setup.is_agent,
                      .has_just_started = setup.has_just_started,
@@ -346,6 +369,8 @@ Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& s
   for (const HostPort& tracker : setup.trackers)
     prober.add_owner(facts.trackers, tracker, connect_back);
   for (const HostPort& member : members) prober.add_owner(facts.members, member, connect_back);
+  if (link && connect_back)
+    add_link_witnesses(prober, setup, *link, *connect_back, facts.link_witnesses);
   P2P_TRY(prober.run());
   P2P_TRY(probe_balancers(prober, setup, facts.trackers));
   return facts;

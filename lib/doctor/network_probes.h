@@ -13,6 +13,8 @@ namespace p2p::doctor {
 
 inline constexpr std::size_t kMaxProbedMembers = 3;
 inline constexpr std::size_t kMaxProbedPeers = 8;
+// Of a link's trackers, and again of its seeders.
+inline constexpr std::size_t kMaxLinkWitnesses = 3;
 
 struct NetworkSetup {
   Keyring keys;
@@ -29,7 +31,9 @@ struct NetworkSetup {
   Duration timeout{0};               // for each response
 };
 
-Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& setup);
+// The trackers and seeders of `link` are also asked to connect back.
+Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& setup,
+                                   const std::optional<Link>& link = std::nullopt);
 
 // How much of a content this host's agent has.
 enum class OwnCopy { kNone, kFetching, kComplete };

@@ -19,6 +19,8 @@ constexpr const char* kCompareKeys =
     "differs";
 constexpr const char* kNeedKey =
     "run this as a user who may use the agent or read the key, with --cluster-key FILE if need be";
+constexpr const char* kCostOfClosedHosts =
+    "If most hosts are like this, the source sends each its own copy, and they wait for their turn";
 
 // Makes the problems of the host at `address`. Their messages begin with its role and address.
 auto problems_of(const std::string& role, const std::string& address) {
@@ -252,10 +254,13 @@ Finding judge_connect_back(const NetworkFacts& facts, const Contact& owner) {
                    failure + ", but peers use the address of --advertise, which it may not test",
                    "");
   if (!test.is_own_address)
-    return finding(
-        Level::kWarning, "nat", failure + ", which is the address of a NAT or proxy",
-        "forward that TCP port to this host; until then it shares data only with its own "
-        "network and with hosts that it can connect to");
+    return finding(Level::kWarning, "nat",
+                   StrCat(failure,
+                          ", which is the address of a NAT or proxy. This host accepts no "
+                          "connections from outside, so it can fetch only from its own network and "
+                          "from hosts that accept connections, and serves few others. ",
+                          kCostOfClosedHosts),
+                   "forward that TCP port to this host");
   const bool listens_elsewhere =
       !facts.listen->address.is_any() && facts.listen->address != test.dialled.address;
   if (listens_elsewhere && facts.key != KeyState::kNone && !facts.listen->address.is_loopback())
@@ -269,17 +274,37 @@ Finding judge_connect_back(const NetworkFacts& facts, const Contact& owner) {
     return finding(Level::kProblem, "wrong_advertise",
                    StrCat(failure, ", and p2p listens at port ", facts.listen->port),
                    "correct the port of --advertise, or forward it");
+  const std::string closed =
+      StrCat(failure,
+             ". This host accepts no connections, so it can fetch only from hosts that do, and "
+             "serves few others. ",
+             kCostOfClosedHosts);
   const std::string other_cause =
       StrCat(". If all hosts report this, ", owner.address,
              " may be barred from opening connections, which affects only this test");
   if (facts.is_agent)
-    return finding(Level::kProblem, "firewall", failure,
+    return finding(Level::kProblem, "firewall", closed,
                    StrCat("allow TCP port ", test.dialled.port,
                           " in this host's firewall and security group", other_cause));
-  return finding(Level::kWarning, "firewall", failure,
-                 "allow a TCP port in this host's firewall, and pass it by --listen :PORT; until "
-                 "then this host shares data only with hosts that it can connect to" +
-                     other_cause);
+  return finding(
+      Level::kWarning, "firewall", closed,
+      "allow a TCP port in this host's firewall, and pass it by --listen :PORT" + other_cause);
+}
+
+// One success counts for more than any failure, since a busy seeder may be too slow to connect. A
+// failure is only a warning, since this host can still fetch from the link's hosts.
+std::optional<Finding> judge_link_witnesses(const NetworkFacts& facts) {
+  const auto rank = [](const Contact& each) {
+    const auto& test = each.connect_back;
+    return std::tuple(test.has_value(), !each.is_local, test && test->reached);
+  };
+  const auto best = std::ranges::max_element(facts.link_witnesses, {}, rank);
+  if (best == facts.link_witnesses.end() || !best->connect_back || best->is_local)
+    return std::nullopt;
+
+  Finding finding = judge_connect_back(facts, *best);
+  soften(finding);
+  return finding;
 }
 
 Findings judge_inbound(const NetworkFacts& facts, const std::vector<Contact>& owners) {
@@ -322,14 +347,21 @@ Findings judge_inbound(const NetworkFacts& facts, const std::vector<Contact>& ow
   for (const Contact& owner : owners)
     if (owner.connect_back && (witness == nullptr || rank(owner) > rank(*witness)))
       witness = &owner;
+  const std::optional<Finding> by_link = judge_link_witnesses(facts);
   if (witness != nullptr) {
     findings.push_back(judge_connect_back(facts, *witness));
-  } else if (facts.is_agent || !owners.empty()) {
+    if (by_link && findings.back().level == Level::kUnknown && witness->is_local)
+      findings.back() = *by_link;
+  } else if (by_link) {
+    findings.push_back(*by_link);
+  } else if (facts.is_agent || !owners.empty() || !facts.link_witnesses.empty()) {
     findings.push_back(
         {"inbound", Level::kUnknown, "no_witness", facts.listen->to_string(),
          StrCat("not tested whether peers can connect to this host: ",
                 any_ok(owners) ? "the trackers and members that respond are too old, or busy"
-                               : "that takes a tracker or member that responds"),
+                : facts.link_witnesses.empty() ? "that takes a tracker or member that responds"
+                                               : "the link's trackers and seeders are on this "
+                                                 "host, unreachable, too old or busy"),
          "seed a file here, and run `p2p doctor LINK` on another host"});
   }
   return findings;

@@ -78,6 +78,8 @@ struct NetworkFacts {
   std::vector<Contact> advertised;  // dialled from this host; kOk means that it leads to `listen`
   // Closed trackers hand these out in place of the address that they observe.
   std::vector<Endpoint> announced;
+  // A link's trackers and seeders. Only their connect-backs are judged here.
+  std::vector<Contact> link_witnesses;
 };
 Findings judge_network(const NetworkFacts& facts);
 

@@ -126,6 +126,31 @@ TEST_CASE("without a witness on another host, inbound connections are unknown") 
   CHECK(verdict(judge_network(facts), "inbound") == "unknown no_witness");
 }
 
+TEST_CASE(
+    "a link's hosts test inbound connections if no other host can, and never find a problem") {
+  NetworkFacts facts = healthy();
+  const auto inbound = [&] { return verdict(judge_network(facts), "inbound"); };
+  facts.link_witnesses = {{"seeder:7947"}};
+  facts.link_witnesses[0].connect_back = {at("10.0.0.5:7947"), false, true};
+  CHECK(inbound() == "ok");
+  facts.trackers[0].is_local = true;
+  CHECK(inbound() == "warning firewall");
+  facts.trackers.clear();
+  CHECK(inbound() == "warning firewall");
+  CHECK_THAT(judge_network(facts).back().message,
+             Catch::Contains("accepts no connections") && Catch::Contains("wait for their turn"));
+
+  SECTION("another one connects") {
+    facts.link_witnesses.push_back(healthy().trackers[0]);
+    CHECK(inbound() == "ok");
+  }
+  SECTION("it could not tell") {
+    facts.is_agent = false;
+    facts.link_witnesses[0].connect_back.reset();
+    CHECK(inbound() == "unknown no_witness");
+  }
+}
+
 TEST_CASE("an advertised address may work from outside though it does not from here") {
   NetworkFacts facts = healthy();
   facts.advertised = {{"10.0.0.5:7947", Outcome::kTimeout}};

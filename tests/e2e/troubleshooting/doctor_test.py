@@ -405,6 +405,28 @@ class Firewall(Doctor):
                      "add rule ip t c tcp dport 7947 reject with tcp reset'")
         self.assert_alarms(doctor("--agent", "public.sock"), "problem inbound firewall")
 
+    def test_the_hosts_of_a_link_connect_back(self):
+        outside = sites_test.Namespace(self)
+        outside.shell("ip addr add 10.1.0.1/24 dev lan")
+        inside = sites_test.Namespace(self, outside, "10.1.0.2")
+        tracker = outside.start(BINARY, "tracker", "--listen", "10.1.0.1:7000").first_line()
+        seed = (BINARY, "seed", self.random_file("model.bin", CHUNK), "--no-agent", "--listen", "10.1.0.1:0")
+        links = [outside.start(*seed, *flags).first_line() for flags in ((), ("--tracker", tracker))]
+        agent = inside.start(BINARY, "agent", "--store", "store", "--socket", "agent.sock", "--listen", ":7947")
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+
+        def reports():
+            return [Report(inside.start(BINARY, "doctor", "--json", link, *flags))
+                    for link in links for flags in (("--agent", "agent.sock"), ("--no-agent", "--listen", ":7948"))]
+        for report in reports():
+            self.assert_alarms(report)
+            self.assertEqual(report.of("inbound"), [("ok", "")], report.text)
+        inside.shell("nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; "
+                     "add rule ip t c tcp dport { 7947, 7948 } reject with tcp reset'")
+        for report in reports():
+            self.assert_alarms(report, "warning inbound firewall")
+            self.assertRegex(report.text, "accepts no connections.*wait for their turn")
+
 
 class BesideReleased:
     def test_a_released_tracker_cannot_connect_back(self):

@@ -313,22 +313,32 @@ Findings compare_proxies(const client::Client& client) {
            absl::StrCat("if origins need one, ", client::kAgentProxyAdvice)}};
 }
 
-void start_host_checks(Checkup& checkup, const DoctorContext& context) {
+// The hosts that `source` itself names. A name is not resolved, so that the test can start at once.
+std::optional<Link> witnesses_of(const std::string& source) {
+  if (const auto name = NameLink::parse(source)) return Link{{}, name->trackers};
+  if (const auto link = read_link(source)) return *link;
+  return std::nullopt;
+}
+
+void start_host_checks(Checkup& checkup, const DoctorContext& context,
+                       const std::optional<Link>& link) {
   const Duration timeout = context.network.timeout;
   checkup.start(
       "fuse", [] { return doctor::judge_fuse(doctor::probe_fuse()); }, timeout);
   checkup.start("replicas", [&context] { return check_replicas(context); });
   if (context.agent) {
-    checkup.start("tracker", [&context] { return context.findings_of({"network"}); });
+    checkup.start("tracker", [&context, link] {
+      return context.findings_of({.check = "network", .link = link});
+    });
     checkup.start("libcurl", [&context] { return context.findings_of({"http"}); });
     checkup.start("proxy", [&context] { return compare_proxies(*context.agent); });
     checkup.start(
         "disk", [&context] { return context.findings_of({"disk"}); }, 2 * timeout);
     return;
   }
-  checkup.start("tracker", [&context]() -> Result<Findings> {
+  checkup.start("tracker", [&context, link]() -> Result<Findings> {
     net::SteppedLoop loop{std::stop_token()};
-    P2P_ASSIGN(const auto facts, doctor::probe_network(loop, context.network));
+    P2P_ASSIGN(const auto facts, doctor::probe_network(loop, context.network, link));
     return doctor::judge_network(facts);
   });
   checkup.start(
@@ -461,7 +471,7 @@ Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorC
   const bool is_of_service = config_file == usual && !joined_user_folder();
   if (is_of_service && config.config && !agent.client)
     checkup.start("disk", [store = config.config->store] { return check_store_sandbox(store); });
-  start_host_checks(checkup, context);
+  start_host_checks(checkup, context, witnesses_of(source.text));
   start_rollout_checks(checkup, context, source.text);
   checkup.start(
       "runtime",
