@@ -37,6 +37,7 @@ class HostNotes {
 struct Obstacles {
   std::size_t eligible = 0;  // all hosts that are up and eligible for the request
   HostNotes down, restarting, failed, full;
+  HostNotes sourceless;  // they have space, but their fetch has timed out; they retry by themselves
 };
 
 std::string why_full(const Host& host, const Request& request) {
@@ -68,12 +69,42 @@ Obstacles find_obstacles(const Ledger& ledger, const Entry& entry, Time now) {
     } else if (!host.is_up) {
       if (now - host.heard < kRestartTime) found.restarting.add(host, " is down");
     } else if (has_failed(copy.state)) {
-      found.failed.add(host, ": " + copy.problem);
+      (copy.state == CopyState::kNoSource ? found.sourceless : found.failed)
+          .add(host, ": " + copy.problem);
     } else if (!copy.takes_space() && !host.footprint.has_space_for(request, host.hello)) {
       found.full.add(host, why_full(host, request));
     }
   }
   return found;
+}
+
+// True if a fetch has outlasted one that began no earlier and found no source. Without a source it
+// would time out too, so the other host may only have been turned away by a full one.
+bool has_outlasting_fetch(const Ledger& ledger, const Entry& entry) {
+  Time first_running = kNever, last_failed = Time::min();
+  for (const auto& [number, copy] : entry.copies) {
+    if (!ledger.hosts.at(number).is_up) continue;
+    if (copy.state == CopyState::kFetching)
+      first_running = std::min(first_running, copy.fetch_began);
+    if (copy.state == CopyState::kNoSource) last_failed = std::max(last_failed, copy.fetch_began);
+  }
+  return first_running <= last_failed;
+}
+
+// Classifies a request whose `expected` copies are fewer than it wants.
+Shortage shortage_of(const Tally& tally, std::size_t expected, const Obstacles& obstacles) {
+  const bool is_fetching = tally.fetching > 0;
+  const std::size_t sourceless = obstacles.sourceless.count();
+  if (tally.request->is_for_all() && obstacles.eligible > 0) {
+    if (is_fetching) return Shortage::kPending;
+    return expected + sourceless >= tally.wanted ? Shortage::kNoSource : Shortage::kNoSpace;
+  }
+
+  expected += obstacles.restarting.count();
+  if (expected >= tally.wanted) return Shortage::kPending;
+  if (expected + sourceless < tally.wanted) return Shortage::kNoSpace;
+  // A command must not wait for ever for a host that can reach no other.
+  return is_fetching ? Shortage::kPending : Shortage::kNoSource;
 }
 
 // Names the hosts that only their version keeps from holding a copy. Empty if there are none.
@@ -239,14 +270,16 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
   std::vector<std::string> reasons;
   const bool is_lost = tally.complete + tally.down + Survivors(ledger, entry).staying == 0 &&
                        !entry.is_new && !entry.last_lost.empty();
-  if (is_lost || lacks_source(ledger, entry)) {
+  const bool has_searched_in_vain = lacks_source(ledger, entry);
+  if (is_lost || (has_searched_in_vain && !has_outlasting_fetch(ledger, entry))) {
     tally.shortage = Shortage::kNoSource;
     reasons.push_back(absl::StrCat(
         "no reachable host has the data; seed or replicate it again, or run `p2p replicate ",
         request.id.short_hex(), " --copies 0`"));
     if (is_lost) reasons.push_back(entry.last_lost + " had a copy, and is down");
     obstacles.down.append_to(reasons);
-    obstacles.failed.append_to(reasons, 1);  // they all have the same to say
+    obstacles.sourceless.append_to(reasons, 1);  // they all have the same to say
+    obstacles.failed.append_to(reasons, 1);
     tally.reason = absl::StrJoin(reasons, "; ");
     return tally;
   }
@@ -258,15 +291,14 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
                       " fetching it");
   if (down > 0) obstacles.down.append_to(reasons);
   if (expected < tally.wanted) {
-    const bool may_improve = request.is_for_all() && obstacles.eligible > 0
-                                 ? tally.fetching > 0
-                                 : expected + obstacles.restarting.count() >= tally.wanted;
-    if (!may_improve) tally.shortage = Shortage::kNoSpace;
+    // After searches in vain, the planner holds further orders back, whatever space there is.
+    if (!has_searched_in_vain) tally.shortage = shortage_of(tally, expected, obstacles);
     if (obstacles.eligible + down < tally.wanted)
       reasons.push_back(too_few_hosts(ledger, request, obstacles.eligible + down));
     if (!request.is_for_all()) obstacles.restarting.append_to(reasons);
     obstacles.full.append_to(reasons);
     obstacles.failed.append_to(reasons);
+    obstacles.sourceless.append_to(reasons, 1);
   }
   tally.reason = absl::StrJoin(reasons, "; ");
   return tally;
@@ -280,7 +312,8 @@ std::string explain_unmoved(const Ledger& ledger, const Entry& entry, Time now) 
   const std::size_t wanted = request.is_for_all() ? 1 : request.copies;
   if (obstacles.eligible < wanted)
     reasons.push_back(too_few_hosts(ledger, request, obstacles.eligible));
-  for (const HostNotes* notes : {&obstacles.down, &obstacles.full, &obstacles.failed})
+  for (const HostNotes* notes :
+       {&obstacles.down, &obstacles.full, &obstacles.failed, &obstacles.sourceless})
     notes->append_to(reasons);
   return absl::StrCat(request.title(), " needs ", counted(wanted, "copy", "copies"), " elsewhere",
                       reasons.empty() ? "" : ": ", absl::StrJoin(reasons, "; "));

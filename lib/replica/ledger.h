@@ -53,6 +53,7 @@ struct Copy {
   bool has_expired = false;
   bool was_contested = false;  // the host has reported a later version, which was refused
   Check check = Check::kNone;
+  Time fetch_began = Time::min();  // of the latest fetch that this planner has seen
   std::string problem = {};
 
   bool takes_space() const {

@@ -525,6 +525,7 @@ void Planner::set_state(Entry& entry, HostNumber number, CopyState state) {
   Copy& copy = entry.copies[number];
   host.requests.insert(entry.request->id);
   const bool took_space = copy.takes_space();
+  if (state == CopyState::kFetching && copy.state != state) copy.fetch_began = clock_.now;
   copy.state = state;
   if (state != CopyState::kComplete) copy.check = Copy::Check::kNone;
   if (took_space == copy.takes_space()) return;

@@ -268,6 +268,57 @@ TEST_CASE("only one host at a time searches for lost data") {
   CHECK(test.run(1s).size() == 2);
 }
 
+TEST_CASE("hosts that have found no source are not reported as lacking space") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 3; ++host) test.join(host, hello(host));
+  const RequestPtr request = shared(content_request(1, GENERATE(3u, kAllHosts)));
+  const auto shortage = [&] { return test.tally(request->id)->shortage; };
+  test.send(TestPlanner::kCommand, Submit{request});
+  test.run(30s);
+
+  test.send(1, Report{request, CopyState::kNoSource, "timed out"});
+  CHECK(shortage() == Shortage::kPending);
+  test.send(2, Report{request, CopyState::kComplete});
+  CHECK(shortage() == Shortage::kPending);
+
+  SECTION("the others finish") {
+    test.send(3, Report{request, CopyState::kComplete});
+    CHECK(shortage() == Shortage::kNoSource);
+    CHECK_THAT(test.tally(request->id)->reason,
+               Catch::Contains("host1 (10.0.0.1:7947): timed out"));
+    test.send(1, Report{request, CopyState::kNone});
+    CHECK(test.run(1s) == Sessions{1});
+    CHECK(shortage() == Shortage::kPending);
+  }
+  SECTION("another host's disk is full") {
+    test.send(3, Report{request, CopyState::kFailed, "no space left"});
+    CHECK(shortage() == Shortage::kNoSpace);
+  }
+}
+
+TEST_CASE("a request has a source while fetches outlast those that a full source turned away") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 6; ++host) test.join(host, hello(host));
+  const RequestPtr request = shared(content_request(1, GENERATE(6u, kAllHosts)));
+  const auto shortage = [&] { return test.tally(request->id)->shortage; };
+  const auto time_out = [&](SessionId host) {
+    test.send(host, Report{request, CopyState::kNoSource, "timed out"});
+  };
+  test.send(TestPlanner::kCommand, Submit{request});
+  test.run(30s);
+
+  for (SessionId host = 1; host <= 4; ++host) time_out(host);
+  CHECK(test.run(1min, Verdict::kRelease).empty());
+  CHECK(shortage() == Shortage::kPending);
+  test.send(1, Report{request, CopyState::kNone});
+  CHECK(shortage() == Shortage::kPending);
+
+  time_out(5);
+  time_out(6);
+  CHECK(test.run(1s) == Sessions{1});
+  CHECK(shortage() == Shortage::kNoSource);
+}
+
 TEST_CASE("a planner limits its requests, withdrawals and hosts") {
   TestPlanner test;
   const auto submit = [&](const Request& request) {
