@@ -76,6 +76,36 @@ def update_from_archive(world, host, via, mode, version, delete, kill):
         host.check(wanted == found, BYTES, "exit code 0 with wrong metadata for an update", f"{found}, expected {wanted}\n{process}")
 
 
+@step(1, host=HOSTS, then=("nothing", "restart", "delete"))
+def update_from_updated_host(world, host, then):
+    """The seeder has left. The host serves all of an intact target, and otherwise the changes in its store."""
+    require(host.tested and not host.released and world.model.is_healthy() and world.model.is_current())
+    source, target, other = world.new_path(world.folder), world.new_path(host.disk), world.new_path(world.folder)
+    old = {"kept.bin": noise(source.name, 3 * CHUNK), "main.bin": noise(target.name, CHUNK)}
+    write_tree(source, tree := {**old, "main.bin": noise(other.name, CHUNK)})
+    write_tree(target, old)
+    seeder = host.start("seed", source, *host.via("alone"), *world.discovery_flags)
+    try:
+        require(eventually(lambda: seeder.out.endswith(b"\n")))
+        link = seeder.out.decode().strip()
+        host.transfer("fetch", link, "-o", target, "--update", must=True)
+    finally:
+        seeder.finish(0)
+
+    world.model.copies["none"].add((host, target))  # the agent must keep no descriptor there either
+    if then == "restart":
+        host.agent.stop()
+        world.model.note_outage(host.agent)
+        host.agent.start()
+    elif then == "delete":
+        remove(target)
+        host.succeed("list")
+        write_tree(other, old)
+    process = host.transfer("fetch", link, "-o", other, "--update", *host.via("alone"), "--linger", "0", must=True)
+    host.check(files_at(other) == tree, BYTES, "exit code 0 with wrong bytes from an updated target", process)
+    remove(target)
+
+
 @step(5, item=("bucket", "bucket", "repository"), file=("a.txt", "lib/more.bin", "z/last"), size=("none", "0", "10", "chunk"))
 def change_prefix(world, item, file, size):
     tree = {name: data for name, data in world.origin.current(item).items() if name != file}
