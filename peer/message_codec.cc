@@ -110,6 +110,8 @@ void fields_of(auto& fields, Is<Peers> auto& peers) {
 void fields_of(auto& fields, Is<Bye> auto& bye) {
   reason_field(fields, bye.reason, ByeReason::kVersion);
   printable_field(fields, bye.text, kMaxByeTextBytes, "text");
+  if (fields.is_next(FieldType::kNumber, bye.source_silence_ms.has_value()))
+    fields.numbers("silence", fields.present(bye.source_silence_ms));
 }
 
 void fields_of(auto& fields, Is<OutlineRequest> auto& request) {
@@ -221,6 +223,10 @@ void fields_of(auto&, Is<LeaseRequest> auto&) {}
 
 void fields_of(auto& fields, Is<Lease> auto& lease) {
   fields.numbers("chunk", lease.first, lease.end);
+}
+
+void fields_of(auto& fields, Is<Heartbeat> auto& heartbeat) {
+  fields.numbers("age", heartbeat.age_ms);
 }
 
 constexpr auto kMessageFields = [](auto& fields, auto& message) { fields_of(fields, message); };

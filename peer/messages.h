@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
@@ -141,6 +142,9 @@ enum class ByeReason : std::uint8_t {
 struct Bye {
   ByeReason reason = ByeReason::kStopping;
   std::string text;
+  // With kFull, from a sender that is a source or is fed by one: for how long that source has sent
+  // nothing. Needs Ability::kCrowds.
+  std::optional<std::uint32_t> source_silence_ms = {};
   bool operator==(const Bye&) const = default;
 };
 
@@ -249,11 +253,18 @@ struct Lease {
   bool operator==(const Lease&) const = default;
 };
 
+// A source sent data this long ago, and the sender is that source or will get all of its chunks.
+// See SupplyWatch. Needs Ability::kCrowds.
+struct Heartbeat {
+  std::uint32_t age_ms = 0;
+  bool operator==(const Heartbeat&) const = default;
+};
+
 // A message's number is its place here, from 1.
 using Message = std::variant<Join, ManifestRequest, ManifestPart, Chunks, Have, Lost, Request, Give,
                              Cancel, Reject, Peers, Bye, OutlineRequest, OutlinePart, DetailRequest,
                              DetailPart, Partial, Source, Proof, Wanted, Urgency, RepeatsRequest,
-                             Repeats, Hold, LeaseRequest, Lease>;
+                             Repeats, Hold, LeaseRequest, Lease, Heartbeat>;
 
 // Canonical msgpack arrays, first element the message's number. decode refuses whatever is not a
 // message within its limits, and passes over elements that a later version has put behind those of

@@ -16,6 +16,8 @@ class NeighbourSpeeds {
 
   // The time for a request at an idle neighbour of mean speed.
   double usual_seconds() const { return count_ == 0 ? guess_seconds_ : 1 / mean(); }
+  // The same, but 0 before any request has been measured.
+  double measured_seconds() const { return count_ == 0 ? 0 : 1 / mean(); }
   // The time for a new request, behind the neighbour's queue.
   double expected_seconds(const Neighbour& neighbour) const;
   // The next request goes to the neighbour with the lowest cost.

@@ -14,6 +14,16 @@ constexpr std::size_t kMaxEvicted = 100;
 // A site keeps this many connections when it gives up places for other sites.
 constexpr std::ptrdiff_t kMinLinksOfSite = 2;
 
+// The whole crowd would dial a source's neighbours, which must pass its first chunks on.
+constexpr std::size_t kPeersInSourceRefusal = 3;
+// A refused host waits at least this many times as long as its dial took.
+constexpr int kDialsPerTurnWait = 20;
+
+std::uint32_t whole_milliseconds(Duration time) {
+  const auto count = std::chrono::ceil<std::chrono::milliseconds>(time).count();
+  return static_cast<std::uint32_t>(std::clamp<std::int64_t>(count, 0, UINT32_MAX));
+}
+
 // How many neighbours have the public address of `peer`.
 std::ptrdiff_t links_of_site(const auto& neighbours, const auto& peer) {
   if (peer.local || !peer.listens || peer.listens->address.is_loopback()) return 0;
@@ -62,6 +72,7 @@ PeerBook::Candidate* PeerBook::add_candidate(const Endpoint& endpoint, bool last
     candidates_.emplace_back().endpoint = endpoint;
     known = &candidates_.back();
   }
+  known->is_source |= lasting && !known->lasting;
   known->lasting |= lasting;
   return known;
 }
@@ -74,7 +85,9 @@ bool PeerBook::make_room() {
   };
   for (std::size_t i = 0; i < candidates_.size(); ++i) {
     const Candidate& candidate = candidates_[i];
-    if (candidate.lasting || candidate.dialling || candidate.connected || badness(i) == 0) continue;
+    if (candidate.lasting || candidate.is_full || candidate.dialling || candidate.connected ||
+        badness(i) == 0)
+      continue;
     if (!worst || badness(i) > badness(*worst)) worst = i;
   }
   if (worst) drop_candidate(*worst);
@@ -102,6 +115,12 @@ void PeerBook::on_candidates(const std::vector<Endpoint>& endpoints, bool lastin
       candidate->far = false;
   }
   dial(now);
+}
+
+void PeerBook::on_sources(const std::vector<Endpoint>& endpoints) {
+  for (const Endpoint& endpoint : endpoints)
+    if (Candidate* candidate = find_candidate(endpoint); candidate && !candidate->peer)
+      candidate->is_source = true;
 }
 
 // While a swarm starts, the dials of later peers take about as long as ours did. In a large swarm
@@ -140,6 +159,11 @@ void PeerBook::on_local_candidates(const std::vector<Endpoint>& endpoints, Time 
   dial(now);
 }
 
+bool PeerBook::is_lasting(const Endpoint& endpoint) const {
+  const auto found = by_endpoint_.find(endpoint);
+  return found != by_endpoint_.end() && candidates_[found->second].lasting;
+}
+
 bool PeerBook::is_local(const Endpoint& endpoint) const {
   const auto found = by_endpoint_.find(endpoint);
   return found != by_endpoint_.end() && candidates_[found->second].local;
@@ -168,6 +192,8 @@ Duration PeerBook::backoff(unsigned failures) {
 void PeerBook::fail(const Endpoint& endpoint, Time now) {
   Candidate* candidate = find_candidate(endpoint);
   if (candidate == nullptr) return;
+  supply_.on_failed(endpoint);
+  candidate->is_full = false;
   ++candidate->failures;
   if (!candidate->lasting && candidate->failures >= kMaxFailures) {
     drop_candidate(static_cast<std::size_t>(candidate - candidates_.data()));
@@ -175,6 +201,17 @@ void PeerBook::fail(const Endpoint& endpoint, Time now) {
   }
   candidate->not_before =
       now + backoff(is_hungry() && candidate->lasting ? 1 : candidate->failures);
+}
+
+// A crowd makes the peer's handshakes slow, so their time is a measure of its size.
+void PeerBook::await_turn(Candidate& candidate, Time source_sent_at, Duration dial_time, Time now) {
+  supply_.on_refused(candidate.endpoint, source_sent_at);
+  candidate.is_full = true;
+  candidate.failures = std::min(candidate.failures + 1, kMaxFailures);
+
+  const Duration doubled = Backoff(kFirstRedial, kLastRedial).after(candidate.failures);
+  const Duration wait = std::max(doubled, kDialsPerTurnWait * dial_time);
+  candidate.not_before = now + with_jitter(std::min(wait, supply_.turn_wait()), random_);
 }
 
 void PeerBook::end_dial(Candidate& candidate) {
@@ -192,8 +229,26 @@ void PeerBook::on_dial_failed(const Endpoint& endpoint, bool for_good, Time now)
   if (candidate != nullptr && candidate->dialling) {
     end_dial(*candidate);
     candidate->dead |= for_good;
+    const Duration dial_time = now - candidate->dialled_at;
+    const bool is_lasting = candidate->lasting;
     if (!for_good) fail(endpoint, now);
+    // A crowd may have made the handshake time out. If all came back together, it would again.
+    if (is_lasting && dial_time >= kFirstRedial) {
+      const Duration spread = std::min(2 * dial_time, supply_.turn_wait() / 3);
+      candidate->not_before += from_seconds(to_seconds(spread) * random_.unit());
+    }
   }
+  dial(now);
+}
+
+// It cannot say whether it sends, so this counts like the refusal of a released source.
+void PeerBook::on_dial_busy(const Endpoint& endpoint, Time now) {
+  Candidate* candidate = find_candidate(endpoint);
+  if (candidate == nullptr || !candidate->dialling || !candidate->is_source)
+    return on_dial_failed(endpoint, false, now);
+
+  end_dial(*candidate);
+  await_turn(*candidate, now, now - candidate->dialled_at, now);
   dial(now);
 }
 
@@ -243,8 +298,11 @@ PeerBook::Wish PeerBook::wish(Time now) {
   wish.far = !config_.zone.empty() && (!wish.far_last || links < config_.degree);
   if (!is_hungry() || links < config_.degree) return wish;
   if (hunger_ != Hunger::kStarved && links >= config_.max_neighbours) return wish;
-  wish.search = now >= search_at_;
-  if (!wish.search) wake_at_ = std::min(wake_at_, search_at_);
+  // A supplied host waits for the source, as all others do. Its dials would only displace peers.
+  const Time search_at =
+      is_supplied_ ? std::max(search_at_, hunger_since_ + kLastSearchInterval) : search_at_;
+  wish.search = now >= search_at;
+  if (!wish.search) wake_at_ = std::min(wake_at_, search_at);
   return wish;
 }
 
@@ -262,22 +320,28 @@ void PeerBook::make_place_for_dial(Time now) {
     if (random_.below(++ties) == 0) goes = i;
   }
   if (!goes) return;
-  close(neighbours_[*goes], ByeReason::kFull, "looking for a peer with more chunks");
+  close(neighbours_[*goes], ByeReason::kFull, "looking for a peer with more chunks", now);
   leave(*goes, now);
 }
 
+// The search interval doubles with each dial, and shrinks by the time for which we are fed. So it
+// follows the time between chunks where the source is what all wait for.
 void PeerBook::set_hunger(Hunger hunger, Time now) {
   const bool was_hungry = is_hungry();
   hunger_ = hunger;
-  if (was_hungry || !is_hungry()) return;
+  if (was_hungry == is_hungry()) return;
+  const Duration lasted = now - std::exchange(hunger_since_, now);
+  if (was_hungry) return;
+
   for (Candidate& candidate : candidates_)
-    if (candidate.lasting) candidate.not_before = std::min(candidate.not_before, now + backoff(1));
-  search_at_ = std::max(search_at_, now + kSearchInterval);
-  wake_at_ = std::min(wake_at_, search_at_);
+    if (candidate.lasting && !candidate.is_full)
+      candidate.not_before = std::min(candidate.not_before, now + backoff(1));
+  search_interval_ = std::max(kSearchInterval, search_interval_ - lasted);
+  search_at_ = now + search_interval_;
+  wake_at_ = std::min(wake_at_, now + kSearchInterval);
 }
 
-// Those that failed least come first, by lot among equals. In a search, those that the link names
-// come before: a seeder has what a whole group may lack.
+// Those that failed least come first, by lot among equals.
 void PeerBook::dial(Time now) {
   wake_at_ = kNever;
   for (const Neighbour& neighbour : neighbours_)
@@ -286,16 +350,21 @@ void PeerBook::dial(Time now) {
     wake_at_ = std::min(wake_at_, ramp_.update(true, now));
     return dial_seekers(now);
   }
+  is_supplied_ = now < supply_.supplied_until() && role_().relays;
+  if (is_supplied_) wake_at_ = std::min(wake_at_, supply_.supplied_until());
+
   shorten_crossing_waits(now);
   if (knows_local_) dial_local(now);
   if (is_ramping()) dial_ramp(now);
   if (is_ramping()) return;
+  if (needs_source()) dial_sources(now);
+
   for (Wish wants = wish(now); wants.is_any(); wants = wish(now)) {
     const auto is_wished = [&](const Candidate& candidate) {
       return candidate.far ? wants.far : wants.near;
     };
     const auto rank = [&](const Candidate& candidate) {
-      if (!is_wished(candidate) && candidate.lasting) return 0u;
+      if (needs_source() && candidate.is_source && candidate.failures == 0) return 0u;
       return 1 + candidate.failures + (candidate.far && wants.far_last ? kMaxFailures : 0);
     };
     Candidate* best = nullptr;
@@ -316,21 +385,52 @@ void PeerBook::dial(Time now) {
       wake_at_ = std::min(wake_at_, next);
       return;
     }
-    const Endpoint endpoint = best->endpoint;
-    best->dialling = true;
-    if (!is_wished(*best)) search_at_ = now + kSearchInterval;
-    const std::size_t links = neighbours_.size() + dialling_;
-    make_place_for_dial(now);  // moves candidates
-    if (links >= config_.max_neighbours && links == neighbours_.size() + dialling_ &&
-        !neighbours_.empty()) {  // all are busy
-      find_candidate(endpoint)->dialling = false;
-      wake_at_ = std::min(wake_at_, now + kSearchInterval);
-      return;
+    const bool is_search = !is_wished(*best);
+    if (!dial_if_possible(Endpoint(best->endpoint), now)) return;
+    if (is_search) {
+      search_interval_ = std::min(2 * search_interval_, kLastSearchInterval);
+      search_at_ = now + search_interval_;
     }
-    ++dialling_;
-    dialling_far_ += find_candidate(endpoint)->far;
-    actions_.push_back(Dial{endpoint});
   }
+}
+
+// These dials wait for no others: where no host accepts connections, those take all their time.
+void PeerBook::dial_sources(Time now) {
+  std::vector<Endpoint> due;
+  for (const Candidate& candidate : candidates_) {
+    if (!(candidate.lasting || candidate.is_full) || !is_usable(candidate)) continue;
+    const Time at = std::max(candidate.not_before, hunger_since_ + kSearchInterval);
+    if (at <= now)
+      due.push_back(candidate.endpoint);
+    else
+      wake_at_ = std::min(wake_at_, at);
+  }
+  for (const Endpoint& endpoint : due)
+    if (!dial_if_possible(endpoint, now)) return;
+}
+
+bool PeerBook::dial_if_possible(const Endpoint& endpoint, Time now) {
+  find_candidate(endpoint)->dialling = true;
+  const std::size_t links = neighbours_.size() + dialling_;
+  make_place_for_dial(now);  // moves candidates
+  Candidate& candidate = *find_candidate(endpoint);
+  if (links >= config_.max_neighbours && links == neighbours_.size() + dialling_ &&
+      !neighbours_.empty()) {
+    candidate.dialling = false;
+    wake_at_ = std::min(wake_at_, now + kSearchInterval);
+    return false;
+  }
+
+  start_dial(candidate, now);
+  return true;
+}
+
+void PeerBook::start_dial(Candidate& candidate, Time now) {
+  candidate.dialling = true;
+  candidate.dialled_at = now;
+  ++dialling_;
+  dialling_far_ += candidate.far;
+  actions_.push_back(Dial{candidate.endpoint});
 }
 
 // The first dial waits for an owner's list. Only the last one prefers the link's seeders.
@@ -355,10 +455,7 @@ void PeerBook::dial_ramp(Time now) {
     if (random_.below(++ties) == 0) best = &candidate;
   }
   if (best == nullptr) return;
-  best->dialling = true;
-  ++dialling_;
-  dialling_far_ += best->far;
-  actions_.push_back(Dial{best->endpoint});
+  start_dial(*best, now);
 }
 
 void PeerBook::end_ramp(Time now) {
@@ -384,6 +481,7 @@ void PeerBook::dial_local(Time now) {
       return;
     }
     best->dialling = best->on_local_budget = true;
+    best->dialled_at = now;
     ++dialling_local_;
     actions_.push_back(Dial{best->endpoint});
   }
@@ -399,10 +497,7 @@ void PeerBook::dial_seekers(Time now) {
     }
     Candidate* candidate = add_candidate(*seeker, false);
     if (candidate == nullptr || !is_usable(*candidate)) continue;
-    candidate->dialling = true;
-    ++dialling_;
-    dialling_far_ += candidate->far;
-    actions_.push_back(Dial{*seeker});
+    start_dial(*candidate, now);
   }
 }
 
@@ -432,9 +527,21 @@ std::vector<Endpoint> PeerBook::known_to(const Neighbour& reader) const {
   return known;
 }
 
-void PeerBook::close(const Neighbour& who, ByeReason reason, std::string text) {
+void PeerBook::close(const Neighbour& who, ByeReason reason, std::string text, Time now) {
   Close close{who.connection, Bye{reason, std::move(text)}, {}};
-  if (reason == ByeReason::kFull) close.known = known_to(who);
+  if (reason == ByeReason::kFull) {
+    close.known = known_to(who);
+    const SupplyRole role = role_();
+    if (role.source_silence && close.known.size() > kPeersInSourceRefusal) {
+      random_.shuffle(close.known);
+      close.known.resize(kPeersInSourceRefusal);
+    }
+
+    const auto silence = role.source_silence ? role.source_silence
+                         : role.relays       ? supply_.heartbeat_age(now)
+                                             : std::nullopt;
+    if (silence) close.bye.source_silence_ms = whole_milliseconds(*silence);
+  }
   actions_.push_back(std::move(close));
 }
 
@@ -442,14 +549,21 @@ void PeerBook::close(const Neighbour& who, ByeReason reason, std::string text) {
 void PeerBook::leave(std::size_t index, Time now) {
   const Neighbour gone = neighbours_[index];
   neighbours_.erase(neighbours_.begin() + static_cast<std::ptrdiff_t>(index));
+  supply_.on_disconnected(gone.connection);
   for (const auto& place : {gone.dialled, gone.listens}) {
     if (!place) continue;
     Candidate* candidate = find_candidate(*place);
     if (candidate == nullptr || !candidate->connected) continue;
     candidate->connected = false;
     // A connection that held for a while says that the place is good.
-    if (now - gone.since >= kSettled) candidate->failures = 0;
-    fail(*place, now);
+    if (now - gone.since >= kSettled) {
+      candidate->failures = 0;
+      candidate->is_source = gone.has_sent;
+    }
+    if (gone.refused_with)
+      await_turn(*candidate, *gone.refused_with, gone.dial_time, now);
+    else
+      fail(*place, now);
   }
 }
 
@@ -463,7 +577,7 @@ bool PeerBook::settle_duplicate(const Neighbour& newcomer, Time now) {
   const bool new_stays =
       new_is_ours != old_is_ours ? new_is_ours == ours_stays : now - old->since >= kSettled;
   if (!new_stays) return false;
-  close(*old, ByeReason::kDuplicate, "duplicate connection");
+  close(*old, ByeReason::kDuplicate, "duplicate connection", now);
   leave(static_cast<std::size_t>(old - neighbours_.begin()), now);
   return true;
 }
@@ -483,7 +597,7 @@ bool PeerBook::make_place(const Neighbour& newcomer, Time now) {
   if (newcomer.listens && links < static_cast<std::ptrdiff_t>(config_.far_degree)) {
     if (const auto goes =
             newest_of_largest_site(neighbours_, std::max(links + 1, kMinLinksOfSite))) {
-      close(neighbours_[*goes], ByeReason::kFull, "replaced by a peer from another site");
+      close(neighbours_[*goes], ByeReason::kFull, "replaced by a peer from another site", now);
       leave(*goes, now);
       return true;
     }
@@ -508,7 +622,7 @@ bool PeerBook::make_place(const Neighbour& newcomer, Time now) {
   if (!goes) return false;
   evicted_.push_back({neighbours_[*goes].peer, now});
   if (evicted_.size() > kMaxEvicted) evicted_.pop_front();
-  close(neighbours_[*goes], ByeReason::kFull, "replaced by a new peer");
+  close(neighbours_[*goes], ByeReason::kFull, "replaced by a new peer", now);
   leave(*goes, now);
   return true;
 }
@@ -518,14 +632,16 @@ bool PeerBook::on_joined(ConnectionId connection, const PeerId& peer,
                          const std::string& zone, Time now, bool says_local) {
   if (listens && !listens->is_dialable()) listens.reset();
   Candidate* candidate = dialled ? find_candidate(*dialled) : nullptr;
+  Duration dial_time{};
   if (candidate != nullptr && candidate->dialling) {
+    dial_time = now - candidate->dialled_at;
     if (candidate->on_local_budget) config_.local_dials->refund();
     end_dial(*candidate);
   }
   const bool local = dialled ? is_local(*dialled) : says_local || (listens && is_local(*listens));
   knows_local_ |= local;
-  const Neighbour newcomer{connection,           peer, dialled, listens, zone, now,
-                           now + kPeersInterval, local};
+  const Neighbour newcomer{connection,           peer,  dialled,  listens, zone, now,
+                           now + kPeersInterval, local, dial_time};
   const auto refuse = [&](ByeReason reason, std::string text, bool for_good) {
     Candidate* place = dialled ? find_candidate(*dialled) : nullptr;
     if (place != nullptr) {
@@ -533,7 +649,7 @@ bool PeerBook::on_joined(ConnectionId connection, const PeerId& peer,
       place->dead |= for_good;
       if (!for_good && !place->connected) fail(*dialled, now);
     }
-    close(newcomer, reason, std::move(text));
+    close(newcomer, reason, std::move(text), now);
     dial(now);
     return false;
   };
@@ -556,6 +672,7 @@ bool PeerBook::on_joined(ConnectionId connection, const PeerId& peer,
     if (!known->dialling) known->far = is_far(newcomer) && !known->lasting;
   }
   send_peers(neighbours_.back(), now);
+  send_heartbeat(neighbours_.back(), now);
   dial(now);
   return true;
 }
@@ -564,6 +681,48 @@ void PeerBook::on_disconnected(ConnectionId connection, Time now) {
   const Neighbour* neighbour = find_neighbour(connection);
   if (neighbour != nullptr) leave(static_cast<std::size_t>(neighbour - neighbours_.data()), now);
   dial(now);
+}
+
+// A released source is taken to send, until we have been its neighbour in vain.
+void PeerBook::on_full(ConnectionId connection, const Bye& bye, Abilities abilities, Time now) {
+  Neighbour* const neighbour = find_neighbour(connection);
+  const Candidate* const candidate =
+      neighbour != nullptr && neighbour->dialled ? find_candidate(*neighbour->dialled) : nullptr;
+  if (candidate == nullptr) return;
+
+  const bool has_settled = now - neighbour->since >= kSettled;
+  if (bye.source_silence_ms)
+    neighbour->refused_with = now - std::chrono::milliseconds(*bye.source_silence_ms);
+  else if (!abilities.has(Ability::kCrowds) &&
+           (has_settled ? neighbour->has_sent : candidate->is_source))
+    neighbour->refused_with = now;
+}
+
+// --- heartbeats
+
+void PeerBook::on_heartbeat(ConnectionId connection, const Heartbeat& heartbeat, Time now) {
+  if (!complete_ && find_neighbour(connection) != nullptr)
+    pass_on(connection, now - std::chrono::milliseconds(heartbeat.age_ms), now);
+}
+
+void PeerBook::on_source_progress(const SourceProgress& progress, Time now) {
+  Neighbour* const neighbour = find_neighbour(progress.connection);
+  if (neighbour != nullptr) neighbour->has_sent = true;
+  if (neighbour != nullptr || progress.connection == 0) pass_on(progress.connection, now, now);
+}
+
+void PeerBook::pass_on(ConnectionId from, Time sent_at, Time now) {
+  if (supply_.on_heartbeat(from, sent_at, now))
+    for (const Neighbour& neighbour : neighbours_)
+      if (neighbour.connection != from) send_heartbeat(neighbour, now);
+  if (!complete_ && !is_supplied_) dial(now);
+}
+
+void PeerBook::send_heartbeat(const Neighbour& to, Time now) {
+  const std::optional<Duration> age = supply_.heartbeat_age(now);
+  if (!age) return;
+  if (const SupplyRole role = role_(); role.relays || role.source_silence)
+    actions_.push_back(SendHeartbeat{to.connection, {whole_milliseconds(*age)}});
 }
 
 void PeerBook::ban(const PeerId& peer) {
@@ -583,7 +742,7 @@ void PeerBook::set_complete(Time now) {
 
 std::size_t PeerBook::wanted() const {
   if (complete_ || (is_ramping() && !neighbours_.empty())) return 0;
-  if (is_hungry()) return config_.degree;  // those at hand may be of our own group
+  if (needs_source()) return config_.degree;  // those at hand may be of our own group
   const auto at_hand = static_cast<std::size_t>(
       std::count_if(candidates_.begin(), candidates_.end(), [&](const Candidate& candidate) {
         return is_usable(candidate) && !candidate.far && !candidate.local;

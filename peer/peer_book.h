@@ -8,6 +8,9 @@
 // Endpoints on loopback are passed on only to neighbours that are on loopback themselves: to others
 // they name a different host.
 //
+// A hungry host that hears no heartbeats (SupplyWatch) dials the sources that it knows. A full one
+// is dialled again after waits that double, so a larger crowd, which waits longer, asks less often.
+//
 // Peers behind our own NAT are local. Their endpoints are never passed on. Dials to them have their
 // own budget, so a host that cannot reach them dials all others as if it did not know them. Once
 // they are connected the site acts as a zone: they fill the degree, and far_degree others suffice.
@@ -33,6 +36,7 @@
 #include "peer/local_dial_budget.h"
 #include "peer/messages.h"
 #include "peer/reach_out.h"
+#include "peer/supply_watch.h"
 #include "peer/swarm.h"
 
 namespace p2p::peer {
@@ -66,13 +70,15 @@ inline constexpr Duration kEvictedFor = std::chrono::minutes(1);
 inline constexpr Duration kPeersInterval =
     std::chrono::seconds(30);  // between two Peers messages to a neighbour
 inline constexpr std::size_t kMaxBanned = 10'000;
-inline constexpr Duration kSearchInterval = std::chrono::milliseconds(200);  // while hungry
+// Between two dials of a hungry host beyond its degree, at first and at last.
+inline constexpr Duration kSearchInterval = std::chrono::milliseconds(200);
+inline constexpr Duration kLastSearchInterval = std::chrono::seconds(10);
 
 // A peer that was not in our first list has probably announced after us, and is dialling us. We
 // wait up to this long for it, or the two would connect twice. Not if it may be our only source.
 inline constexpr Duration kCrossingDialWait = std::chrono::seconds(1);
 
-// Make a TCP connection, shake hands, say Join. Ends in on_joined or on_dial_failed.
+// Make a TCP connection, shake hands, say Join. Ends in on_joined, on_dial_failed or on_dial_busy.
 struct Dial {
   Endpoint endpoint;
 };
@@ -86,7 +92,12 @@ struct SendPeers {
   ConnectionId connection;
   std::vector<Endpoint> endpoints;
 };
-using PeerBookAction = std::variant<Dial, Close, SendPeers>;
+// Only to a neighbour with Ability::kCrowds.
+struct SendHeartbeat {
+  ConnectionId connection;
+  Heartbeat heartbeat;
+};
+using PeerBookAction = std::variant<Dial, Close, SendPeers, SendHeartbeat>;
 
 class PeerBook {
  public:
@@ -97,13 +108,21 @@ class PeerBook {
   // none would ever come through. Without a test nobody is busy.
   void set_busy_test(std::function<bool(ConnectionId)> is_busy) { is_busy_ = std::move(is_busy); }
 
+  // Without this query, the host has the default SupplyRole.
+  void set_role_query(std::function<SupplyRole()> role) { role_ = std::move(role); }
+  // A full peer is dialled again within this time, and evidence lasts no longer.
+  void set_stall_timeout(Duration timeout) { supply_.set_stall_timeout(timeout); }
+
   // From owners, links, and Peers messages. Undialable ones are skipped; over the cap, old failures
   // make room first. `lasting`: named by the link, never forgotten.
   void on_candidates(const std::vector<Endpoint>& endpoints, bool lasting, Time now);
+  // After on_candidates() and on_far_candidates() of the same list: those that are complete.
+  void on_sources(const std::vector<Endpoint>& endpoints);
   // From owners: of another zone.
   void on_far_candidates(const std::vector<Endpoint>& endpoints, Time now);
   // From owners: behind our NAT.
   void on_local_candidates(const std::vector<Endpoint>& endpoints, Time now);
+  bool is_lasting(const Endpoint& endpoint) const;
   bool is_local(const Endpoint& endpoint) const;
   bool is_local(ConnectionId neighbour) const;
 
@@ -121,8 +140,15 @@ class PeerBook {
                  bool says_local = false);
   // Also for connections that a Close named: harmless where the connection is not known any more.
   void on_disconnected(ConnectionId connection, Time now);
+  // Before on_disconnected(), for a neighbour that has said Bye with kFull. `abilities` are its
+  // own: a released version does not say whether its source sends.
+  void on_full(ConnectionId connection, const Bye& bye, Abilities abilities, Time now);
+  void on_heartbeat(ConnectionId connection, const Heartbeat& heartbeat, Time now);
+  void on_source_progress(const SourceProgress& progress, Time now);
   // `for_good`: it is ourselves, or it refused our secret.
   void on_dial_failed(const Endpoint& endpoint, bool for_good, Time now);
+  // Instead of that, if the peer has responded that it takes no more connections now.
+  void on_dial_busy(const Endpoint& endpoint, Time now);
   // Closes nothing: who bans disconnects. It is not dialled nor admitted again.
   void ban(const PeerId& peer);
   bool is_banned(const PeerId& peer) const;
@@ -134,14 +160,22 @@ class PeerBook {
   bool is_ramping() const { return ramp_.is_active(); }
   // The content has turned out to be large.
   void end_ramp(Time now);
-  // While we are hungry, others are dialled beyond the degree, one each kSearchInterval, up to
-  // max_neighbours; while we are starved, one of the neighbours goes for each when we are at
+  // While we are hungry, others are dialled beyond the degree, one at a time and ever less often,
+  // up to max_neighbours; while we are starved, one of the neighbours goes for each when we are at
   // max_neighbours. A group of peers that all lack the same chunks would otherwise be content with
   // each other, and never end.
   void set_hunger(Hunger hunger, Time now);
 
   // How many more neighbours we could use, beyond the candidates at hand.
   std::size_t wanted() const;
+  // No neighbour has missing chunks, or is known to get them.
+  bool is_starving() const { return hunger_ == Hunger::kStarved && !is_supplied_; }
+  // There is evidence that a source sends, and that its data will reach this host.
+  bool has_live_source(Time now) const {
+    return supply_.heartbeat_age(now) || supply_.awaits_turn(now);
+  }
+  // A peer outside our site has connected to us.
+  bool is_reachable() const { return reach_out_.was_reached(); }
   std::size_t neighbours() const;
   std::size_t dialing() const;
   // Is there anyone left to try, now or later?
@@ -157,8 +191,11 @@ class PeerBook {
     Endpoint endpoint;
     std::optional<PeerId> peer;  // who answered there last
     Time not_before = Time::min();
+    Time dialled_at{};
     unsigned failures = 0;
     bool lasting = false;
+    bool is_source = false;  // by the link or an owner, unless it has served us nothing since
+    bool is_full = false;    // the last attempt was refused with evidence of a source
     bool far = false;
     bool local = false;
     bool dialling = false;
@@ -175,6 +212,10 @@ class PeerBook {
     Time since;
     Time next_peers;
     bool local = false;
+    Duration dial_time{};   // up to its Join, if we dialled
+    bool has_sent = false;  // as a source
+    // Set once it has refused us with evidence: when its source last sent.
+    std::optional<Time> refused_with = {};
   };
   struct Evicted {
     PeerId peer;
@@ -186,11 +227,14 @@ class PeerBook {
   bool make_room();
   void drop_candidate(std::size_t index);
   void fail(const Endpoint& endpoint, Time now);
+  void await_turn(Candidate& candidate, Time source_sent_at, Duration dial_time, Time now);
+  void pass_on(ConnectionId from, Time sent_at, Time now);
+  void send_heartbeat(const Neighbour& to, Time now);
   Duration backoff(unsigned failures);
   bool is_usable(const Candidate& candidate) const;
   Neighbour* find_neighbour(ConnectionId connection);
   std::vector<Endpoint> known_to(const Neighbour& reader) const;
-  void close(const Neighbour& who, ByeReason reason, std::string text);
+  void close(const Neighbour& who, ByeReason reason, std::string text, Time now);
   void leave(std::size_t index, Time now);
   bool settle_duplicate(const Neighbour& newcomer, Time now);
   bool make_place(const Neighbour& newcomer, Time now);
@@ -198,10 +242,15 @@ class PeerBook {
   void shorten_crossing_waits(Time now);
   void dial(Time now);
   void dial_local(Time now);
+  void dial_sources(Time now);
+  // False: there is no slot for it, since all neighbours are busy.
+  bool dial_if_possible(const Endpoint& endpoint, Time now);
   void dial_ramp(Time now);
+  void start_dial(Candidate& candidate, Time now);
   void end_dial(Candidate& candidate);
   void dial_seekers(Time now);
   bool is_hungry() const { return hunger_ != Hunger::kFed; }
+  bool needs_source() const { return is_hungry() && !is_supplied_; }
   // Whom we may dial now: for want of near ones, of far ones, or, beyond the degree, anybody.
   struct Wish {
     bool near = false, far = false, search = false;
@@ -217,6 +266,7 @@ class PeerBook {
 
   PeerBookConfig config_;
   std::function<bool(ConnectionId)> is_busy_;
+  std::function<SupplyRole()> role_ = [] { return SupplyRole(); };
   Random random_;
   std::vector<Candidate> candidates_;
   absl::flat_hash_map<Endpoint, std::size_t> by_endpoint_;  // index in candidates_
@@ -231,7 +281,11 @@ class PeerBook {
   ReachOut reach_out_;
   DialRamp ramp_;
   Hunger hunger_ = Hunger::kFed;
-  Time search_at_{};  // the next dial beyond the degree
+  Time hunger_since_{};  // of its last change between fed and hungry
+  SupplyWatch supply_;
+  bool is_supplied_ = false;  // and relays; as of the last dial()
+  Time search_at_{};          // the next dial beyond the degree
+  Duration search_interval_ = kSearchInterval;
   Time wake_at_ = kNever;
   std::deque<PeerBookAction> actions_;
 };

@@ -35,6 +35,7 @@ class ReachOut {
     wait_ = kWait;
     seekers_.clear();
   }
+  bool was_reached() const { return reached_until_ != Time::min(); }
   // Somebody did when we dialled him, and by himself had not.
   void on_answered(Time now) {
     if (now >= reached_until_) wait_ = Duration{0};

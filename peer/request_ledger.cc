@@ -38,8 +38,11 @@ void RequestLedger::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   ask.asked_at = now;
   ask.queue = static_cast<float>(neighbour.asks.size() + neighbour.load + 1);
   ask.expected_at = now + from_seconds(expected);
+  // Other requests may overtake it, and fill each of the neighbour's slots once.
+  const Duration overtaken = from_seconds(state_.config.upload_slots * speeds_.measured_seconds());
   ask.overdue_at =
-      now + from_seconds(expected * state_.config.overdue_factor) + state_.config.overdue_floor;
+      now + from_seconds(expected * state_.config.overdue_factor) +
+      std::max(state_.config.overdue_floor, std::min(overtaken, state_.config.stuck_after / 2));
   neighbour.asks.push_back(ask);
   ++neighbour.live;
   ++live_;

@@ -30,6 +30,8 @@ constexpr Duration kSearchTime = 2 * kRateInterval;
 constexpr Duration kSiteActivity = std::chrono::seconds(2);
 // A neighbour with a long queue may be silent for up to this multiple of stuck_after.
 constexpr int kMaxStuckFactor = 10;
+// On a slow, full link a chunk may pause this long between two frames.
+constexpr Duration kMaxFrameGap = std::chrono::seconds(5);
 // On a shared link, the endgame repeats only requests of this age.
 constexpr Duration kSharedEndgameDelay = std::chrono::seconds(2);
 
@@ -514,9 +516,8 @@ bool Requester::has_wanted_chunk(const Neighbour& neighbour) const {
 
 bool Requester::is_receiving_from(const Neighbour& neighbour, Time now) const {
   return std::ranges::any_of(neighbour.asks, [&](const Ask& ask) {
-    return !ask.cancelled && ask.received_bytes > 0 &&
-           now - ask.last_byte_at < state_.config.overdue_floor &&
-           now - ask.first_byte_at < kMaxChunkTime;
+    return !ask.cancelled && ask.received_bytes > 0 && now - ask.last_byte_at < kMaxFrameGap &&
+           !is_trickle(ask.received_bytes, now - ask.first_byte_at);
   });
 }
 

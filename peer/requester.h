@@ -30,6 +30,7 @@ class Requester {
   Hunger hunger() const;
   Duration round_trip() const { return window_.least_round_trip(); }
   bool is_deferred() const { return is_deferred_; }
+  bool is_only_reading() const { return only_reading_; }
 
   // Before the ledger is told. `ask` is null if no request takes the bytes.
   void on_data(const Ask* ask, std::uint32_t bytes, Time now);

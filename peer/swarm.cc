@@ -77,6 +77,7 @@ struct alignas(kCacheLineBytes) Swarm::Parts {
     if (neighbour == nullptr) return;
     neighbour->last_heard = now;
     ledger.on_data(*neighbour, chunk, bytes, kept, now);
+    if (neighbour->have.all() || neighbour->fills) state.on_source_data(connection, bytes, now);
   }
   void on_send_ended(ConnectionId connection, ChunkIndex chunk, Uploader::Outcome outcome,
                      Time now) {
@@ -195,6 +196,9 @@ void Swarm::handle(Neighbour& neighbour, const Message& message, Time now) {
     neighbour.uploads.priority = urgency->priority;
   } else if (const auto* hold = std::get_if<Hold>(&message)) {
     parts_->uploader.on_hold(neighbour, *hold);
+  } else if (std::holds_alternative<Heartbeat>(message)) {
+    // A source that sends to others is not stuck: our request is in its queue.
+    if (neighbour.have.all()) neighbour.last_gain = now;
   }
   if (violation) disconnect(neighbour, {ByeReason::kViolation, *std::move(violation)});
 }
@@ -281,6 +285,12 @@ void Swarm::set_priority(Priority priority) { parts_->requester.set_priority(pri
 void Swarm::set_filling(bool filling, Time now) {
   parts_->uploader.set_filling(filling);
   finish_input(now);
+}
+
+void Swarm::on_send_progress(ConnectionId connection, ChunkIndex chunk, std::uint32_t bytes,
+                             Time now) {
+  if (Neighbour* const neighbour = parts_->state.neighbours.find(connection))
+    parts_->uploader.on_send_progress(*neighbour, chunk, bytes, now);
 }
 
 void Swarm::on_chunk_sent(ConnectionId connection, ChunkIndex chunk, Time now) {
@@ -399,8 +409,11 @@ std::optional<Swarm::Progress> Swarm::progress_of(ConnectionId connection) const
   if (neighbour == nullptr || !neighbour->ready) return std::nullopt;
   const std::uint32_t left_out = neighbour->left_out.count();
   const std::uint32_t wanted = neighbour->have.size() - left_out;
-  return Progress{wanted == 0 ? 1 : static_cast<double>(neighbour->have.count()) / wanted,
-                  left_out > 0};
+  double chunks = neighbour->have.count();
+  for (const UploadClient::Send& send : neighbour->uploads.sends)
+    if (!neighbour->have.test(send.chunk))
+      chunks += static_cast<double>(send.sent_bytes) / parts_->state.layout.length_of(send.chunk);
+  return Progress{wanted == 0 ? 1 : std::min(chunks / wanted, 1.0), left_out > 0};
 }
 
 bool Swarm::has_incomplete_neighbour() const {
@@ -424,6 +437,24 @@ bool Swarm::is_busy_with(ConnectionId connection, Time now) const {
   const Neighbour* const neighbour = parts_->state.neighbours.find(connection);
   return neighbour != nullptr && (parts_->uploader.is_sending_to(*neighbour, now) ||
                                   parts_->requester.is_receiving_from(*neighbour, now));
+}
+
+SupplyRole Swarm::role(Time now) const {
+  const SwarmState& state = parts_->state;
+  return {!state.completed && state.left_out.none() && !parts_->requester.is_only_reading(),
+          parts_->uploader.source_silence(now)};
+}
+
+std::uint64_t Swarm::bytes_in_flight() const {
+  absl::flat_hash_map<ChunkIndex, std::uint32_t> furthest;
+  for (const auto& neighbour : parts_->state.neighbours.all())
+    for (const Ask& ask : neighbour->asks)
+      if (!ask.cancelled && ask.received_bytes > 0)
+        furthest[ask.chunk] = std::max(furthest[ask.chunk], ask.received_bytes);
+
+  std::uint64_t bytes = 0;
+  for (const auto& [chunk, received] : furthest) bytes += received;
+  return bytes;
 }
 
 SwarmStats Swarm::stats() const {

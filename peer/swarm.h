@@ -44,8 +44,9 @@ class Swarm {
   void retire(ConnectionId connection, Time now);
   // The shortest time that a request has taken to its first byte; zero before that.
   Duration round_trip() const;
-  // Chunks, Have, Lost, Request, Give, Cancel, Reject, Source, Wanted, Urgency, Hold. The node
-  // keeps the others; where it passes them on all the same, they are a sign of life and no more.
+  // Chunks, Have, Lost, Request, Give, Cancel, Reject, Source, Wanted, Urgency, Hold, Heartbeat.
+  // The node keeps the others; where it passes them on all the same, they are a sign of life and no
+  // more.
   void on_message(ConnectionId connection, const Message& message, Time now);
   void on_disconnected(ConnectionId connection, Time now);
 
@@ -99,6 +100,8 @@ class Swarm {
   // The first chunk from `from` on that is neither here, nor asked for, nor at a neighbour.
   std::optional<ChunkIndex> next_nowhere(ChunkIndex from) const;
 
+  // So many bytes of the chunk have left in all. Optional, and only before the send ends.
+  void on_send_progress(ConnectionId connection, ChunkIndex chunk, std::uint32_t bytes, Time now);
   void on_chunk_sent(ConnectionId connection, ChunkIndex chunk, Time now);
   void on_send_stopped(ConnectionId connection, ChunkIndex chunk, Time now);
   // The source changed or cannot be read: the chunk is given up and the neighbours are told.
@@ -128,11 +131,15 @@ class Swarm {
     double share = 0;      // of what it wants: 1 is all
     bool of_part = false;  // it does not want all of the content
   };
-  // How far the neighbour is. Nothing before it has said so, or when it is gone.
+  // How far the neighbour is, with what we are sending it. Nothing before it has said so, or when
+  // it is gone.
   std::optional<Progress> progress_of(ConnectionId connection) const;
   // Is there a neighbour that has a chunk we lack, and has not just failed to read its data?
   bool has_useful_neighbour() const;
   bool has_unreadable_neighbour() const;
+  SupplyRole role(Time now) const;
+  // Of chunks that are not verified yet.
+  std::uint64_t bytes_in_flight() const;
   SwarmStats stats() const;
 
  private:

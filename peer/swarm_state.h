@@ -17,10 +17,21 @@ using Violation = std::optional<std::string>;
 
 // Deadlines this close together share a wake-up.
 inline constexpr Duration kWakeStep = std::chrono::milliseconds(20);
-// A chunk that takes longer than this no longer protects its neighbour from being replaced.
-inline constexpr Duration kMaxChunkTime = std::chrono::minutes(10);
+
+// A chunk that moves this slowly no longer protects its neighbour from being replaced. The limit
+// is a rate, since a large chunk may take an hour on a link that many share.
+inline bool is_trickle(std::uint32_t bytes, Duration taken) {
+  constexpr std::uint32_t kLeastBytes = 256 * 1024;
+  constexpr Duration kPer = std::chrono::minutes(10);
+  return taken >= kPer * (1 + bytes / kLeastBytes);
+}
 
 inline constexpr std::uint64_t kSlowStartBytes = std::uint64_t{1024} * 1024;
+
+// A SourceProgress takes this much data, so a trickle is no evidence; and this much time, so a
+// short transfer causes none.
+inline constexpr std::uint64_t kSourceProgressBytes = std::uint64_t{16} * 1024;
+inline constexpr Duration kSourceProgressInterval = std::chrono::seconds(1);
 
 // Each extra connection adds this many requests to the window, and slots at the sender.
 inline constexpr std::uint32_t kChunksPerExtra = 2;
@@ -58,6 +69,14 @@ struct SwarmState {
     neighbour.last_said = now;
     actions.emplace_back(SendMessage{neighbour.connection, std::move(message)});
   }
+  void on_source_data(ConnectionId from, std::uint32_t bytes, Time now) {
+    if (source_progress_at == kNever) source_progress_at = now + kSourceProgressInterval;
+    source_bytes += bytes;
+    if (source_bytes < kSourceProgressBytes || now < source_progress_at) return;
+    source_bytes = 0;
+    source_progress_at = now + kSourceProgressInterval;
+    actions.emplace_back(SourceProgress{from});
+  }
   void wake_by(Time at) { wake_at = std::min(wake_at, at); }
 
   Bitfield have;
@@ -67,6 +86,8 @@ struct SwarmState {
   Neighbourhood neighbours;
   std::vector<SwarmAction> actions;
   Time wake_at = kNever;
+  std::uint64_t source_bytes = 0;    // since the last SourceProgress
+  Time source_progress_at = kNever;  // the earliest time for the next
   SwarmStats stats;
   const Layout layout;
   const SwarmConfig config;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <variant>
 
 #include "base/id.h"
@@ -12,6 +13,9 @@
 namespace p2p::peer {
 
 using ConnectionId = std::uint64_t;  // the shell's name for a connection; never reused
+
+// Peers that claim to have chunks and send nothing for this long count as having none.
+inline constexpr Duration kSilentSourceTimeout = std::chrono::minutes(2);
 
 struct SwarmConfig {
   // One total window over all neighbours (request_window.h): this many chunks outstanding once it
@@ -85,8 +89,22 @@ struct Report {
 };
 // Every chunk that is wanted is verified. Once; not for a swarm that was made so.
 struct Completed {};
+// A source has sent more data: the neighbour to us, or with connection 0 this host to anybody. A
+// source has every chunk, or reads the origin. At most one in a second.
+struct SourceProgress {
+  ConnectionId connection;
+};
 using SwarmAction = std::variant<SendMessage, ReceiveChunk, DropChunk, SendChunk, StopSending,
-                                 Disconnect, Report, Completed>;
+                                 Disconnect, Report, Completed, SourceProgress>;
+
+// What a host can do for neighbours that wait for chunks. The default is that of a host which has
+// no manifest yet.
+struct SupplyRole {
+  // It is fetching every chunk, so its neighbours will find each of them here.
+  bool relays = true;
+  // Set for a source: how long it has been asked for data without sending any.
+  std::optional<Duration> source_silence = {};
+};
 
 // See ExtraConnections. No chunks are requested on the last two.
 enum class ConnectionUse : std::uint8_t { kFirst, kDialledExtra, kAcceptedExtra, kRetired };
@@ -100,7 +118,7 @@ enum class Hunger { kFed, kHungry, kStarved };
 
 struct SwarmStats {
   std::uint64_t received_bytes = 0;   // payload, duplicates and corrupt ones too
-  std::uint64_t sent_bytes = 0;       // whole chunks sent
+  std::uint64_t sent_bytes = 0;       // payload, as it leaves
   std::uint64_t duplicate_bytes = 0;  // received in vain
   std::uint32_t corrupt_chunks = 0;
   std::uint32_t misfit_chunks = 0;  // put together with what was known of them, in vain

@@ -109,11 +109,14 @@ void UploadQueue::remove(UploadClient& client) {
   client.queue.clear();
   for (const UploadClient::Send& send : client.sends) take_back(send);
   client.sends.clear();
+  for (const ChunkIndex chunk : std::exchange(client.unconfirmed, {}))
+    giveaway_.on_taken_back(chunk);
   std::erase_if(slots_used_, [&](const Slot& slot) { return slot.client == &client; });
 }
 
 void UploadQueue::on_has(UploadClient& client, ChunkIndex chunk) {
   if (client.settled.size() > 0) client.settled.set(chunk);
+  std::erase(client.unconfirmed, chunk);
 }
 
 void UploadQueue::on_lost(UploadClient& client, ChunkIndex chunk) {
@@ -293,6 +296,8 @@ std::optional<UploadClient::Send> UploadQueue::finish(UploadClient& client, Chun
   if (whole) {
     ++whole_sends_;
     ++client.got;
+    if (send.is_first_copy && client.unconfirmed.size() < kMaxQueuedRequests)
+      client.unconfirmed.push_back(chunk);
     mean_send_ += (now - send.since - mean_send_) / kMeanParts;
   } else {
     take_back(send);

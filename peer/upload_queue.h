@@ -33,12 +33,16 @@ struct UploadClient {
     ChunkIndex chunk;
     Time since;
     bool is_first_copy = false;
+    std::uint32_t sent_bytes = 0;
     bool stopping = false;   // StopSending was asked for
     bool cancelled = false;  // and the neighbour did, so that it waits for a Reject
   };
   void* owner = nullptr;          // the queue's user knows the client by it
   std::vector<ChunkIndex> queue;  // in order of asking; kAnyChunk may stand in it often
   std::vector<Send> sends;
+  // First copies that were sent whole, and that it has not reported yet. They may still be in the
+  // network's buffers.
+  std::vector<ChunkIndex> unconfirmed;
   // Chunks that it has, asked for, got or turned down: not to be chosen for it. Made when it first
   // asks for kAnyChunk, of size 0 before.
   Bitfield settled;
@@ -88,7 +92,8 @@ class UploadQueue {
   bool is_open(UploadClient& client, ChunkIndex chunk) const;
   // kRemoved: the request is gone. kStop: the send must be stopped.
   Cancelled cancel(UploadClient& client, ChunkIndex chunk);
-  // Forgets all its requests and sends; the slots are free at once.
+  // Forgets all its requests and sends; the slots are free at once. Its unconfirmed chunks are
+  // chosen next, since nobody else may have them.
   void remove(UploadClient& client);
 
   // The chunks that it has no use for, as it told us: none of them is chosen for it.

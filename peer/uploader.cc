@@ -82,15 +82,41 @@ void Uploader::on_cancel(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   }
 }
 
+void Uploader::on_send_progress(Neighbour& neighbour, ChunkIndex chunk, std::uint32_t bytes,
+                                Time now) {
+  auto& sends = neighbour.uploads.sends;
+  const auto send = std::ranges::find(sends, chunk, &UploadClient::Send::chunk);
+  if (send != sends.end() && bytes > send->sent_bytes)
+    count_sent(bytes - std::exchange(send->sent_bytes, bytes), now);
+}
+
+void Uploader::count_sent(std::uint32_t bytes, Time now) {
+  state_.stats.sent_bytes += bytes;
+  if (is_source()) state_.on_source_data(0, bytes, now);
+
+  paid_bytes_ += bytes;
+  // Requests that wait for the host's other contents are no sign of a fault.
+  const bool is_sending = queue_.used_slots() > 0;
+  if (paid_bytes_ < kSourceProgressBytes && is_sending) return;
+  paid_bytes_ = 0;
+  owes_since_ = is_sending ? now : kNever;
+}
+
+std::optional<Duration> Uploader::source_silence(Time now) const {
+  if (!is_source()) return std::nullopt;
+  return now - std::min(owes_since_, now);
+}
+
 void Uploader::on_send_ended(Neighbour& neighbour, ChunkIndex chunk, Outcome outcome, Time now) {
-  if (!queue_.finish(neighbour.uploads, chunk, outcome == Outcome::kSent, now)) return;
+  const auto send = queue_.finish(neighbour.uploads, chunk, outcome == Outcome::kSent, now);
+  if (!send) return;
   switch (outcome) {
     case Outcome::kStopped:
       return state_.send(neighbour, Reject{chunk, RejectReason::kCancelled}, now);
     case Outcome::kUnreadable:
       return state_.send(neighbour, Reject{chunk, RejectReason::kSourceChanged}, now);
     case Outcome::kSent:  // the whole chunk also answers a Cancel
-      state_.stats.sent_bytes += state_.layout.length_of(chunk);
+      count_sent(state_.layout.length_of(chunk) - send->sent_bytes, now);
       claim_.on_transferred(state_.layout.length_of(chunk), now);
   }
 }
@@ -142,7 +168,7 @@ void Uploader::update(Time now) {
 bool Uploader::start_next(Time now) {
   // A source is asked for any chunk, or for the last ones, so rarity says nothing there.
   const Availability* const availability =
-      state_.have.all() || queue_.is_filling() ? nullptr : &state_.neighbours.availability();
+      is_source() ? nullptr : &state_.neighbours.availability();
   const auto start = queue_.start(now, availability, [&](UploadClient& client) {
     return claim_.acquire(Neighbour::of(client).peer, now);
   });
@@ -154,6 +180,7 @@ bool Uploader::start_next(Time now) {
   }
   if (start->chosen) state_.send(neighbour, Give{start->chunk, report_load(neighbour, now)}, now);
   state_.actions.emplace_back(SendChunk{neighbour.connection, start->chunk});
+  owes_since_ = std::min(owes_since_, now);
   return true;
 }
 
@@ -228,7 +255,7 @@ bool Uploader::is_sending_to(const Neighbour& neighbour, Time now) const {
   const auto began_before = [&](const auto& other) {
     return other->uploads.blocked && other->uploads.sends.front().since < since;
   };
-  return now - since < kMaxChunkTime &&
+  return !is_trickle(client.sends.front().sent_bytes, now - since) &&
          std::ranges::count_if(state_.neighbours.all(), began_before) < kMaxSlowReaders;
 }
 

@@ -31,6 +31,7 @@ class Uploader {
   Violation on_partial(Neighbour& neighbour, const Partial& partial) const;
   void on_hold(Neighbour& neighbour, const Hold& hold) const;
   void on_cancel(Neighbour& neighbour, ChunkIndex chunk, Time now);
+  void on_send_progress(Neighbour& neighbour, ChunkIndex chunk, std::uint32_t bytes, Time now);
   void on_send_ended(Neighbour& neighbour, ChunkIndex chunk, Outcome outcome, Time now);
   // Before the neighbour is removed.
   void forget(Neighbour& neighbour);
@@ -59,9 +60,14 @@ class Uploader {
   // See Swarm::is_busy_with().
   bool is_sending_to(const Neighbour& neighbour, Time now) const;
 
+  // See SupplyRole.
+  std::optional<Duration> source_silence(Time now) const;
+
   bool has_rival() const { return claim_.has_rival(); }
 
  private:
+  bool is_source() const { return state_.have.all() || queue_.is_filling(); }
+  void count_sent(std::uint32_t bytes, Time now);
   bool start_next(Time now);
   void update_rank();
   void reject_further_copies(Time now);
@@ -72,6 +78,9 @@ class Uploader {
   Budget::Claim claim_;
   Budget::Rank rank_;
   UploadQueue queue_;
+  // Since when sends have begun and less than kSourceProgressBytes have left, and how many have.
+  Time owes_since_ = kNever;
+  std::uint64_t paid_bytes_ = 0;
 };
 
 }  // namespace p2p::peer

@@ -65,7 +65,7 @@ void Announcer::connect(OwnerLink& link) {
 
 void Announcer::leave(OwnerLink& link) {
   if (link.state == State::kConnected) announce(link, Event::kStopped);
-  if (link.state == State::kConnected || link.state == State::kConnecting)
+  if (link.state != State::kIdle && link.state != State::kWaiting)
     actions_.push_back(LeaveOwner{link.number});
   link = OwnerLink{link.number};
 }
@@ -78,19 +78,22 @@ void Announcer::on_owner_connected(OwnerNumber owner, Time now) {
     return;
   }
   link->state = State::kConnected;
-  link->accepted = link->awaiting = false;
+  link->awaiting = false;
   link->told_complete = false;
   link->report_at = kNever;
-  link->interval = kDefaultInterval;
-  link->hungry_wait.reset();
-  announce(*link, Event::kStarted);
+  if (!link->accepted) {
+    link->interval = kDefaultInterval;
+    link->hungry_wait.reset();
+  }
+  const bool has_completed = complete_ && link->awaits_result;
+  announce(*link, has_completed ? Event::kCompleted : Event::kStarted);
 }
 
 void Announcer::on_owner_disconnected(OwnerNumber owner, Time now) {
   now_ = std::max(now_, now);
   OwnerLink* link = find(owner);
-  if (stopped_ || !link || link->state == State::kIdle || link->state == State::kWaiting) return;
-  fail(*link);
+  if (stopped_ || !link) return;
+  if (link->state == State::kConnecting || link->state == State::kConnected) fail(*link);
 }
 
 void Announcer::on_owner_silent(OwnerNumber owner, Time now) {
@@ -124,6 +127,12 @@ void Announcer::on_handout(OwnerLink& link, const Handout& handout) {
   link.failed = false;
   link.retry.reset();
   link.interval = std::clamp(handout.interval, kMinInterval, kMaxInterval);
+  link.is_crowded = handout.disconnect;
+  if (handout.disconnect) {
+    link.state = State::kResting;
+    link.report_at = kNever;
+    actions_.push_back(ReleaseOwner{link.number});
+  }
   settle();
 }
 
@@ -155,16 +164,24 @@ void Announcer::on_refusal(OwnerLink& link) {
 
 void Announcer::set_progress(std::uint16_t have_permille, bool complete, Time now) {
   now_ = std::max(now_, now);
-  const bool had_part = is_finished_part(have_permille_, complete_);
   have_permille_ = std::min(have_permille, kFullPermille);
   complete_ = complete;
   if (stopped_) return;
-  if (!had_part && is_finished_part(have_permille_, complete_)) announce_to_all();
   for (OwnerLink& link : links_) {
     if (!complete) link.told_complete = false;
-    if (complete && link.state == State::kConnected && !link.told_complete)
-      announce(link, Event::kCompleted);
+    link.awaits_result |= !is_finished();
+    const bool has_news = complete ? !link.told_complete : is_finished() && link.awaits_result;
+    if (!has_news) continue;
+    if (link.state == State::kConnected)
+      announce(link, complete ? Event::kCompleted : Event::kNone);
+    if (link.state == State::kResting) connect(link);
   }
+}
+
+bool Announcer::has_pending_result() const {
+  return !stopped_ && is_finished() && std::ranges::any_of(links_, [](const OwnerLink& link) {
+    return link.is_crowded && link.state != State::kResting;
+  });
 }
 
 void Announcer::set_wanted(std::size_t peers, Time now) {
@@ -196,9 +213,11 @@ void Announcer::set_report(FollowerReport report, Time now) {
 }
 
 void Announcer::announce_to_all() {
-  for (OwnerLink& link : links_)
+  for (OwnerLink& link : links_) {
     if (link.state == State::kConnected)
       announce(link, link.accepted ? Event::kNone : Event::kStarted);
+    if (link.state == State::kResting) connect(link);
+  }
 }
 
 void Announcer::stop(Time now) {
@@ -217,6 +236,7 @@ Time Announcer::due(const OwnerLink& link) const {
     case State::kConnecting:
       return kNever;
     case State::kConnected:
+    case State::kResting:
       break;
   }
   if (link.awaiting) return link.awaited_since + kAnswerTimeout;
@@ -244,7 +264,10 @@ void Announcer::on_timeout(Time now) {
       give_up(link, "the announce timed out");
     } else {
       if (is_hungry() && link.accepted) link.hungry_wait.next();
-      announce(link, link.accepted ? Event::kNone : Event::kStarted);
+      if (link.state == State::kResting)
+        connect(link);
+      else
+        announce(link, link.accepted ? Event::kNone : Event::kStarted);
     }
   }
 }
@@ -253,6 +276,7 @@ void Announcer::announce(OwnerLink& link, Event event) {
   link.announced_at = now_;
   if (!std::exchange(link.awaiting, true)) link.awaited_since = now_;
   link.told_complete = complete_;
+  if (is_finished()) link.awaits_result = false;
   Announce message;
   message.swarm = config_.swarm;
   message.event = event;
@@ -266,6 +290,7 @@ void Announcer::announce(OwnerLink& link, Event event) {
     message.word = word_;
     message.report = report_;
   }
+  if (!word_) message.reachable = reachable_;
   message.starving = starving_ && !complete_;
   actions_.push_back(SendToOwner{link.number, std::move(message)});
 }

@@ -4,6 +4,9 @@
 // Owners are ranked, and it stays announced at the best `spread` of those that work. One that fails
 // is passed over: the next in rank is connected at once, and the one that failed is tried again
 // from time to time. When it answers it is taken back, and the lowest in rank is left.
+//
+// An owner that is short of connections may ask it to disconnect. It then stays announced there,
+// and connects again for each announce.
 #pragma once
 
 #include <cstdint>
@@ -64,6 +67,10 @@ struct DisconnectOwner {
 struct LeaveOwner {
   OwnerNumber owner;
 };
+// The same for an owner that keeps this peer's entry without a connection. ConnectOwner follows.
+struct ReleaseOwner {
+  OwnerNumber owner;
+};
 struct SendToOwner {
   OwnerNumber owner;
   Message message;
@@ -84,7 +91,7 @@ struct HeardWord {
   std::optional<Bytes> word;
 };
 using AnnouncerAction = std::variant<ConnectOwner, DisconnectOwner, LeaveOwner, SendToOwner,
-                                     FoundPeers, ReportTo, HeardWord>;
+                                     FoundPeers, ReportTo, HeardWord, ReleaseOwner>;
 
 class Announcer {
  public:
@@ -92,7 +99,7 @@ class Announcer {
   Announcer(AnnouncerConfig config, Random random, Time now);
 
   // The first announce of a connection says `started` (again until one is answered by a Handout),
-  // and whether the peer is complete.
+  // and whether the peer is complete. It says `completed` if the owner has missed that.
   void on_owner_connected(OwnerNumber owner, Time now);
   // Also for a connection that could not be made.
   void on_owner_disconnected(OwnerNumber owner, Time now);
@@ -114,6 +121,8 @@ class Announcer {
   // What the next announces say. Completion is announced at once: each connected owner hears
   // `completed` once, unless it was told with `started`. So is a finished part.
   void set_progress(std::uint16_t have_permille, bool complete, Time now);
+  // See Announce::reachable.
+  void set_reachable(bool reachable) { reachable_ = reachable; }
   // How many more neighbours the swarm could use; 0 when it has enough or is complete. Best said
   // before the first connection: an announce asks for as many, and a later wish waits for the next.
   void set_wanted(std::size_t peers, Time now);
@@ -131,19 +140,25 @@ class Announcer {
   // ignored (a connection that comes up late is left).
   void stop(Time now);
 
+  // This peer has finished, and an owner that sent it away has not confirmed that yet.
+  bool has_pending_result() const;
+
   Time next_timeout() const;
   void on_timeout(Time now);
   std::optional<AnnouncerAction> poll_action();
 
  private:
-  // Idle: not tried, for there are enough that rank higher.
-  enum class State { kIdle, kWaiting, kConnecting, kConnected };
+  // Idle: not tried, for there are enough that rank higher. Resting: disconnected at the owner's
+  // request, and still accepted.
+  enum class State { kIdle, kWaiting, kConnecting, kConnected, kResting };
   struct OwnerLink {
     OwnerNumber number = 0;
     State state = State::kIdle;
     bool failed = false;  // since its last Handout: it is passed over
     Backoff retry{kFirstRetry, kLastRetry};
-    Time retry_at;  // while waiting, and after a refusal
+    Time retry_at;               // while waiting, and after a refusal
+    bool is_crowded = false;     // its last Handout asked us to disconnect
+    bool awaits_result = false;  // it was ranked during the fetch, and has not heard of its end
     // Of the connection:
     Time announced_at, awaited_since;  // the latest announce, and the first without an answer
     bool awaiting = false;
@@ -156,6 +171,7 @@ class Announcer {
   };
 
   OwnerLink* find(OwnerNumber owner);
+  bool is_finished() const { return complete_ || is_finished_part(have_permille_, complete_); }
   bool is_hungry() const { return wanted_ > 0 && !complete_; }
   Time due(const OwnerLink& link) const;
   void on_watch(OwnerLink& link, const Watch& watch);
@@ -175,6 +191,7 @@ class Announcer {
   std::vector<OwnerLink> links_;  // best first
   std::uint16_t have_permille_ = 0;
   bool complete_ = false;
+  bool reachable_ = false;
   std::size_t wanted_ = 0;
   bool starving_ = false;
   bool stopped_ = false;

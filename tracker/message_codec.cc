@@ -56,6 +56,8 @@ void fields_of(auto& fields, Is<Announce> auto& announce) {
   fields.flag(announce.starving, "starving");
   if (fields.is_next(FieldType::kArray, announce.local.has_value()))
     fields.tuple("local", [&] { dialable_field(fields, fields.present(announce.local), "local"); });
+  if (fields.is_next(FieldType::kFlag, announce.reachable.has_value()))
+    return fields.flag(fields.present(announce.reachable), "reachable");
   word_field(fields, announce.word);
   if (fields.has_more(1, announce.report.has_value()))
     follower_fields(fields, fields.present(announce.report));
@@ -82,6 +84,10 @@ void fields_of(auto& fields, Is<Handout> auto& handout) {
   milliseconds_field(fields, handout.interval, kMaxInterval, "interval_ms");
   fields.list(handout.peers, kMaxPeersInMessage, "peers",
               [&](auto& peer) { fields.record("peer", [&] { peer_fields(fields, peer); }); });
+  if (fields.is_next(FieldType::kFlag, handout.disconnect)) {
+    fields.flag(handout.disconnect, "disconnect");
+    return fields.check(handout.disconnect, "disconnect", "false");
+  }
   word_field(fields, handout.word);
 }
 

@@ -139,6 +139,9 @@ struct Announce {
   std::optional<FollowerReport> report = {};
   // The sender's listener as seen from its own network. Only for owners with Ability::kSites.
   std::optional<Endpoint> local = {};
+  // Whether a peer has connected to the sender. Needs Ability::kCrowds, and is never beside a word.
+  // A sender that states it understands Handout::disconnect.
+  std::optional<bool> reachable = {};
   bool operator==(const Announce&) const = default;
 };
 
@@ -176,6 +179,10 @@ struct Handout {
   // To who follows a name: its last word, or an empty one where it knows that. Without peers, who
   // have nothing to give each other.
   std::optional<Bytes> word = {};
+  // The owner is short of connections, and keeps the entry without one. The peer is to close this
+  // one, and to connect again for its next announce. Only in response to an Announce with
+  // `reachable`.
+  bool disconnect = false;
   bool operator==(const Handout&) const = default;
 };
 
@@ -271,11 +278,11 @@ using Message = std::variant<Announce, Lookup, Handout, Refusal, Watch, Report, 
 // Canonical msgpack, an array whose first element is the message's number:
 //
 //   Announce  [1, swarm, event, port, complete, have_permille, want, [endpoint...],
-//             zone, starving, [local], word,
+//             zone, starving, [local], reachable, word,
 //             [is_first, sealed, name, release, state, runs, host, [shown rollout]], [mark]]
 //   Lookup    [2, swarm, want]
 //   Handout   [3, swarm, interval_ms,
-//             [[endpoint, complete, far, local] or [endpoint, have_percent]...], word]
+//             [[endpoint, complete, far, local] or [endpoint, have_percent]...], disconnect, word]
 //   Refusal   [4, swarm, text]
 //   Watch     [5, swarm, lease_ms]
 //   Report    [6, swarm, name, bytes, chunks, have_chunks, down_rate, up_rate, columns]
@@ -285,8 +292,8 @@ using Message = std::variant<Announce, Lookup, Handout, Refusal, Watch, Report, 
 //   ConnectBack   [10, token, port]
 //   ConnectBackResult  [11, token, endpoint, reached, clock]
 //
-// `[local]` is left out if there is none, and a peer's `local` if it is false.
-// `word` is a binary, and left out where there is none. A swarm is a binary of 32 bytes. An
+// `[local]` and `reachable` are left out if there is none; `disconnect` and a peer's `local` if
+// false. `word` is a binary, and left out where there is none. A swarm is a binary of 32 bytes. An
 // endpoint is a binary of 6 or 18 bytes: the address in its shortest form (so never an IPv4 address
 // mapped into IPv6), then the port, big-endian.
 //

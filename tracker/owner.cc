@@ -184,6 +184,15 @@ void Owner::on_announce(ConnectionId id, Connection& connection, const Announce&
   note_use(connection, interval);
   Handout answer{announce.swarm, interval, {}};
   if (!complete) answer.peers = peers_for(announce, connection);
+  if (announce.reachable.has_value()) {
+    if (complete && *announce.reachable) table_.set_reachable(announce.swarm, connection.peer);
+    if (!complete && announce.starving && !newcomer)
+      add_sources(answer.peers, announce, connection);
+    answer.disconnect =
+        connections_.size() > config_.kept_connections && connection.swarms.size() == 1;
+  }
+  if (answer.disconnect)
+    end_subscriptions(connection, std::erase(connection.swarms, announce.swarm));
   send(id, std::move(answer));
   if (newcomer) push_news(announce.swarm, connection.peer);
   if (!self && !complete && (newcomer || announce.starving))
@@ -336,6 +345,8 @@ void Owner::push_news(const SwarmId& swarm, const PeerId& newcomer) {
   const auto entry = table_.find(swarm, newcomer);
   if (!entry || !entry->endpoint.is_dialable()) return;
   push_site_news(swarm, *entry);
+  // In a crowd, all have neighbours enough, and a seeder needs its uplink for the data.
+  if (selves_.contains(swarm) && table_.swarm_size(swarm) > kMaxPeersInMessage) return;
   const PeerRecord near{entry->endpoint, entry->complete};
   const PeerRecord far{entry->endpoint, entry->complete, true};
   if (entry->zone.empty()) {
@@ -425,6 +436,24 @@ std::vector<PeerRecord> Owner::peers_for(const Announce& announce, const Connect
   // Looked up again: it may have just become a gateway.
   if (entry && entry->site) add_site_peers(peers, swarm, *table_.find(swarm, to.peer));
   return peers;
+}
+
+void Owner::add_sources(std::vector<PeerRecord>& peers, const Announce& announce,
+                        const Connection& to) {
+  const SwarmId& swarm = announce.swarm;
+  const auto is_far = [&](std::string_view zone) {
+    return !announce.zone.empty() && zone != announce.zone;
+  };
+  std::vector<PeerRecord> sources;
+  for (const TableEntry& entry : table_.sample_sources(swarm, to.observed))
+    sources.push_back({entry.endpoint, true, is_far(entry.zone)});
+  if (const auto self = selves_.find(swarm); self != selves_.end() && self->second.complete)
+    add_self(sources, swarm, to, sources.size() + 1, 0, is_far(self->second.zone));
+
+  for (const PeerRecord& source : sources)
+    if (std::ranges::count(peers, source.endpoint, &PeerRecord::endpoint) == 0)
+      peers.insert(peers.begin(), source);
+  peers.resize(std::min(peers.size(), kMaxPeersInMessage));
 }
 
 std::vector<PeerRecord> Owner::handout_by_zone(const Announce& announce, const Connection& to) {

@@ -13,7 +13,8 @@
 //   for kDisconnectGrace; the end of an older connection of the same peer changes nothing, and
 //   neither does a `stopped` on it while the newer one is open.
 // - A peer that announces `started` and was not in the swarm is pushed as news to at most
-//   kNewsPeers random incomplete peers of it that are connected.
+//   kNewsPeers random incomplete peers of it that are connected; by an owner that is in the swarm
+//   itself, only while that is no larger than a handout.
 // - One that lacks chunks and starts, or says that it has nobody to ask, is also told to at most
 //   kReachingPeers random complete peers that are connected: it may be unable to reach them, and
 //   they able to reach it. With a zone those are of its zone, unless it is a gateway.
@@ -30,6 +31,10 @@
 //   only from a loopback connection.
 // - A peer beside its owner that connects over loopback is therefore found by other peers of that
 //   host only, unless it advertises an address and is trusted.
+// - A peer that is still starving after its first announce is also handed complete peers, of any
+//   zone.
+// - Beyond kept_connections, a peer with one swarm is asked to disconnect until its next announce.
+//   Its entry then lives as long as if it had stayed.
 // - Past a limit, and past a rate, the announce is refused with a text; what was kept stays.
 // - A connection whose last answer by a Handout is kLifeIntervals old, or that never had one, is
 //   closed within two of the shortest lives more: it has no entry, and places are few.
@@ -165,6 +170,7 @@ struct OwnerConfig {
   // Only swarms that the owner's own host is in (set_self) are served: a seeder owns its own
   // contents and no others.
   bool own_swarms_only = false;
+  std::size_t kept_connections = SIZE_MAX;  // for an owner that needs connections for peers too
   TableLimits limits;
   RateLimit announces = kAnnouncesOfAddress;  // {}: as often as they like, on a connection too
   // Loopback addresses too: without it they may announce as often as they like.
@@ -364,6 +370,7 @@ class Owner {
   std::vector<PeerRecord> handout(const SwarmId& swarm, const Connection& to, std::size_t want,
                                   bool with_shares = false);
   std::vector<PeerRecord> peers_for(const Announce& announce, const Connection& to);
+  void add_sources(std::vector<PeerRecord>& peers, const Announce& announce, const Connection& to);
   std::vector<PeerRecord> handout_by_zone(const Announce& announce, const Connection& to);
   // One of `others` and itself, all equally likely to be among `want`, is the owner.
   void add_self(std::vector<PeerRecord>& peers, const SwarmId& swarm, const Connection& to,

@@ -239,6 +239,25 @@ std::vector<PeerId> PeerTable::sample_complete(const SwarmId& swarm, std::size_t
   return draw_peers(found->groups, kComplete, {}, want);
 }
 
+std::vector<TableEntry> PeerTable::sample_sources(const SwarmId& swarm, const IpAddress& to) {
+  const Swarm* found = find_swarm(swarm);
+  if (found == nullptr) return {};
+  constexpr std::uint8_t kDialable[] = {kPublic + 1, kLoopback + 1};
+  const std::span<const std::uint8_t> groups(kDialable, to.is_loopback() ? 2 : 1);
+
+  Slots slots = draw(found->groups, groups, {}, 1);
+  const Slot reachable = find_slot(swarm, found->reachable);
+  if (reachable != kNoSlot && std::ranges::count(groups, at(reachable).group) > 0 &&
+      slots.front() != reachable)
+    slots.push_back(reachable);
+  return transformed(slots, [this](Slot slot) { return entry_at(slot); });
+}
+
+void PeerTable::set_reachable(const SwarmId& swarm, const PeerId& complete_peer) {
+  if (const auto found = swarm_of_id_.find(swarm); found != swarm_of_id_.end())
+    swarms_[found->second].reachable = complete_peer;
+}
+
 std::vector<TableEntry> PeerTable::sample_site(const SwarmId& swarm, const PeerId& peer) {
   const Slot slot = find_slot(swarm, peer);
   std::vector<Slot> slots = sites_.sample(slot, kMaxPeersInMessage, random_);

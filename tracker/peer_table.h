@@ -135,6 +135,11 @@ class PeerTable {
   // And that are.
   std::vector<PeerId> sample_complete(const SwarmId& swarm, std::size_t want);
 
+  // For a peer that finds no source: a random complete peer, and the last one that set_reachable()
+  // has named. Where most hosts accept no connections, a random one is of little use.
+  std::vector<TableEntry> sample_sources(const SwarmId& swarm, const IpAddress& to);
+  void set_reachable(const SwarmId& swarm, const PeerId& complete_peer);
+
   // The same of the asker's own zone; nothing where the asker has none.
   std::vector<PeerRecord> sample_near(const SwarmId& swarm, const PeerId& asker,
                                       const IpAddress& to, std::size_t want);
@@ -224,6 +229,7 @@ class PeerTable {
     std::vector<Slot> gateways;  // of all its zones
     std::size_t zones = 0;
     IpAddress founder;  // its network()
+    PeerId reachable;   // see set_reachable()
     // As in SwarmSummary.
     std::uint32_t fetchers = 0, finished = 0, left_finished = 0;
     std::uint32_t percent_sum = 0, parts = 0;

@@ -132,6 +132,7 @@ struct SeedUploads : engine::Uploads {
   bool complete = false;
   friend void json_fields(auto& f, SeedUploads& r) {
     P2P_KEYS(kRequired, fetchers, sent_bytes);
+    P2P_KEYS(kSparse, more_fetchers);
     P2P_KEYS(kSparse, gone);
     if (r.gone) P2P_KEYS(kRequired, complete);
   }

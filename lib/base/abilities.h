@@ -36,6 +36,8 @@ enum class Ability : std::uint8_t {
   kLargeManifests = 11,
   // Understands OutlineRequest::ranges and DetailRequest::scope.
   kOutlineRanges = 12,
+  // Understands Heartbeat, Bye::source_silence_ms and Announce::reachable.
+  kCrowds = 13,
 };
 
 // Also holds those that only a later version has a name for.
@@ -54,7 +56,8 @@ class Abilities {
             Ability::kSites,          Ability::kUnpacksRanges,
             Ability::kReplicas,       Ability::kRepeats,
             Ability::kConnectsBack,   Ability::kExtraConnections,
-            Ability::kLargeManifests, Ability::kOutlineRanges};
+            Ability::kLargeManifests, Ability::kOutlineRanges,
+            Ability::kCrowds};
   }
 
   // From 1 to kHighest; another is ignored.

@@ -1,6 +1,7 @@
 // A download's reports: its progress, and the reason for waiting while no data arrives.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <filesystem>
 #include <optional>
@@ -8,6 +9,7 @@
 
 #include "base/time.h"
 #include "crypto/sha256.h"
+#include "peer/courtesy.h"
 #include "storage/update/update_counts.h"
 
 namespace p2p::engine {
@@ -40,6 +42,13 @@ struct FetchProgress {
   std::optional<UpdateCounts> updated;  // once an update is complete
   std::uint64_t bytes_zero = 0;         // of bytes_reused: chunks of zeros, which nobody sends
   std::uint64_t bytes_repeated = 0;     // copied from identical files; neither reused nor fetched
+  std::uint64_t bytes_in_flight = 0;    // received of chunks that are not complete yet
+  // For how long the process should go on serving peers that need it. Not known through an agent.
+  Duration courtesy = peer::kLeastCourtesy;
+
+  std::uint64_t bytes_present() const {
+    return std::min(bytes_verified + bytes_in_flight, bytes_total);
+  }
 };
 
 // Names the sources of the data, such as "3 peers" or "the origin".

@@ -40,6 +40,8 @@ constexpr Duration kDrainPoll = std::chrono::milliseconds(20);
 constexpr Duration kLeavePoll = std::chrono::milliseconds(1);
 // A command waits no longer than this for its good-byes to be sent.
 constexpr Duration kShortGoodbye = std::chrono::milliseconds(500);
+// For the connection on which a seeder hears that a fetch has finished.
+constexpr Duration kResultTimeout = std::chrono::seconds(5);
 // A stopping engine waits this long for the disk jobs of its downloads, which may hang.
 constexpr Duration kDiskJobsTimeout = std::chrono::seconds(5);
 
@@ -816,6 +818,8 @@ void LocalEngine::drain() {
   node::Node& node = network_->node();
   if (left_at_ == kNever) {
     if (now < drain_by_ && is_needed_by_peers()) return drain_timer_.arm(now + kDrainPoll);
+    if (now < drain_by_ + kResultTimeout && node.has_pending_results())
+      return drain_timer_.arm(now + kDrainPoll);
     left_at_ = now;
     tick_timer_.arm(kNever);
     node.stop();

@@ -37,7 +37,7 @@ Status Network::start(bool is_daemon) {
   // A single worker thread would only take turns with this one, at two wake-ups for each message.
   if (transport.lanes == 1) transport.lanes = 0;
   if (!config_.cluster_keys.empty()) transport.accepted_psks = config_.cluster_keys.secrets();
-  if (is_daemon) transport.max_connections = node::kMaxMemberConnections;
+  if (is_seeder) transport.max_connections = node::kMaxMemberConnections;
   node_ = std::make_unique<node::Node>(loop_, std::move(transport));
   if (config_.listen) P2P_TRY(listen(*config_.listen));
   if (is_seeder) node::warn_without_network(config_.advertised, node_->transport().local());
@@ -45,6 +45,8 @@ Status Network::start(bool is_daemon) {
     tracker::OwnerConfig owner;
     owner.own_swarms_only = !gossip;  // a member owns what the hash table assigns to it
     owner.trust_advertised = config_.trusts_advertised || (gossip && gossip->is_closed);
+    // The rest is for peers, and for the hosts that come back to announce.
+    owner.kept_connections = node_->transport().max_connections() / 4;
     node_->answer_announces(owner);
   }
   if (gossip) P2P_TRY(node_->join_cluster(*gossip, config_.listen ? addresses().front().port : 0));

@@ -9,6 +9,7 @@
 #include "net/connection/connection_limits.h"
 #include "net/transport/bandwidth.h"
 #include "node/gossip_service.h"
+#include "peer/swarm_types.h"
 
 namespace p2p::engine {
 
@@ -29,8 +30,7 @@ struct NetworkConfig {
   std::uint16_t preferred_port = 0;  // used if it is free and `listen` names none
   bool answers_announces = false;    // links name this host as a seeder
   net::ConnectionTimeouts timeouts;
-  // Peers that claim to have chunks and send nothing for this long count as having none.
-  Duration stall_timeout = std::chrono::minutes(2);
+  Duration stall_timeout = peer::kSilentSourceTimeout;
   bool trusts_peers = false;  // --trust-peers; see engine/access.h
   unsigned origin_connections = kDefaultOriginConnections;
   // Peers may announce through a tunnel, so a seeder hands out the addresses that they advertise.

@@ -56,7 +56,12 @@ class LocalEngine::LocalSeed : public SeedHandle {
   Uploads uploads() const override {
     node::HostedSwarm* const hosted = swarm();
     if (hosted == nullptr) return {};
-    return {hosted->session().fetchers(), hosted->payload().sent};
+    Uploads uploads{.sent_bytes = hosted->payload().sent};
+    if (const node::FetcherList* const list = hosted->session().fetchers()) {
+      uploads.fetchers = list->furthest(kMaxShownFetchers);
+      uploads.more_fetchers = list->count() - uploads.fetchers.size();
+    }
+    return uploads;
   }
 
   void stop_announcing() override {

@@ -61,9 +61,14 @@ struct SeedEvents {
   std::function<void(const node::Fetcher&, bool complete)> on_fetcher_gone = nullptr;
 };
 
+inline constexpr std::size_t kMaxShownFetchers = 50;
+
 struct Uploads {
-  std::vector<node::Fetcher> fetchers;
+  std::vector<node::Fetcher> fetchers;  // the furthest, up to kMaxShownFetchers
   std::uint64_t sent_bytes = 0;
+  std::size_t more_fetchers = 0;
+
+  std::size_t count() const { return fetchers.size() + more_fetchers; }
 };
 
 // An agent reports uploads and fetchers only for a transient seeding.

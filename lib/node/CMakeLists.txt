@@ -20,6 +20,7 @@ add_library(p2p_node STATIC
   server/tracker_daemon.cc
   server/tracker_http.cc
   state_file.cc
+  swarm/fetcher_list.cc
   swarm/hosted_swarm.cc
   swarm/offer.cc
   swarm/outline_service.cc

@@ -207,15 +207,16 @@ void AnnounceClient::stop() {
   for (auto& [number, owner] : owners_) leave(owner);
 }
 
+std::string AnnounceClient::failure_of(const OwnerState& owner, bool needs_peers) {
+  const bool knows_nobody =
+      needs_peers && owner.answered && !owner.named_peers && owner.last_failure.empty();
+  return knows_nobody ? owner.address.where.to_string() + " has no peers for this content"
+                      : owner.last_failure;
+}
+
 std::vector<std::string> AnnounceClient::failures(bool needs_peers) const {
   std::vector<std::string> texts;
-  for (const auto& [number, owner] : owners_) {
-    const bool knows_nobody =
-        needs_peers && owner.answered && !owner.named_peers && owner.last_failure.empty();
-    texts.push_back(knows_nobody
-                        ? owner.address.where.to_string() + " has no peers for this content"
-                        : owner.last_failure);
-  }
+  for (const auto& [number, owner] : owners_) texts.push_back(failure_of(owner, needs_peers));
   return texts;
 }
 
@@ -223,8 +224,9 @@ std::vector<AnnounceClient::Standing> AnnounceClient::standings() const {
   std::vector<Standing> found;
   for (const auto& [number, owner] : owners_)
     // Those that were not needed so far were not asked.
-    if (owner.place != 0 || owner.failed)
-      found.push_back({owner.address.where, owner.answered, owner.failed, owner.refused});
+    if (owner.place != 0 || owner.announced || owner.failed)
+      found.push_back({owner.address.where, owner.answered, owner.failed, owner.refused,
+                       failure_of(owner, true)});
   return found;
 }
 
@@ -273,6 +275,8 @@ void AnnounceClient::drain() {
                        ": stopped, no longer needed");
         leave(at->second);
       }
+    } else if (const auto* rest = std::get_if<tracker::ReleaseOwner>(&*action)) {
+      connections_.leave(std::exchange(owners_.at(rest->owner).place, 0));
     } else if (auto* send = std::get_if<tracker::SendToOwner>(&*action)) {
       ++owners_.at(send->owner).unanswered;
       connections_.send(owners_.at(send->owner).place, std::move(send->message));

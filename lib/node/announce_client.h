@@ -65,6 +65,8 @@ class AnnounceClient {
   }
 
   void set_progress(std::uint16_t have_permille, bool complete);
+  void set_reachable(bool reachable) { announcer_.set_reachable(reachable); }
+  bool has_pending_result() const { return announcer_.has_pending_result(); }
   void set_wanted(std::size_t peers, bool starving);
   void announce_now();
   void stop();
@@ -75,12 +77,13 @@ class AnnounceClient {
   struct Standing {
     HostPort where;
     bool answered, failed, refused;  // since it was first asked, at least once
+    std::string failure;             // as in failures()
   };
   std::vector<Standing> standings() const;
   // Are there owners, and have all failed to answer at least once, and none answered yet?
   bool all_failed() const;
   bool any_refused() const;
-  // On a connection that is still open.
+  // On a connection that is still open, or that was closed at the owner's request.
   bool is_announced_at(const HostPort& owner) const;
   // Has an owner named a peer?
   bool names_peers() const;
@@ -97,6 +100,7 @@ class AnnounceClient {
     std::string last_failure;
   };
 
+  static std::string failure_of(const OwnerState& owner, bool needs_peers);
   void join(tracker::OwnerNumber owner);
   void leave(OwnerState& owner);
   void take_psk(tracker::OwnerNumber owner);

@@ -182,7 +182,10 @@ void Node::tick() {
     unsettled_[next->first] = &next->second;
   }
 
-  for (const auto& [id, swarm] : unsettled_) swarm->refresh(owner_service());
+  for (const auto& [id, swarm] : unsettled_) {
+    swarm->refresh(owner_service());
+    swarm->expire_fetchers(owner_service());
+  }
   std::erase_if(unsettled_, [](const auto& each) { return each.second->is_settled(); });
 }
 
@@ -202,6 +205,11 @@ void Node::stop() {
   for (auto& [id, swarm] : swarms_) swarm.stop();
   if (gossip_) gossip_->leave();
   for (const auto& [id, connection] : opened_) transport_.close(id);
+}
+
+bool Node::has_pending_results() const {
+  return std::ranges::any_of(swarms_,
+                             [](const auto& each) { return each.second.has_pending_result(); });
 }
 
 bool Node::has_said_all() const {
@@ -275,8 +283,7 @@ void Node::hand_on(net::ConnectionId id, OpenConnection& connection,
         return connect_backs_.start(id, from.remote.address, *request);
       }
       owner_service_->on_message(id, *announce);
-      const auto* name = std::get_if<tracker::Announce>(announce);
-      if (handover_ && name && name->word) handover_->on_announce(name->swarm);
+      if (const auto* heard = std::get_if<tracker::Announce>(announce)) on_announce(from, *heard);
       return;
     }
     transport_.send(
@@ -289,6 +296,18 @@ void Node::hand_on(net::ConnectionId id, OpenConnection& connection,
   if (from.outbound && !connection.swarm->peer_handler().owns(id))
     return close(id, connection, "swarm message on an announce connection");
   connection.swarm->peer_handler().on_message(id, from, said);
+}
+
+void Node::on_announce(const net::Opened& from, const tracker::Announce& announce) {
+  if (announce.word) {
+    if (handover_) handover_->on_announce(announce.swarm);
+    return;
+  }
+
+  const auto served = served_.find(announce.swarm);
+  if (served == served_.end() || from.peer == transport_.self()) return;
+  if (FetcherList* const fetchers = served->second.swarm->session().fetchers())
+    fetchers->on_announce(from.peer, from.remote.address.to_string(), announce, net::Loop::now());
 }
 
 // By the first message of one who connected. False: there is none, or it is not for him.

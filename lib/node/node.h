@@ -90,6 +90,8 @@ class Node {
   // Brings those who are announced to up to date with the swarms.
   // Settled swarms take turns, so that a tick's cost does not grow with their number.
   void tick();
+  // A seeder has yet to hear that a fetch has finished, and would not after stop().
+  bool has_pending_results() const;
   // Says good-bye to everybody. The loop must run until quiet() for it to be heard for sure; until
   // has_said_all() where nobody depends on it.
   void stop();
@@ -126,6 +128,7 @@ class Node {
   void on_event(const net::Event& event);
   void on_opened(net::ConnectionId id, const net::Opened& opened);
   void on_received(net::ConnectionId id, const net::WireMessage& message);
+  void on_announce(const net::Opened& from, const tracker::Announce& announce);
   bool find_swarm(net::ConnectionId id, OpenConnection& connection, const peer::Message& first);
   void hand_on(net::ConnectionId id, OpenConnection& connection, const net::WireMessage& message);
   void close(net::ConnectionId id, OpenConnection& connection, const std::string& why);

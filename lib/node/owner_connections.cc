@@ -143,6 +143,7 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   auto* announce = std::get_if<tracker::Announce>(&message);
   if (announce && !owner.abilities.has(Ability::kSkipsUnknown))
     announce->word.reset(), announce->report.reset();
+  if (announce && !owner.abilities.has(Ability::kCrowds)) announce->reachable.reset();
   const bool is_answered = announce && announce->event != tracker::Event::kStopped;
   const bool announces_listener = is_answered && announce->port != 0;
   if (announces_listener && !announce->word && owner.abilities.has(Ability::kSites))

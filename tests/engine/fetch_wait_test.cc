@@ -40,3 +40,19 @@ TEST_CASE("of each kind one is named and more are counted") {
   CHECK(engine::PeerSearch().text().empty());
   CHECK(FetchWait{"looking for peers", "", std::nullopt}.text(80) == "looking for peers");
 }
+
+TEST_CASE("a full peer is not called unreachable") {
+  engine::PeerSearch search;
+  search.full_peers = 3;
+  CHECK(search.text() == "3 peers have no free slot");
+}
+
+TEST_CASE("an error names the seeder's answer, and not the crowd's") {
+  engine::PeerSearch search;
+  search.peer_failures = {"a", "b", "c", "d"};
+  CHECK(search.outcome() == "a; b; c; and 1 more");
+  search.seeder_failures = {"the seeder's answer"};
+  CHECK(search.outcome() == "the seeder's answer");
+  search.owner_failures = {"the tracker's"};
+  CHECK(search.outcome() == "the seeder's answer; the tracker's");
+}

@@ -60,6 +60,15 @@ TEST_CASE("a request gives up after the time that its situation allows") {
        {.phase = transfer, .has_source = true, .is_queued = true},
        30s,
        {1230s, ErrorCode::kUnreachable}},
+      {"a turn without the manifest", {.has_live_source = true}, 30s, {}},
+      {"a turn at a neighbour",
+       {.phase = transfer, .has_source = true, .has_live_source = true},
+       30s,
+       {}},
+      {"a turn while the origin is down",
+       {.phase = transfer, .origin_failure = busy, .has_live_source = true},
+       30s,
+       {}},
       {"a rejected key", {.is_refused = true}, 0s, {4s, ErrorCode::kRefused}},
       {"an untried origin",
        {.phase = transfer, .is_refused = true, .awaits_origin = true},
@@ -127,4 +136,34 @@ TEST_CASE("a timeout names the origin if that has stopped sending") {
   REQUIRE(ending_of(detector, seen, 30s).code == ErrorCode::kUnreachable);
   CHECK_THAT(detector.verdict(30s, kStart, false).value().message,
              Contains("origin has stalled") && Contains("last error: 503"));
+}
+
+TEST_CASE("a host waits for its turn, and its timeout begins when the evidence ends") {
+  StallDetector detector(kStall, kStart);
+  detector.observe({.phase = Phase::kTransfer}, kStart);
+  detector.observe({.phase = Phase::kTransfer, .has_live_source = true}, kStart + 1h);
+  const FetchWait wait = detector.waiting(30s, kStart).value();
+  CHECK(wait.what == "waiting for its turn");
+  CHECK_FALSE(wait.gives_up_in);
+  Time since = kStart;
+  CHECK_FALSE(detector.read_verdict(false, 30s, since));
+
+  // The process was paused for an hour.
+  for (const Duration later : {0s, 29s}) {
+    detector.observe({.phase = Phase::kTransfer}, kStart + 2h + later);
+    CHECK_FALSE(detector.verdict(30s, kStart, false));
+  }
+  detector.observe({.phase = Phase::kTransfer}, kStart + 2h + 30s);
+  CHECK_THAT(detector.verdict(30s, kStart, false).value().message, Contains("--stall-timeout"));
+}
+
+TEST_CASE("a timeout names a changed source, although other peers have sent chunks since") {
+  StallDetector detector(kStall, kStart);
+  detector.on_corrupt("changed", 0);
+  detector.on_source_changed("the source files changed");
+  detector.observe({.phase = Phase::kTransfer, .verified_chunks = 5, .has_source = true}, kStart);
+  detector.observe({.phase = Phase::kTransfer, .verified_chunks = 5}, kStart + 30s);
+  const Error error = detector.verdict(30s, kStart, true).value();
+  CHECK(error.code == ErrorCode::kUnreachable);
+  CHECK_THAT(error.message, Contains("the source files changed") && !Contains("resume"));
 }

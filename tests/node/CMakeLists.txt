@@ -2,6 +2,7 @@ p2p_test(node
   connect_back_test.cc
   descriptor_plan_test.cc
   fetch_test.cc
+  fetcher_list_test.cc
   gossip_service_test.cc
   hostile_peer_test.cc
   later_version_test.cc

@@ -1,4 +1,4 @@
-p2p_test(peer availability_test.cc budget_test.cc busy_test.cc requester_test.cc uploader_test.cc filling_test.cc harness.cc island_test.cc manifest_fetch_test.cc message_codec_test.cc origin_fallback_test.cc origin_ranges_test.cc
+p2p_test(peer availability_test.cc budget_test.cc busy_test.cc crowd_test.cc requester_test.cc uploader_test.cc filling_test.cc harness.cc island_test.cc manifest_fetch_test.cc message_codec_test.cc origin_fallback_test.cc origin_ranges_test.cc
          origin_shortcut_test.cc origin_turn_test.cc origin_window_test.cc outline_fetch_test.cc partial_test.cc
          peer_book_test.cc reach_out_test.cc repeats_test.cc request_window_test.cc schedule_test.cc site_test.cc speed_test.cc
          stalled_holder_test.cc swarm_test.cc swarm_world_test.cc

@@ -21,7 +21,7 @@ TEST_CASE("a neighbour is busy while a chunk flows from it, for so long") {
   probe.drain();
   CHECK(probe.swarm.is_busy_with(1, probe.now));
   CHECK_FALSE(probe.swarm.is_busy_with(2, probe.now));
-  probe.wait(seconds(2));
+  probe.wait(seconds(6));
   CHECK_FALSE(probe.swarm.is_busy_with(1, probe.now));
   // However steadily it trickles.
   Duration after{};

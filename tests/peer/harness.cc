@@ -194,7 +194,7 @@ void World::act(PeerNumber number, const SwarmAction& action) {
     close_end(*end);
   } else if (const auto* report = std::get_if<Report>(&action)) {
     peer.reports.push_back(*report);
-  } else {
+  } else if (std::holds_alternative<Completed>(action)) {
     P2P_CHECK(!peer.completed_at && peer.swarm->is_done());
     peer.completed_at = now_;
   }

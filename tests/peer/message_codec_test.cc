@@ -57,6 +57,8 @@ std::vector<Message> one_of_each() {
           Hold{{1, 70000}, {3}},
           LeaseRequest{},
           Lease{5, 70000},
+          Heartbeat{4000},
+          Bye{ByeReason::kFull, "no free slot", 0},
           Partial{},
           Source{PeerId{{1, 2, 3}}, 7, 300},
           Proof{5, {SignerId{{9}}, Signature{{8, 7}}}},
@@ -298,6 +300,7 @@ TEST_CASE("elements that a later version puts behind those of a message are pass
     if (auto* join = std::get_if<Join>(&message)) join->extra = true;  // its last element
     if (auto* outline = std::get_if<OutlineRequest>(&message)) outline->ranges = {{1, 2}};
     if (auto* detail = std::get_if<DetailRequest>(&message)) detail->scope = 1;
+    if (auto* bye = std::get_if<Bye>(&message)) bye->source_silence_ms = 1;
     Bytes longer = encode(message);
     for (const Bytes& value : wrong) CHECK(refused(added(longer, value)));
     for (const Bytes& value : values) {

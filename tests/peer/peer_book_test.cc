@@ -4,84 +4,12 @@
 #include <catch2/catch.hpp>
 #include <set>
 
-#include "tests/peer/places.h"
+#include "tests/peer/keeper.h"
 
 using namespace p2p;
 using namespace p2p::peer;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
-
-namespace {
-
-struct Keeper {
-  explicit Keeper(PeerBookConfig config = {}, std::uint64_t seed = 1)
-      : book(with_self(config), Random(seed), now) {}
-  static PeerBookConfig with_self(PeerBookConfig config) {
-    config.self = peer_id(1000);
-    return config;
-  }
-
-  void drain() {
-    while (auto action = book.poll_action()) {
-      if (const auto* dial = std::get_if<Dial>(&*action)) {
-        dials.push_back(dial->endpoint);
-      } else if (const auto* close = std::get_if<Close>(&*action)) {
-        closes.push_back(*close);
-      } else {
-        peers.push_back(std::get<SendPeers>(*action));
-      }
-    }
-  }
-  void candidates(const std::vector<Endpoint>& endpoints, bool lasting = false) {
-    book.on_candidates(endpoints, lasting, now);
-    drain();
-  }
-  // They dialled us, and listen at place(number).
-  bool comes(ConnectionId connection, std::uint32_t number, bool listens = true,
-             const std::string& zone = "") {
-    const bool stays =
-        book.on_joined(connection, peer_id(number), {},
-                       listens ? std::optional(place(number)) : std::nullopt, zone, now);
-    drain();
-    return stays;
-  }
-  // Our dial went through.
-  bool answers(ConnectionId connection, const Endpoint& endpoint, std::uint32_t number,
-               const std::string& zone = "") {
-    const bool stays = book.on_joined(connection, peer_id(number), endpoint, endpoint, zone, now);
-    drain();
-    return stays;
-  }
-  void fails(const Endpoint& endpoint, bool for_good = false) {
-    book.on_dial_failed(endpoint, for_good, now);
-    drain();
-  }
-  void goes(ConnectionId connection) {
-    book.on_disconnected(connection, now);
-    drain();
-  }
-  void feels(Hunger hunger) {
-    book.set_hunger(hunger, now);
-    drain();
-  }
-  void wait(Duration duration) {
-    const Time end = now + duration;
-    while (book.next_timeout() <= end) {
-      now = std::max(now, book.next_timeout());
-      book.on_timeout(now);
-      drain();
-    }
-    now = end;
-  }
-
-  Time now{};
-  PeerBook book;
-  std::vector<Endpoint> dials;
-  std::vector<Close> closes;
-  std::vector<SendPeers> peers;
-};
-
-}  // namespace
 
 TEST_CASE("it dials up to the degree, and no more at once than it may") {
   Keeper keeper({.degree = 10, .max_dialing = 4});
@@ -318,7 +246,7 @@ TEST_CASE("a hungry peer dials beyond the degree, one at a time, up to its most 
     REQUIRE(keeper.dials.size() == 2);
     keeper.feels(hunger);
     for (std::uint32_t more = 1; more <= 3; ++more) {
-      keeper.wait(kSearchInterval - milliseconds(1));
+      keeper.wait(kSearchInterval * (1 << (more - 1)) - milliseconds(1));
       CHECK(keeper.dials.size() == 1 + more);
       keeper.wait(milliseconds(1));
       REQUIRE(keeper.dials.size() == 2 + more);
@@ -339,7 +267,7 @@ TEST_CASE("a starved peer at its most neighbours lets one go for each that it di
   keeper.feels(Hunger::kStarved);
   std::set<ConnectionId> gone;
   for (std::uint32_t round = 1; round <= 4; ++round) {
-    keeper.wait(kSearchInterval);
+    keeper.wait(kSearchInterval * (1 << (round - 1)));
     REQUIRE(keeper.dials.size() == round);
     REQUIRE(keeper.closes.size() == round);
     CHECK(keeper.closes.back().bye.reason == ByeReason::kFull);
@@ -386,7 +314,7 @@ TEST_CASE("a search tries those that the link names before all others") {
     keeper.candidates({place(100)}, true);
     keeper.feels(Hunger::kHungry);
     keeper.wait(kSearchInterval);
-    CHECK(keeper.dials == std::vector<Endpoint>{place(100)});
+    CHECK(keeper.dials.at(0) == place(100));
   }
 }
 
@@ -401,8 +329,7 @@ TEST_CASE("the search of a hungry peer is as slow when its dials fail, and ends 
     keeper.wait(milliseconds(10));
     while (failed < keeper.dials.size()) keeper.fails(keeper.dials[failed++]);
   }
-  CHECK(keeper.dials.size() >= 9);
-  CHECK(keeper.dials.size() <= 11);
+  CHECK(keeper.dials.size() == 1 + 3);  // after 1, 3 and 7 intervals
   keeper.feels(Hunger::kFed);
   const std::size_t dials = keeper.dials.size();
   keeper.wait(seconds(30));

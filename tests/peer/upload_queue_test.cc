@@ -172,6 +172,26 @@ TEST_CASE("a chunk whose send came to nothing is the first to be given again") {
   CHECK(given.contains(lost));
 }
 
+TEST_CASE("a first copy is given again if its receiver leaves without reporting it") {
+  const ChunkIndex chunks = 50;
+  UploadQueue queue = make_queue(1, chunks);
+  const auto give = [&](UploadClient& client) {
+    queue.push(client, kAnyChunk, Bitfield(chunks));
+    const ChunkIndex chunk = queue.start(kStart)->chunk;
+    queue.finish(client, chunk, true, kStart);
+    return chunk;
+  };
+  UploadClient leaver, stayer;
+  const ChunkIndex arrived = give(leaver), in_buffers = give(leaver);
+  queue.on_has(leaver, arrived);
+  queue.remove(leaver);
+
+  std::set<ChunkIndex> given;
+  for (ChunkIndex i = 1; i < chunks; ++i) given.insert(give(stayer));
+  CHECK(given.contains(in_buffers));
+  CHECK_FALSE(given.contains(arrived));
+}
+
 TEST_CASE("duplicates and too many requests are told apart") {
   UploadQueue queue = make_queue(1, 1000);
   UploadClient client;

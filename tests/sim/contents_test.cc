@@ -79,8 +79,10 @@ TEST_CASE("many contents leave the seeder about once, and finish one after anoth
   scenario.size_bytes = 40'000'000;
   scenario.up = scenario.down = 6e6;
   const Report report = simulate(scenario);
-  CHECK(report.seeder_copies < 1.1);
-  CHECK(report.last_host_ratio < 1.18);
+  // Each content has its own handshakes and manifest, which weigh more in small ones.
+  const bool are_small = scenario.contents > 10;
+  CHECK(report.seeder_copies < (are_small ? 1.2 : 1.1));
+  CHECK(report.last_host_ratio < (are_small ? 1.32 : 1.18));
   CHECK(report.median_fetch_ratio < 0.75);
 }
 

@@ -178,6 +178,7 @@ TEST_CASE("the tracker goes and comes back as the scenario lists it") {
     return small([&](Scenario& s) {
       s.direct = false;
       s.arrive_over = seconds(4);
+      s.stall_timeout = minutes(2);
       s.events = {{{0.1, true}, true, "tracker"}, {*parse_moment(back), false, "tracker"}};
     });
   };
@@ -356,7 +357,7 @@ TEST_CASE("peers that can find nobody are an error") {
                                     s.tracker_to = {1e5, false};
                                   }),
                                   minutes(5));
-  CHECK(text.find("24 peers are not complete") != std::string::npos);
+  CHECK(text.starts_with("24 of 24 peers gave up, the first at 30."));
 }
 
 TEST_CASE("chunks that take minutes over a link that many share come through") {
@@ -397,4 +398,57 @@ TEST_CASE("a send that is stopped when its last byte has left was whole, and is 
     s.direct = false;
   }));
   CHECK(one.report.completed == 18);
+}
+
+TEST_CASE("hosts that accept no connections all get their turn") {
+  for (const auto& [tracker, direct] : {std::pair{true, true}, {true, false}, {false, true}}) {
+    CAPTURE(tracker, direct);
+    Scenario scenario = small([](Scenario& s) {
+      s.peers = 100;
+      s.closed = 1;
+      s.size_bytes = 32 * kMinChunkBytes;
+    });
+    scenario.tracker = tracker;
+    scenario.direct = direct;
+    const Report report = run(scenario).report;
+    CHECK(report.completed == 100);
+    CHECK(report.last_host_ratio < 1.3 * 100);
+  }
+}
+
+TEST_CASE("a crowd costs a slow source few connections") {
+  const Run one = run(small([](Scenario& s) {
+    s.peers = 250;
+    s.size_bytes = 32 * kMinChunkBytes;
+    s.up = s.down = 94e3;
+    s.queue = milliseconds(250);
+  }));
+  CHECK(one.report.completed == 250);
+  CHECK(one.report.last_host_ratio < 3);
+  CHECK(one.report.seeder_accepts <= 4);
+}
+
+TEST_CASE("a crowd is not limited by the connections of a seeder that is its tracker") {
+  const Run one = run(small([](Scenario& s) {
+    s.peers = 200;
+    s.size_bytes = 8 * kMinChunkBytes;
+    s.tracker = false;
+    s.seeder_connections = 40;
+  }));
+  CHECK(one.report.completed == 200);
+}
+
+TEST_CASE("chunks that take seconds cost no more chunk times than quick ones") {
+  const auto ratio = [](double rate) {
+    return run(small([&](Scenario& s) {
+                 s.peers = 80;
+                 s.chunk_bytes = kMaxChunkBytes;
+                 s.size_bytes = 32 * std::uint64_t{kMaxChunkBytes};
+                 s.up = s.down = rate;
+                 s.latency = from_seconds(25e3 / rate);
+               }),
+               minutes(60))
+        .report.last_host_ratio;
+  };
+  CHECK(ratio(1.25e6) < 1.25 * ratio(1.25e9));
 }

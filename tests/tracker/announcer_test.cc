@@ -489,3 +489,53 @@ TEST_CASE("an announce says the zone, and that it starves until it is complete o
   announcer.set_progress(kFullPermille, true, now + kHungryInterval);
   CHECK_FALSE(said().starving);
 }
+
+TEST_CASE("a peer that is asked to disconnect comes back when an announce is due") {
+  Fixture f;
+  const auto is_sent_away = [&] {
+    f.connect();
+    REQUIRE(f.announces().size() == 1);
+    f.announcer.on_message(0, Handout{.swarm = kSwarm, .interval = 30s, .disconnect = true}, f.now);
+    CHECK(f.count<ReleaseOwner>() == 1);
+  };
+  f.announcer.set_progress(0, false, f.now);
+  is_sent_away();
+  CHECK(f.tick() == 30s);
+  CHECK(f.count<ConnectOwner>() == 1);
+
+  SECTION("a hungry one keeps its backoff") {
+    f.announcer.set_wanted(5, f.now);
+    for (const Duration wait : {5s, 10s, 20s, 30s}) {
+      is_sent_away();
+      CHECK(f.tick() == wait);
+    }
+  }
+  SECTION("it reports a whole content or a part at once") {
+    const bool is_complete = GENERATE(false, true);
+    is_sent_away();
+    f.announcer.set_progress(kFullPermille, is_complete, f.now);
+    CHECK(f.count<ConnectOwner>() == 1);
+    CHECK(f.announcer.has_pending_result());
+    f.connect();
+    CHECK(f.announces().at(0).event == (is_complete ? Event::kCompleted : Event::kStarted));
+
+    f.announcer.on_owner_disconnected(0, f.now);
+    CHECK(f.announcer.has_pending_result());
+    f.tick();
+    is_sent_away();
+    CHECK_FALSE(f.announcer.has_pending_result());
+  }
+}
+
+TEST_CASE("an owner that was not reached during the fetch hears of its completion once") {
+  Fixture f;
+  f.announcer.set_progress(0, false, f.now);
+  f.announcer.set_progress(kFullPermille, true, f.now);
+  CHECK_FALSE(f.announcer.has_pending_result());  // it may be behind a firewall
+  for (const Event event : {Event::kCompleted, Event::kStarted}) {
+    f.connect();
+    CHECK(f.announces().at(0).event == event);
+    f.announcer.on_owner_disconnected(0, f.now);
+    f.tick();
+  }
+}

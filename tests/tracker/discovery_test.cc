@@ -128,6 +128,7 @@ class World {
   }
   void act(std::uint32_t, const ReportTo&) { FAIL("nobody looks"); }
   void act(std::uint32_t, const LeaveOwner&) { FAIL("there is no other owner"); }
+  void act(std::uint32_t, const ReleaseOwner&) { FAIL("the owner keeps all connections"); }
   void act(std::uint32_t peer, const DisconnectOwner&) {
     const auto connection = std::exchange(peers_[peer].connection, std::nullopt);
     if (connection && owner_) owner_->on_disconnected(*connection, now_);

@@ -649,3 +649,60 @@ TEST_CASE("complete peers are told of those who lack chunks, who may not reach t
   f.say(10, announce_of(kSwarm, Event::kStarted, 0, 50));
   CHECK(told(10) == 0);
 }
+
+TEST_CASE("a seeder pushes no news to a crowd") {
+  const auto pushes_to = [](std::uint64_t hosts) {
+    Fixture f;
+    f.owner.set_self(kSwarm, peer_id(500), {endpoint("10.0.0.99:4000")}, true);
+    f.join(1, hosts);
+    f.connect(400);
+    f.announce(400);
+    return f.sent().size() - 1;
+  };
+  CHECK(pushes_to(20) == kNewsPeers);
+  CHECK(pushes_to(kMaxPeersInMessage) == 0);
+}
+
+TEST_CASE("beyond its connections, an owner keeps entries without them") {
+  Fixture f({.kept_connections = 2});
+  const auto is_sent_away = [&](ConnectionId id, std::optional<bool> reachable) {
+    Announce announce = announce_of(kSwarm, Event::kStarted, 4000, 9);
+    announce.reachable = reachable;
+    f.connect(id);
+    f.say(id, announce);
+    const Handout handout = f.handout();
+    REQUIRE(decode(encode(handout)).value() == Message(handout));
+    REQUIRE(decode(encode(announce)).value() == Message(announce));
+    return handout.disconnect;
+  };
+  CHECK_FALSE(is_sent_away(1, false));
+  CHECK_FALSE(is_sent_away(2, true));
+  CHECK(is_sent_away(3, false));
+  CHECK_FALSE(is_sent_away(4, std::nullopt));  // a released peer would be back at once
+
+  for (const ConnectionId id : {3, 4}) f.owner.on_disconnected(id, f.now);
+  f.advance(2 * kDisconnectGrace);
+  CHECK(f.owner.table().find(kSwarm, peer_id(3)));
+  CHECK_FALSE(f.owner.table().find(kSwarm, peer_id(4)));
+}
+
+TEST_CASE("a peer that keeps starving is handed a complete peer that others have reached") {
+  Fixture f;
+  f.join(1, 300);
+  for (ConnectionId id = 1; id <= 200; ++id) {
+    Announce complete = announce_of(kSwarm, Event::kCompleted, 4000, 0);
+    complete.reachable = id == 77;
+    f.say(id, complete);
+  }
+  drain(f.owner);
+
+  Announce starving = announce_of(kSwarm, Event::kNone, 4000, kMaxPeersInMessage);
+  starving.starving = true;
+  starving.reachable = false;
+  for (ConnectionId id = 201; id <= 220; ++id) {
+    f.say(id, starving);
+    const std::vector<PeerRecord> peers = f.handout().peers;
+    CHECK(peers.size() == kMaxPeersInMessage);
+    CHECK(std::ranges::count(peers, PeerRecord{{host(77), 4000}, true}) == 1);
+  }
+}

@@ -79,6 +79,15 @@ Duration shortest_timeout(const Consumers& consumers) {
   return shortest;
 }
 
+// The same for all requests, including readers.
+Duration shortest_stall_timeout(const Consumers& consumers) {
+  Duration shortest = Duration::max();
+  for (const auto& consumer : consumers.all())
+    if (consumer->request.timeout > Duration::zero())
+      shortest = std::min(shortest, consumer->request.timeout);
+  return shortest;
+}
+
 // The repair of a blob keeps its intact files.
 FileSource damaged_copy(const CacheEntry& entry, const Catalog& catalog, const FileIds& ids) {
   const auto manifest = std::make_shared<Manifest>(*entry.manifest);
@@ -185,6 +194,7 @@ node::SessionHandlers Download::session_handlers() {
     net::log_warn(problem == peer::Problem::kCorruptChunk ? text + "; banning this peer" : text);
     if (problem != peer::Problem::kStuck && problem != peer::Problem::kUnreadable)
       stalls_.on_corrupt(text, observe().verified_chunks);
+    if (problem == peer::Problem::kSourceChanged) stalls_.on_source_changed(text);
   };
   return handlers;
 }
@@ -518,6 +528,7 @@ void Download::tick() {
   swarm_->refresh(context_.network.node().owner_service());
   if (blob_) blob_->tick(now, shortest_timeout(consumers_));
   if (repeats_) repeats_->tick(now);
+  swarm_->session().set_stall_timeout(shortest_stall_timeout(consumers_));
   stalls_.observe(observe(), now);
   if (!stalls_.is_hopeful())
     stalls_.set_search(search_state(*swarm_, entry_.record, context_.network));
@@ -549,6 +560,7 @@ StallDetector::Observation Download::observe() const {
   seen.peers = session.neighbours();
   seen.has_source =
       session.running() ? session.swarm().has_useful_neighbour() : session.has_informed_neighbour();
+  seen.has_live_source = session.book().has_live_source(net::Loop::now());
   if (session.running()) {
     seen.verified_chunks = session.swarm().have().count();
     seen.is_queued = session.swarm().is_deferred();

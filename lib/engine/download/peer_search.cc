@@ -10,8 +10,8 @@
 namespace p2p::engine {
 namespace {
 
-// Maximum number of failed addresses in a message.
-constexpr std::size_t kShownFailures = 8;
+// Maximum number of seeders, and of trackers or members, whose failures a message names.
+constexpr std::size_t kShownFailures = 3;
 
 // One is named, more are counted.
 std::string who(const std::vector<std::string>& each, const std::string& role) {
@@ -20,6 +20,18 @@ std::string who(const std::vector<std::string>& each, const std::string& role) {
 
 std::string unreachable(const std::vector<std::string>& each, const std::string& role) {
   return who(each, role) + (each.size() == 1 ? " is" : " are") + " unreachable";
+}
+
+// A rejected key matters more than a host that is down.
+std::string first_of(std::vector<std::string> failures, const std::vector<std::string>& refusing) {
+  std::stable_partition(failures.begin(), failures.end(), [&](const std::string& line) {
+    return std::ranges::any_of(refusing,
+                               [&](const auto& host) { return absl::StrContains(line, host); });
+  });
+  const std::size_t more = failures.size() - std::min(failures.size(), kShownFailures);
+  failures.resize(failures.size() - more);
+  return absl::StrCat(absl::StrJoin(failures, "; "),
+                      more ? absl::StrCat("; and ", more, " more") : "");
 }
 
 }  // namespace
@@ -37,31 +49,33 @@ std::string PeerSearch::text() const {
   if (!refusing.empty()) parts.push_back(absl::StrJoin(refusing, " and ") + " rejected the key");
   if (silent_peers > 0)
     parts.push_back(counted(silent_peers, "peer is", "peers are") + " unreachable");
+  if (full_peers > 0)
+    parts.push_back(counted(full_peers, "peer has", "peers have") + " no free slot");
   return absl::StrJoin(parts, ", ");
 }
 
+// The source's answer comes first. Other peers lack the data too, so their failures matter only if
+// nothing is known of a source.
 std::string PeerSearch::outcome() const {
-  if (failures.empty()) {
-    if (peers > 0) return counted(peers, "peer") + " connected, but no data is arriving";
-    return asked.empty() && asked_members == 0 ? "no tracker or peer responded"
-                                               : text() + ", and found no peer";
-  }
-  // A rejected key matters more than a host that is down.
-  std::vector<std::string> shown = failures;
-  std::stable_partition(shown.begin(), shown.end(), [this](const std::string& line) {
-    return std::ranges::any_of(refusing,
-                               [&](const auto& host) { return absl::StrContains(line, host); });
-  });
-  shown.resize(std::min(shown.size(), kShownFailures));
-  const std::size_t more = failures.size() - shown.size();
-  return absl::StrCat(absl::StrJoin(shown, "; "),
-                      more ? absl::StrCat("; and ", more, " more") : "");
+  std::vector<std::string> parts;
+  if (!unreadable.empty()) return unreadable + " cannot read its files";
+  if (!seeder_failures.empty()) parts.push_back(first_of(seeder_failures, refusing));
+  if (!owner_failures.empty()) parts.push_back(first_of(owner_failures, refusing));
+  if (is_alone) parts.push_back("no cluster member is responding");
+  if (seeder_failures.empty() && !peer_failures.empty())
+    parts.push_back(first_of(peer_failures, {}));
+  if (!parts.empty()) return absl::StrJoin(parts, "; ");
+
+  if (peers > 0) return counted(peers, "peer") + " connected, but no data is arriving";
+  return asked.empty() && asked_members == 0 ? "no tracker or peer responded"
+                                             : text() + ", and found no peer";
 }
 
 std::string PeerSearch::advice() const {
   if (!unreadable.empty())
     return absl::StrCat("Check the log of ", unreadable,
                         ", and that its seeded files are still in place.");
+  if (is_seeder_full) return "The seeder runs, but is not known to send data: check its log.";
   if (knows_peers && !has_met_peer && !have_all_failed)
     return "Check that the seeder is running. If it is, neither host can connect to the other: "
            "open the port of one of them in the firewall, or seed from a third host that both can "

@@ -38,10 +38,15 @@ FetchProgress ProgressMeter::progress(const node::SwarmSession& session, Time no
   progress.bytes_fetched = session.received_bytes();
   if (session.running())
     progress.bytes_verified = bytes_of_chunks(layout_, session.swarm().have()) - unwanted_bytes_;
+  if (session.running()) progress.bytes_in_flight = session.swarm().bytes_in_flight();
   progress.rate = rates_.now();
   progress.peers = session.neighbours();
   progress.peers_met = session.peers_met();
   progress.elapsed = now - started_;
+  if (session.running() && progress.bytes_fetched > 0)
+    progress.courtesy =
+        peer::courtesy_after(now - transfer_started_,
+                             static_cast<double>(progress.bytes_fetched) / layout_.usual_length());
   if (const double seconds = to_seconds(now - transfer_started_); rates_.best() > 0 && seconds > 0)
     progress.share_of_limit =
         std::min(1.0, static_cast<double>(progress.bytes_fetched) / seconds / rates_.best());

@@ -1,6 +1,7 @@
 #include "engine/download/search_state.h"
 
 #include <algorithm>
+#include <map>
 #include <set>
 
 #include "engine/network.h"
@@ -8,7 +9,7 @@
 namespace p2p::engine {
 
 PeerSearch search_state(const node::HostedSwarm& swarm, const EntryRecord& record,
-                          const Network& network) {
+                        const Network& network) {
   const node::SwarmSession& session = swarm.session();
   std::vector<HostPort> trackers = network.config().trackers;
   trackers.insert(trackers.end(), record.trackers.begin(), record.trackers.end());
@@ -18,20 +19,22 @@ PeerSearch search_state(const node::HostedSwarm& swarm, const EntryRecord& recor
                    .has_met_peer = session.ever_joined(),
                    .has_link_secret = record.has_link_secret};
   std::set<HostPort> seen;  // a seeder is asked for other peers too
-  std::set<std::string> failures;
+  std::map<HostPort, std::string> seeder_failures;
   for (const node::AnnounceClient& announcer : swarm.announcers()) {
     found.have_all_failed &= announcer.all_failed();
     found.knows_peers |= announcer.names_peers();
-    for (const std::string& text : announcer.failures())
-      if (!text.empty()) failures.insert(text);
-    for (const auto& [where, answered, failed, refused] : announcer.standings()) {
+    for (const auto& [where, answered, failed, refused, failure] : announcer.standings()) {
       if (!seen.insert(where).second) continue;
+      const bool is_seeder = std::ranges::count(record.seeders, where) > 0;
+      if (!failure.empty() && is_seeder) seeder_failures[where] = failure;
+      if (!failure.empty() && !is_seeder) found.owner_failures.push_back(failure);
+
       const std::string text = where.to_string();
       const bool is_tracker = std::ranges::count(trackers, where) > 0;
       if (refused && !answered) {
         found.refusing.push_back(text);
         found.is_refused_by_tracker |= is_tracker;
-      } else if (std::ranges::count(record.seeders, where) > 0) {
+      } else if (is_seeder) {
         if (!answered) (failed ? found.silent_seeders : found.called_seeders).push_back(text);
       } else if (is_tracker) {
         (answered ? found.asked : failed ? found.silent : found.called).push_back(text);
@@ -40,16 +43,25 @@ PeerSearch search_state(const node::HostedSwarm& swarm, const EntryRecord& recor
       }
     }
   }
-  for (const auto& [endpoint, text] : session.failures()) {
-    found.silent_peers += !seen.contains({endpoint.address.to_string(), endpoint.port});
-    failures.insert(text);
+
+  for (const auto& [endpoint, failure] : session.failures()) {
+    const HostPort where{endpoint.address.to_string(), endpoint.port};
+    const bool is_full = failure.reason == peer::ByeReason::kFull;
+    if (session.book().is_lasting(endpoint)) {
+      if (failure.reason || !seeder_failures.contains(where)) seeder_failures[where] = failure.text;
+      found.is_seeder_full |= is_full;
+    } else {
+      found.peer_failures.push_back(failure.text);
+    }
+    found.full_peers += is_full;
+    found.silent_peers += !failure.reason && !seen.contains(where);
   }
+  // A seeder with a name fails both under that and under its address.
+  for (const auto& [where, text] : seeder_failures)
+    if (std::ranges::count(found.seeder_failures, text) == 0) found.seeder_failures.push_back(text);
+
   if (const auto* const gossip = network.node().gossip()) found.is_alone = gossip->is_alone();
-  if (found.is_alone) failures.insert("no cluster member is responding");
   found.unreadable = session.unreadable_peer();
-  if (!found.unreadable.empty())
-    failures.insert(node::problem_text(found.unreadable, peer::Problem::kUnreadable, 0));
-  found.failures.assign(failures.begin(), failures.end());
   return found;
 }
 

@@ -41,8 +41,9 @@ void StallDetector::observe(Observation seen, Time now) {
   const Duration silence = now - last_progress_;
   const bool has_stalled =
       silence >= stall_timeout_ || (seen.origin_failure && silence >= kFailedOriginStall);
-  is_hopeful_ = !needs_source || (seen.has_source && !has_stalled);
-  if (is_hopeful_) last_hopeful_ = now;
+  is_hopeful_ = !needs_source || seen.has_live_source || (seen.has_source && !has_stalled);
+  // Evidence expires while this process is paused, and the next may be waiting in a socket.
+  if (is_hopeful_ || seen_.has_live_source) last_hopeful_ = now;
   if (seen.has_source && seen.verified_chunks > verified_at_corruption_) corruption_.clear();
   if (seen.is_refused) first_refusal_ = std::min(first_refusal_, now);
   seen_ = std::move(seen);
@@ -84,15 +85,19 @@ std::optional<Error> StallDetector::verdict(Duration timeout, Time since, bool i
     return unreachable_error(Cause::kTimeout, "the origin has stalled for ",
                              format_duration(now_ - last_progress_),
                              seen_.last_error.empty() ? "" : "; last error: ", seen_.last_error);
-  return unreachable_error(
-      Cause::kTimeout, "timed out after ", format_duration(timeout),
-      " waiting for a peer with the missing data: ", search_.outcome(), ". ", search_.advice(),
-      is_resumable ? " Verified data is kept; run the same command again to resume." : "");
+  const std::string why =
+      source_change_.empty()
+          ? absl::StrCat(
+                search_.outcome(), ". ", search_.advice(),
+                is_resumable ? " Verified data is kept; run the same command again to resume." : "")
+          : source_change_ + ". Seed them again, and fetch by the new link.";
+  return unreachable_error(Cause::kTimeout, "timed out after ", format_duration(timeout),
+                           " (--stall-timeout) waiting for a peer with the missing data: ", why);
 }
 
 std::optional<Error> StallDetector::read_verdict(bool is_offered, Duration timeout,
                                                  Time& since) const {
-  if (seen_.awaits_origin || (is_hopeful_ && is_offered)) {
+  if (seen_.awaits_origin || seen_.has_live_source || (is_hopeful_ && is_offered)) {
     since = now_;
     return std::nullopt;
   }
@@ -111,6 +116,8 @@ std::optional<FetchWait> StallDetector::waiting(Duration timeout, Time since) co
   const bool has_manifest = seen_.phase != Phase::kManifest;
   if (is_hopeful_) {
     if (now_ - transfer_started_ < kSilentWait) return std::nullopt;
+    if (seen_.has_live_source && !seen_.is_queued && (has_manifest || !seen_.has_source))
+      return Wait{"waiting for its turn", "the source is sending to other hosts"};
     if (!has_manifest) return Wait{"fetching the manifest from " + counted(seen_.peers, "peer")};
     if (seen_.awaits_quota) return Wait{"waiting for the next window of the server's rate limit"};
     if (seen_.is_queued) return Wait{"queued behind other downloads on this host"};

@@ -1,6 +1,9 @@
 // StallDetector: decides when a request or a read gives up on a download, and words the reason. It
 // has no I/O and no clock.
 //
+// Waiting is not stalling: while a source sends to other hosts, and this one is in line for its
+// data, no timeout runs.
+//
 // Call observe() on each tick. While is_hopeful() is false, follow it with set_search(). The other
 // methods then judge that observation.
 #pragma once
@@ -21,8 +24,6 @@ inline constexpr Duration kCorruptTimeout = std::chrono::seconds(5);
 inline constexpr Duration kRefusedTimeout = std::chrono::seconds(3);
 // The stall timeout once the origin has failed. Hosts take turns at it, and each looks useful.
 inline constexpr Duration kFailedOriginStall = std::chrono::seconds(8);
-// Peers that claim to have chunks and send nothing for this long count as having none.
-inline constexpr Duration kSilentSourceTimeout = std::chrono::minutes(2);
 // Less than this within the stall timeout is no progress.
 inline constexpr std::uint64_t kMinProgressBytes = 64 * 1024;
 
@@ -49,7 +50,8 @@ class StallDetector {
     std::optional<Error> origin_failure = std::nullopt;
     std::string last_error = {};  // of the origin; only for the message
     bool reads_origin = false;
-    bool awaits_quota = false;  // the origin has said when it will serve again
+    bool awaits_quota = false;     // the origin has said when it will serve again
+    bool has_live_source = false;  // a source sends to other hosts; see peer::SupplyWatch
   };
 
   // Sources that send nothing for `stall_timeout` count as having nothing.
@@ -60,7 +62,10 @@ class StallDetector {
   // A peer sent a corrupt chunk, or its source has changed. Forgotten once another chunk arrives.
   void on_corrupt(std::string what, std::uint32_t verified_chunks);
 
-  // The download makes progress, or has a source that has not stalled.
+  // A later timeout names this as its cause, even if other peers have sent chunks since.
+  void on_source_changed(std::string what) { source_change_ = std::move(what); }
+
+  // The download makes progress, waits for its turn, or has a source that has not stalled.
   bool is_hopeful() const { return is_hopeful_; }
   Duration time_without_source() const { return now_ - last_hopeful_; }
   // Why a request that has waited `since` then gives up now. A `timeout` of 0 never expires.
@@ -79,7 +84,7 @@ class StallDetector {
   Time now_, transfer_started_, last_hopeful_, last_progress_, last_data_, first_refusal_ = kNever;
   std::uint64_t bytes_at_progress_ = 0;
   bool is_hopeful_ = false;
-  std::string corruption_;
+  std::string corruption_, source_change_;
   std::uint32_t verified_at_corruption_ = 0;
 };
 

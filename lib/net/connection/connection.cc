@@ -85,8 +85,8 @@ std::size_t Connection::shake_hands(ByteView data) {
     }
     // Who is busy has nothing against our secret.
     const bool busy = handshake_->refusal() == HandshakeRefusal::kBusy;
-    close(Error{busy ? ErrorCode::kUnreachable : used.error().code,
-                absl::StrCat(remote_.to_string(), ": ", used.error().message)});
+    const std::string text = absl::StrCat(remote_.to_string(), ": ", used.error().message);
+    close(busy ? unreachable_error(Cause::kServerBusy, text) : Error{used.error().code, text});
     return 0;
   }
   if (!handshake_->complete()) return *used;

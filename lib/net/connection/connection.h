@@ -202,6 +202,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
     ChunkIndex chunk;
     std::uint64_t end;  // written_ after its last frame
   };
+  Time send_progress_at_ = kNever;  // the earliest time for the next SendProgress
   std::vector<Draining> draining_;  // written, and not reported as sent
   std::uint64_t written_ = 0;
   bool watches_drain_ = false;

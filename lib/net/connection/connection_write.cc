@@ -199,6 +199,14 @@ Outbox::Filled Connection::fill(Bytes& messages, std::size_t payload_bytes) {
   const Outbox::Filled filled = outbox_.fill(messages, session_ ? &session_->sealer : nullptr,
                                              io_ ? io_->layout : kNoLayout, payload_bytes);
   if (up_.limits()) up_.spend(messages.size() + filled.frame.size(), Loop::now());
+  if (filled.ends) send_progress_at_ = kNever;
+  if (filled.frame.empty() || filled.ends) return filled;
+
+  // A chunk that takes less than the interval needs no report.
+  const Time now = Loop::now();
+  const bool is_due = now >= send_progress_at_;
+  if (is_due || send_progress_at_ == kNever) send_progress_at_ = now + kSendProgressInterval;
+  if (is_due) tell(SendProgress{filled.chunk, filled.taken});
   return filled;
 }
 

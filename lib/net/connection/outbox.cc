@@ -149,8 +149,8 @@ Outbox::Filled Outbox::fill_data(Sealer& sealer, const Layout& layout, std::size
   const MutableBytes frame(body - kFrameHeaderBytes,
                            kFrameOverheadBytes + kDataHeaderBytes + payload_size);
   sealer.seal(FrameKind::kData, frame);
-  Filled filled{frame, block.buffer, std::nullopt};
   sending.taken += taken;
+  Filled filled{frame, block.buffer, std::nullopt, chunk, sending.taken};
   if (from + taken == block.bytes) sending.blocks.pop_front();
   if (sending.taken == length_of(sending, layout)) {
     filled.ends = chunk;

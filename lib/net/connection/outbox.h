@@ -41,6 +41,8 @@ class Outbox {
     MutableBytes frame;
     BufferRef buffer;
     std::optional<ChunkIndex> ends;  // it is the last frame of this chunk
+    ChunkIndex chunk = 0;            // of the frame
+    std::uint32_t taken = 0;         // of what is sent of that chunk, up to the frame's end
   };
 
   // Of the handshake: sent as it is, before everything else.

@@ -14,6 +14,7 @@
 #include "base/endpoint.h"
 #include "base/id.h"
 #include "base/result.h"
+#include "base/time.h"
 #include "content/chunk_proofs.h"
 #include "content/chunk_reader.h"
 #include "content/layout.h"
@@ -89,6 +90,13 @@ struct ChunkUnstored {
   ChunkIndex chunk;
   Error why;
 };
+// So many bytes of a chunk have been written in all, and more are to come. At most one in
+// kSendProgressInterval.
+struct SendProgress {
+  ChunkIndex chunk;
+  std::uint32_t bytes;
+};
+inline constexpr Duration kSendProgressInterval = std::chrono::milliseconds(100);
 // At most SendPace::ahead_bytes() of the chunk are still unsent in the kernel; over parallel
 // connections, all of it was handed to them. Precedes any reply to the complete chunk.
 struct ChunkSent {
@@ -105,7 +113,7 @@ struct ChunkUnreadable {
 struct Event {
   ConnectionId connection;
   std::variant<Opened, Received, Flushed, Closed, KeyRefused, ChunkData, ChunkVerified, ChunkMisfit,
-               ChunkCorrupt, ChunkUnstored, ChunkSent, SendStopped, ChunkUnreadable>
+               ChunkCorrupt, ChunkUnstored, ChunkSent, SendStopped, ChunkUnreadable, SendProgress>
       what;
   // What it takes of its connection's budget; to be given back when it was dealt with.
   std::size_t weight = 0;

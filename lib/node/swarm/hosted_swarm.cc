@@ -162,8 +162,10 @@ void HostedSwarm::rank_members() {
 
 void HostedSwarm::refresh(OwnerService* own_table) {
   for (Listing& listing : listings_) update_seeders(listing);
-  const bool starving = session_.hunger() == peer::Hunger::kStarved && !session_.is_ramping();
+  const peer::PeerBook& book = session_.book();
+  const bool starving = book.is_starving() && !book.is_ramping();
   for (AnnounceClient& announcer : announcers_) {
+    announcer.set_reachable(book.is_reachable());
     if (sought_peers_ > 0) {
       announcer.set_progress(0, false);
       announcer.set_wanted(sought_peers_, true);
@@ -174,6 +176,21 @@ void HostedSwarm::refresh(OwnerService* own_table) {
     announcer.set_wanted(session_.wanted(), starving);
   }
   if (own_table) tell_own_table(*own_table);
+}
+
+void HostedSwarm::expire_fetchers(const OwnerService* own_table) {
+  FetcherList* const fetchers = session_.fetchers();
+  if (fetchers == nullptr) return;
+  const auto is_announced = [&](const PeerId& peer) {
+    return own_table != nullptr && std::ranges::any_of(session_.psks(), [&](const Secret& psk) {
+             return own_table->owner().table().find(session_.id_under(psk), peer).has_value();
+           });
+  };
+  fetchers->expire(is_announced, net::Loop::now());
+}
+
+bool HostedSwarm::has_pending_result() const {
+  return std::ranges::any_of(announcers_, &AnnounceClient::has_pending_result);
 }
 
 void HostedSwarm::tell_own_table(OwnerService& table) {

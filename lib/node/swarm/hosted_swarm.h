@@ -39,7 +39,7 @@ class SwarmReport {
 // For each column the share of its chunks that are there.
 Bytes columns_of(const Bitfield& have);
 
-// Of chunks, since the start: what came in, in vain too, and what went out in whole ones.
+// Of chunks, since the start: what came in, in vain too, and what went out.
 struct PayloadBytes {
   std::uint64_t received = 0, sent = 0;
 
@@ -83,6 +83,10 @@ class HostedSwarm {
   // Brings the announcers and the node's own table, if it has one, up to date: progress, and how
   // many peers are wanted.
   void refresh(OwnerService* own_table);
+  // See FetcherList::expire().
+  void expire_fetchers(const OwnerService* own_table);
+  // See tracker::Announcer::has_pending_result().
+  bool has_pending_result() const;
   // It only serves a complete content, so refresh() rarely has news.
   bool is_settled() const {
     return peer_handler_ == &session_ && session_.running() && session_.swarm().complete();

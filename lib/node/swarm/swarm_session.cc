@@ -56,6 +56,19 @@ std::string_view text_of_bye(peer::ByeReason reason) {
   return "closed the connection";
 }
 
+FetcherList::Parting parting_by(peer::ByeReason reason) {
+  switch (reason) {
+    case peer::ByeReason::kBothComplete:
+      return FetcherList::Parting::kFinished;
+    case peer::ByeReason::kFull:
+    case peer::ByeReason::kDuplicate:
+    case peer::ByeReason::kTimeout:
+      return FetcherList::Parting::kReplaced;
+    default:
+      return FetcherList::Parting::kLeft;
+  }
+}
+
 bool is_verdict(const net::Event& event) {
   return std::holds_alternative<net::ChunkVerified>(event.what) ||
          std::holds_alternative<net::ChunkMisfit>(event.what) ||
@@ -117,6 +130,10 @@ SwarmSession::SwarmSession(net::Loop& loop, net::Transport& transport, SessionSc
   book_.set_busy_test([this](net::ConnectionId id) {
     return swarm_ && swarm_->is_busy_with(id, net::Loop::now());
   });
+  book_.set_role_query(
+      [this] { return swarm_ ? swarm_->role(net::Loop::now()) : peer::SupplyRole(); });
+  if (handlers_.on_fetcher_gone)
+    fetchers_ = std::make_unique<FetcherList>(handlers_.on_fetcher_gone);
   if (config_.may_read_origin)
     turn_.emplace(transport.self(), *config_.may_read_origin, net::Loop::now());
   if (turn_ && scheduler_.are_peers_missing()) turn_->expect_no_source(net::Loop::now());
@@ -156,14 +173,14 @@ void SwarmSession::set_priority(peer::Priority priority) {
 }
 
 void SwarmSession::add_found(const std::vector<tracker::PeerRecord>& found) {
-  std::vector<Endpoint> near, far, local, seekers;
+  std::vector<Endpoint> near, far, local, sources, seekers;
   for (const tracker::PeerRecord& peer : found) {
     if (peer.local) {
       local.push_back(peer.endpoint);
       continue;
     }
     (peer.far ? far : near).push_back(peer.endpoint);
-    if (!peer.complete) seekers.push_back(peer.endpoint);
+    (peer.complete ? sources : seekers).push_back(peer.endpoint);
   }
   if (!local.empty()) {
     book_.on_local_candidates(local, net::Loop::now());
@@ -171,6 +188,7 @@ void SwarmSession::add_found(const std::vector<tracker::PeerRecord>& found) {
   }
   add_candidates(near, false);
   book_.on_far_candidates(far, net::Loop::now());
+  book_.on_sources(sources);
   drain();
   book_.on_seekers(seekers, net::Loop::now());
   drain();
@@ -437,31 +455,24 @@ void SwarmSession::pass_to_swarm(net::ConnectionId id, Neighbour& neighbour,
   note_share(id, neighbour);
 }
 
-// For who shows the person how far others are.
 void SwarmSession::note_share(net::ConnectionId id, Neighbour& neighbour) {
-  if (!handlers_.on_fetcher_gone) return;
+  if (!fetchers_ || extras_.contains(id)) return;
   const auto progress = swarm_->progress_of(id);
   if (!progress) return;  // it has parted from us, and says why
-  neighbour.progress = *progress;
   neighbour.fetches |= progress->share < 1;
+  if (neighbour.fetches)
+    fetchers_->on_neighbour(neighbour.opened.peer, {neighbour.opened.remote.address.to_string(),
+                                                    progress->share, progress->of_part});
 }
 
-Fetcher SwarmSession::shown(const Neighbour& neighbour) {
-  return {neighbour.opened.remote.address.to_string(), neighbour.progress.share,
-          neighbour.progress.of_part};
+void SwarmSession::end_fetcher(Neighbour& neighbour, FetcherList::Parting how) {
+  if (std::exchange(neighbour.fetches, false) && !stopped_)
+    fetchers_->on_parted(neighbour.opened.peer, how, net::Loop::now());
 }
 
-void SwarmSession::end_fetcher(Neighbour& neighbour, bool complete) {
-  if (!std::exchange(neighbour.fetches, false) || stopped_) return;
-  handlers_.on_fetcher_gone(shown(neighbour), complete);
-}
-
-std::vector<Fetcher> SwarmSession::fetchers() const {
-  std::vector<Fetcher> found;
-  for (const auto& [id, neighbour] : neighbours_)
-    if (neighbour.fetches) found.push_back(shown(neighbour));
-  std::ranges::stable_sort(found, std::greater(), &Fetcher::share);
-  return found;
+void SwarmSession::note_failure(const Endpoint& peer, PeerFailure failure) {
+  const bool has_space = failures_.size() < kMaxFailures || failures_.contains(peer);
+  if (has_space || book_.is_lasting(peer)) failures_[peer] = std::move(failure);
 }
 
 void SwarmSession::set_limits(const net::BandwidthLimits& limits) {
@@ -501,6 +512,9 @@ void SwarmSession::on_message(net::ConnectionId id, const net::Opened& from,
     neighbour.next_peers = now + kMinPeersInterval;
   } else if (!neighbour.joined) {
     say_bye(id, {peer::ByeReason::kViolation, "message before Join"});
+  } else if (const auto* heartbeat = std::get_if<peer::Heartbeat>(&message)) {
+    book_.on_heartbeat(id, *heartbeat, net::Loop::now());
+    if (swarm_) swarm_->on_message(id, message, net::Loop::now());
   } else if (const auto* request = std::get_if<peer::ManifestRequest>(&message)) {
     swarm_ ? transport_.send_manifest_part(id, request->offset) : send(id, peer::ManifestPart());
   } else if (const auto* part = std::get_if<peer::ManifestPart>(&message)) {
@@ -658,7 +672,9 @@ void SwarmSession::on_bye(net::ConnectionId id, Neighbour& neighbour, const peer
   std::string text = absl::StrCat(who(id), " ", std::string(text_of_bye(bye.reason)));
   if (!bye.text.empty()) absl::StrAppend(&text, " (", bye.text, ")");
   net::log_debug(text);
-  if (neighbour.dialled && failures_.size() < kMaxFailures) failures_[*neighbour.dialled] = text;
+  if (neighbour.dialled) note_failure(*neighbour.dialled, {text, bye.reason});
+  if (bye.reason == peer::ByeReason::kFull)
+    book_.on_full(id, bye, neighbour.opened.abilities, net::Loop::now());
   if (bye.reason == peer::ByeReason::kBanned && neighbour.joined && handlers_.on_banned)
     handlers_.on_banned();
   // "Not served" may pass: an agent can fetch or repair the content later.
@@ -669,7 +685,7 @@ void SwarmSession::on_bye(net::ConnectionId id, Neighbour& neighbour, const peer
     give_up_dial(id, *neighbour.dialled, never_again, net::Loop::now());
   if (neighbour.joined) leave_cores(id, net::Loop::now());
   neighbour.closing = true;
-  end_fetcher(neighbour, bye.reason == peer::ByeReason::kBothComplete);
+  end_fetcher(neighbour, parting_by(bye.reason));
   transport_.close(id);
 }
 
@@ -705,6 +721,9 @@ void SwarmSession::on_transfer(const net::Event& event) {
     steer_extras(now);
   } else if (closing) {
     return;
+  } else if (const auto* progress = std::get_if<net::SendProgress>(&event.what)) {
+    swarm_->on_send_progress(id, progress->chunk, progress->bytes, now);
+    note_share(id, found->second);
   } else if (const auto* sent = std::get_if<net::ChunkSent>(&event.what)) {
     swarm_->on_chunk_sent(id, sent->chunk, now);
     if (extras_.contains(id) && bandwidth_->limits().peer_up > 0)
@@ -775,23 +794,28 @@ void SwarmSession::on_closed(net::ConnectionId id, const Error& why) {
   if (const auto dial = dials_.find(id); dial != dials_.end()) {
     const Endpoint endpoint = dial->second;
     dials_.erase(dial);
-    if (failures_.size() < kMaxFailures) failures_[endpoint] = why.message;
     net::log_debug("connection failed: ", why.message);
-    // A refusal is not sealed and could be forged: the address is tried again, at the book's slow
-    // pace.
-    book_.on_dial_failed(endpoint, false, now);
+    if (why.cause == Cause::kServerBusy) {
+      note_failure(endpoint, {why.message, peer::ByeReason::kFull});
+      book_.on_dial_busy(endpoint, now);
+    } else {
+      note_failure(endpoint, {why.message});
+      // A refusal is not sealed and could be forged: the address is tried again, at the book's slow
+      // pace.
+      book_.on_dial_failed(endpoint, false, now);
+    }
     return drain();
   }
   const auto found = neighbours_.find(id);
   if (found == neighbours_.end()) return;
   Neighbour neighbour = std::move(found->second);
   neighbours_.erase(found);
-  end_fetcher(neighbour, false);
+  end_fetcher(neighbour, FetcherList::Parting::kLeft);
   if (!neighbour.closing) net::log_debug("lost a peer: ", why.message);
   if (neighbour.joined && !neighbour.closing) {
     leave_cores(id, now);
   } else if (neighbour.dialled && !neighbour.closing) {
-    if (failures_.size() < kMaxFailures) failures_[*neighbour.dialled] = why.message;
+    note_failure(*neighbour.dialled, {why.message});
     give_up_dial(id, *neighbour.dialled, false, now);
   }
   drain();
@@ -804,13 +828,14 @@ void SwarmSession::say_bye(net::ConnectionId id, peer::Bye bye) {
   neighbour.closing = true;
   neighbour.early.reset();
   const Time now = net::Loop::now();
-  end_fetcher(neighbour, bye.reason == peer::ByeReason::kBothComplete);
+  end_fetcher(neighbour, parting_by(bye.reason));
   net::log_debug("disconnecting ", who(id), ": ", bye.text);
   if (neighbour.joined) {
     leave_cores(id, now);
   } else if (neighbour.dialled) {
     give_up_dial(id, *neighbour.dialled, true, now);
   }
+  if (!neighbour.opened.abilities.has(Ability::kCrowds)) bye.source_silence_ms.reset();
   send(id, std::move(bye));
   transport_.close(id);
 }
@@ -869,6 +894,9 @@ void SwarmSession::act(peer::SwarmAction action) {
   } else if (std::holds_alternative<peer::Completed>(action)) {
     on_done();
     handlers_.on_completed();
+  } else if (const auto* progress = std::get_if<peer::SourceProgress>(&action)) {
+    const net::ConnectionId from = progress->connection;
+    book_.on_source_progress({from == 0 ? 0 : extras_.first_of(from)}, net::Loop::now());
   }
 }
 
@@ -880,6 +908,10 @@ void SwarmSession::act(peer::PeerBookAction action) {
     say_bye(close->connection, std::move(close->bye));
   } else if (auto* peers = std::get_if<peer::SendPeers>(&action)) {
     send(peers->connection, peer::Peers{std::move(peers->endpoints)});
+  } else if (const auto* beat = std::get_if<peer::SendHeartbeat>(&action)) {
+    const auto to = neighbours_.find(beat->connection);
+    if (to != neighbours_.end() && to->second.opened.abilities.has(Ability::kCrowds))
+      send(beat->connection, beat->heartbeat);
   }
 }
 

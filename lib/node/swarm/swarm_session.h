@@ -13,6 +13,7 @@
 
 #include "net/loop.h"
 #include "net/transport/transport.h"
+#include "node/swarm/fetcher_list.h"
 #include "node/swarm/outline_service.h"
 #include "node/swarm/peer_handler.h"
 #include "node/swarm/session_scheduler.h"
@@ -45,18 +46,16 @@ struct SessionConfig {
   bool keeps_chunks = true;
 };
 
-// A neighbour that lacks some of the content.
-struct Fetcher {
-  std::string address;   // without a port
-  double share = 0;      // of the chunks that it wants, that it has
-  bool of_part = false;  // it does not want all of them
-};
-
 struct PeerSample {
   std::uint64_t connection = 0;
   std::string address;
   std::uint64_t bytes = 0;  // payload received on this connection
   double share = 0;         // of the chunks that it wants, how many it has
+};
+
+struct PeerFailure {
+  std::string text;
+  std::optional<peer::ByeReason> reason = {};  // none: the peer has not responded
 };
 
 struct SessionHandlers {
@@ -76,8 +75,8 @@ struct SessionHandlers {
   // Of a blob: this host is to read it from its origin from now on; or no more. What it reads is
   // told by on_chunk_read().
   std::function<void(bool reads)> on_turn = [](bool) {};
-  // Where not null: a neighbour that lacked something has all of it now, or is gone before that.
-  std::function<void(const Fetcher&, bool complete)> on_fetcher_gone = nullptr;
+  // Where not null: a host that lacked something has all of it now, or is gone before that.
+  FetcherList::OnGone on_fetcher_gone = nullptr;
   // This optional handler runs when the owners know no other peer of a blob.
   std::function<void()> on_alone = nullptr;
   // Optional. A neighbour claims that this host has sent it corrupt data.
@@ -117,6 +116,8 @@ class SwarmSession final : public PeerHandler {
   void set_reading(std::vector<ChunkIndex> from, bool only = false);
   // The same for Swarm::set_priority().
   void set_priority(peer::Priority priority);
+  // As in PeerBook.
+  void set_stall_timeout(Duration timeout) { book_.set_stall_timeout(timeout); }
   // For this content's traffic, in addition to the limits of the transport.
   void set_limits(const net::BandwidthLimits& limits);
   // For reads from its origin.
@@ -194,8 +195,9 @@ class SwarmSession final : public PeerHandler {
   // One that has the manifest: who has none says nothing of its chunks. Before start().
   bool has_informed_neighbour() const;
   std::size_t wanted() const { return book_.wanted(); }
-  // Those who have said what they have, the furthest first. Where on_fetcher_gone is told.
-  std::vector<Fetcher> fetchers() const;
+  const peer::PeerBook& book() const { return book_; }
+  // Null unless there is a handler on_fetcher_gone.
+  FetcherList* fetchers() { return stopped_ ? nullptr : fetchers_.get(); }
   // Starved without the manifest as well: those around may be waiting for it themselves.
   peer::Hunger hunger() const { return swarm_ ? swarm_->hunger() : peer::Hunger::kStarved; }
   // Payload bytes of chunks that came in so far; and of the manifest.
@@ -225,7 +227,7 @@ class SwarmSession final : public PeerHandler {
   std::size_t peers_met() const { return met_.size(); }
   bool dialing() const { return !dials_.empty(); }
   // The last failure of each address, for the person.
-  const std::map<Endpoint, std::string>& failures() const { return failures_; }
+  const std::map<Endpoint, PeerFailure>& failures() const { return failures_; }
 
  private:
   struct Neighbour {
@@ -237,8 +239,7 @@ class SwarmSession final : public PeerHandler {
     // before we have sent our own Chunks.
     std::optional<peer::Chunks> early;
     Time next_peers = Time::min();  // Peers before it are skipped
-    bool fetches = false;           // it lacks some of what it wants
-    peer::Swarm::Progress progress;
+    bool fetches = false;           // it has lacked some of what it wants
     std::uint64_t received_bytes = 0;
     std::vector<peer::Message> deferred = {};  // until reload()
   };
@@ -262,9 +263,9 @@ class SwarmSession final : public PeerHandler {
   bool redial_with_next_key(net::ConnectionId id, const Neighbour& neighbour);
   void give_up_dial(net::ConnectionId id, const Endpoint& where, bool for_good, Time now);
   void on_early(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message);
-  static Fetcher shown(const Neighbour& neighbour);
+  void note_failure(const Endpoint& peer, PeerFailure failure);
   void note_share(net::ConnectionId id, Neighbour& neighbour);
-  void end_fetcher(Neighbour& neighbour, bool complete);
+  void end_fetcher(Neighbour& neighbour, FetcherList::Parting how);
   void enter_swarm(net::ConnectionId id, Neighbour& neighbour);
   void say_bye(net::ConnectionId id, peer::Bye bye);
   void send(net::ConnectionId id, peer::Message message) {
@@ -327,7 +328,8 @@ class SwarmSession final : public PeerHandler {
 
   std::map<net::ConnectionId, Endpoint> dials_;  // not opened yet
   std::map<net::ConnectionId, Neighbour> neighbours_;
-  std::map<Endpoint, std::string> failures_;
+  std::map<Endpoint, PeerFailure> failures_;
+  std::unique_ptr<FetcherList> fetchers_;
   std::string unreadable_peer_;
   std::optional<Error> manifest_refusal_;
   std::map<std::string, Time> unreadable_;  // what was told of sources, and when it was so last

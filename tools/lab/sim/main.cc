@@ -133,7 +133,11 @@ void add_options(CLI::App& app, Options& options) {
   add_parsed(app, "--racks", "racks, and the rate between a rack and the rest: 4:1GB/s",
              with(parse_racks));
   app.add_flag("!--no-zones", s.zones, "hosts do not say in which rack they are");
-  add_parsed(app, "--linger", "how long a complete peer goes on giving", time(s.linger));
+  add_parsed(app, "--linger", "how long a complete peer goes on giving; as `p2p fetch` by default",
+             [&s](const std::string& text) -> Status {
+               P2P_ASSIGN(s.linger, parse_duration(text));
+               return {};
+             });
   add_parsed(app, "--disk", "rate at which a peer verifies and writes; no limit by default",
              rate(s.disk));
   app.add_option("--disk-faults", s.disk_faults, "share of the peers whose disk loses chunks");
@@ -169,6 +173,8 @@ void add_options(CLI::App& app, Options& options) {
 // Generous: a run that needs more has stalled.
 Duration limit_of(const Scenario& scenario) {
   double seconds = 50 * scenario.fluid_bound_seconds() + 600;
+  // A seeder may have to send a copy to each of them.
+  seconds += 2 * scenario.closed * scenario.peers * scenario.fluid_bound_seconds();
   if (scenario.slow > 0)
     seconds += 10 * static_cast<double>(scenario.total_bytes()) / scenario.slow_rate;
   if (scenario.arrival == Scenario::Arrival::kPoisson)

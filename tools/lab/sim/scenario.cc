@@ -8,6 +8,7 @@
 #include "absl/strings/str_format.h"
 #include "base/random.h"
 #include "base/units.h"
+#include "tracker/announcer.h"
 
 namespace p2p::sim {
 namespace {
@@ -78,6 +79,19 @@ void draw_contents(Scenario& s, Random& random) {
     s.late_bytes = size_up_to(20);
     s.late_after = whole_us(1.5 * bound * random.unit());
   }
+}
+
+// Gives a random scenario more peers than a seeder has slots, and what makes them wait.
+void draw_crowd(Scenario& s, Random& random) {
+  s.peers += 20;
+  if (random.chance(0.4)) {
+    s.chunk_bytes = kMaxChunkBytes >> random.below(3);
+    s.size_bytes = 1 + random.below(std::uint64_t{12} * s.chunk_bytes);
+  }
+  if (random.chance(0.5)) s.seed_up = whole(5e4 * std::pow(20, random.unit()));
+  if (random.chance(0.5)) s.closed = random.chance(0.5) ? 1 : short_share(random.unit());
+  if (random.chance(0.3)) s.seeder_connections = 40 + static_cast<std::uint32_t>(random.below(40));
+  if (random.chance(0.5)) s.linger.reset();
 }
 
 }  // namespace
@@ -279,7 +293,7 @@ std::string to_flags(const Scenario& s) {
   if (!s.events.empty()) absl::StrAppend(&flags, " --events '", events_text(s), "'");
   if (s.racks > 1) absl::StrAppend(&flags, " --racks ", s.racks, ":", rate_text(s.rack_rate));
   if (!s.zones) absl::StrAppend(&flags, " --no-zones");
-  absl::StrAppend(&flags, " --linger ", time_text(s.linger));
+  if (s.linger) absl::StrAppend(&flags, " --linger ", time_text(*s.linger));
   if (s.disk > 0) absl::StrAppend(&flags, " --disk ", rate_text(s.disk));
   if (s.disk_faults > 0) absl::StrAppend(&flags, " --disk-faults ", s.disk_faults);
   if (!s.tracker) absl::StrAppend(&flags, " --no-tracker");
@@ -296,7 +310,7 @@ void make_origin(Scenario& scenario) {
   scenario.seeders = 1;
   scenario.tracker = true;
   scenario.direct = false;
-  scenario.linger = std::max<Duration>(scenario.linger, std::chrono::hours(1));
+  scenario.linger = std::max<Duration>(scenario.linger.value_or(Duration{}), std::chrono::hours(1));
 }
 
 void make_gather(Scenario& scenario) {
@@ -360,6 +374,11 @@ Scenario random_scenario(std::uint64_t seed) {
     s.smallest_file = std::uint64_t{1} << files.below(17);
     s.largest_file = std::uint64_t{kMinChunkBytes} << files.below(7);
   }
+  if (Random crowd = random.fork("crowd"); s.contents == 1 && crowd.chance(0.4))
+    draw_crowd(s, crowd);
+  // A host that arrives during the outage knows nobody.
+  if (s.has_tracker_down && !s.direct)
+    s.stall_timeout += whole_us(s.seconds_of(s.tracker_to)) + tracker::kLastRetry;
   return s;
 }
 

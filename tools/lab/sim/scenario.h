@@ -24,7 +24,7 @@ inline constexpr std::uint64_t kMaxSessions = 1'000'000;
 
 // As in the product.
 inline constexpr Duration kDefaultStallTimeout = std::chrono::seconds(30);
-inline constexpr std::uint32_t kDefaultSeederConnections = 1000;
+inline constexpr std::uint32_t kDefaultSeederConnections = 10'000;
 
 // A moment of the run: "3s", or "50%" of the fluid bound.
 struct Moment {
@@ -93,7 +93,7 @@ struct Scenario {
   bool zones = true;     // the hosts of a rack name it as their zone
   // How long a peer stays that has neighbours left who are not complete when it is; by default as
   // long as `p2p fetch` does.
-  Duration linger = std::chrono::seconds(2);
+  std::optional<Duration> linger;
   Duration stall_timeout = kDefaultStallTimeout;  // as `--stall-timeout` of a fetch; 0: none
   std::uint32_t seeder_connections = kDefaultSeederConnections;  // the most that each accepts
   double disk = 0;         // bytes a second that a peer verifies and writes; 0: no limit

@@ -244,6 +244,7 @@ void World::start_session(SessionIndex index) {
   session.core = std::make_unique<Core>();
   Core& core = *session.core;
   core.life = host.lives;
+  core.started = now_;
   Random random = random_.fork(absl::StrCat("host ", index, " life ", core.life));
   peer::PeerBookConfig config;
   config.self = host.process->id;
@@ -254,6 +255,10 @@ void World::start_session(SessionIndex index) {
   core.book->set_busy_test([this, &core](peer::ConnectionId connection) {
     return core.swarm && core.swarm->is_busy_with(connection, now_);
   });
+  core.book->set_role_query(
+      [this, &core] { return core.swarm ? core.swarm->role(now_) : peer::SupplyRole(); });
+  if (scenario_.stall_timeout > Duration::zero())
+    core.book->set_stall_timeout(scenario_.stall_timeout);
   if (scenario_.origin) {
     if (session.verified.size() == 0)
       session.verified = Bitfield(content_of(index).layout.chunk_count());
@@ -334,13 +339,14 @@ void World::drain_session(SessionIndex index) {
     if (hunger != core.hunger) {
       core.hunger = hunger;
       core.book->set_hunger(hunger, now_);
-      core.announcer->set_starving(hunger == peer::Hunger::kStarved, now_);
       core.book_dirty = true;
     }
     if (core.book_dirty) {
       core.book_dirty = false;
       again = drain_book(index) || again;
       announcer_of(core).set_wanted(core.book->wanted(), now_);
+      core.announcer->set_starving(core.book->is_starving(), now_);
+      tell_progress(index);
     }
     if (core.announcer_dirty) {
       again |= drain_announcer(index);
@@ -388,6 +394,8 @@ bool World::drain_book(SessionIndex index) {
       say_bye(end, std::move(close->bye));
     } else if (auto* peers = std::get_if<peer::SendPeers>(&*action)) {
       send(static_cast<EndIndex>(peers->connection - 1), peer::Peers{std::move(peers->endpoints)});
+    } else if (const auto* beat = std::get_if<peer::SendHeartbeat>(&*action)) {
+      send(static_cast<EndIndex>(beat->connection - 1), beat->heartbeat);
     }
   }
   return any;
@@ -453,6 +461,9 @@ void World::act(SessionIndex index, peer::SwarmAction& action) {
     say_bye(end, std::move(disconnect->bye));
   } else if (std::holds_alternative<peer::Completed>(action)) {
     completed(index);
+  } else if (const auto* progress = std::get_if<peer::SourceProgress>(&action)) {
+    session.core->book->on_source_progress(*progress, now_);
+    session.core->book_dirty = true;
   }
 }
 
@@ -476,7 +487,7 @@ void World::completed(SessionIndex index) {
   session.core->book->set_complete(now_);
   if (session.core->turn) session.core->turn->on_complete(now_);
   session.core->book_dirty = true;
-  announcer_of(*session.core).set_progress(tracker::kFullPermille, true, now_);
+  tell_progress(index);
   if (--hosts_[session.host].unfinished == 0) on_host_complete(session.host);
 }
 

@@ -37,7 +37,6 @@
 #include "base/cache.h"
 #include "base/random.h"
 #include "content/bitfield.h"
-#include "engine/download/stall_detector.h"
 #include "peer/manifest_fetch.h"
 #include "peer/messages.h"
 #include "peer/origin_turn.h"
@@ -52,6 +51,10 @@
 #include "tools/lab/sim/tape.h"
 #include "tracker/announcer.h"
 #include "tracker/owner.h"
+
+namespace p2p::engine {
+class StallDetector;
+}
 
 namespace p2p::sim {
 
@@ -143,7 +146,7 @@ class World {
     Time next_look = kNever;                        // for chunks that are nowhere
     std::vector<EndIndex> ends;                     // open ones
     std::vector<std::uint32_t> owner_connections;   // of the announcer, by owner; 0: none
-    std::unique_ptr<engine::StallDetector> stalls;  // null if the fetch cannot give up
+    std::shared_ptr<engine::StallDetector> stalls;  // null if the fetch cannot give up
     Time started{};
   };
   struct alignas(kCacheLineBytes) Session {
@@ -337,12 +340,14 @@ class World {
   // world_stalls.cc
   void start_stall_checks(SessionIndex index);
   void on_stall_check(SessionIndex index, std::uint32_t life);
-  engine::StallDetector::Observation observe(const Core& core) const;
+  void show_to_stall_detector(const Core& core) const;
 
   // world_owners.cc
   void start_owners();
   void start_announcer(SessionIndex index);
+  void tell_progress(SessionIndex index);
   bool drain_announcer(SessionIndex index);
+  void leave_owner(Core& core, std::uint32_t owner);
   void drain_owner(std::uint32_t owner);
   void connect_owner(SessionIndex session, std::uint32_t owner);
   void on_owner_up(SessionIndex session, std::uint32_t owner, std::uint32_t life, bool is_reached);

@@ -160,6 +160,9 @@ void World::on_progress(EndIndex index) {
     end.told = out;
   }
   schedule_end(index);
+  if (is_of_origin(index)) return;
+  tell_swarm(end.session, &peer::Swarm::on_send_progress, index + 1, send.chunk, out);
+  drain(end.session);
 }
 
 void World::stop_send(EndIndex index, ChunkIndex chunk) {

@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
+#include "peer/courtesy.h"
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {
@@ -55,8 +56,12 @@ void World::on_host_complete(HostIndex index) {
   if (!host.report.liar) --unfinished_;
   if (host.seeds) return;
   Duration linger{};
-  for (const SessionIndex session : running_sessions(index))
-    if (sessions_[session].core->swarm->has_incomplete_neighbour()) linger = scenario_.linger;
+  for (const SessionIndex session : running_sessions(index)) {
+    const Core& core = *sessions_[session].core;
+    if (!core.swarm->has_incomplete_neighbour()) continue;
+    const Duration courtesy = peer::courtesy_after(now_ - core.started, core.swarm->have().count());
+    linger = std::max(linger, scenario_.linger.value_or(courtesy));
+  }
   events_.push(now_ + linger, EventKind::kLeave, index, 0, host.lives);
 }
 

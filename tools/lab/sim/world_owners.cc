@@ -24,6 +24,7 @@ void World::start_owners() {
   for (HostIndex i = scenario_.peers; i < hosts_.size(); ++i) {
     tracker::OwnerConfig config;
     config.own_swarms_only = true;
+    config.kept_connections = scenario_.seeder_connections / 4;
     owners_.push_back(
         {std::make_unique<tracker::Owner>(config, random_.fork(absl::StrCat("owner ", i)), now_),
          i});
@@ -63,9 +64,21 @@ void World::start_announcer(SessionIndex index) {
   core.owner_connections.resize(owner_count, 0);
   core.announcer = std::make_unique<tracker::Announcer>(
       config, random_.fork(absl::StrCat("announcer ", index, " life ", core.life)), now_);
-  const bool complete = has_all_it_wants(index);
-  core.announcer->set_progress(complete ? tracker::kFullPermille : 0, complete, now_);
+  tell_progress(index);
   core.announcer->set_wanted(core.book->wanted(), now_);
+}
+
+void World::tell_progress(SessionIndex index) {
+  Core& core = *sessions_[index].core;
+  const bool is_done = core.swarm && core.swarm->is_done();
+  announcer_of(core).set_reachable(core.book->is_reachable());
+  core.announcer->set_progress(is_done ? tracker::kFullPermille : 0,
+                               is_done && core.swarm->complete(), now_);
+}
+
+void World::leave_owner(Core& core, std::uint32_t owner) {
+  const std::uint32_t connection = std::exchange(core.owner_connections[owner], 0);
+  if (connection != 0) drop_owner_connection(connection);
 }
 
 bool World::drain_announcer(SessionIndex index) {
@@ -76,20 +89,23 @@ bool World::drain_announcer(SessionIndex index) {
     if (const auto* connect = std::get_if<tracker::ConnectOwner>(&*action)) {
       connect_owner(index, connect->owner);
     } else if (const auto* disconnect = std::get_if<tracker::DisconnectOwner>(&*action)) {
-      const std::uint32_t connection = std::exchange(core.owner_connections[disconnect->owner], 0);
-      if (connection != 0) drop_owner_connection(connection);
+      leave_owner(core, disconnect->owner);
     } else if (const auto* left = std::get_if<tracker::LeaveOwner>(&*action)) {
-      const std::uint32_t connection = std::exchange(core.owner_connections[left->owner], 0);
-      if (connection != 0) drop_owner_connection(connection);
+      leave_owner(core, left->owner);
+    } else if (const auto* released = std::get_if<tracker::ReleaseOwner>(&*action)) {
+      leave_owner(core, released->owner);
     } else if (auto* message = std::get_if<tracker::SendToOwner>(&*action)) {
       const std::uint32_t connection = core.owner_connections[message->owner];
       if (connection != 0) send_owner(EventKind::kToOwner, connection, std::move(message->message));
     } else {
-      std::vector<Endpoint> near, far;
-      for (const tracker::PeerRecord& peer : std::get<tracker::FoundPeers>(*action).peers)
+      std::vector<Endpoint> near, far, sources;
+      for (const tracker::PeerRecord& peer : std::get<tracker::FoundPeers>(*action).peers) {
         (peer.far ? far : near).push_back(peer.endpoint);
+        if (peer.complete) sources.push_back(peer.endpoint);
+      }
       core.book->on_candidates(near, false, now_);
       core.book->on_far_candidates(far, now_);
+      core.book->on_sources(sources);
       core.book->on_seekers(near, now_);
       core.book_dirty = true;
     }

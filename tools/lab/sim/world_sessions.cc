@@ -178,11 +178,15 @@ void World::on_message(EndIndex index, peer::Message& message) {
   End& end = ends_[index];
   if (!end.open || !is_alive(index)) return;
   Core& core = *sessions_[end.session].core;
-  if (end.joined && core.swarm && message.index() != 0 &&
-      !std::holds_alternative<peer::Bye>(message) &&
-      !std::holds_alternative<peer::Peers>(message) &&
-      !std::holds_alternative<peer::ManifestRequest>(message) &&
-      !std::holds_alternative<peer::ManifestPart>(message)) {
+  if (const auto* heartbeat = std::get_if<peer::Heartbeat>(&message)) {
+    core.book->on_heartbeat(index + 1, *heartbeat, now_);
+    core.book_dirty = true;
+    if (core.swarm) tell_swarm(end.session, &peer::Swarm::on_message, index + 1, message);
+  } else if (end.joined && core.swarm && message.index() != 0 &&
+             !std::holds_alternative<peer::Bye>(message) &&
+             !std::holds_alternative<peer::Peers>(message) &&
+             !std::holds_alternative<peer::ManifestRequest>(message) &&
+             !std::holds_alternative<peer::ManifestPart>(message)) {
     note_answer(index, message);
     tell_swarm(end.session, &peer::Swarm::on_message, index + 1, message);
     const auto* have = std::get_if<peer::Have>(&message);
@@ -258,6 +262,8 @@ void World::enter_swarm(EndIndex index) {
 }
 
 void World::on_bye(EndIndex index, const peer::Bye& bye) {
+  if (bye.reason == peer::ByeReason::kFull)
+    sessions_[ends_[index].session].core->book->on_full(index + 1, bye, Abilities::own(), now_);
   part(index, bye.reason == peer::ByeReason::kSelf);
   close_end(index);
 }

@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "engine/download/stall_detector.h"
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {
@@ -16,18 +17,18 @@ void World::start_stall_checks(SessionIndex index) {
   const Session& session = sessions_[index];
   if (scenario_.origin || hosts_[session.host].report.liar || has_all_it_wants(index)) return;
   Core& core = *session.core;
-  core.stalls = std::make_unique<engine::StallDetector>(engine::kSilentSourceTimeout, now_);
-  core.started = now_;
+  core.stalls = std::make_shared<engine::StallDetector>(peer::kSilentSourceTimeout, now_);
   events_.push(now_ + kStallCheckInterval, EventKind::kStallCheck, index, 0, core.life);
 }
 
-engine::StallDetector::Observation World::observe(const Core& core) const {
+void World::show_to_stall_detector(const Core& core) const {
   engine::StallDetector::Observation seen;
   seen.peers = core.book->neighbours();
+  seen.has_live_source = core.book->has_live_source(now_);
   if (!core.swarm) {
     seen.has_source =
         std::ranges::any_of(core.ends, [&](EndIndex end) { return ends_[end].early.has_value(); });
-    return seen;
+    return core.stalls->observe(seen, now_);
   }
 
   seen.phase = engine::Phase::kTransfer;
@@ -35,20 +36,20 @@ engine::StallDetector::Observation World::observe(const Core& core) const {
   seen.verified_chunks = core.swarm->have().count();
   seen.has_source = core.swarm->has_useful_neighbour();
   seen.is_queued = core.swarm->is_deferred();
-  return seen;
+  core.stalls->observe(seen, now_);
 }
 
 void World::on_stall_check(SessionIndex index, std::uint32_t life) {
   const Session& session = sessions_[index];
   if (!session.core || session.core->life != life || session.report.completed != kNever) return;
   const Core& core = *session.core;
-  core.stalls->observe(observe(core), now_);
+  show_to_stall_detector(core);
   if (!core.stalls->verdict(scenario_.stall_timeout, core.started, false))
     return events_.push(now_ + kStallCheckInterval, EventKind::kStallCheck, index, 0, life);
 
   if (gave_up_++ == 0)
-    first_to_give_up_ = absl::StrCat("at ", to_seconds(now_.time_since_epoch()), " s: ",
-                                     describe_session(index));
+    first_to_give_up_ =
+        absl::StrCat("at ", to_seconds(now_.time_since_epoch()), " s: ", describe_session(index));
   --unfinished_;
   hosts_[session.host].report.killed = false;  // so that it is not restarted
   leave(session.host);
