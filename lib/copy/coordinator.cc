@@ -355,7 +355,9 @@ void Coordinator::begin_copy(Time now) {
 
 void Coordinator::on_message(std::size_t number, const Progress& progress, Time now) {
   Member& member = members_[number];
-  if (number > 0 && progress.bytes != member.progress.bytes) received_ = now;
+  const Progress& before = member.progress;
+  if (number > 0 && (progress.bytes != before.bytes || progress.received != before.received))
+    received_ = now;
   if (std::exchange(member.progress, progress) != progress && !member.is_done) progressed_ = now;
 }
 

@@ -187,8 +187,12 @@ struct Progress {
   static constexpr const char* kOp = "progress";
   std::uint64_t bytes = 0, total = 0;  // hashed by the source, or verified by a host
   std::uint64_t disk_blocks = 0;       // read and written, which shows that a long sync is at work
+  std::uint64_t received = 0;          // `bytes`, and the chunks that a host has begun to receive
   bool operator==(const Progress&) const = default;
-  friend void json_fields(auto& f, Progress& r) { P2P_KEYS(kOptional, bytes, total, disk_blocks); }
+  friend void json_fields(auto& f, Progress& r) {
+    P2P_KEYS(kOptional, bytes, total, disk_blocks);
+    P2P_KEYS(kSparse, received);
+  }
 };
 
 struct Listening {

@@ -203,8 +203,9 @@ void CopyTarget::open(const engine::Target& target) {
   events.on_progress = [this](const engine::FetchProgress& progress) {
     bytes_fetched_ = progress.bytes_fetched;
     is_waiting_ &= progress.bytes_verified <= progress_.bytes;
-    progress_ = {std::max<std::uint64_t>(progress.bytes_verified, progress_.bytes),
-                 progress.bytes_total};
+    progress_ = {.bytes = std::max(progress.bytes_verified, progress_.bytes),
+                 .total = progress.bytes_total,
+                 .received = std::max(progress.bytes_present(), progress_.received)};
   };
   events.on_complete = [this](const engine::FetchProgress& done) {
     is_complete_ = true;

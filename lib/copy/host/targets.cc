@@ -94,6 +94,7 @@ Progress CopyTargets::progress() const {
   for (const auto& [name, slot] : slots_) {
     const Progress now = slot.state == Slot::State::kIdle ? Progress() : slot.target->progress();
     sum.bytes += slot.finished_bytes + now.bytes;
+    sum.received += slot.finished_bytes + now.received;
     sum.total += slot.finished_bytes + now.total;
   }
   return sum;
