@@ -23,8 +23,6 @@ namespace p2p::cli {
 namespace {
 
 constexpr Duration kAgentStartTimeout = std::chrono::seconds(30);
-// Without --linger, peers that still fetch from this process are served for at most this long.
-constexpr Duration kDeployDrain = std::chrono::seconds(2);
 
 struct DeployCommandOptions : InstallOptions {
   std::string folder, action, link;
@@ -135,6 +133,7 @@ class DeployRun {
     events.on_fetched = [this](std::unique_ptr<engine::Handle> handle,
                                const engine::FetchProgress& done) {
       fetched_ = std::move(handle);
+      courtesy_ = done.courtesy;
       show_fetched(done);
     };
     events.on_done = [this](const Result<release::Outcome>& outcome) { on_done(outcome); };
@@ -188,7 +187,7 @@ class DeployRun {
     }
     print_outcome(*outcome == release::Outcome::kSwitched);
     result_ = flush_answer();
-    if (!fetched_ || !may_linger_ || !options_.linger_seconds) return end(kDeployDrain);
+    if (!fetched_ || !may_linger_ || !options_.linger_seconds) return end(courtesy_);
     linger_timer_.arm(net::Loop::now() + from_seconds(*options_.linger_seconds));
   }
 
@@ -208,6 +207,7 @@ class DeployRun {
   std::unique_ptr<engine::Handle> fetched_;
   std::optional<release::Deployment> deployment_;
   bool may_linger_ = false;
+  Duration courtesy_ = peer::kLeastCourtesy;  // applies without --linger
   net::Timer linger_timer_{loop_, [this] { end({}); }};
   Status result_ = interrupted_error("interrupted; run the same command to resume");
 };

@@ -38,9 +38,6 @@ namespace {
 
 // A JSON line about twice a second is plenty for a machine.
 constexpr Duration kJsonInterval = std::chrono::milliseconds(500);
-// Without --linger, peers that still fetch from this process are served for this long. In a
-// simulated swarm with slow hosts, the last of the others finished a third sooner.
-constexpr Duration kCourtesy = std::chrono::seconds(2);
 // Maximum number of selected files to list.
 constexpr std::size_t kShownFiles = 20;
 
@@ -203,6 +200,7 @@ class FetchRun {
 
   void on_complete(engine::FetchProgress done) {
     is_complete_ = true;
+    courtesy_ = done.courtesy;
     const auto copy = job_.request.target ? job_.request.target->placement.url_copy : nullptr;
     const auto missing = copy ? copy->objects().missing : std::vector<std::string>();
     // An update keeps the old file of a missing object, which a waiting fetch would accept.
@@ -245,7 +243,7 @@ class FetchRun {
     if (is_interrupted_ || (job_.request.reads && origin_of("--linger") != "--linger"))
       return end({});
     if (options_.linger_seconds.value_or(0) <= 0)
-      return end({}, options_.linger_seconds ? Duration::zero() : kCourtesy);
+      return end({}, options_.linger_seconds ? Duration::zero() : courtesy_);
     if (has_agent()) {
       warn_of_no_effect("--linger", "with an agent, which keeps seeding");
       return end({});
@@ -278,6 +276,7 @@ class FetchRun {
   OwnEngine engine_{loop_, options_};
   std::unique_ptr<engine::AttemptDriver> handle_;
   std::optional<net::Inbox> stream_;  // while stdout is written
+  Duration courtesy_{};               // applies without --linger
   net::Timer linger_timer_{loop_, [this] { end({}); }};
   Time next_progress_, next_waiting_;
   bool is_complete_ = false, is_interrupted_ = false;
@@ -456,8 +455,8 @@ void add_fetch(CommandSpec& app, Run& run) {
                    "docs/. Adds to an earlier partial fetch of a link into the same target",
                    "Skip the matching files");
   add_flag_option(*command, "--linger", options->linger_seconds,
-                  "Keep seeding for this long after the fetch, like 5m; by default 2s if peers are "
-                  "still downloading")
+                  "Keep seeding for this long after the fetch, like 5m; if peers are still "
+                  "downloading, the default is 2s, or up to a tenth of a slow fetch")
       ->time(seconds_from(0));
   add_stall_timeout_option(
       *command, options->timeout_seconds,
