@@ -20,6 +20,7 @@ namespace {
 constexpr Duration kWaitShown = std::chrono::milliseconds(1300);
 // Nobody reads a log within a second.
 constexpr Duration kLogAfter = std::chrono::milliseconds(900);
+constexpr Duration kWaitLogInterval = std::chrono::seconds(10);
 // Of a name so much is worth more than the last of the figures.
 constexpr std::size_t kLeastName = 8;
 constexpr std::size_t kLogColumns = 1000;
@@ -29,7 +30,7 @@ constexpr std::size_t kWidestShare = 7, kWidestRate = 11, kWidestTime = 11;
 std::string share_of(const engine::FetchProgress& progress) {
   const double whole = static_cast<double>(progress.bytes_total);
   const double percent =
-      progress.bytes_total == 0 ? 100 : 100 * static_cast<double>(progress.bytes_verified) / whole;
+      progress.bytes_total == 0 ? 100 : 100 * static_cast<double>(progress.bytes_present()) / whole;
   return absl::StrFormat("%.1f %%", percent);
 }
 
@@ -47,9 +48,10 @@ void FetchLine::on_waiting(const engine::FetchWait& wait) {
   if (now >= waits_until_) waits_since_ = now;
   waits_until_ = now + kWaitShown;
   if (!line_.enabled()) {
-    if (now - waits_since_ >= kLogAfter && std::exchange(told_, wait.what) != wait.what)
-      net::log_info(wait.text(kLogColumns));
-    return;
+    if (now - waits_since_ < kLogAfter || now < next_log_ || told_ == wait.what) return;
+    told_ = wait.what;
+    next_log_ = now + kWaitLogInterval;
+    return net::log_info(wait.text(kLogColumns));
   }
   wait_ = wait_text(wait, share_, line_.columns());
   line_.draw(wait_);
@@ -64,7 +66,7 @@ std::string wait_text(const engine::FetchWait& wait, const std::string& share,
 }
 
 std::string progress_text(const engine::FetchProgress& progress, std::size_t columns) {
-  const std::uint64_t left = progress.bytes_total - progress.bytes_verified;
+  const std::uint64_t left = progress.bytes_total - progress.bytes_present();
   const std::string share = share_of(progress), rate = "  " + format_rate(progress.rate);
   const std::string of_all = " of " + format_bytes(progress.bytes_total);
   const std::string peers = "  " + counted(progress.peers, "peer");

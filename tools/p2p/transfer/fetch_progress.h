@@ -21,7 +21,7 @@ class FetchLine {
   std::string share_;  // "45.2 %", once it is known
   std::string wait_;   // what is shown of it
   std::string told_;   // what was last in the log, where there is no terminal
-  Time waits_since_ = Time::min(), waits_until_ = Time::min();
+  Time waits_since_ = Time::min(), waits_until_ = Time::min(), next_log_ = Time::min();
 };
 
 // "big.iso  16.2 % of 2.79 GiB  116 MB/s  22 s left  1 peer": the name is shortened first, then

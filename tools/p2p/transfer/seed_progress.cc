@@ -34,26 +34,29 @@ std::string fetcher_text(const node::Fetcher& fetcher) {
   return absl::StrFormat("%s %.0f %%", fetcher.address, percent(fetcher));
 }
 
-// "10.0.0.7 45 %, 10.0.0.8 12 %, and 1 more".
-std::string list_of(const std::vector<std::string>& texts, std::size_t shown) {
+// "10.0.0.7 45 %, 10.0.0.8 12 %, and 1 more". `unnamed` counts further hosts.
+std::string list_of(const std::vector<std::string>& texts, std::size_t shown,
+                    std::size_t unnamed = 0) {
   shown = std::min(shown, texts.size());
   std::string list = absl::StrJoin(texts.begin(), texts.begin() + static_cast<long>(shown), ", ");
-  if (const std::size_t more = texts.size() - shown; more > 0)
+  if (const std::size_t more = texts.size() - shown + unnamed; more > 0)
     absl::StrAppend(&list, shown > 0 ? ", and " : "", more, " more");
   return list;
 }
 
 // As many of those who fetch are named as there is space for.
-std::string line_of(const std::vector<node::Fetcher>& fetchers, double rate, std::size_t done,
+std::string line_of(const engine::Uploads& uploads, double rate, std::size_t done,
                     std::size_t columns) {
+  const std::vector<node::Fetcher>& fetchers = uploads.fetchers;
   const std::string are_done = done == 0 ? "" : absl::StrCat("  ", done, " done");
   if (fetchers.empty())
     return absl::StrCat(done == 0 ? "no peers yet" : "no active peers", are_done);
-  const std::string count = absl::StrCat(fetchers.size(), " downloading");
+  const std::string count = absl::StrCat(uploads.count(), " downloading");
   const std::string figures = absl::StrCat("  ", format_rate(rate), are_done);
   const std::vector<std::string> texts = transformed(fetchers, fetcher_text);
   for (std::size_t shown = std::min(kShown, texts.size()); shown > 0; --shown)
-    if (std::string text = absl::StrCat(count, ": ", list_of(texts, shown), figures);
+    if (std::string text =
+            absl::StrCat(count, ": ", list_of(texts, shown, uploads.more_fetchers), figures);
         net::text_width(text) <= columns)
       return text;
   return absl::StrCat(count, figures);
@@ -100,7 +103,7 @@ void SeedProgress::tick() {
     if (now >= next_log_) log_complete();
     return;
   }
-  line_.draw(line_of(uploads.fetchers, sent_.now(), done_, line_.columns()));
+  line_.draw(line_of(uploads, sent_.now(), done_, line_.columns()));
 }
 
 // Where nothing has changed there is nothing to tell.
@@ -110,6 +113,7 @@ void SeedProgress::print_progress(const engine::Uploads& uploads) {
     each.push_back({{"address", fetcher.address}, {"percent", percent(fetcher)}});
   std::string text = json_line({{"event", "progress"},
                                 {"fetchers", std::move(each)},
+                                {"downloading", uploads.count()},
                                 {"done", done_},
                                 {"bytes_sent", uploads.sent_bytes},
                                 {"bytes_per_second", sent_.now()}});
@@ -132,11 +136,12 @@ void SeedProgress::log_complete() {
 
 void SeedProgress::on_signal(int number) {
   log_complete();
-  const std::vector<node::Fetcher> fetchers = seeder_.uploads().fetchers;
+  const engine::Uploads uploads = seeder_.uploads();
+  const std::vector<node::Fetcher>& fetchers = uploads.fetchers;
   const bool asked_before = std::exchange(is_ending_, true);
   if (fetchers.empty() || asked_before) return stop();
   const std::string who =
-      absl::StrCat(list_of(transformed(fetchers, fetcher_text), kShown),
+      absl::StrCat(list_of(transformed(fetchers, fetcher_text), kShown, uploads.more_fetchers),
                    fetchers.size() == 1 ? " is still downloading" : " are still downloading");
   if (number != SIGINT || !line_.enabled()) {
     net::log_info("stopping, although ", who);
