@@ -88,10 +88,10 @@ class Host:
         self.test.assertEqual(process.wait(), OK, process.error_text())
         return process
 
-    def start_agent(self, *flags, **options):
+    def start_agent(self, *flags, listen=None, **options):
         self.env.pop("P2P_NO_AGENT", None)
         self.env["P2P_AGENT"] = str(self.folder / "agent.sock")
-        self._agent_flags = ("--store", self.store, "--socket", self.env["P2P_AGENT"], "--listen", reserved_address(),
+        self._agent_flags = ("--store", self.store, "--socket", self.env["P2P_AGENT"], "--listen", listen or reserved_address(),
                              "--http", self.http, *flags)
         return self.restart_agent(**options)
 
