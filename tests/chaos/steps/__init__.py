@@ -1,7 +1,7 @@
 """Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
 
 from tests.chaos.data import ITEMS
-from tests.chaos.steps import (access, bucket_mounts, busy, changes, copies, deployments, disk, doubts, fetch, fleet,  # noqa: F401
+from tests.chaos.steps import (access, bucket_mounts, busy, changes, copies, crowds, deployments, disk, doubts, fetch, fleet,  # noqa: F401
                                hostile, idle_lists, imports, messages, mounts, names, objects, only_copies, outages, outcomes, owners, prefixes,
                                refusals, registries, replicas, rollouts, scrub, store, system_disks, targets, updates, volumes, web, workers)
 
