@@ -11,6 +11,7 @@ from tools.lab.cluster.comparison import Figures
 MAX_HOSTS = 4000
 HOLDERS = 3
 DEFAULT_STALL_TIMEOUT_S = 30
+IDLE_TIMEOUT_S = 90  # after which the neighbours of a frozen source drop it, in released versions too
 EXIT_UNREACHABLE = 4
 # A fetch prints its progress twice a second, and the lab reads that with a delay of its own.
 STALL_TOLERANCE_S = 2
@@ -74,9 +75,13 @@ class Row:
         return ", ".join(parts)
 
     @property
+    def longest_wait_s(self) -> float:
+        return 2 * self.stall_timeout_s + (IDLE_TIMEOUT_S if self.fault == signal.SIGSTOP else 0)
+
+    @property
     def target(self) -> str:
         if self.fault:
-            return f"every fetch exits with {EXIT_UNREACHABLE}, {self.stall_timeout_s:g} to {2 * self.stall_timeout_s:g} s after the data has stopped"
+            return f"every fetch exits with {EXIT_UNREACHABLE}, {self.stall_timeout_s:g} to {self.longest_wait_s:g} s after the data has stopped"
         parts = ["all finish and none gives up"]
         if self.max_times_bound:
             parts.append(f"within {self.max_times_bound:g} times the bound")
@@ -106,7 +111,7 @@ class Row:
             yield f"{figures['exited_unreachable']} of {self.hosts} exited with {EXIT_UNREACHABLE}"
         if figures["shortest_wait_s"] < self.stall_timeout_s - STALL_TOLERANCE_S:
             yield f"a fetch exited after only {figures['shortest_wait_s']:.1f} s"
-        if figures["longest_wait_s"] > 2 * self.stall_timeout_s + STALL_TOLERANCE_S:
+        if figures["longest_wait_s"] > self.longest_wait_s + STALL_TOLERANCE_S:
             yield f"a fetch still ran after {figures['longest_wait_s']:.1f} s"
 
 
