@@ -16,6 +16,8 @@ constexpr std::ptrdiff_t kMinLinksOfSite = 2;
 
 // The whole crowd would dial a source's neighbours, which must pass its first chunks on.
 constexpr std::size_t kPeersInSourceRefusal = 3;
+// Without evidence of a source, a host must meet many peers before its stall timeout.
+constexpr Duration kUrgentSearchInterval = std::chrono::seconds(1);
 // A refused host waits at least this many times as long as its dial took.
 constexpr int kDialsPerTurnWait = 20;
 
@@ -388,7 +390,8 @@ void PeerBook::dial(Time now) {
     const bool is_search = !is_wished(*best);
     if (!dial_if_possible(Endpoint(best->endpoint), now)) return;
     if (is_search) {
-      search_interval_ = std::min(2 * search_interval_, kLastSearchInterval);
+      const Duration longest = has_live_source(now) ? kLastSearchInterval : kUrgentSearchInterval;
+      search_interval_ = std::min(2 * search_interval_, longest);
       search_at_ = now + search_interval_;
     }
   }

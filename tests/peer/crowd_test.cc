@@ -224,13 +224,13 @@ TEST_CASE("a search that finds nothing slows down, and is quick again after a go
   keeper.candidates(places(20, 100));
   keeper.feels(Hunger::kStarved);
   keeper.wait(1min);
-  CHECK(keeper.dials.size() == 10);
+  CHECK(keeper.dials.size() == 61);  // after 0.2, 0.6 and 1.4 s, and then every second
 
   keeper.feels(Hunger::kFed);
   keeper.wait(kLastSearchInterval);
   keeper.feels(Hunger::kHungry);
   keeper.wait(kSearchInterval);
-  CHECK(keeper.dials.size() == 11);
+  CHECK(keeper.dials.size() == 62);
 }
 
 TEST_CASE("a source counts bytes as they leave, and knows when it sends none") {
