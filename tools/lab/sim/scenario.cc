@@ -8,6 +8,7 @@
 #include "absl/strings/str_format.h"
 #include "base/random.h"
 #include "base/units.h"
+#include "tools/lab/sim/control_traffic.h"
 #include "tracker/announcer.h"
 
 namespace p2p::sim {
@@ -80,6 +81,8 @@ void draw_contents(Scenario& s, Random& random) {
     s.late_after = whole_us(1.5 * bound * random.unit());
   }
 }
+
+constexpr double kMostHandshakeSeconds = 1.5;
 
 // Gives a random scenario more peers than a seeder has slots, and what makes them wait.
 void draw_crowd(Scenario& s, Random& random) {
@@ -379,6 +382,9 @@ Scenario random_scenario(std::uint64_t seed) {
   // A host that arrives during the outage knows nobody.
   if (s.has_tracker_down && !s.direct)
     s.stall_timeout += whole_us(s.seconds_of(s.tracker_to)) + tracker::kLastRetry;
+  // Where the first handshakes alone overload a seeder's link, a host may get none through in time.
+  const double handshake_bytes = 1.0 * s.peers * s.contents * kListenerBytes;
+  if (handshake_bytes / s.seeder_up() > kMostHandshakeSeconds) s.stall_timeout = {};
   return s;
 }
 
