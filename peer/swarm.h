@@ -138,7 +138,7 @@ class Swarm {
   bool has_useful_neighbour() const;
   bool has_unreadable_neighbour() const;
   SupplyRole role(Time now) const;
-  // Of chunks that are not verified yet.
+  // The bytes received of chunks that are not verified yet.
   std::uint64_t bytes_in_flight() const;
   SwarmStats stats() const;
 

@@ -97,8 +97,8 @@ struct SourceProgress {
 using SwarmAction = std::variant<SendMessage, ReceiveChunk, DropChunk, SendChunk, StopSending,
                                  Disconnect, Report, Completed, SourceProgress>;
 
-// What a host can do for neighbours that wait for chunks. The default is that of a host which has
-// no manifest yet.
+// A SupplyRole says what a host can do for neighbours that wait for chunks. The default describes a
+// host that has no manifest yet.
 struct SupplyRole {
   // It is fetching every chunk, so its neighbours will find each of them here.
   bool relays = true;

@@ -13,7 +13,7 @@ namespace p2p::doctor {
 
 inline constexpr std::size_t kMaxProbedMembers = 3;
 inline constexpr std::size_t kMaxProbedPeers = 8;
-// Of a link's trackers, and again of its seeders.
+// At most this many of a link's trackers, and as many of its seeders, are asked to connect back.
 inline constexpr std::size_t kMaxLinkWitnesses = 3;
 
 struct NetworkSetup {

@@ -42,7 +42,7 @@ class FetcherList {
   // Forgets the hosts that are no neighbours, and whose announce has expired.
   void expire(const std::function<bool(const PeerId&)>& is_announced, Time now);
 
-  // Of the hosts that have not finished.
+  // These two cover only the hosts that have not finished.
   std::size_t count() const;
   std::vector<Fetcher> furthest(std::size_t most) const;
 

@@ -39,7 +39,7 @@ class SwarmReport {
 // For each column the share of its chunks that are there.
 Bytes columns_of(const Bitfield& have);
 
-// Of chunks, since the start: what came in, in vain too, and what went out.
+// The bytes of chunks received and sent since the start, including those received in vain.
 struct PayloadBytes {
   std::uint64_t received = 0, sent = 0;
 

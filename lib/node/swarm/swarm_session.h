@@ -75,7 +75,7 @@ struct SessionHandlers {
   // Of a blob: this host is to read it from its origin from now on; or no more. What it reads is
   // told by on_chunk_read().
   std::function<void(bool reads)> on_turn = [](bool) {};
-  // Where not null: a host that lacked something has all of it now, or is gone before that.
+  // This optional handler runs when a host has finished its fetch, or has left before that.
   FetcherList::OnGone on_fetcher_gone = nullptr;
   // This optional handler runs when the owners know no other peer of a blob.
   std::function<void()> on_alone = nullptr;

@@ -18,7 +18,7 @@ namespace p2p::sim {
 
 // Ethernet, IP and TCP headers, and so also the size of an acknowledgement.
 inline constexpr std::size_t kPacketBytes = 66;
-// What each side sends for TCP's opening and closing, the handshake, and its first message.
+// Each side sends this many bytes for TCP's opening and closing, the handshake and one message.
 inline constexpr std::size_t kDiallerBytes = 750, kListenerBytes = 520;
 
 // Estimates of a message's frame, without kPacketBytes. Encoding would take too long.

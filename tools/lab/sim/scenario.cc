@@ -382,7 +382,7 @@ Scenario random_scenario(std::uint64_t seed) {
   // A host that arrives during the outage knows nobody.
   if (s.has_tracker_down && !s.direct)
     s.stall_timeout += whole_us(s.seconds_of(s.tracker_to)) + tracker::kLastRetry;
-  // Where the first handshakes alone overload a seeder's link, a host may get none through in time.
+  // A host may time out in every handshake if the handshakes alone overload a seeder's link.
   const double handshake_bytes = 1.0 * s.peers * s.contents * kListenerBytes;
   if (handshake_bytes / s.seeder_up() > kMostHandshakeSeconds) s.stall_timeout = {};
   return s;
