@@ -70,19 +70,10 @@ peer::Priority priority_of(const Consumers& consumers, const Reader::Need& need)
   return is_awaited ? peer::Priority::kNormal : peer::Priority::kBackground;
 }
 
-// Only requests that wait for files count. Returns Duration::max() if none has a timeout.
-Duration shortest_timeout(const Consumers& consumers) {
+// Returns Duration::max() if none of the requests has a timeout.
+Duration shortest_timeout(auto&& consumers) {
   Duration shortest = Duration::max();
-  for (const auto& consumer : consumers.all(&Consumer::wants_files))
-    if (consumer->request.timeout > Duration::zero())
-      shortest = std::min(shortest, consumer->request.timeout);
-  return shortest;
-}
-
-// The same for all requests, including readers.
-Duration shortest_stall_timeout(const Consumers& consumers) {
-  Duration shortest = Duration::max();
-  for (const auto& consumer : consumers.all())
+  for (const auto& consumer : consumers)
     if (consumer->request.timeout > Duration::zero())
       shortest = std::min(shortest, consumer->request.timeout);
   return shortest;
@@ -526,9 +517,9 @@ void Download::tick() {
   const node::SwarmSession& session = swarm_->session();
   meter_.on_received(session.received_bytes() + (blob_ ? blob_->received_bytes() : 0), now);
   swarm_->refresh(context_.network.node().owner_service());
-  if (blob_) blob_->tick(now, shortest_timeout(consumers_));
+  if (blob_) blob_->tick(now, shortest_timeout(consumers_.all(&Consumer::wants_files)));
   if (repeats_) repeats_->tick(now);
-  swarm_->session().set_stall_timeout(shortest_stall_timeout(consumers_));
+  swarm_->session().set_stall_timeout(shortest_timeout(consumers_.all()));
   stalls_.observe(observe(), now);
   if (!stalls_.is_hopeful())
     stalls_.set_search(search_state(*swarm_, entry_.record, context_.network));
