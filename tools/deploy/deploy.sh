@@ -2,7 +2,7 @@
 # Installs p2p on many hosts and deploys releases to them over ssh, without Ansible. See docs/installation.md and docs/deploy.md.
 #
 #   deploy.sh HOSTS install [--package DEB-OR-RPM]... [--key FILE] [--agent AGENT.toml] [--tracker TRACKER.toml] [--images ADDR:PORT]
-#   deploy.sh HOSTS release FOLDER LINK-OR-PATH [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FETCH-FLAG...]
+#   deploy.sh HOSTS release FOLDER LINK-PATH-OR-ID [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FETCH-FLAG...]
 #   deploy.sh HOSTS rollback FOLDER BAD [--shared PATH]... [--before COMMAND] [--then COMMAND]     BAD: its link, id or path
 #   deploy.sh HOSTS status FOLDER
 #   deploy.sh HOSTS follow FOLDER NAME-LINK [--keep N] [--shared PATH]... [--before COMMAND] [--then COMMAND] [-- FOLLOW-FLAG...]
@@ -12,7 +12,8 @@
 # hosts are done, configured by P2P_TRACKER, P2P_CLUSTER_KEY and so on. The link is printed first: release it again for hosts
 # that were down. `-` reads a link from stdin.
 #
-# BAD is the release to roll back; the short id from a summary is enough. For `follow`, see docs/names.md.
+# ID is a release that the hosts have kept, and BAD is the release to roll back. For both, the short id from a summary is enough
+# (8 or more digits). An existing path takes precedence over an id. For `follow`, see docs/names.md.
 # --shared, --before and --then are the flags of `p2p deploy` and `p2p follow`.
 # --package may be given twice, with a .deb and an .rpm: each host installs its own format.
 # --images points the hosts' container runtimes at the agent's registry mirror (`images` in AGENT.toml).
@@ -143,7 +144,7 @@ install() {
 # release and rollback FOLDER VERSION ...
 on_versions() {
   local command=$1 folder=${2:-} version=${3:-} link
-  [[ -n $folder && -n $version ]] || usage "$command: a folder on the hosts and a link or path are required"
+  [[ -n $folder && -n $version ]] || usage "$command: a folder on the hosts and a link, path or id are required"
   if [[ $version == - ]]; then
     read -r link || die 'no link on stdin'
   elif [[ -e $version ]]; then
@@ -153,10 +154,10 @@ on_versions() {
       link=$(link_of "$version") || die "cannot seed '$version' (see above)"
       echo "link: $link"
     fi
-  elif [[ $version == *[pP]2[pP]://* || ($command == rollback && $version =~ ^[0-9a-f]{8,64}$) ]]; then
+  elif [[ $version == *[pP]2[pP]://* || $version =~ ^[0-9a-f]{8,64}$ ]]; then
     link=$version
   else
-    die "'$version' is neither a link nor an existing path"
+    die "'$version' is neither a link nor an existing path, nor an id of 8 or more digits"
   fi
   bundle release.sh "$link"
   all_hosts "$folder" "$command" - "${@:4}"

@@ -8,7 +8,8 @@
 #   release.sh FOLDER serve LINK [-- SEED-FLAG...]     seeds that release while the caller runs, unless the host has an agent
 #
 #   LINK, BAD: `-` reads it from stdin, which keeps it out of the process list. N: how many releases to keep, including the
-#   current one; 3 by default. BAD: a link, an id, or at least its first 8 digits. The flags are those of `p2p deploy`.
+#   current one; 3 by default. BAD: a link, an id, or at least its first 8 digits. `release` also takes such an id in place of
+#   LINK, if the host has kept that release. The flags are those of `p2p deploy`.
 #
 # The last line of stdout is "released ID", "rolled back to ID", "unchanged ID" or, for status, "current ID". Exit codes are those
 # of `p2p fetch`, and 10 if the host's p2p is too old. deploy.sh then sends its own binary along, as SCRIPT.p2p.
@@ -26,11 +27,20 @@ can_deploy() {
   [ -z "$new_flag" ] || "$1" deploy --help | grep -q -e "$new_flag"
 }
 
-# Expands a short id in $link. p2p rejects a short id that this host does not know, but for a rollback that only means "unchanged".
-expand_short_id() {
-  case $link in *[!0-9a-f]*) return ;; esac
-  if [ ${#link} -lt 8 ] || [ ${#link} -ge 64 ]; then return; fi
+is_short_id() {
+  case $1 in *[!0-9a-f]*) return 1 ;; esac
+  [ ${#1} -ge 8 ] && [ ${#1} -lt 64 ]
+}
 
+# Expands the short id in $link if it matches exactly one release, because p2p before 0.6.0 takes only full ids.
+expand_kept_id() {
+  set -- "$folder/releases/$link"*
+  id=${1##*/}
+  if [ $# = 1 ] && [ -e "$1" ] && [ ${#id} = 64 ]; then link=$id; fi
+}
+
+# Expands the short id in $link. p2p rejects a short id that this host does not know, but for a rollback that only means "unchanged".
+expand_bad_id() {
   current=$(readlink "$folder/current") || true
   current=${current%/}
   current=${current##*/}
@@ -98,7 +108,12 @@ if ! can_deploy "$p2p"; then
   { [ "$(stat -c %u "$p2p" 2>&1)" = "$(stat -c %u "$0")" ] && can_deploy "$p2p"; } ||
     die 10 "$problem: upgrade p2p on this host first"
 fi
-if [ "$action" = rollback ]; then expand_short_id; fi
+if is_short_id "$link"; then
+  case $action in
+    release) expand_kept_id ;;
+    rollback) expand_bad_id ;;
+  esac
+fi
 
 case $action in
   status) exec "$p2p" deploy "$folder" status ;;

@@ -53,6 +53,35 @@ class Scripts(Releases):
         self.assertIn(f"rolled back to {good}: 1 of 1", self.deploy("rollback", bad))
         self.assertIn(f"unchanged {good}: 1 of 1", self.deploy("rollback", bad))
 
+    def test_a_release_takes_the_id_of_a_kept_release(self):
+        (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
+        self.deploy("release", first)
+        self.deploy("release", second)
+        for seeder in self.seeders:
+            seeder.stop()
+
+        for given, identity in ((old, old), (new[:12], new), (old[:8], old)):
+            self.assertIn(f"released {identity[:12]}: 1 of 1", self.deploy("release", given))
+        self.deploy("release", new[:7], code=USAGE)
+        for unknown in ("0123456789ab", "0123" * 16):
+            self.deploy("release", unknown, code=FAILED)
+        self.assertEqual(self.current(), "0")
+
+    def test_a_short_id_is_expanded_for_an_older_p2p_unless_it_is_ambiguous(self):
+        self.program("programs/p2p", '[ "$1" = --version ] || cat')
+        for identity in ("a" * 64, "a" * 8 + "b" * 56):
+            (self.app / "releases" / identity).mkdir(parents=True)
+        self.assertEqual(self.release("release", "a" * 9), "a" * 64)
+        for unexpanded in ("a" * 8, "c" * 63):
+            self.assertEqual(self.release("release", unexpanded), unexpanded)
+
+    def test_an_existing_path_takes_precedence_over_an_id(self):
+        _, link, identity = self.version(0)
+        self.deploy("release", link)
+        shutil.copytree(self.version(1)[0], self.folder / identity[:12])
+        self.deploy("release", identity[:12])
+        self.assertEqual(self.current(), "1")
+
     def test_a_warning_is_shown_after_a_success(self):
         self.deploy("release", self.version(0)[1], "--shared", "uploads/")
         self.assertRegex(self.deploy("release", self.version(1)[1]), "web-1: .*warning: .*--shared uploads")

@@ -3,6 +3,7 @@
 #   ansible-playbook -i inventory.ini release.yml -e p2p_folder=/srv/app -e p2p_path=/builds/app-1.4
 #   ansible-playbook -i inventory.ini release.yml -e p2p_folder=/srv/app -e p2p_link='p2p://...'
 #
+# p2p_link may also be the id of a release that the hosts have kept, or its first 8 or more digits.
 # p2p_path is on the first publisher, or on this machine if there is none. The agent there seeds it, so the user p2p must be able
 # to read it, and your login must be in the group p2p, which can read all of the store.
 # A failed host does not stop the others. Run the playbook again for hosts
