@@ -1,4 +1,4 @@
-"""The deploy scripts and Ansible pass --shared and --before on unchanged, and a rollback takes a short id."""
+"""The deploy scripts and Ansible: the flags that they pass on, short ids, and the output of hooks."""
 
 import json
 import shutil
@@ -16,7 +16,7 @@ JOINED = [f"--before={BEFORE}", *(f"--shared={path}" for path in SHARED)]
 NAME = "p2p://app@key"
 
 
-class Scripts(Releases):
+class MockPrograms(Releases):
     def setUp(self):
         super().setUp()
         (self.folder / "hosts").write_text("web-1\n")
@@ -40,6 +40,8 @@ class Scripts(Releases):
     def arguments(self, place):
         return (self.folder / place / "arguments").read_text().split("\0")[:-1]
 
+
+class Scripts(MockPrograms):
     def deploy(self, action, *arguments, code=OK):
         done = self.script("deploy.sh", "hosts", action, self.app, *arguments)
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
@@ -115,23 +117,63 @@ class Scripts(Releases):
                 self.assertIn(f"too old for {flag}", self.deploy(action, NAME, flag, "x", code=FAILED))
         self.assertFalse((self.folder / "etc").exists())
 
-    @unittest.skipUnless(shutil.which("ansible-playbook"), "ansible-playbook is not installed")
-    def test_ansible_passes_the_flags(self):
-        self.mock_p2p("programs")
-        playbooks = shutil.copytree(DEPLOY / "ansible", self.folder / "ansible")
-        for script in ("p2p-release.sh", "follow.sh"):
-            shutil.copy(self.folder / "programs/p2p", self.folder / script)
-        for path in playbooks.rglob("*.yml"):
-            path.write_text(path.read_text().replace("/usr/local/lib", str(self.folder)))
-        hosts = {"plain": {}, "flags": {"p2p_shared": SHARED, "p2p_before": BEFORE}}
-        variables = {"ansible_connection": "local", "ansible_become": False, "ansible_python_interpreter": "{{ ansible_playbook_python }}",
-                     "ansible_remote_tmp": str(self.folder), "p2p_folder": "/app", "p2p_link": "x", "p2p_bad": "x", "p2p_name_link": "x"}
-        (playbooks / "hosts.json").write_text(json.dumps({"p2p_hosts": {"hosts": hosts, "vars": variables}}))
 
-        done = subprocess.run(["ansible-playbook", "-i", "hosts.json", "--forks", "1", "release.yml", "rollback.yml", "follow.yml"],
-                              cwd=playbooks, env=self.env | {"ANSIBLE_HOME": str(self.folder)}, input="", capture_output=True, text=True,
+@unittest.skipUnless(shutil.which("ansible-playbook"), "ansible-playbook is not installed")
+class Playbooks(MockPrograms):
+    def setUp(self):
+        super().setUp()
+        self.playbooks = shutil.copytree(DEPLOY / "ansible", self.folder / "ansible")
+        for path in self.playbooks.rglob("*.yml"):
+            path.write_text(path.read_text().replace("/usr/local/lib", str(self.folder)))
+        self.installed = self.folder / "p2p-release.sh"
+
+    def play(self, *arguments, hosts=None, **variables):
+        variables = {"ansible_connection": "local", "ansible_become": False, "ansible_python_interpreter": "{{ ansible_playbook_python }}",
+                     "ansible_remote_tmp": str(self.folder), "ansible_pipelining": True, "p2p_folder": str(self.app)} | variables
+        (self.playbooks / "hosts.json").write_text(json.dumps({"p2p_hosts": {"hosts": hosts or {"web-1": {}}, "vars": variables}}))
+
+        done = subprocess.run(["ansible-playbook", "-i", "hosts.json", "--forks", "1", *arguments], cwd=self.playbooks,
+                              env=self.env | {"ANSIBLE_HOME": str(self.folder)}, input="", capture_output=True, text=True,
                               timeout=LONG_DEADLINE)
         self.assertEqual(done.returncode, OK, done.stdout + done.stderr)
+        return done.stdout + done.stderr
+
+    def test_the_playbooks_install_their_script(self):
+        (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
+        self.play("release.yml", "rollback.yml", "--check", p2p_link=first, p2p_bad=new)
+        self.assertFalse(self.installed.exists() or self.app.exists())
+
+        self.play("release.yml", p2p_link=first)
+        self.assertEqual(self.current(), "0")
+        self.release("release", second)
+        self.installed.unlink()
+        self.play("rollback.yml", p2p_bad=new)
+        self.assertEqual(self.current(), "0")
+        self.assertNotIn("changed: ", self.play("release.yml", "rollback.yml", p2p_link=old, p2p_bad=new))
+
+    def test_only_a_host_at_0_1_0_keeps_its_script(self):
+        self.program("programs/p2p", "echo p2p 0.1.0")
+        self.program(self.installed.name, "echo unchanged")
+        for flags in ([], ["--check"]):
+            self.assertIn("changed=0", self.play("release.yml", *flags, p2p_link="x"))
+
+        self.mock_p2p("programs")
+        self.play("release.yml", p2p_link="x")
+        self.assertEqual(self.installed.read_text(), (DEPLOY / "release.sh").read_text())
+
+    def test_p2p_link_may_be_the_short_id_of_a_kept_release(self):
+        versions = [self.version(number) for number in range(2)]
+        for _, link, _ in versions:
+            self.release("release", link)
+        self.play("release.yml", "-e", f"p2p_link={versions[0][2][:8]}")
+        self.assertEqual(self.current(), "0")
+
+    def test_ansible_passes_the_flags(self):
+        self.mock_p2p("programs")
+        for script in (self.playbooks / "roles/p2p/files/release.sh", self.folder / "follow.sh"):
+            shutil.copy(self.folder / "programs/p2p", script)
+        hosts = {"plain": {}, "flags": {"p2p_shared": SHARED, "p2p_before": BEFORE}}
+        self.play("release.yml", "rollback.yml", "follow.yml", hosts=hosts, p2p_folder="/app", p2p_link="x", p2p_bad="x", p2p_name_link="x")
         calls = ((["release", "-", "--keep", "3"], ["--"]), (["rollback", "-"], []), (["follow", "-", "--keep", "3"], []))
         self.assertEqual(self.arguments("programs"),
                          [word for head, tail in calls for flags in ([], FLAGS) for word in ("/app", *head, *flags, *tail)])

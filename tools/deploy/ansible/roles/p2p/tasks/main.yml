@@ -25,19 +25,8 @@
   notify: Restart p2p
   when: p2p_package.endswith(".rpm")
 
-- name: Read the installed version
-  ansible.builtin.command: p2p --version
-  register: p2p_version
-  changed_when: false
-  when: p2p_service == "agent"
-
-- name: Copy the release script
-  ansible.builtin.copy:
-    src: release.sh
-    dest: /usr/local/lib/p2p-release.sh
-    # A host that stays at 0.1.0 keeps the script of that version.
-    force: "{{ '0.1.0' not in p2p_version.stdout | default('') }}"
-    mode: "0755"
+- name: Install the release script
+  ansible.builtin.import_tasks: script.yml
   when: p2p_service == "agent"
 
 - name: Copy the cluster key

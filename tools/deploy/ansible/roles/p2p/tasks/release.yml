@@ -1,5 +1,8 @@
 # Makes p2p_link, or the release that was just seeded, current in p2p_folder.
 
+- name: Install the release script
+  ansible.builtin.import_tasks: script.yml
+
 - name: Fetch the release and make it current
   ansible.builtin.command:
     argv: "{{ ['/usr/local/lib/p2p-release.sh', p2p_folder, 'release', '-', '--keep', p2p_keep | string]

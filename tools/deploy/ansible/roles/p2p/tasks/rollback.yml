@@ -1,5 +1,8 @@
 # Rolls p2p_folder back to its previous release if p2p_bad is current.
 
+- name: Install the release script
+  ansible.builtin.import_tasks: script.yml
+
 - name: Roll back to the previous release
   ansible.builtin.command:
     argv: "{{ ['/usr/local/lib/p2p-release.sh', p2p_folder, 'rollback', '-']
