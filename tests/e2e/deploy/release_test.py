@@ -445,7 +445,7 @@ class OnManyHosts(Releases):
         self.env["P2P_SSH"] = "false"
         for arguments, told in ((("dance",), "unknown command"), (("release", self.app), "required"),
                                 (("release", self.app, "./no-such-folder"), "'./no-such-folder' is neither a link"),
-                                (("release", self.app, "0" * 64), "is neither a link"),
+                                (("release", self.app, "0" * 7), "is neither a link"),
                                 (("install", "--package"), "needs a file"), (("install", "--key", "none"), "cannot read"),
                                 (("install", "--package", self.folder / "hosts"), "not a .deb or .rpm")):
             with self.subTest(arguments=arguments):
