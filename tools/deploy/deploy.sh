@@ -20,6 +20,7 @@
 #
 # Prints one line per host. Commands are idempotent: to retry failed hosts, run the command again. Exit code 0: all hosts
 # succeeded; 1: some failed, and the last line lists them; 2: usage error.
+# The hosts' warnings and errors go to stderr. With --before or --then, so do all their messages and the output of these hooks.
 #
 # Environment: P2P_SSH, the ssh command (ssh -o BatchMode=yes -o ConnectTimeout=10);
 #              P2P_PARALLEL, the number of hosts to work on at once (50).
@@ -46,10 +47,27 @@ quoted() {
   for word in "$@"; do printf " '%s'" "${word//\'/\'\\\'\'}"; done
 }
 
+# has_hook WORD...
+has_hook() {
+  local word
+  for word in "$@"; do
+    case ${word%%=*} in --before | --then) return 0 ;; esac
+  done
+  return 1
+}
+
+# show_stderr HOST FILE [PATTERN]: prints the matching lines, or all. Link secrets are redacted, since a hook may print a link.
+# grep terminates the last line, and writes line by line so that the output of several hosts does not mix.
+show_stderr() {
+  LC_ALL=C sed -nE "s,([pP]2[pP]://[^#[:space:]]*#)[[:alnum:]_-]+,\\1[redacted],g; /${3:-^}/s/^/$1: /p" "$2" |
+    LC_ALL=C grep -a --line-buffered '' >&2 || true
+}
+
 # one_host BUNDLE WORK WORD... HOST: the bundle goes there, its script runs as root, and what it told comes back. Link and key travel
 # within the bundle, so that no list of processes shows them.
 one_host() {
-  local bundle=$1 work=$2 host=${*: -1} words=("${@:3:$#-3}") ssh status=0
+  local bundle=$1 work=$2 host=${*: -1} words=("${@:3:$#-3}") ssh status=0 shown='^p2p [0-9:.]* warning: '
+  if has_hook "${words[@]}"; then shown=; fi # hooks write to p2p's stderr
   read -ra ssh <<<"${P2P_SSH:-ssh -o BatchMode=yes -o ConnectTimeout=10}"
   # What is single-quoted is for the host to expand.
   # shellcheck disable=SC2016
@@ -59,11 +77,11 @@ one_host() {
   if ((status == HOST_TOO_OLD)) && [[ $bundle == bundle && -e $work/with-p2p.tar ]]; then
     one_host with-p2p "${@:2}"
   elif ((status == 0)) && [[ -s $work/told/$host ]]; then
-    sed -n "/^p2p [0-9:.]* warning: /s/^/$host: /p" "$work/said/$host" >&2
+    show_stderr "$host" "$work/said/$host" "$shown"
     sed "s/^/$host: /" "$work/told/$host" # a line, so that lines of several hosts do not mix
     tail -n 1 "$work/told/$host" | sed -E 's/([0-9a-f]{12})[0-9a-f]{52}/\1/' >"$work/done/$host"
   else
-    sed "s/^/$host: /" "$work/said/$host" >&2
+    show_stderr "$host" "$work/said/$host"
     echo "$host: failed (exit code $status)"
   fi
 }

@@ -14,6 +14,7 @@ SHARED = ["log/", "it's a *"]
 FLAGS = ["--shared", SHARED[0], "--shared", SHARED[1], "--before", BEFORE]
 JOINED = [f"--before={BEFORE}", *(f"--shared={path}" for path in SHARED)]
 NAME = "p2p://app@key"
+HOOK_TEXT = "{{ 6 * 7 }} {% if %} $(echo shell) & %s User#find_by_email_address"
 
 
 class MockPrograms(Releases):
@@ -36,6 +37,11 @@ class MockPrograms(Releases):
         """Its help lists `flags`, and it records the arguments of other calls."""
         self.program(f"{place}/p2p", f'case "$*" in --version | *--help) echo "{flags}"; exit ;; esac\n'
                                      f'printf "%s\\0" "$@" >>{self.folder}/{place}/arguments; read -r link; echo released')
+
+    def hooks(self, link):
+        """A --before and a --then. The first prints `link`, and the second omits its final newline."""
+        (self.folder / "text").write_text(f"{HOOK_TEXT}\n{link}\n")
+        return f"cat {self.folder}/text", "printf reloaded >&2"
 
     def arguments(self, place):
         return (self.folder / place / "arguments").read_text().split("\0")[:-1]
@@ -87,6 +93,21 @@ class Scripts(MockPrograms):
     def test_a_warning_is_shown_after_a_success(self):
         self.deploy("release", self.version(0)[1], "--shared", "uploads/")
         self.assertRegex(self.deploy("release", self.version(1)[1]), "web-1: .*warning: .*--shared uploads")
+
+    def test_the_output_of_hooks_goes_to_stderr(self):
+        (_, first, old), (_, second, new) = (self.version(number) for number in range(2))
+        self.assertEqual(self.script("deploy.sh", "hosts", "release", self.app, first).stderr, "")
+
+        before, then = self.hooks(second)
+        public, secret = second.split("#")
+        released = self.script("deploy.sh", "hosts", "release", self.app, second, "--before", before)
+        self.assertEqual(released.stdout, f"web-1: released {new}\nreleased {new[:12]}: 1 of 1\n")
+        self.assertIn(f"web-1: {HOOK_TEXT}\nweb-1: {public}#[redacted]\n", released.stderr)
+        self.assertNotIn(secret, released.stderr)
+
+        rolled_back = self.script("deploy.sh", "hosts", "rollback", self.app, second, "--then", then)
+        self.assertEqual(rolled_back.stdout, f"web-1: rolled back to {old}\nrolled back to {old[:12]}: 1 of 1\n")
+        self.assertRegex(rolled_back.stderr, r"(?m)^web-1: reloaded\n")
 
     def test_the_flags_reach_deploy(self):
         self.mock_p2p("programs")
@@ -153,7 +174,7 @@ class Playbooks(MockPrograms):
 
     def test_only_a_host_at_0_1_0_keeps_its_script(self):
         self.program("programs/p2p", "echo p2p 0.1.0")
-        self.program(self.installed.name, "echo unchanged")
+        self.program(self.installed.name, "read -r link; echo unchanged")
         for flags in ([], ["--check"]):
             self.assertIn("changed=0", self.play("release.yml", *flags, p2p_link="x"))
 
@@ -167,6 +188,23 @@ class Playbooks(MockPrograms):
             self.release("release", link)
         self.play("release.yml", "-e", f"p2p_link={versions[0][2][:8]}")
         self.assertEqual(self.current(), "0")
+
+    def test_the_output_of_hooks_is_shown_as_it_is(self):
+        (_, first, _), (_, second, _) = (self.version(number) for number in range(2))
+        self.release("release", first)
+        before, then = self.hooks(second)
+        public, secret = second.split("#")
+
+        said = self.play("release.yml", p2p_link=second, p2p_before=before)
+        self.assertIn(f'"{HOOK_TEXT}"', said)
+        self.assertIn(f'"{public}#[redacted]"', said)
+        self.assertNotIn(secret, said)
+        self.assertIn('"reloaded"', self.play("rollback.yml", p2p_bad=second, p2p_then=then))
+
+    def test_without_a_hook_only_warnings_are_shown(self):
+        self.release("release", self.version(0)[1], "--shared", "uploads/")
+        said = self.play("release.yml", p2p_link=self.version(1)[1])
+        self.assertRegex(said, r'"msg": \[\s*"p2p [0-9:.]+ warning: .*--shared uploads.*"\s*\]')
 
     def test_ansible_passes_the_flags(self):
         self.mock_p2p("programs")

@@ -18,9 +18,7 @@
     ansible_no_target_syslog: true # keeps the link out of the log
   changed_when: (p2p_released.stdout_lines | last | default('')).startswith('released')
 
-- name: Show the warnings of the release
-  ansible.builtin.debug:
-    msg: "{{ p2p_warnings }}"
+- name: Show the messages of the release
+  ansible.builtin.import_tasks: messages.yml
   vars:
-    p2p_warnings: "{{ p2p_released.stderr_lines | default([]) | select('match', 'p2p [0-9:.]+ warning: ') | list }}"
-  when: p2p_warnings | length > 0
+    p2p_stderr: "{{ p2p_released.stderr_lines | default([]) }}"

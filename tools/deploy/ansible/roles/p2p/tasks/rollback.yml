@@ -17,9 +17,7 @@
     ansible_no_target_syslog: true # keeps the link out of the log
   changed_when: (p2p_rolled_back.stdout_lines | last | default('')).startswith('rolled back')
 
-- name: Show the warnings of the rollback
-  ansible.builtin.debug:
-    msg: "{{ p2p_warnings }}"
+- name: Show the messages of the rollback
+  ansible.builtin.import_tasks: messages.yml
   vars:
-    p2p_warnings: "{{ p2p_rolled_back.stderr_lines | default([]) | select('match', 'p2p [0-9:.]+ warning: ') | list }}"
-  when: p2p_warnings | length > 0
+    p2p_stderr: "{{ p2p_rolled_back.stderr_lines | default([]) }}"
