@@ -98,7 +98,7 @@ class Prober {
   static net::TransportConfig config_of(const NetworkSetup& setup) {
     net::TransportConfig config = node::short_messages();
     config.accepted_psks = {setup.probe_psk};
-    config.timeouts.handshake = setup.timeout;
+    config.timeouts.handshake = config.timeouts.slow_handshake = setup.timeout;
     return config;
   }
 

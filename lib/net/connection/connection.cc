@@ -14,7 +14,12 @@ namespace p2p::net {
 
 Connection::Connection(Lane& lane, ConnectionId id, Endpoint remote, bool outbound,
                        HandshakeConfig handshake)
-    : lane_(lane), id_(id), remote_(remote), outbound_(outbound), inbox_(lane.buffers()) {
+    : lane_(lane),
+      id_(id),
+      remote_(remote),
+      outbound_(outbound),
+      created_at_(Loop::now()),
+      inbox_(lane.buffers()) {
   handshake_.emplace(outbound ? Handshake::Role::kInitiator : Handshake::Role::kResponder,
                      std::move(handshake));
   P2P_CHECK(uv_tcp_init(lane_.loop().raw(), &socket_) == 0);
@@ -68,6 +73,10 @@ void Connection::start() {
   if (handshake_)
     if (const Bytes first = handshake_->take_output(); !first.empty()) write(first);
   if (!closed_) read_on();
+}
+
+bool Connection::is_handshake_overdue(Time now, Duration longest) {
+  return now - created_at_ >= std::min(kHandshakeRoundTrips * round_trip_of(socket_), longest);
 }
 
 std::size_t Connection::shake_hands(ByteView data) {

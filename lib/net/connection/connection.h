@@ -60,6 +60,8 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   ConnectionId id() const { return id_; }
   const Endpoint& remote() const { return remote_; }
   bool handshaking() const { return !session_.has_value() && !closed_; }
+  // After the shortest timeout: false while slow round trips explain the delay.
+  bool is_handshake_overdue(Time now, Duration longest);
   bool closed() const { return closed_; }
 
  private:
@@ -151,6 +153,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   uv_write_t write_;
   uv_shutdown_t shutdown_;
 
+  const Time created_at_;
   std::optional<Handshake> handshake_;
   std::optional<Session> session_;
   MessageReader messages_;

@@ -51,12 +51,16 @@ inline constexpr RateLimit handshake_limit(double per_second) {
   return {per_second, std::max(per_second * kHandshakeBurstSeconds, 1.0)};
 }
 
+// A crowd fills the queue of its source's link, so that packets wait for seconds, or are lost. A
+// retry would only add to that load. The kernel of a hung process still responds quickly.
+inline constexpr int kHandshakeRoundTrips = 60;
+
 // Tests shorten these.
 struct ConnectionTimeouts {
-  // From accept or dial to the end of the handshake.
-  Duration handshake = std::chrono::seconds(5);
+  // From accept or dial to the end of the handshake: kHandshakeRoundTrips, within these bounds.
+  Duration handshake = std::chrono::seconds(5), slow_handshake = std::chrono::seconds(30);
   // From the handshake to the first Join or announce.
-  Duration first_message = std::chrono::seconds(10);
+  Duration first_message = std::chrono::seconds(30);
   // From the first byte of a frame to its last, at most twice this.
   Duration frame = std::chrono::seconds(30);
 };

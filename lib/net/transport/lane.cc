@@ -116,10 +116,15 @@ void Lane::arm_sweep() {
 
 void Lane::sweep_handshakes(Deadlines& handshakes, Time now) {
   while (!handshakes.empty() && handshakes.front().first <= now) {
-    if (const auto late = handshakes.front().second.lock(); late && late->handshaking())
+    const auto late = handshakes.front().second.lock();
+    handshakes.pop_front();
+    if (!late || !late->handshaking()) continue;
+
+    if (late->is_handshake_overdue(now, config_.timeouts.slow_handshake))
       late->close(
           unreachable_error(Cause::kTimeout, late->remote().to_string(), ": handshake timed out"));
-    handshakes.pop_front();
+    else
+      handshakes.emplace_back(now + config_.timeouts.handshake, late);
   }
 }
 

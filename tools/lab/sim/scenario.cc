@@ -82,8 +82,6 @@ void draw_contents(Scenario& s, Random& random) {
   }
 }
 
-constexpr double kMostHandshakeSeconds = 1.5;
-
 // Gives a random scenario more peers than a seeder has slots, and what makes them wait.
 void draw_crowd(Scenario& s, Random& random) {
   s.peers += 20;
@@ -382,9 +380,6 @@ Scenario random_scenario(std::uint64_t seed) {
   // A host that arrives during the outage knows nobody.
   if (s.has_tracker_down && !s.direct)
     s.stall_timeout += whole_us(s.seconds_of(s.tracker_to)) + tracker::kLastRetry;
-  // A host may time out in every handshake if the handshakes alone overload a seeder's link.
-  const double handshake_bytes = 1.0 * s.peers * s.contents * kListenerBytes;
-  if (handshake_bytes / s.seeder_up() > kMostHandshakeSeconds) s.stall_timeout = {};
   return s;
 }
 

@@ -331,8 +331,12 @@ class World {
   Duration carry(LinkId link, std::size_t bytes);
   // The time that these bytes spend on the hosts' links. No host: the tracker.
   Duration transmit(std::optional<HostIndex> from, std::optional<HostIndex> to, std::size_t bytes);
-  // The same for a handshake, with its latencies. Nothing: it times out.
-  std::optional<Duration> shake_hands(HostIndex from, std::optional<HostIndex> to, int latencies);
+  // The same for a handshake, with its latencies, or up to its timeout.
+  struct Handshake {
+    bool succeeds;
+    Duration time;
+  };
+  Handshake shake_hands(HostIndex from, std::optional<HostIndex> to, int latencies);
   // False: the host turns the connection away.
   bool accept(HostIndex index);
   void on_meter_link(LinkId link);

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "net/connection/connection_limits.h"
 #include "tools/lab/sim/world.h"
 
 namespace p2p::sim {
@@ -128,9 +127,9 @@ void World::send_owner(EventKind kind, std::uint32_t id, tracker::Message messag
 
 void World::connect_owner(SessionIndex index, std::uint32_t owner) {
   const Session& session = sessions_[index];
-  const auto time = shake_hands(session.host, owners_[owner].host, kConnectLatencies);
-  events_.push(now_ + time.value_or(net::ConnectionTimeouts().handshake),
-               time ? EventKind::kOwnerUp : EventKind::kOwnerUnreachable, index, owner,
+  const Handshake attempt = shake_hands(session.host, owners_[owner].host, kConnectLatencies);
+  events_.push(now_ + attempt.time,
+               attempt.succeeds ? EventKind::kOwnerUp : EventKind::kOwnerUnreachable, index, owner,
                session.core->life);
 }
 

@@ -47,10 +47,11 @@ void World::dial(SessionIndex index, const Endpoint& endpoint) {
   ends_[dialler].life = core.life;
   core.ends.push_back(dialler);
   ++hosts_[sessions_[index].host].connections;
-  if (const auto time = shake_hands(sessions_[index].host, host_of(endpoint), kDialLatencies))
-    events_.push(now_ + *time, EventKind::kDialArrived, dialler + 1);
+  const Handshake attempt = shake_hands(sessions_[index].host, host_of(endpoint), kDialLatencies);
+  if (attempt.succeeds)
+    events_.push(now_ + attempt.time, EventKind::kDialArrived, dialler + 1);
   else
-    events_.push(now_ + net::ConnectionTimeouts().handshake, EventKind::kClosed, dialler);
+    events_.push(now_ + attempt.time, EventKind::kClosed, dialler);
 }
 
 LinkId World::add_host_link(double bytes_per_second) {
@@ -80,19 +81,18 @@ Duration World::transmit(std::optional<HostIndex> from, std::optional<HostIndex>
   return delay * kNegligibleDelays < scenario_.latency ? Duration{} : delay;
 }
 
-std::optional<Duration> World::shake_hands(HostIndex from, std::optional<HostIndex> to,
-                                           int latencies) {
+World::Handshake World::shake_hands(HostIndex from, std::optional<HostIndex> to, int latencies) {
+  const net::ConnectionTimeouts timeouts;
   if (to && hosts_[*to].report.closed) {
     transmit(from, to, kSynRetries * kPacketBytes);
-    return std::nullopt;
+    return {false, timeouts.handshake};
   }
 
   // Each side waits for its queue twice.
   const Duration queued = transmit(from, to, kDiallerBytes) + transmit(to, from, kListenerBytes);
   const Duration time = latencies * scenario_.latency + 2 * queued;
   if (to) ++hosts_[*to].report.accepted;
-  if (time >= net::ConnectionTimeouts().handshake) return std::nullopt;
-  return time;
+  return {time < timeouts.slow_handshake, std::min(time, timeouts.slow_handshake)};
 }
 
 bool World::accept(HostIndex index) {
