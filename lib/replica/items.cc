@@ -12,6 +12,7 @@
 #include "engine/notes.h"
 #include "engine/seeder.h"
 #include "engine/sync/url_blob.h"
+#include "replica/imports.h"
 
 namespace p2p::replica {
 namespace {
@@ -28,6 +29,13 @@ Result<std::shared_ptr<const Manifest>> manifest_of(const engine::LocalEngine& e
 // image's parts need none, and a shared layer would otherwise have one for each image.
 bool needs_handle(const Item& item) {
   return !item.blob || item.blob->fingerprint || !item.blob->file_name.empty();
+}
+
+// A tag stands for all its stored versions, by the names of their blobs. So the request of an
+// imported digest, which changes when the tag moves on, must not rename them.
+bool is_tag_of(const std::string& blob_name, const Request& request) {
+  return is_import(request) && !is_import_tag(request) &&
+         blob_name.starts_with(std::string(repository_of(request)) + ":");
 }
 
 }  // namespace
@@ -156,6 +164,10 @@ void StoredCopy::open(std::size_t index, std::shared_ptr<const Manifest> folder)
   engine::Request wanted{source_of(*request_, request_->items[index], std::move(folder))};
   wanted.is_replica = true;
   const ContentId& content = request_->items[index].content;
+  if (auto* const blob = std::get_if<engine::BlobSource>(&wanted.source))
+    if (const auto entry = engine_.report(content);
+        entry && is_tag_of(entry->record.name, *request_))
+      blob->name = entry->record.name;
   wanted.verifies = verifies_after_ && !kept_.was_rehashed_after(content, *verifies_after_);
   wanted.is_background = !is_urgent_;
   engine::Events events;
