@@ -47,21 +47,21 @@ Result<fs::path> place_of(const fs::path& folder) {
   return system_error("find", folder, failure ? failure.value() : ELOOP);
 }
 
-// For each mount point, the type of what is mounted there last.
-Result<std::map<fs::path, std::string>> mount_types() {
-  std::map<fs::path, std::string> types;
+// For each mount point, this field of what is mounted there last.
+Result<std::map<fs::path, std::string>> mount_table(char* mntent::*field) {
+  std::map<fs::path, std::string> values;
   constexpr char kTable[] = "/proc/self/mounts";
   const std::unique_ptr<FILE, int (*)(FILE*)> table(setmntent(kTable, "re"), endmntent);
   if (!table) return system_error("read", kTable, errno);
   mntent entry{};
   std::vector<char> line(kLongestLine);
   while (getmntent_r(table.get(), &entry, line.data(), static_cast<int>(line.size())) != nullptr)
-    types[entry.mnt_dir] = entry.mnt_type;
-  return types;
+    values[entry.mnt_dir] = entry.*field;
+  return values;
 }
 
 Result<Standing> look_at_place(const fs::path& place) {
-  P2P_ASSIGN(auto types, mount_types());
+  P2P_ASSIGN(auto types, mount_table(&mntent::mnt_type));
   if (types[place] != absl::StrCat("fuse.", kMountType)) return Standing::kNothing;
   // The kernel answers a stat() itself, for as long as it remembers the folder.
   struct statvfs status {};
@@ -116,9 +116,13 @@ Standing look_at(const fs::path& folder) {
   return standing ? *standing : Standing::kNothing;
 }
 
+std::string source_at(const fs::path& folder) {
+  return mount_table(&mntent::mnt_fsname).value_or({})[folder];
+}
+
 std::vector<fs::path> mounted_folders() {
   std::vector<fs::path> folders;
-  const auto types = mount_types();
+  const auto types = mount_table(&mntent::mnt_type);
   if (!types) return folders;
   for (const auto& [folder, type] : *types)
     if (type == absl::StrCat("fuse.", kMountType)) folders.push_back(folder);

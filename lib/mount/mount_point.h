@@ -2,6 +2,7 @@
 #pragma once
 
 #include <filesystem>
+#include <string>
 #include <vector>
 
 #include "base/result.h"
@@ -20,6 +21,9 @@ enum class Standing {
 Standing look_at(const std::filesystem::path& folder);
 // The folders of all mounts of p2p, dead or alive.
 std::vector<std::filesystem::path> mounted_folders();
+
+// MountOptions::shown_name of the last mount at this real path; empty if that cannot be told.
+std::string source_at(const std::filesystem::path& folder);
 
 // Makes the folder where it is missing (in one that is there), unmounts what a dead process has
 // left there, and returns the folder's absolute path. `was_repaired` tells that there was such a

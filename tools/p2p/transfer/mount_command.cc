@@ -13,6 +13,7 @@
 #include "net/log.h"
 #include "origin/url.h"
 #include "os/service_notify.h"
+#include "storage/files/folders.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
@@ -45,16 +46,22 @@ Result<std::filesystem::path> cache_folder(const std::string& given) {
   return usage_error("no cache folder, because HOME is not set; pass --cache FOLDER");
 }
 
-// Shows a handle as a folder until it is unmounted, or until a signal.
+std::string shown_name_of(const ContentId& id) {
+  return "p2p:" + id.hex().substr(0, kShownIdDigits);
+}
+
+// Shows a handle as a folder until it is unmounted, or until a signal. A joiner lasts as long as
+// the other process's mount, which a signal to it leaves alone, and needs a handle only for --json.
 class MountRun {
  public:
   MountRun(const MountCommandOptions& options, const Job& job, std::filesystem::path folder,
-           mount::MountOptions how, MountTurn& turn)
+           mount::MountOptions how, MountTurn& turn, MountTurn::Role role)
       : options_(options),
         job_(job),
         folder_(std::move(folder)),
         how_(std::move(how)),
-        turn_(turn) {}
+        turn_(turn),
+        joins_(role == MountTurn::Role::kJoiner) {}
 
   Status run() {
     P2P_ASSIGN(const auto min_free, engine::DiskReserve::parse(options_.min_free));
@@ -64,7 +71,9 @@ class MountRun {
     engine::Routes routes = job_.routes(loop_, [this, min_free] { return own_engine(min_free); });
     // Without an agent, the engine may be that of another mount, which can end.
     routes.fallbacks.reconnect = engine::Reconnect::kHandle;
-    handle_ = job_.open(loop_, std::move(routes), events());
+    if (!joins_ || options_.json) handle_ = job_.open(loop_, std::move(routes), events());
+    if (joins_) unmount_timer_.arm(net::Loop::now());
+    if (!handle_) join();
     on_interrupt(loop_, [this] {
       if (!was_mounted_) outcome_ = interrupted_error("interrupted");
       end(outcome_);
@@ -102,7 +111,7 @@ class MountRun {
   engine::Events events() {
     engine::Events events;
     if (!job_.is_blob) events.on_open = [this] { mount(); };
-    if (!options_.on_demand)
+    if (!options_.on_demand && !joins_)
       events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
     events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
     events.on_complete = [this](const auto&) {
@@ -111,13 +120,42 @@ class MountRun {
       if (options_.json) print_json_event({{"event", "complete"}});
       if (job_.is_blob) mount();
     };
-    events.on_failed = [this](const Error& why) { end(why); };
+    events.on_failed = [this](const Error& why) { joins_ ? join_without_handle(why) : end(why); };
     return events;
   }
 
+  void join() {
+    if (std::exchange(was_mounted_, true)) return;
+    nlohmann::json event = {{"event", "mounted"}, {"path", folder_.string()}, {"joined", true}};
+    // The source may have changed since the other process has listed it.
+    if (handle_ && mount::source_at(folder_) == shown_name_of(handle_->content()))
+      event.update({{"id", handle_->content().hex()}, {"name", handle_->manifest()->name}});
+    else
+      handle_.reset();
+
+    line_.wipe();
+    net::log_info("the same source is mounted at ", folder_.string(),
+                  " by another process; unmount with `p2p umount`");
+    if (options_.json) print_json_event(event);
+    notify_service(ServiceState::kReady);
+  }
+
+  void join_without_handle(const Error& why) {
+    net::log_warn("cannot follow the download of the mount: ", why.message);
+    handle_.reset();
+    join();
+  }
+
+  // It reads only the table of mounts: a request to the folder could make `umount` fail as busy.
+  void check_for_unmount() {
+    if (std::ranges::count(mount::mounted_folders(), folder_) == 0) return end({});
+    unmount_timer_.arm(net::Loop::now() + kUnmountPoll);
+  }
+
   void mount() {
+    if (joins_) return join();
     if (job_.agent && !cache_) warn_of_private_archive(*job_.agent, *handle_->manifest());
-    how_.shown_name = "p2p:" + handle_->content().hex().substr(0, kShownIdDigits);
+    how_.shown_name = shown_name_of(handle_->content());
     how_.time = mount::time_of(handle_->content());
     if (handle_->part() != nullptr) how_.shown = handle_->part()->chosen;
     how_.on_unmounted = [this] { loop_.post([this] { end({}); }); };
@@ -139,7 +177,7 @@ class MountRun {
   }
 
   void end(const Status& outcome) {
-    if (!handle_) return;
+    if (std::exchange(has_ended_, true)) return;
     outcome_ = outcome;
     if (was_mounted_) notify_service(ServiceState::kStopping);
     turn_.end_joining();
@@ -153,13 +191,15 @@ class MountRun {
   const std::filesystem::path folder_;
   mount::MountOptions how_;
   MountTurn& turn_;
+  const bool joins_;
   FetchLine line_;
   net::Loop loop_;
   net::Timer join_timer_{loop_, [this] { turn_.end_joining(); }};
+  net::Timer unmount_timer_{loop_, [this] { check_for_unmount(); }};
   std::optional<client::MountCache> cache_;
   std::unique_ptr<engine::Handle> handle_;
   std::unique_ptr<mount::TreeMount> mount_;
-  bool was_mounted_ = false;
+  bool was_mounted_ = false, has_ended_ = false;
   Status outcome_;
 };
 
@@ -195,32 +235,6 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
   return {};
 }
 
-// Lasts as long as the other process's mount, which a signal to this one leaves alone.
-Result<int> join_mount(const MountCommandOptions& options) {
-  std::error_code failure;
-  const std::filesystem::path folder = std::filesystem::canonical(options.folder, failure);
-  if (failure) return system_error("find", options.folder, failure.value());
-
-  net::Loop loop;
-  on_interrupt(loop, [&] { loop.stop(); });
-  net::log_info("the same source is mounted at ", folder.string(),
-                " by another process; unmount with `p2p umount`");
-  if (options.json)
-    print_json_event({{"event", "mounted"}, {"path", folder.string()}, {"joined", true}});
-  notify_service(ServiceState::kReady);
-
-  // It reads only the table of mounts: a request to the folder could make `umount` fail as busy.
-  net::Timer poll(loop, [&] {
-    if (std::ranges::count(mount::mounted_folders(), folder) > 0)
-      return poll.arm(net::Loop::now() + kUnmountPoll);
-    if (options.json) print_json({{"event", "unmounted"}, {"path", folder.string()}});
-    loop.stop();
-  });
-  poll.arm(net::Loop::now());
-  loop.run();
-  return kOk;
-}
-
 Result<int> mount_link(const MountCommandOptions& options) {
   engine::Request request{
       .part = options.part,
@@ -241,13 +255,14 @@ Result<int> mount_link(const MountCommandOptions& options) {
   P2P_TRY(mount::TreeMount::check_host(how));
   MountTurn turn(options.folder, job, how);
   P2P_ASSIGN(const MountTurn::Role role, turn.take());
-  if (role == MountTurn::Role::kJoiner) return join_mount(options);
-
+  const bool joins = role == MountTurn::Role::kJoiner;
   bool was_stale = false;
-  P2P_ASSIGN(const std::filesystem::path folder, mount::make_ready(options.folder, was_stale));
+  P2P_ASSIGN(const std::filesystem::path folder,
+             joins ? real_path(options.folder) : mount::make_ready(options.folder, was_stale));
   if (was_stale) net::log_info("removed a stale mount whose process had died");
 
-  P2P_TRY(MountRun(options, job, folder, how, turn).run());
+  P2P_TRY(MountRun(options, job, folder, how, turn, role).run());
+  if (joins && std::ranges::count(mount::mounted_folders(), folder) > 0) return kOk;
   if (options.json) print_json({{"event", "unmounted"}, {"path", folder.string()}});
   return kOk;
 }
