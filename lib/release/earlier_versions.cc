@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "absl/strings/str_cat.h"
+
 namespace p2p {
 
 void translate_report(HostReport& report, ReleaseTag passed) {
@@ -10,6 +12,21 @@ void translate_report(HostReport& report, ReleaseTag passed) {
   if (report.version < k0_3 && passed != 0) report.outcome = {passed, kFleetStage};
   if (report.version < k0_2)
     report.has_rejected = report.state == FollowerState::kFailed && report.runs == report.number;
+}
+
+// A report has no error code, so the texts of released versions are part of its format. Before
+// 0.7.0, a follower sends one of these for a manifest that it cannot read.
+std::string explained_why(const HostReport& report) {
+  const bool is_malformed = report.why == "a link, a key or a response is malformed";
+  const bool is_old_and_corrupt =
+      report.why == "the content is corrupt, or its source has changed" &&
+      report.version < FollowerVersion::k0_4;
+  if (report.state != FollowerState::kFailed || !(is_malformed || is_old_and_corrupt))
+    return report.why;
+  return absl::StrCat(
+      "its p2p needs an upgrade if it is older than 0.7.0 and the release uses --chunking files; "
+      "it reports that ",
+      report.why);
 }
 
 bool is_about(const HostReport& report, const Release& release) {

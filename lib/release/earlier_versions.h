@@ -27,6 +27,8 @@ std::uint32_t healthy_seconds(const FleetView::Host& host, bool is_canary_stage,
 // The time since a live host was first healthy on the release; none if it never was.
 std::optional<Duration> age_on(const Release& release, const FleetView::Host& host, Time now);
 
+// HostReport::why for a person, with a hint if the host may be too old for the release.
+std::string explained_why(const HostReport& report);
 // A follower that changed its version has left a report under another id. Erases that one, or
 // returns false if it is the later.
 bool replace_other_version(std::map<HostId, FleetView::Host>& hosts, const HostReport& report);

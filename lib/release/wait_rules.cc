@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "base/counted.h"
 
 namespace p2p {
 namespace {
@@ -11,6 +12,24 @@ bool were_failed_hosts_unhealthy_before(const RolloutProgress& progress) {
   if (progress.failed.empty()) return false;
   const bool is_new_fleet = progress.current == 0 && progress.failed.front().has_just_joined;
   return !is_new_fleet && std::ranges::all_of(progress.failed, &HostReport::is_newcomer);
+}
+
+// A host that has failed before the switch, as in --before, still runs the release that it had.
+std::string advice_on_failed_rollback(const RolloutProgress& progress) {
+  const Release& order = progress.release;
+  const auto has_not_switched = [&](const HostReport& host) {
+    return host.runs != order.number && host.runs != order.restores;
+  };
+  const auto first = std::ranges::find_if(progress.failed, has_not_switched);
+  if (first == progress.failed.end())
+    return "It restores an earlier release, so look for an outage; the hosts stay on it";
+
+  const auto hosts =
+      static_cast<std::size_t>(std::count_if(first, progress.failed.end(), has_not_switched));
+  return absl::StrCat(counted(hosts, "host"), " could not switch back, and ", first->name,
+                      " still runs ",
+                      first->runs == 0 ? "what it ran" : absl::StrCat("release ", first->runs),
+                      ". Such hosts retry; fix the cause that their logs name, or publish a fix");
 }
 
 }  // namespace
@@ -69,8 +88,7 @@ std::string closing_text(const std::string& name, const RolloutProgress& progres
             ? ""
             : ", so it stays promoted; unless they recover, publish a fix or roll back");
   else if (ending.code == kRolloutFailed && progress.release.restores != 0)
-    absl::StrAppend(
-        &text, ". It restores an earlier release, so look for an outage; the hosts stay on it");
+    absl::StrAppend(&text, ". ", advice_on_failed_rollback(progress));
   else if (ending.code == kRolloutFailed && progress.last_good != 0)
     absl::StrAppend(&text, ". Publish a fix, or roll all hosts back to release ",
                     progress.last_good, " with `p2p publish ", name, " --rollback ",

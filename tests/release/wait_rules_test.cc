@@ -52,6 +52,10 @@ TEST_CASE("a failed wait ends with the advice that fits best") {
   progress.last_good = 2;
   CHECK(says("`p2p publish app --rollback 2`"));
   progress.release.restores = 1;
+  progress.failed.front().runs = 2;
+  CHECK(says("1 host could not switch back, and web-1 still runs release 2"));
+  CHECK_FALSE(says("outage"));
+  progress.failed.front().runs = 3;
   CHECK(says("look for an outage"));
   CHECK_FALSE(says("--rollback"));
   progress.failed.front().is_newcomer = true;

@@ -170,7 +170,7 @@ Result<int> list_releases(const ReleasesOptions& options) {
   };
   for (const ListedHost& host : hosts) {
     if (host.has_failed && ++shown <= kShownFailures)
-      print_line(host.name, ": release ", host.number, " failed, ", host.why,
+      print_line(host.name, ": release ", host.number, " failed, ", explained_why(host),
                  host.output.empty() ? "" : ": ", host.output.substr(host.output.rfind('\n') + 1));
     if (host.is_forked && !host.is_down && !host.has_stopped && ++shown <= kShownFailures)
       print_line(host.name, ": ", host.why);
