@@ -59,6 +59,37 @@ Status copy_for_sharing(const fs::path& from, const fs::path& to, bool keeps_own
   return {};
 }
 
+// Gives `name`, and all below it, to the owner and group of `model`. A folder comes after its
+// entries, since its new owner could replace them.
+Status give_tree(int folder, const std::string& name, const struct stat& model,
+                 const fs::path& shown) {
+  if (const Opened inner = try_open_beneath(folder, name, O_RDONLY | O_DIRECTORY, 0); inner.fd) {
+    P2P_ASSIGN(const std::vector<Listed> entries, list_folder(inner.fd, shown));
+    for (const Listed& each : entries)
+      P2P_TRY(give_tree(inner.fd.get(), each.name, model, shown / each.name));
+  }
+
+  const bool is_given =
+      fchownat(folder, name.c_str(), model.st_uid, model.st_gid, AT_SYMLINK_NOFOLLOW) == 0;
+  return is_given || is_refused_by_file_system(errno)
+             ? Status()
+             : system_error("set the owner of", shown, errno);
+}
+
+// Gives the new path `inner` to the owner and group of `top`, unless a symlink leads to it.
+Status give_to_owner_of(const fs::path& top, const fs::path& inner) {
+  const Fd root = open_folder(top);
+  struct stat model {};
+  if (!root || fstat(root.get(), &model) != 0) return system_error("open the folder", top, errno);
+  // An archive's owners stay where root itself runs the application.
+  if (model.st_uid == 0 && model.st_gid == 0) return {};
+
+  FolderCursor cursor(root.get());
+  const int parent = cursor.open(inner.parent_path().native());
+  if (parent >= 0) return give_tree(parent, inner.filename(), model, top / inner);
+  return is_missing_or_other(errno) ? Status() : system_error("open", top / inner, errno);
+}
+
 // It needs only the files, since a served copy is checked against the saved manifest.
 Status link_published_files(const Manifest& manifest, const fs::path& release,
                             const fs::path& copy) {
@@ -136,7 +167,8 @@ bool is_linked(const ReleasesFolder& folder, const fs::path& release, const fs::
 
 class SharedLinker {
  public:
-  SharedLinker(ReleasesFolder& folder, const ContentId& id) : folder_(folder), id_(id) {}
+  SharedLinker(ReleasesFolder& folder, const ContentId& id, Restore restore)
+      : folder_(folder), id_(id), hands_over_(geteuid() == 0 && restore != Restore::kAll) {}
 
   Status run(std::vector<SharedPath> paths) {
     for (const SharedPath& each : paths)
@@ -244,12 +276,14 @@ class SharedLinker {
     if (existing) return {};
 
     P2P_ASSIGN(const bool has_data, can_copy(path));
-    P2P_TRY(create_folders(has_data ? data.parent_path() : data));
+    P2P_TRY(create_shared_folders(has_data ? path.parent_path() : path));
     if (has_data) {
       const Fd parent(open(data.parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
       P2P_TRY(remove_tree(staged));
       P2P_TRY(copy_for_sharing(release_ / path, staged,
                                geteuid() == 0 && manifest_ && manifest_->archive));
+      if (hands_over_)
+        P2P_TRY(give_to_owner_of(folder_.shared(), path.parent_path() / kSharedCopyName));
       P2P_TRY(sync_file_system(parent.get(), staged));
       if (rename_without_replacing(parent.get(), kSharedCopyName, parent.get(),
                                    data.filename().c_str()) != 0)
@@ -257,6 +291,20 @@ class SharedLinker {
     }
     net::log_info("created ", data.string(), has_data ? " from the release" : "");
     return sync_parent_folder(data);
+  }
+
+  // Creates shared/ and the folders of `inner` in it.
+  Status create_shared_folders(const fs::path& inner) const {
+    const auto create = [this](const fs::path& top, const fs::path& path) -> Status {
+      if (mkdir((top / path).c_str(), ACCESSPERMS) != 0)
+        return errno == EEXIST ? Status() : system_error("create", top / path, errno);
+      return hands_over_ ? give_to_owner_of(top, path) : Status();
+    };
+
+    P2P_TRY(create(folder_.path(), folder_.shared().filename()));
+    for (fs::path path; const fs::path& name : inner)
+      P2P_TRY(create(folder_.shared(), path /= name));
+    return {};
   }
 
   Status replace_by_link(const fs::path& path) {
@@ -287,6 +335,7 @@ class SharedLinker {
 
   ReleasesFolder& folder_;
   const ContentId id_;
+  const bool hands_over_;
   const fs::path release_ = folder_.path_of(id_);
   // Null for a part of a release, or for another user's.
   const std::shared_ptr<const Manifest> manifest_ =
@@ -316,8 +365,8 @@ Result<std::vector<SharedPath>> parse_shared_paths(const std::vector<std::string
 }
 
 Status link_shared_paths(ReleasesFolder& folder, const ContentId& id,
-                         const std::vector<SharedPath>& paths) {
-  return SharedLinker(folder, id).run(paths);
+                         const std::vector<SharedPath>& paths, Restore restore) {
+  return SharedLinker(folder, id, restore).run(paths);
 }
 
 void warn_of_unshared_paths(const ReleasesFolder& folder, const ContentId& earlier,

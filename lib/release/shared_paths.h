@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "content/archive.h"
 #include "release/releases_folder.h"
 
 namespace p2p::release {
@@ -19,9 +20,10 @@ struct SharedPath {
 Result<std::vector<SharedPath>> parse_shared_paths(const std::vector<std::string>& texts);
 
 // Checks all paths before it changes any. Repeating it completes an interrupted call. Needs the
-// folder's lock, and blocks.
+// folder's lock, and blocks. Unless it restores all owners, root gives the paths that it creates to
+// the owner of shared/, who runs the application.
 Status link_shared_paths(ReleasesFolder& folder, const ContentId& id,
-                         const std::vector<SharedPath>& paths);
+                         const std::vector<SharedPath>& paths, Restore restore);
 
 // Names each shared path that only the earlier release has. Blocks.
 void warn_of_unshared_paths(const ReleasesFolder& folder, const ContentId& earlier,
