@@ -5,6 +5,7 @@ add_library(p2p_release_core STATIC
   host_health.cc
   host_orders.cc
   host_report.cc
+  kept_release.cc
   name_link.cc
   publication.cc
   release_list.cc
@@ -20,6 +21,7 @@ add_library(p2p_release STATIC
   agent_names.cc
   deployment.cc
   follower.cc
+  installed_files.cc
   known_names.cc
   name_client.cc
   name_owners.cc
@@ -29,6 +31,7 @@ add_library(p2p_release STATIC
   records.cc
   reference_rules.cc
   release_check.cc
+  release_repair.cc
   release_seeder.cc
   releases_folder.cc
   shared_paths.cc

@@ -5,7 +5,9 @@
 #include <iterator>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "base/hex_id.h"
+#include "base/shell_word.h"
 #include "base/units.h"
 #include "client/shared_disk.h"
 #include "engine/cache/entry_record.h"
@@ -78,28 +80,31 @@ bool is_in_store(const std::vector<engine::ListedContent>& contents, const Conte
   return listed != contents.end() && listed->source.empty();
 }
 
-// The command after the switch runs again, and may need the published files, as `mv` or `sed -i`
-// does. But a new copy would lack what `before` has made, and shared paths always differ.
-std::optional<std::filesystem::path> change_to_undo(const ReleaseChanges& changes,
-                                                    const DeployOptions& options) {
-  if (!options.before.empty()) return std::nullopt;
-  if (options.restores && changes.rewritten) return changes.rewritten;
-  if (!options.shared.empty()) return std::nullopt;
-  return options.restores && changes.edited_by_hook ? changes.edited_by_hook : changes.removed;
+// A copy of the release itself comes first, and then the latest others.
+Result<std::vector<std::filesystem::path>> related_folders(const ReleasesFolder& folder,
+                                                           const ContentId& id) {
+  P2P_ASSIGN(std::vector<ContentId> others, folder.kept());
+  std::ranges::reverse(others);
+  P2P_ASSIGN(const std::set<ContentId> obsolete, folder.obsolete());
+  others.insert(others.end(), obsolete.begin(), obsolete.end());
+  std::erase(others, id);
+
+  std::vector<std::filesystem::path> paths = {folder.published_copy(id)};
+  for (const ContentId& other : others) paths.push_back(folder.served_path(other));
+  return paths;
 }
 
-// Without its input, a hook can destroy data: `rm -r uploads/; ln -s ...` follows its own symlink.
-// Scripts for version 0.6.0 rely on a refusal. A follower has nobody to turn to, and takes the
-// risk.
-bool needs_removed_files(const ReleasesFolder& folder, const ContentId& id,
-                         const DeployOptions& options) {
-  if (options.command.empty() || options.restores) return false;
+// The empty files replace symlinks that only the command after the switch makes again.
+Status roll_back_with(ReleasesFolder& folder, const ContentId& id,
+                      const std::vector<std::size_t>& empty_files, const DeployOptions& options) {
+  if (empty_files.empty()) return folder.roll_back(!options.command.empty());
 
-  // A rollback need not repeat the flags with which the release was installed.
-  const bool shares = !options.shared.empty() || folder.served_path(id) != folder.path_of(id);
-  const bool has_before =
-      !options.before.empty() || folder.before(id).value_or(Before::kUnused) == Before::kDone;
-  return !shares && !has_before;
+  P2P_ASSIGN(const auto repair, ReleaseRepair::of_empty(folder, id, empty_files));
+  net::log_info("restoring ", repair->describe(), ", since --then runs again");
+  P2P_TRY(repair->apply(options.restore));
+  const Status switched = folder.roll_back(true);
+  if (folder.current() != id) repair->undo();
+  return switched;
 }
 
 void warn_not_removed(const ContentId& id, const Error& why) {
@@ -132,9 +137,14 @@ Deployment::~Deployment() {
   thread_.post([lock = lock_] { *lock = Fd(); });
 }
 
+void Deployment::install(const ContentId& id, FindSupply supply) {
+  id_ = id;
+  supply_ = std::move(supply);
+  fail_unless(on_disk(nullptr, [this] { return begin_install(); }));
+}
+
 void Deployment::install(const Link& link) {
-  id_ = link.content;
-  fail_unless(on_disk(nullptr, [this, link] { return begin_install(link); }));
+  install(link.content, [this, link](const ContentId&) { return Supply{backend_, link}; });
 }
 
 void Deployment::prefetch(const Link& link) {
@@ -142,13 +152,20 @@ void Deployment::prefetch(const Link& link) {
   install(link);
 }
 
-void Deployment::roll_back(const ContentId& bad) {
+void Deployment::roll_back(const ContentId& bad, FindSupply supply) {
   goal_ = Goal::kRollBack;
+  supply_ = std::move(supply);
   options_.prune = false;
   if (!folder_.exists())
     return finish(
         io_error(Cause::kNotFound, "nothing was ever released to " + folder_.path().string()));
   fail_unless(on_disk(nullptr, [this, bad] { return begin_roll_back(bad); }));
+}
+
+bool Deployment::abandon_after_before() {
+  if (before_hook_ == BeforeHook::kNotRunning) return false;
+  before_hook_ = BeforeHook::kAbandoned;
+  return true;
 }
 
 // Takes the folder's lock first. `job` may be null. Any error ends the deployment.
@@ -164,7 +181,7 @@ Status Deployment::on_disk(std::function<Status(ReleasesFolder&)> job,
   return {};
 }
 
-Status Deployment::begin_install(const Link& link) {
+Status Deployment::begin_install() {
   P2P_TRY(path_exists(folder_.path_of(id_)));  // has() assumes so if it cannot tell
   replaced_ = folder_.current();
   if (replaced_ == id_) {
@@ -177,23 +194,23 @@ Status Deployment::begin_install(const Link& link) {
     net::log_info("installing release ", id_.short_hex(),
                   " anew, since its --before command has not succeeded");
     P2P_ASSIGN(damaged_, folder_.set_aside(id_));
-    return fetch(link);
+    return fetch();
   }
 
   // Fetching a part again verifies it.
   if (!folder_.has(id_) && (!has_part(folder_.path_of(id_), options_.part) ||
                             (!options_.restores && has_suspect_files(folder_, id_))))
-    return fetch(link);
+    return fetch();
   if (goal_ == Goal::kPrefetch) return on_staged();
-  if (folder_.current() != id_)
-    return verify([this, link](const Status& intact) {
-      return intact ? on_staged() : repair(link, intact.error());
-    });
+  if (folder_.current() != id_) return verify();
 
-  if (!options_.before.empty() && before != Before::kDone && !options_.restores)
-    net::log_warn("--before does not run, since this release is current already");
-  if (has_suspect_files(folder_, id_))
-    return verify(std::bind_front(&Deployment::keep_current, this));
+  if (!options_.before.empty() && !options_.restores) {
+    if (before == Before::kDone)
+      log_skipped_before("it has already succeeded in this release");
+    else
+      net::log_warn("--before does not run, since this release is current already");
+  }
+  if (has_suspect_files(folder_, id_)) return verify();
   // Applications write into their releases, so this is no failure.
   if (!options_.restores && has_changed_files(folder_, id_))
     net::log_warn("files of the current release ", id_.short_hex(),
@@ -211,9 +228,9 @@ Status Deployment::keep_current(const Status& intact) {
   };
   // A repair would take the files from a running application.
   if (!intact)
-    P2P_TRY(tolerate(intact.error().reworded(
-        "the current release is corrupt: ", intact.error().message,
-        ". To repair it, run `p2p fetch LINK --update -o ", folder_.path_of(id_).string(), "`")));
+    P2P_TRY(tolerate(intact.error().reworded("the current ", intact.error().message,
+                                             ". To repair it, run `p2p fetch LINK --update -o ",
+                                             folder_.path_of(id_).string(), "`")));
 
   return link_shared([this, tolerate](const Status& linked) -> Status {
     P2P_TRY(tolerate(linked));
@@ -232,67 +249,148 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
   if (previous.empty()) return switch_current();  // it has the error
   id_ = previous.back();
   replaced_ = bad;
-
-  return verify([this](const Status& intact) -> Status {
-    if (!intact)
-      return intact.error().reworded("the previous release is corrupt: ", intact.error().message,
-                                     ". Release ", id_.hex(), " again to repair it, or remove ",
-                                     folder_.manifest_of(id_).string(), " to use it as it is");
-    return to_restore_.empty() ? prepare() : restore_and_prepare();
-  });
+  return verify();
 }
 
-Status Deployment::restore_and_prepare() {
-  const auto restore = [id = id_, files = to_restore_,
-                        how = options_.restore](ReleasesFolder& folder) {
-    return restore_empty_files(folder, id, files, how);
-  };
-  return on_disk(restore, [this] { return prepare(); });
-}
-
-Status Deployment::verify(std::function<Status(const Status&)> then) {
-  if (!folder_.has(id_)) return then({});
+Status Deployment::verify() {
+  if (!folder_.has(id_)) return on_verified({});
   net::run_job(loop_, folder_.path(), net::Loop::Job::kLong,
                std::bind_front(check_release, folder_, id_),
-               lifetime_.guard([this, then = std::move(then)](const auto& checked) {
-                 if (!checked && checked.error().cause == Cause::kOutOfResources)
-                   return finish(checked.error());
-                 fail_unless(then(checked ? judge(*checked) : checked.error()));
+               lifetime_.guard([this](const Result<ReleaseChanges>& checked) {
+                 if (checked) return fail_unless(on_verified(*checked));
+
+                 const Error& why = checked.error();
+                 if (why.cause == Cause::kOutOfResources) return finish(why);
+                 fail_unless(on_unusable(
+                     why.code == ErrorCode::kCorrupt
+                         ? why
+                         : why.prefixed("release " + id_.short_hex() + " cannot be verified: ")));
                }));
   return {};
 }
 
-// An error asks for a new copy.
-Status Deployment::judge(const ReleaseChanges& changes) {
-  constexpr char kModified[] = " was modified after its installation, at or after ";
-  const bool switches = folder_.current() != id_;
-  if (switches && changes.removed && needs_removed_files(folder_, id_, options_)) {
-    if (goal_ != Goal::kRollBack || changes.empty_files.empty())
-      return corrupt_error(changes.removed->string(),
-                           " was removed or replaced, and --then may need it");
-    to_restore_ = changes.empty_files;
-  }
+ReleaseUse Deployment::intended_use() const {
+  using enum ReleaseUse::Action;
+  ReleaseUse use{options_.restores ? kFollow : kRelease};
+  if (goal_ == Goal::kRollBack) use.action = kRollback;
+  if (folder_.current() == id_) use.action = kStay;
 
-  const bool may_fetch = goal_ == Goal::kInstall && switches;
-  if (const auto path = may_fetch ? change_to_undo(changes, options_) : std::nullopt) {
-    is_only_rewritten_ = true;
-    return corrupt_error("release ", id_.short_hex(), kModified, path->string());
+  use.has_then = !options_.command.empty();
+  use.has_before = !options_.before.empty();
+  use.has_shared = !options_.shared.empty();
+  use.was_prepared = folder_.served_path(id_) != folder_.path_of(id_) ||
+                     folder_.before(id_).value_or(Before::kUnused) == Before::kDone;
+  return use;
+}
+
+Status Deployment::on_verified(const ReleaseChanges& changes) {
+  const std::string release = "release " + id_.short_hex();
+  const std::string modified = release + " was modified after its installation, at or after ";
+  const auto [verdict, path] = judge_kept_release(changes, intended_use());
+  switch (verdict) {
+    case Verdict::kPutBackMissing:
+      if (!std::exchange(has_put_back_, true)) return put_back_missing();
+      [[fallthrough]];
+    case Verdict::kNeedNewCopy:
+      return on_unusable(corrupt_error(release, " lacks ", path.string(),
+                                       changes.missing ? "" : ", and --then may need it"));
+    case Verdict::kPreferNewCopy:
+      is_only_rewritten_ = true;
+      return replace(modified + path.string());
+    case Verdict::kRestoreEmptyFiles:
+      to_restore_ = changes.empty_files;
+      break;
+    case Verdict::kUse:
+      break;
   }
 
   if (changes.rewritten)
-    net::log_warn("release ", id_.short_hex(), kModified, changes.rewritten->string(),
-                  "; the changes are kept");
+    net::log_warn(modified, changes.rewritten->string(), "; the changes are kept");
+  if (goal_ == Goal::kRollBack) return prepare();
+  return folder_.current() == id_ ? keep_current({}) : on_staged();
+}
+
+// The message of `why` begins with "release ID".
+Status Deployment::on_unusable(const Error& why) {
+  if (goal_ == Goal::kRollBack) return refusal_of_rollback(why);
+  return folder_.current() == id_ ? keep_current(why) : replace(why.message);
+}
+
+Error Deployment::refusal_of_rollback(const Error& why) const {
+  return why.reworded("the previous ", why.message, ". To repair it, release its link or its id ",
+                      id_.hex(), " again; to use it as it is, remove ",
+                      folder_.manifest_of(id_).string());
+}
+
+Status Deployment::put_back_missing() {
+  if (events_.on_invalidate) events_.on_invalidate(id_);
+  const auto collect = [folder = folder_, id = id_]() -> Result<ReleaseRepair::Pointer> {
+    P2P_ASSIGN(const auto repair, ReleaseRepair::of_missing(folder, id));
+    net::log_info("putting back ", repair->describe());
+    P2P_ASSIGN(const auto others, related_folders(folder, id));
+    P2P_TRY(repair->take_from_folders(others));
+    return repair;
+  };
+  net::run_job(loop_, folder_.path(), net::Loop::Job::kLong, collect,
+               lifetime_.guard([this](const Result<ReleaseRepair::Pointer>& repair) {
+                 if (!repair) return finish(repair.error());
+                 fail_unless((*repair)->has_all_data() ? on_missing_fetched(*repair, {})
+                                                       : fetch_missing(*repair));
+               }));
   return {};
 }
 
-Status Deployment::repair(const Link& link, const Error& damage) {
-  P2P_ASSIGN(damaged_, folder_.set_aside(id_));
-  net::log_warn(is_only_rewritten_ ? "" : "release " + id_.short_hex() + " is corrupt: ",
-                damage.message, ". Fetching it again; its old files are in ", damaged_.string());
-  return fetch(link);
+Status Deployment::fetch_missing(const ReleaseRepair::Pointer& repair) {
+  const Result<Supply> supply = supply_(id_);
+  if (!supply) return on_missing_fetched(repair, supply.error());
+
+  client::Job job = supply->backend.job_for(supply->link);
+  job.request.link()->known_manifest =
+      std::make_shared<const Bytes>(encode_manifest(*repair->manifest()));
+  job.request.demand = engine::Demand::kOnRead;
+  job.request.reads = true;
+  job.request.timeout = options_.timeout;
+
+  // A failure of the handle also fails its reads.
+  const auto end = [this, repair](const Status& fetched) {
+    if (fetch_) fail_unless(on_missing_fetched(repair, fetched));
+  };
+  engine::Events events{.on_waiting = events_.on_waiting, .on_failed = end};
+  events.on_open = [this, repair, end] {
+    net::run_job(
+        loop_, folder_.path(), net::Loop::Job::kLong,
+        [repair, content = fetch_->bytes()] { return repair->take_from(*content); },
+        lifetime_.guard(end));
+  };
+  fetch_ = job.open(loop_, job.routes(loop_, supply->backend.own_engine), std::move(events));
+  return {};
 }
 
-Status Deployment::fetch(const Link& link) {
+Status Deployment::on_missing_fetched(const ReleaseRepair::Pointer& repair, const Status& fetched) {
+  const auto ended = std::move(fetch_);
+  if (fetched)
+    return on_disk(
+        [repair, restore = options_.restore](ReleasesFolder&) { return repair->apply(restore); },
+        [this] { return verify(); });
+
+  const Error failure = fetched.error().reworded(
+      "release ", id_.short_hex(), " lacks ", repair->describe(),
+      ", which could not be fetched: ", absl::StripSuffix(fetched.error().message, "."));
+  if (goal_ == Goal::kRollBack) return refusal_of_rollback(corrupt_error(failure.message));
+  return failure.reworded(failure.message, ". To use it as it is, remove ",
+                          folder_.manifest_of(id_).string());
+}
+
+Status Deployment::replace(const std::string& reason) {
+  P2P_ASSIGN(damaged_, folder_.set_aside(id_));
+  net::log_warn(reason, ". Fetching it again; its old files are in ", damaged_.string());
+  return fetch();
+}
+
+Status Deployment::fetch() {
+  const Result<Supply> supply = supply_(id_);
+  if (!supply) return on_fetch_failed(supply.error());
+
   P2P_ASSIGN(const std::vector<ContentId> kept, folder_.kept());
   std::vector<std::filesystem::path> latest(std::min(kept.size(), kReusedReleases));
   for (std::size_t i = 0; i < latest.size(); ++i)
@@ -300,7 +398,7 @@ Status Deployment::fetch(const Link& link) {
   if (!damaged_.empty())
     latest = {may_exist(folder_.published_copy(id_)) ? folder_.published_copy(id_) : damaged_};
 
-  client::Job job = backend_.job_for(link);
+  client::Job job = supply->backend.job_for(supply->link);
   engine::Request& request = job.request;
   // If the old folder still has the data, no peer is needed.
   if (const auto known =
@@ -314,8 +412,7 @@ Status Deployment::fetch(const Link& link) {
     request.timeout = kRestoreTimeout;
   request.older = older_versions(options_.older, std::move(latest));
   // An agent of an earlier version finds older versions in its store, by their name.
-  if (backend_.uses_agent && !client::AgentEngine::supports(*backend_.agent, request))
-    request.older = nullptr;
+  if (job.agent && !client::AgentEngine::supports(*job.agent, request)) request.older = nullptr;
 
   engine::Events events;
   events.on_progress = events_.on_progress;
@@ -328,12 +425,12 @@ Status Deployment::fetch(const Link& link) {
     if (fetch_) fail_unless(on_fetch_failed(why));
   });
   if (events_.on_invalidate) events_.on_invalidate(id_);
-  fetch_ = job.open(loop_, routes_for(job), std::move(events));
+  fetch_ = job.open(loop_, routes_for(job, supply->backend), std::move(events));
   return {};
 }
 
-engine::Routes Deployment::routes_for(const client::Job& job) {
-  engine::Routes routes = job.routes(loop_, backend_.own_engine);
+engine::Routes Deployment::routes_for(const client::Job& job, const Backend& backend) {
+  engine::Routes routes = job.routes(loop_, backend.own_engine);
   routes.fallbacks.skips_store &= !options_.needs_pin;
   // A usable copy is worth no other release's pin.
   if (!job.agent || is_only_rewritten_) return routes;
@@ -461,8 +558,8 @@ Status Deployment::link_shared(std::function<Status(const Status&)> then) {
   if (options_.shared.empty()) return then({});
   run_job(
       thread_,
-      [folder = folder_, id = id_, paths = options_.shared]() mutable {
-        return link_shared_paths(folder, id, paths);
+      [folder = folder_, id = id_, paths = options_.shared, restore = options_.restore]() mutable {
+        return link_shared_paths(folder, id, paths, restore);
       },
       lifetime_.guard(
           [this, then = std::move(then), served = folder_.served_path(id_)](const Status& linked) {
@@ -484,17 +581,52 @@ Status Deployment::run_before() {
   P2P_ASSIGN(const Before state, folder_.before(id_));
   P2P_ASSIGN(const std::vector<ContentId> kept, folder_.kept());
   const bool has_run_without = state == Before::kUnused && std::ranges::count(kept, id_) > 0;
-  if (state == Before::kDone || has_run_without) return switch_current();
+  if (state == Before::kDone || has_run_without) {
+    log_skipped_before(has_run_without ? "this release has been current without it"
+                                       : "it has already succeeded in this release");
+    return switch_current();
+  }
 
   // A release may be a single file.
   static constexpr char kEnter[] =
       R"(cd "$P2P_RELEASE_PATH" 2>/dev/null || { test -f "$P2P_RELEASE_PATH" && cd "${P2P_RELEASE_PATH%/*}"; } || exit; )";
-  return mark_before(Before::kStarted, [this] {
+  const auto on_done = [this]() -> Status {
+    if (std::exchange(before_hook_, BeforeHook::kNotRunning) == BeforeHook::kRunning)
+      return switch_current();
+    finish(Outcome::kUnchanged);
+    return {};
+  };
+  return mark_before(Before::kStarted, [this, on_done] {
+    before_hook_ = BeforeHook::kRunning;
     return run_hook(
         kEnter + options_.before,
         id_.hex() + " is not current, since its --before command failed: " + options_.before,
-        [this] { return mark_before(Before::kDone, [this] { return switch_current(); }); });
+        [this, on_done] { return mark_before(Before::kDone, on_done); });
   });
+}
+
+void Deployment::log_skipped_before(const char* reason) const {
+  std::filesystem::path place = folder_.path_of(id_);
+  if (std::error_code ignored; !std::filesystem::is_directory(place, ignored))
+    place = place.parent_path();
+
+  std::string command = "cd " + shell_word(place.string()) + " &&";
+  for (const auto& [name, value] : hook_environment())
+    if (name.starts_with("P2P_")) absl::StrAppend(&command, " ", name, "=", shell_word(value));
+  net::log_info("skipping --before, since ", reason, ". To run it again: ", command, " sh -c ",
+                shell_quoted(options_.before));
+}
+
+// A follower has set the paths from its memory, together with the releases' numbers. A script for
+// version 0.6.0, which had no `before`, may pass its own.
+std::map<std::string, std::string> Deployment::hook_environment() const {
+  auto variables = options_.command_options.child.environment;
+  const auto set = [&](const char* name, const std::string& path) {
+    if (!options_.before.empty() || std::getenv(name) == nullptr) variables.try_emplace(name, path);
+  };
+  set("P2P_RELEASE_PATH", folder_.path_of(id_));
+  set("P2P_PREVIOUS_RELEASE_PATH", replaced_ ? folder_.path_of(*replaced_) : "");
+  return variables;
 }
 
 Status Deployment::mark_before(Before state, std::function<Status()> then) {
@@ -504,10 +636,10 @@ Status Deployment::mark_before(Before state, std::function<Status()> then) {
 
 Status Deployment::switch_current() {
   return on_disk(
-      [id = id_, how = options_, goal = goal_](ReleasesFolder& folder) {
-        const bool has_command = !how.command.empty();
-        return goal == Goal::kRollBack ? folder.roll_back(has_command)
-                                       : folder.switch_to(id, how.keep, has_command, how.retain);
+      [id = id_, how = options_, goal = goal_, empty_files = to_restore_](ReleasesFolder& folder) {
+        return goal == Goal::kRollBack
+                   ? roll_back_with(folder, id, empty_files, how)
+                   : folder.switch_to(id, how.keep, !how.command.empty(), how.retain);
       },
       [this] { return run_command(); });
 }
@@ -531,14 +663,7 @@ Status Deployment::run_command() {
 Status Deployment::run_hook(const std::string& script, std::string failure,
                             std::function<Status()> then) {
   CommandOptions how = options_.command_options;
-  // A follower has set these from its memory, together with the releases' numbers. A script for
-  // version 0.6.0, which had no `before`, may pass its own.
-  const auto set = [&](const char* name, const std::string& path) {
-    if (!options_.before.empty() || std::getenv(name) == nullptr)
-      how.child.environment.try_emplace(name, path);
-  };
-  set("P2P_RELEASE_PATH", folder_.path_of(id_));
-  set("P2P_PREVIOUS_RELEASE_PATH", replaced_ ? folder_.path_of(*replaced_) : "");
+  how.child.environment = hook_environment();
 
   const auto on_end = [this, failure = std::move(failure),
                        then = std::move(then)](const CommandResult& result) -> Status {

@@ -2,13 +2,15 @@
 //
 //   install     fetch or verify, pin, prepare, switch, run the command, remove old releases
 //   prefetch    fetch, pin, remove earlier prefetches
-//   roll back   verify, restore empty files, prepare, switch, run the command
+//   roll back   verify, prepare, switch, run the command
 //
+// To verify a kept release is also to put back its missing files; see release/kept_release.h.
 // To prepare is to link the shared paths, and then to run `before` unless it has succeeded there.
 // It may be destroyed or killed at any point; repeating the change completes it.
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -21,6 +23,7 @@
 #include "os/child_process.h"
 #include "release/backend.h"
 #include "release/release_check.h"
+#include "release/release_repair.h"
 #include "release/releases_folder.h"
 #include "release/shared_paths.h"
 #include "release/shell_command.h"
@@ -56,6 +59,14 @@ struct DeployOptions {
   std::vector<std::filesystem::path> older;  // in addition to the latest releases
 };
 
+// Where the files of a release can be fetched.
+struct Supply {
+  Backend backend;
+  Link link;
+};
+// Called only when this host lacks some of them.
+using FindSupply = std::function<Result<Supply>(const ContentId&)>;
+
 enum class Outcome { kUnchanged, kSwitched };
 
 struct DeployEvents {
@@ -83,12 +94,17 @@ class Deployment {
   ~Deployment();
 
   // Call one of these, once. A release that the folder has is fetched only if it is damaged.
+  void install(const ContentId& id, FindSupply supply);
   void install(const Link& link);
   void prefetch(const Link& link);
   // Changes nothing unless `bad` is current.
-  void roll_back(const ContentId& bad);
+  void roll_back(const ContentId& bad, FindSupply supply);
 
   void resume();
+  // Lets a running `before` hook finish, and then ends without a switch. False, and without effect,
+  // if none is running.
+  bool abandon_after_before();
+  const ContentId& release() const { return id_; }
   void set_retained(std::vector<ContentId> contents) { options_.retain = std::move(contents); }
 
   bool is_running_hook() const { return command_.has_value(); }
@@ -99,14 +115,19 @@ class Deployment {
  private:
   // Each step starts the next one, at once or from a callback.
   Status on_disk(std::function<Status(ReleasesFolder&)> job, std::function<Status()> then);
-  Status begin_install(const Link& link);
+  Status begin_install();
   Status begin_roll_back(const ContentId& bad);
-  Status restore_and_prepare();
-  Status verify(std::function<Status(const Status& intact)> then);
-  Status judge(const ReleaseChanges& changes);
-  Status repair(const Link& link, const Error& damage);
-  Status fetch(const Link& link);
-  engine::Routes routes_for(const client::Job& job);
+  Status verify();
+  ReleaseUse intended_use() const;
+  Status on_verified(const ReleaseChanges& changes);
+  Status on_unusable(const Error& why);
+  Error refusal_of_rollback(const Error& why) const;
+  Status put_back_missing();
+  Status fetch_missing(const ReleaseRepair::Pointer& repair);
+  Status on_missing_fetched(const ReleaseRepair::Pointer& repair, const Status& fetched);
+  Status replace(const std::string& reason);
+  Status fetch();
+  engine::Routes routes_for(const client::Job& job, const Backend& backend);
   Status on_fetched(const engine::FetchProgress& progress);
   Status on_fetch_failed(const Error& why);
   Status free_space(const Error& why, const std::function<void(bool has_freed)>& done);
@@ -117,6 +138,8 @@ class Deployment {
   Status link_shared(std::function<Status(const Status& linked)> then);
   Status prepare();
   Status run_before();
+  void log_skipped_before(const char* reason) const;
+  std::map<std::string, std::string> hook_environment() const;
   Status mark_before(ReleasesFolder::Before state, std::function<Status()> then);
   Status switch_current();
   Status run_command();
@@ -146,11 +169,15 @@ class Deployment {
   ContentId id_;
   enum class Goal { kInstall, kPrefetch, kRollBack };
   Goal goal_ = Goal::kInstall;
-  std::optional<ContentId> replaced_;  // the release that was current before `id_`
-  std::filesystem::path damaged_;      // the release, while it is fetched again
+  FindSupply supply_;
+  enum class BeforeHook { kNotRunning, kRunning, kAbandoned };
+  BeforeHook before_hook_ = BeforeHook::kNotRunning;  // running until its success is recorded
+  std::optional<ContentId> replaced_;                 // the release that was current before `id_`
+  std::filesystem::path damaged_;                     // the release, while it is fetched again
   std::unique_ptr<engine::AttemptDriver> fetch_, fetched_;
   std::optional<client::AgentEngine> agent_;
-  bool is_only_rewritten_ = false;       // `damaged_` is usable
+  bool is_only_rewritten_ = false;  // `damaged_` is usable
+  bool has_put_back_ = false;
   std::vector<std::size_t> to_restore_;  // for the command of a rollback
   std::set<ContentId> unpinned_;         // to free space
   std::set<ContentId> ended_pins_;       // those of them that had a pin, and are in the folder

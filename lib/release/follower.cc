@@ -175,9 +175,10 @@ Duration Follower::stop() {
   seeder_.reset();
   rollout_.stop(net::Loop::now());
   drain();
-  act(CancelInstall{});
+  cancel_deployment();
   check_.reset();
-  for (net::Timer* timer : {&rollout_timer_, &health_timer_, &staleness_timer_}) timer->arm(kNever);
+  for (net::Timer* timer : {&rollout_timer_, &health_timer_, &staleness_timer_, &draining_timer_})
+    timer->arm(kNever);
   return session_->stop();
 }
 
@@ -220,7 +221,63 @@ void Follower::drain() {
   rollout_timer_.arm(rollout_.next_timeout());
 }
 
-void Follower::act(const CancelInstall&) {
+void Follower::act(const CancelInstall& action) {
+  if (!defer(action, action.is_ordered)) cancel_deployment();
+}
+
+// A migration that is cut off may leave a schema on which no release works. Returns false if no
+// --before is running.
+bool Follower::defer(const RolloutAction& action, bool starts_grace_period) {
+  if (!draining_ && !(deployment_ && deployment_->abandon_after_before())) return false;
+  const bool is_first = !draining_;
+  if (is_first) draining_.emplace();
+  draining_->next = action;
+
+  const std::string hook = "the --before command of release " + deployment_->release().short_hex();
+  if (!starts_grace_period) {
+    draining_->deadline = kNever;
+    if (is_first) net::log_info("letting ", hook, " finish");
+  } else if (draining_->deadline == kNever) {
+    draining_->deadline = net::Loop::now() + config_.before_grace_period;
+    net::log_info("letting ", hook, " finish, for up to ",
+                  format_duration(config_.before_grace_period), "; that release is superseded");
+  }
+  // The rollout may have further actions that replace this one.
+  draining_timer_.arm(net::Loop::now());
+  return true;
+}
+
+void Follower::on_draining_timer() {
+  if (!draining_) return;
+  if (net::Loop::now() >= draining_->deadline) {
+    net::log_warn("cancelling the --before command of release ", deployment_->release().short_hex(),
+                  ", which has not finished within ", format_duration(config_.before_grace_period),
+                  " of a new order");
+    return end_draining();
+  }
+  draining_timer_.arm(draining_->deadline);
+
+  // A release that is running already needs no change of the folder.
+  const ReleasesFolder& releases = folder_.releases;
+  const auto* const install =
+      draining_->next ? std::get_if<InstallRelease>(&*draining_->next) : nullptr;
+  if (install == nullptr || releases.current() != install->release.content) return;
+  if (is_current_gone(releases) ||
+      (!config_.deploy.command.empty() && releases.is_command_pending()))
+    return;
+  draining_->next.reset();
+  rollout_.on_installed(std::nullopt, true, net::Loop::now());
+  drain();
+}
+
+void Follower::end_draining() {
+  const std::optional<RolloutAction> next = std::move(draining_->next);
+  cancel_deployment();
+  if (next) std::visit([this](const auto& one) { act(one); }, *next);
+}
+
+void Follower::cancel_deployment() {
+  draining_.reset();
   if (!deployment_) return;
   deployment_.reset();
   // The deployment may have been about to switch.
@@ -241,8 +298,11 @@ void Follower::act(const RetainReleases& action) {
 }
 
 void Follower::act(const InstallRelease& action) {
-  act(CancelInstall{});
   const ContentId id = action.release.content;
+  const bool needs_same_hook = deployment_ && deployment_->release() == id;
+  if (defer(action, action.is_ordered && !needs_same_hook)) return;
+
+  cancel_deployment();
   is_on_trial_ = action.release.canary || config_.rolls_back || !config_.check.empty();
   set_variables(config_.deploy.command_options, folder_.releases, {id, action.release.number},
                 action.previous);
@@ -256,6 +316,11 @@ void Follower::act(const SwitchRelease&) {
 }
 
 void Follower::act(const PrefetchRelease& action) {
+  if (draining_) {
+    draining_->next = action;
+    return;
+  }
+
   start_deployment([this](const Result<Outcome>& outcome) {
     if (!outcome) net::log_warn("cannot prefetch the next release: " + outcome.error().message);
     rollout_.on_prefetched(outcome.has_value(), net::Loop::now());
@@ -293,9 +358,14 @@ void Follower::start_deployment(std::function<void(const Result<Outcome>&)> on_d
 }
 
 void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) {
+  if (!outcome) net::log_warn(outcome.error().message);
+  if (draining_) {
+    if (outcome) net::log_info("the --before command of release ", id.short_hex(), " has finished");
+    return end_draining();
+  }
+
   std::optional<Failure> failure;
   if (!outcome) {
-    net::log_warn(outcome.error().message);
     const std::optional<CommandResult>& command = deployment_->failed_command();
     const char* const hook = folder_.releases.current() == id ? "command" : "--before command";
     failure = command ? failure_of(hook, *command) : Failure{summary_of(outcome.error())};

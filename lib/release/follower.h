@@ -38,6 +38,9 @@ struct FollowedFolder {
   std::optional<std::string> memory;  // encoded
 };
 
+// After a new order, a running --before gets this long to finish.
+inline constexpr Duration kBeforeGracePeriod = std::chrono::minutes(10);
+
 struct FollowerConfig {
   Backend backend;
   OpenSession open_session;
@@ -49,6 +52,7 @@ struct FollowerConfig {
   bool rolls_back = false;
   std::function<void()> on_current = nullptr;  // a release is current and healthy
   std::function<void(const HostReport&)> on_report = nullptr;
+  Duration before_grace_period = kBeforeGracePeriod;
 };
 
 // A check that takes longer has failed.
@@ -66,6 +70,12 @@ class Follower {
   bool is_running_command() const { return deployment_ && deployment_->is_running_hook(); }
 
  private:
+  // `deployment_` only waits for the --before of a release that is no longer the target.
+  struct Draining {
+    std::optional<RolloutAction> next = {};  // it needs the folder's lock
+    Time deadline = kNever;
+  };
+
   SessionEvents session_events();
   void take_record(const VerifiedRecord& heard);
   void apply_record();
@@ -80,6 +90,10 @@ class Follower {
   void act(const SaveMemory& action);
   void act(const SendReport& action);
   void act(const RolloutNews& action);
+  bool defer(const RolloutAction& action, bool starts_grace_period);
+  void on_draining_timer();
+  void end_draining();
+  void cancel_deployment();
   void start_deployment(std::function<void(const Result<Outcome>&)> on_done);
   std::vector<ContentId> retained() const;
   void on_checked(const CommandResult& result);
@@ -99,8 +113,10 @@ class Follower {
   net::Timer rollout_timer_;
   net::Timer health_timer_{loop_, [this] { check_health(); }};
   net::Timer staleness_timer_{loop_, [this] { check_staleness(); }};
+  net::Timer draining_timer_{loop_, [this] { on_draining_timer(); }};
   std::optional<ReleaseSeeder> seeder_;  // until stop()
   std::optional<Deployment> deployment_;
+  std::optional<Draining> draining_;
   std::optional<ShellCommand> check_;
   std::vector<ContentId> retained_;
   bool is_on_trial_ = false;  // the release that is being installed

@@ -6,7 +6,7 @@
 #include "base/units.h"
 #include "net/log.h"
 #include "os/private_file.h"
-#include "release/release_check.h"
+#include "release/installed_files.h"
 
 namespace p2p::release {
 

@@ -250,7 +250,8 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
 void HostRollout::install() {
   gate_.leave();
   prefetch_at_ = now_;
-  if (!target_) return actions_.push_back(CancelInstall{});
+  const bool is_ordered = !orders_.newest()->canary || is_canary();
+  if (!target_) return actions_.push_back(CancelInstall{is_ordered});
   HostMemory& memory = orders_.memory();
   const bool is_installed = memory.installed && memory.installed->content == target_->content;
   if (is_installed && orders_.current() == target_->content) orders_.on_switch(*target_);
@@ -259,7 +260,8 @@ void HostRollout::install() {
       is_target(*orders_.newest()))
     memory.turn_attempt = turn_id(*target_);
   save_memory();
-  actions_.push_back(InstallRelease{*target_, is_installed ? memory.previous : memory.installed});
+  actions_.push_back(
+      InstallRelease{*target_, is_installed ? memory.previous : memory.installed, is_ordered});
 }
 
 bool HostRollout::may_prefetch() const {

@@ -6,7 +6,8 @@
 //      change, call on_staged() once the release is on disk, and wait for SwitchRelease, which
 //      cancels a check. Then call on_switched() if a command runs, and on_installed().
 //      Until either call the host is preparing, as by --before. That may be slow, fail or be
-//      cancelled, and the earlier release stays current meanwhile.
+//      cancelled, and the earlier release stays current meanwhile. A --before that is still running
+//      may delay the next installation, but must not lead to a switch.
 //   3. PrefetchRelease: respond with on_prefetched().
 //   4. RunCheck replaces a check in progress: respond with on_checked().
 //   5. PollReports: respond with on_report() for each report, then on_reports_end().
@@ -67,6 +68,7 @@ struct Failure {
 struct InstallRelease {
   Release release;
   std::optional<Installation> previous;  // the release before it on this host
+  bool is_ordered = true;  // false: only a canary stage of other hosts has changed the target
 };
 struct SwitchRelease {};
 struct PrefetchRelease {
@@ -76,7 +78,9 @@ struct PrefetchRelease {
 struct RetainReleases {
   std::vector<ContentId> contents;
 };
-struct CancelInstall {};
+struct CancelInstall {
+  bool is_ordered = true;  // as in InstallRelease
+};
 struct RunCheck {
   Installation installed;
   std::optional<Installation> previous;

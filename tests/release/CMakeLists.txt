@@ -1,6 +1,9 @@
 p2p_test(release
   canary_test.cc
+  deployment_test.cc
+  follower_test.cc
   host_health_test.cc
+  kept_release_test.cc
   name_client_test.cc
   name_link_test.cc
   name_members_test.cc

@@ -1,4 +1,7 @@
 // p2p deploy: one change of a releases folder. Scripts rely on the last line of its stdout.
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <climits>
 #include <memory>
 #include <nlohmann/json.hpp>
@@ -11,12 +14,14 @@
 #include "base/json_fields.h"
 #include "content/bare_id.h"
 #include "net/log.h"
+#include "net/terminal_text.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/releases/deploy_options.h"
 #include "tools/p2p/standard_streams.h"
+#include "tools/p2p/table_text.h"
 #include "tools/p2p/transfer/fetch_progress.h"
 
 namespace p2p::cli {
@@ -53,12 +58,24 @@ Result<NamedRelease> read_release(const DeployCommandOptions& options,
   // Tables show only the first digits of an id.
   const bool is_prefix = looks_like_id(bare);
   if (is_prefix && folder.exists()) {
-    P2P_ASSIGN(auto kept, folder.kept());
-    std::erase_if(kept, [&](const ContentId& id) { return !id.hex().starts_with(bare); });
-    if (kept.size() == 1) return NamedRelease{kept.front(), std::nullopt};
+    // A release that was rolled back is not kept, but is still there.
+    P2P_ASSIGN(auto ids, folder.obsolete());
+    P2P_ASSIGN(const auto kept, folder.kept());
+    ids.insert(kept.begin(), kept.end());
+    std::erase_if(
+        ids, [&](const ContentId& id) { return !id.hex().starts_with(bare) || !folder.has(id); });
+    if (ids.size() == 1) return NamedRelease{*ids.begin(), std::nullopt};
   }
   P2P_ASSIGN(const Link link, is_prefix ? link_or_content(bare, options.agent) : read_link(text));
   return NamedRelease{link.content, link};
+}
+
+// The name and the time of its installation; empty if this user cannot read the records.
+std::string details_of(const release::ReleasesFolder& folder, const ContentId& id) {
+  const auto manifest = release::load_release_manifest(folder, id).value_or(nullptr);
+  struct stat saved {};
+  if (!manifest || stat(folder.manifest_of(id).c_str(), &saved) != 0) return "";
+  return absl::StrCat("  ", date_text(saved.st_mtime), "  ", net::terminal_text(manifest->name));
 }
 
 Status print_history(const release::ReleasesFolder& folder, bool json) {
@@ -67,10 +84,35 @@ Status print_history(const release::ReleasesFolder& folder, bool json) {
     print_json({{"current", folder.current()}, {"previous", previous}});
     return {};
   }
-  for (const ContentId& id : previous) print("before ", id.hex(), "\n");
+
+  const bool is_terminal = isatty(STDOUT_FILENO) != 0;
+  const auto text_of = [&](const ContentId& id) {
+    return id.hex() + (is_terminal ? details_of(folder, id) : "");
+  };
+  for (const ContentId& id : previous)
+    print(is_terminal ? "before  " : "before ", text_of(id), "\n");
   const auto current = folder.current();
-  print("current ", current ? current->hex() : "(none)", "\n");
+  print("current ", current ? text_of(*current) : "(none)", "\n");
   return {};
+}
+
+// An engine would blame the link, although the command may have none, or rely on its agent's key.
+Status check_access(const Result<release::Backend>& backend, const std::optional<Link>& link,
+                    const DeployCommandOptions& options) {
+  if (link && link->secret) return {};
+  if (const auto agent = backend ? backend->engine_agent() : std::nullopt) {
+    const auto& keys = agent->status().cluster_keys;
+    if (link || !keys || !keys->empty()) return {};
+    return malformed_error("the agent does not have it, and fetching it from peers needs its link");
+  }
+
+  if (!options.cluster_key.empty()) return {};
+  if (!backend) return malformed_error("the agent is down: ", backend.error().message);
+  if (!link)
+    return malformed_error("no agent is in use, and fetching it from peers needs its link");
+  return malformed_error(
+      "no agent is in use, which would have the cluster key for this link. Start the agent, pass "
+      "--cluster-key FILE, or copy the whole link with its secret");
 }
 
 // Runs a Deployment and shows its progress.
@@ -92,12 +134,16 @@ class DeployRun {
     if (!chosen)
       net::log_warn("keeping old releases, because they cannot be unpinned: " +
                     chosen.error().message);
-    release::Backend backend = chosen ? *std::move(chosen) : release::Backend();
+    release::Backend backend = chosen ? *chosen : release::Backend();
     if (must_fetch && options_.pin && !backend.uses_agent)
       return unreachable_error(Cause::kNoAgent, "--pin needs an agent; start one, or omit --pin");
     if (!named.link && (must_fetch || backend.uses_agent)) {  // a repair needs the link too
       const auto found = link_or_content(named.id.hex(), options_.agent);
-      if (!found && must_fetch) return found.error();
+      if (!found && must_fetch)
+        return backend.uses_agent
+                   ? found.error()
+                   : found.error().reworded("release ", named.id.short_hex(), " is not in ",
+                                            folder_.path().string(), "; pass its link to fetch it");
       if (found) named.link = *found;
     }
     const Link link = named.link.value_or(Link{named.id});
@@ -108,18 +154,42 @@ class DeployRun {
     if (may_linger_)
       handlers.on_moved = [this, backend, link](const ContentId&) { serve_again(backend, link); };
     deployment_.emplace(loop_, thread_, folder_, backend, std::move(how), std::move(handlers));
-    deployment_->install(link);
+    const Status access = check_access(chosen, named.link, options_);
+    deployment_->install(named.id, [=](const ContentId&) -> Result<release::Supply> {
+      P2P_TRY(access);
+      return release::Supply{backend, link};
+    });
     return run();
   }
 
-  Status roll_back(const ContentId& bad) {
+  Status roll_back(const NamedRelease& bad) {
     P2P_ASSIGN(release::DeployOptions how, options_.for_deployment());
     deployment_.emplace(loop_, thread_, folder_, release::Backend(), std::move(how), events());
-    deployment_->roll_back(bad);
+    deployment_->roll_back(bad.id, std::bind_front(&DeployRun::find_supply, this, bad.link));
     return run();
   }
 
  private:
+  // A rollback looks for the agent only if files are missing. Under a cluster key, the trackers of
+  // the bad release know the earlier one too.
+  Result<release::Supply> find_supply(const std::optional<Link>& bad, const ContentId& id) {
+    const auto chosen = choose_backend(options_, net::Loop::now());
+    release::Supply supply{chosen ? *chosen : release::Backend(), Link{id}};
+    std::optional<Link> known;
+    if (supply.backend.uses_agent)
+      if (const auto stored = link_or_content(id.hex(), options_.agent)) known = *stored;
+    P2P_TRY(check_access(chosen, known, options_));
+
+    if (known) {
+      supply.link = *known;
+    } else if (bad) {
+      supply.link.trackers = bad->trackers;
+      supply.link.members = bad->members;
+    }
+    supply.backend.own_engine = engine_.finder(supply.link.members);
+    return supply;
+  }
+
   Status run() {
     on_interrupt(loop_, [this] { end({}); });
     loop_.run();
@@ -233,7 +303,7 @@ Result<int> deploy(const DeployCommandOptions& options) {
     return kOk;
   }
   DeployRun change(options, folder);
-  P2P_TRY(options.action == "release" ? change.install(named) : change.roll_back(named.id));
+  P2P_TRY(options.action == "release" ? change.install(named) : change.roll_back(named));
   return kOk;
 }
 

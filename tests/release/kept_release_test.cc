@@ -1,0 +1,77 @@
+#include "release/kept_release.h"
+
+#include <catch2/catch.hpp>
+#include <string>
+
+namespace p2p::release {
+
+TEST_CASE("the verdict on a kept release") {
+  using enum Verdict;
+  using enum ReleaseUse::Action;
+  const ReleaseChanges none;
+  const ReleaseChanges missing{.missing = {{"a"}}}, obstructed{.missing = {{"a", true}}};
+  const ReleaseChanges removed{.removed = {{"a", false}}};
+  const ReleaseChanges emptied{.removed = {{"a", true}}, .empty_files = {0}};
+  const ReleaseChanges partly_emptied{.removed = {{"a", false}}, .empty_files = {1}};
+  const ReleaseChanges empty_file_linked{.empty_files = {0}};
+  const ReleaseChanges rewritten{.rewritten = "a"}, edited{.edited_by_hook = "a"};
+
+  struct Row {
+    const ReleaseChanges& changes;
+    ReleaseUse::Action action;
+    std::string flags;  // --then, --before, --shared, and p for an installation with those two
+    Verdict verdict;
+  };
+  const Row rows[] = {
+      {none, kRollback, "t", kUse},
+      {none, kRelease, "t", kUse},
+      {none, kFollow, "t", kUse},
+
+      {missing, kRollback, "", kPutBackMissing},
+      {missing, kRelease, "tbs", kPutBackMissing},
+      {missing, kFollow, "b", kPutBackMissing},
+      {missing, kStay, "", kNeedNewCopy},
+      {obstructed, kFollow, "b", kNeedNewCopy},
+
+      {removed, kRollback, "", kUse},
+      {removed, kRollback, "t", kNeedNewCopy},
+      {removed, kRollback, "tb", kUse},
+      {removed, kRollback, "ts", kUse},
+      {removed, kRollback, "tp", kUse},
+      {removed, kRelease, "", kPreferNewCopy},
+      {removed, kRelease, "t", kNeedNewCopy},
+      {removed, kRelease, "tp", kPreferNewCopy},
+      {removed, kRelease, "tb", kUse},
+      {removed, kRelease, "ts", kUse},
+      {removed, kFollow, "t", kPreferNewCopy},
+      {removed, kFollow, "ts", kUse},
+      {removed, kStay, "t", kUse},
+
+      {emptied, kRollback, "t", kRestoreEmptyFiles},
+      {emptied, kRollback, "", kUse},
+      {emptied, kRelease, "t", kNeedNewCopy},
+      {partly_emptied, kRollback, "t", kNeedNewCopy},
+      {empty_file_linked, kRollback, "t", kRestoreEmptyFiles},
+      {empty_file_linked, kRelease, "t", kUse},
+      {empty_file_linked, kFollow, "t", kUse},
+
+      {rewritten, kRollback, "t", kUse},
+      {rewritten, kRelease, "t", kUse},
+      {rewritten, kFollow, "s", kPreferNewCopy},
+      {rewritten, kFollow, "b", kUse},
+      {edited, kRelease, "t", kUse},
+      {edited, kFollow, "t", kPreferNewCopy},
+      {edited, kFollow, "ts", kUse},
+  };
+
+  for (const Row& row : rows) {
+    CAPTURE(&row - rows);
+    const auto has = [&](char flag) { return row.flags.find(flag) != std::string::npos; };
+    const Judgement judgement =
+        judge_kept_release(row.changes, {row.action, has('t'), has('b'), has('s'), has('p')});
+    CHECK(judgement.verdict == row.verdict);
+    CHECK(judgement.path == (row.verdict <= kRestoreEmptyFiles ? "" : "a"));
+  }
+}
+
+}  // namespace p2p::release
