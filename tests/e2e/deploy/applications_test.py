@@ -140,7 +140,7 @@ class Hooks(Applications):
         flip_bytes(first / "server", [0])
         self.assertIn("the data differs", self.deploy("rollback", 2, code=CORRUPT))
         (first / "server").unlink()
-        self.assertIn("cannot find", self.deploy("rollback", 2, code=CORRUPT))
+        self.assertIn(f"lacks {first}/server", self.deploy("rollback", 2, code=CORRUPT))
         self.assertEqual(self.version(), 2)
 
     def test_a_symlink_needs_no_record(self):
@@ -338,12 +338,12 @@ class Following(Applications):
         self.roll_back_after("touch server && chmod 600 config/.env")
         self.assertNotIn("Fetching it again", self.follower.error_text())
 
-    def test_a_corrupt_release_stays_corrupt_on_a_retry(self):
+    def test_an_incomplete_release_stays_unusable_on_a_retry(self):
         self.follow_first(*self.ONLY_FIRST_WORKS, "--stall-timeout", "5s")
         (self.current / "server").unlink()
         self.serve_name(self.build(2))
-        self.wait_log("is corrupt")
+        self.wait_log("could not be fetched")
         self.publisher.run("publish", "app", "--confirm", "--key", "publisher.key", *self.tracker_flags)
-        self.wait_log("is corrupt", 2)
+        self.wait_log("could not be fetched", 2)
         self.assertNotIn("is not verified", self.follower.error_text())
         self.assertEqual(self.version(), 2)

@@ -177,7 +177,7 @@ class Contents(Hosts):
             self.host.run("deploy", app, "release", second)
             (first / "upload").write_text(how.__name__)
             damage_below(first, how, "a.bin")
-            self.assert_refused(self.host.start("deploy", app, "rollback", second), (8, "previous release is corrupt"))
+            self.assert_refused(self.host.start("deploy", app, "rollback", second), (8, "previous release .* is corrupt"))
             self.host.run("deploy", app, "release", first.name)
             self.assert_files(self.source, app / "current")
             self.assertIn(how.__name__, [path.read_text() for path in app.glob("releases/.*damaged*/upload")])

@@ -118,7 +118,7 @@ class Links(Hosts):
         self.host.run(*deploy)
         corrupt(self, self.folder / "app/current/b.bin")
         self.verify_fails(self.folder / "app/current/")
-        self.assert_refused(self.host.start(*deploy), (CORRUPT, "current release is corrupt"))
+        self.assert_refused(self.host.start(*deploy), (CORRUPT, "current release .* is corrupt"))
         corrupt(self, self.folder / "app/current/b.bin")
         self.host.run(*deploy)
 

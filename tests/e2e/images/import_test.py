@@ -181,6 +181,28 @@ class Tags(Imports):
         self.assertRegex(table, f"{later} .*  tag 1, imported ")
         self.assert_refused(holder.start("rm", f"p2p.invalid/app@{earlier}"), (USAGE, "as a replica"))
 
+    def test_pin_and_rm_of_a_tag_cover_its_versions_but_rm_spares_those_of_another_tag(self):
+        self.start_tracker()
+        holder, other = self.mirror(), "p2p.invalid/app:dev"
+
+        def blobs():
+            return holder.run("list", "--json").json_lines()
+
+        layers = [layer() for _ in range(3)]
+        versions = [self.imported(docker_files([each])) for each in layers]
+        holder.run("pin", APP)
+        self.assertEqual([each["pinned"] for each in blobs()], [True] * 9)
+        holder.run("unpin", APP)
+
+        self.imported(docker_files(layers[1:2]), name=other)
+        for name in (*(f"p2p.invalid/app@{each}" for each in versions), APP, other):
+            self.ci_run("replicate", name, "--copies", 0)
+        wait_until(lambda: not any(each["replica"] or each["in_use"] for each in blobs()), "the replicas have ended")
+        holder.run("rm", APP)
+        self.assertEqual(len(blobs()), 3)
+        holder.run("rm", other)
+        self.assertEqual(blobs(), [])
+
     def test_gossip_members_resolve_a_tag(self):
         self.tracker_flags = ("--gossip", address := reserved_address())
         first = self.mirror()

@@ -336,6 +336,24 @@ class Sharing(Mounts):
             self.assertEqual([rank.wait() for rank in ranks], [OK] * 4)
             self.assertEqual(os.listdir(host.at), [])
 
+    def test_a_joining_rank_prints_the_events_of_the_first(self):
+        for agent in (True, False):
+            with self.subTest(agent=agent):
+                host = self.caller(agent=agent)
+                with self.s3.gate:
+                    ranks = [host.start_mount(PREFIX, host.at, "--json") for _ in range(2)]
+                    wait_until(lambda: any("waiting for another" in rank.error_text() for rank in ranks), "one rank waits")
+                for rank in ranks:
+                    rank.wait_line(rank.out, lambda line: '"complete"' in line)
+                    wait_mounted(rank)
+                host.run("umount", host.at)
+                self.assertEqual([rank.wait() for rank in ranks], [OK, OK])
+
+                ranks.sort(key=lambda rank: "by another process" in rank.error_text())
+                first, joiner = ({each["event"]: each for each in rank.json_lines()} for rank in ranks)
+                self.assertLessEqual({"id", "name"}, first["mounted"].keys())
+                self.assertEqual(joiner, first | {"mounted": first["mounted"] | {"joined": True}})
+
 
 if __name__ == "__main__":
     unittest.main()
