@@ -1,4 +1,4 @@
-"""The preparation of a release: a failing --before changes nothing, and --shared data outlasts every release."""
+"""Hooks and kept releases: a failing --before changes nothing, a slow one is not cut off, and --shared data outlasts every release."""
 
 import contextlib
 import os
@@ -7,7 +7,7 @@ import time
 
 from tests.chaos.data import content_id, noise, read_tree, remove, summary, write_tree
 from tests.chaos.host import HOSTS
-from tests.chaos.plan import step
+from tests.chaos.plan import YES_NO, step
 from tests.chaos.steps.outcomes import ROLLOUT_FAILED, disturb, expecting, ship_stable, tested_service
 from tests.chaos.steps.owners import require_pair, seeded
 from tests.chaos.steps.replicas import source_of
@@ -32,7 +32,8 @@ def application(world, host, has_empty_log=False):
     with contextlib.ExitStack() as stack:
         for number in range(3):
             log = b"" if has_empty_log else b"%d" % number
-            tree = {"main.bin": noise(f"{folder.name} {number}", 1000), "log/published": log, "conf/env": b"%d" % number}
+            tree = {"main.bin": noise(f"{folder.name} {number}", 1000), "log/published": log, "conf/env": b"%d" % number,
+                    "cache/routes": b"routes %d" % number}
             path = stack.enter_context(source_of(other, folder.name, tree))
             links.append(stack.enter_context(seeded(other, path)))
             stack.callback(host.run, "rm", links[-1])
@@ -44,6 +45,12 @@ def application(world, host, has_empty_log=False):
 def kill_in_hook(host, hook, *arguments):
     process = host.start(*arguments, hook, "kill -KILL $PPID").finish(DEADLINE)
     check(process.code == -signal.SIGKILL and not process.killed, LIVENESS, "a deployment does not reach its hook", process)
+
+
+def kill_after(host, delay, *arguments):
+    process = host.start(*arguments)
+    time.sleep(int(delay.removesuffix("ms")) / 1000)
+    host.check_exit(process.finish(0))
 
 
 @step(0.4, host=HOSTS, how=("fails", "killed"), keep=("2", "1"))
@@ -84,9 +91,7 @@ def deploy_with_shared_data(world, host, kill):
         for link in links:
             release = ["deploy", folder, "release", link, "--keep", "2", *SHARED]
             if kill.endswith("ms"):
-                process = host.start(*release)
-                time.sleep(int(kill.removesuffix("ms")) / 1000)
-                host.check_exit(process.finish(0))
+                kill_after(host, kill, *release)
             elif kill != "never":
                 kill_in_hook(host, f"--{kill}", *release)
             if (folder / "current").exists():
@@ -103,12 +108,13 @@ def deploy_with_shared_data(world, host, kill):
         use_data()
 
 
-@step(0.3, host=HOSTS, log=("empty", "filled"), hook=("links", "moves"))
+@step(0.3, host=HOSTS, log=("empty", "filled"), hook=("links", "moves", "links_file"))
 def roll_back_with_changing_hook(world, host, log, hook):
-    """Each hook destroys the data if it runs on what it has left behind."""
+    """The first two hooks destroy the data if they run on what they have left behind."""
     with application(world, host, has_empty_log=log == "empty") as (folder, links):
         data = folder / "data"
-        script = {"links": f"rm -rf log/; ln -s {data} log", "moves": f"rm -f {data}/env; mv conf/env {data}/"}[hook]
+        script = {"links": f"rm -rf log/; ln -s {data} log", "moves": f"rm -f {data}/env; mv conf/env {data}/",
+                  "links_file": f"ln -sf {data}/env conf/env"}[hook]
         then = ("--then", f'cd "$P2P_RELEASE_PATH" || exit; {script}')
         write_tree(data, {"env": b"data"})
 
@@ -119,13 +125,36 @@ def roll_back_with_changing_hook(world, host, log, hook):
         for link in links[:2]:
             host.transfer("deploy", folder, "release", link, *then, must=True)
 
-        can_restore = (log, hook) == ("empty", "links")
+        can_return = hook == "links_file" or (log, hook) == ("empty", "links")
         process = host.run("deploy", folder, "rollback", content_id(links[1]), *then)
-        check(process.code == (OK if can_restore else CORRUPT), EXIT_CODE, f"exit code {process.code} in {world.step}", process)
-        check_current(0 if can_restore else 1)
+        check(process.code == (OK if can_return else CORRUPT), EXIT_CODE, f"exit code {process.code} in {world.step}", process)
+        check_current(0 if can_return else 1)
 
         host.transfer("deploy", folder, "release", links[0], *then, must=True)
         check_current(0)
+        check(hook == "moves" or (data / "env").read_bytes() == b"data", DESTROYS, "p2p has written through a hook's symlink")
+
+
+@step(0.4, host=HOSTS, way=("rollback", "release"), shares=YES_NO, kill=("never", "10ms", "30ms", "100ms"))
+def return_to_cleared_cache(world, host, way, shares, kill):
+    with application(world, host) as (folder, links):
+        runs = world.new_path(host.folder)
+        flags = ("--before", f"cat cache/routes >>{runs}", *SHARED * (shares == "yes"))
+        host.transfer("deploy", folder, "release", links[0], *flags, must=True)
+        first = (folder / "current").resolve()
+        write_tree(first, {"own": b"data"})
+        expected = read_tree(first)
+        remove(first / "cache")
+        host.transfer("deploy", folder, "release", links[1], *flags, must=True)
+
+        change = ("deploy", folder, way, content_id(links[way == "rollback"]), *flags)
+        if kill != "never":
+            kill_after(host, kill, *change)
+        host.transfer(*change, must=True)
+        check((folder / "current").resolve() == first, ORDERS, "another release is current")
+        found = read_tree(first)
+        check(found == expected, BYTES, "a repaired release differs", f"{summary(found)} instead of {summary(expected)}")
+        check(runs.read_text() == "routes 0routes 1", ORDERS, "--before runs again in a repaired release", runs.read_text())
 
 
 @step(0.3, plan=("baked", "waves", "limited", "all"), event=("none", "restart", "crash"), way_out=("fix", "rollback"))
@@ -158,3 +187,35 @@ def ship_with_failing_before(world, plan, event, way_out):
         service.orders.give(stable)
         job = service.machine("first").run("publish", "service", "--rollback", number, "--wait", "--key", service.key, *service.flags)
         check(job.code == OK, LIVENESS, "a rollback fails after a failed --before", job)
+
+
+@step(0.3, order=("release", "rollback"))
+def order_during_slow_before(world, order):
+    service = tested_service(world)
+    require(service.has_before)
+    stable, number = ship_stable(service)
+    followers = service.followers.values()
+
+    def all_have(mark):
+        return all((service.slow / f"{each.host.name}.{mark}").exists() for each in followers)
+
+    remove(service.slow)
+    write_tree(service.slow, {"hold": b""})
+    with expecting(service, stable, number) as allowed:
+        try:
+            build = service.publish("first", "all", "slow")
+            check(build and eventually(lambda: all_have("begun")), LIVENESS, "a host does not run --before", service.seeders[-1])
+            if order == "release":
+                allowed.add(end := service.publish("first", "all"))
+                found = f"found release {service.releases()[-1]['number']} "
+                check(end and eventually(lambda: all(found in each.process.err for each in followers)), LIVENESS,
+                      "a follower misses an order during --before", service.seeders[-1])
+            else:
+                service.orders.give(end := stable)
+                job = service.machine("first").run("publish", "service", "--rollback", number, "--wait", "--key", service.key, *service.flags)
+                check(job.code == OK, LIVENESS, "hosts that run the ordered release do not report it during --before", job)
+        finally:
+            remove(service.slow / "hold")
+
+        check(eventually(lambda: all_have("ended")), DESTROYS, "a new order cuts off --before", os.listdir(service.slow))
+        service.await_build(end)

@@ -30,6 +30,7 @@ class Service:
         self.has_waves = b"--max-unavailable" in first.run("publish", "--help").out
         self.has_before = b"--before" in first.run("follow", "--help").out
         self.unprepared = first.folder / "unprepared"  # --before fails for builds of this name, and leaves its host's name there
+        self.slow = first.folder / "slow"  # --before of builds of this name runs while `hold` is there, and marks its start and end
         self.root, self.key, self.log, self.seen = first.folder / "publisher.root", first.folder / "publisher", first.folder / "log", 0
         first.succeed("keygen", "--publisher", "-o", self.key)
         first.succeed("keygen", "-o", first.folder / "cluster")
@@ -73,7 +74,9 @@ class Service:
             marks = f"{self.marks}/{host.name}"
             probe = (f"! echo 2>/dev/null >>{self.outage}/{host.name} && "
                      f"{{ test ! -e {marks} || [ $(($(echo >>{marks}; wc -l <{marks}) % 2)) = 0 ]; }}")
-            before = f"if grep -q unprepared build; then touch {self.unprepared}/{host.name}; sleep 1; false; fi"
+            before = (f"if grep -q unprepared build; then touch {self.unprepared}/{host.name}; sleep 1; false; "
+                      f"elif grep -q slow build; then cd {self.slow}; touch {host.name}.begun; "
+                      f"while test -e hold; do sleep 0.1; done; touch {host.name}.ended; fi")
             return ["follow", self.link, "--into", host.disk, *via, "--then", "false" if is_broken else then,
                     *(["--before", before] if self.has_before and host.tested else []),
                     *([] if host.released else ["--rollback-on-failure"] * self.rolls_back + ["--check", probe, "--check-interval", "1"])]
