@@ -28,11 +28,11 @@ if(NOT P2P_SANITIZE)
   # Together these cover each commit and theme, the regressions of 0.3.0 and 0.4.0, and those of 0.5.0 in copies and syncs.
   # Choose a theme's seeds again after changing how its steps are drawn.
   add_upgrade_test("from the oldest and the newest releases" ""
-                   31:1cb07e5:max-size 49:1cb07e5:reserve 9:e5ca2ea:cp 0:e5ca2ea:syncs ${newest})
+                   31:1cb07e5:max-size 49:1cb07e5:reserve 9:e5ca2ea:cp 0:e5ca2ea:syncs 408:9568d6f:hooks ${newest})
   add_upgrade_test("from the other releases" extended
                    55:95243c0:releases 1:95243c0:copies 3:95243c0:reserve
                    36:724bd89:replicated-releases 40:724bd89:replicas 112:724bd89:deployments 144:724bd89:copies
                    456:6581126:releases 168:6581126:dry-runs 196:6581126:deployments 711:6581126:copies 4823:6581126:grants
                    2:e5ca2ea:releases 74:e5ca2ea:dry-runs 5:e5ca2ea:cp 2:e5ca2ea:syncs 5:e5ca2ea:syncs 1248:e5ca2ea:syncs
-                   ${others})
+                   38:9568d6f:hooks 103:db85a9e:hooks 996:db85a9e:hooks ${others})
 endif()

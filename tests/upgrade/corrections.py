@@ -12,8 +12,9 @@ import functools
 import posixpath
 import re
 
-from tests.kit.harness import DISK_FULL, EXISTS, LIMIT, OK, REFUSED, USAGE
+from tests.kit.harness import CORRUPT, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, USAGE
 from tests.upgrade.commands import Copy, CopyOfTwo, Sync, files_in, has_old_agent
+from tests.upgrade.scripts import CLEARED_FILE
 from tests.upgrade.sources import BYTES, DISK_BYTES
 
 # After a correction that is `final`, the two hosts differ in so much that the rest of the script is not compared.
@@ -201,6 +202,44 @@ def netrc_has_a_default_entry(difference):
 def a_removed_deployment_is_freed(difference):
     """In 0.3.0 its releases stayed pinned after `unpin` and `gc`, which freed them in 0.2.0."""
     return difference.fact.startswith("left ") and (difference.old, difference.new) == ("complete, pinned", None)
+
+
+# Kept releases
+
+def returned_to(difference):
+    """The folder of the kept release that the upgraded run has made current with all its files, or None."""
+    before, after = (record["facts"] for record in difference.new_steps[-2:])
+    if not difference.lines[-1].startswith("deploy app") or after["exit"] != OK:
+        return None
+
+    good = after["file app/current"].removeprefix("link to releases/")
+    action, named = re.match(r"deploy app (\w+) [@%](\w+)", difference.lines[-1]).groups()
+    is_ordered = good == named if action == "release" else before["file app/history"].split()[-2:] == [good, named]
+    folder = f"file app/releases/{good}"
+    return folder if is_ordered and folder in before and after.get(f"{folder}/{CLEARED_FILE}") == f"built {good}\n" else None
+
+
+def was_refused_or_replaced(difference, folder):
+    """A new copy printed the event `fetched`, and left the old one beside it."""
+    if exits(difference)[0] == CORRUPT:
+        return re.match(rf"exit$|key |value |file app/(current|history)$|{folder}/", difference.fact)
+    set_aside = folder.replace("releases/", "releases/.") + ".damaged"
+    return re.match(rf"(key|value) fetched\.|{re.escape(set_aside)}", difference.fact)
+
+
+@correction("db85a9e", final=True)
+def a_linked_file_is_no_damage(difference):
+    """After `ln -sf` on a published file, 0.7.0 refused a rollback and fetched a kept release again. Version 0.6.0 did neither."""
+    folder = returned_to(difference)
+    is_linked = folder and difference.new_steps[-2]["facts"][f"{folder}/LICENSE"].startswith("link to ")
+    return is_linked and was_refused_or_replaced(difference, folder)
+
+
+@correction("9568d6f", "db85a9e", final=True)
+def missing_files_are_put_back(difference):
+    """Both refused the rollback, and replaced the whole folder for a release."""
+    folder = returned_to(difference)
+    return folder and f"{folder}/{CLEARED_FILE}" not in difference.new_steps[-2]["facts"] and was_refused_or_replaced(difference, folder)
 
 
 # `cp` of 0.4.0

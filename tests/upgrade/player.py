@@ -40,10 +40,11 @@ EXPORTED = {"P2P_TRACKER": DOWN, "P2P_JOIN": DOWN, "P2P_LISTEN": TRACKER, "P2P_G
             "P2P_ONLY": "nothing", "P2P_EXCEPT": "*", "P2P_OVERWRITE": "true", "P2P_PIN": "true", "P2P_MAX_SIZE": "1", "P2P_THEN": "false"}
 MAX_SIZE = ("--max-size", int((CAPACITY + 0.5) * sources.BYTES))
 LIMITS = {"max-size": MAX_SIZE, "copies": MAX_SIZE, "deployments": MAX_SIZE, "releases": MAX_SIZE, "reserve": (), "cp": (), "syncs": (),
-          "dry-runs": MAX_SIZE, "grants": (*MAX_SIZE, "--grants", GRANT_PORT),
+          "hooks": MAX_SIZE, "dry-runs": MAX_SIZE, "grants": (*MAX_SIZE, "--grants", GRANT_PORT),
           "replicas": ("--replica-space", int((REPLICAS + 0.5) * sources.BYTES)),
           "replicated-releases": ("--replica-space", int((LISTED + 1.5) * sources.BYTES))}
 CONTENT_ID = re.compile("[0-9a-f]{64}")
+SET_ASIDE = re.compile(r"\.damaged-[0-9a-f]+")  # a replaced release; the suffix is random
 # Events that come or not, depending on time.
 PASSING_EVENTS = {"progress", "waiting", "copies"}
 # Keys whose values are compared too.
@@ -388,7 +389,7 @@ class Cluster:
 
     def record_files(self, folder):
         for entry in os.scandir(folder):
-            name = self.with_names(entry.path.removeprefix(f"{WORK}/"))
+            name = SET_ASIDE.sub(".damaged", self.with_names(entry.path.removeprefix(f"{WORK}/")))
             if name.startswith(("app/.", "shop/.", "followed/.")) or name.endswith(".p2p-part"):  # p2p's own records
                 continue
             if entry.is_symlink():

@@ -16,6 +16,8 @@ FIRST_WEIGHTS, LATER_WEIGHT = (1, 2, 3, 3), 6
 CAPACITY, REPLICAS, LISTED = 4, 3, 8
 # The order in which the parts of the cluster are upgraded. The follower is restarted with the agents.
 UPGRADES = (["tracker agents commands"],) * 5 + (["tracker agents", "commands"], ["commands", "tracker agents"], ["tracker", "agents commands"])
+LINKING_HOOK = "--then 'ln -sf bin/tool app/current/LICENSE'"
+CLEARED_FILE = "logs/build.log"
 
 
 class Author:
@@ -224,6 +226,22 @@ class Author:
         if self.deployed["app"]:
             yield f"deploy app rollback @{self.deployed['app'][-1]} --json"
 
+    def linked_release(self):
+        self.deployed["app"].append(self.new())
+        yield f"deploy app release @{self.deployed['app'][-1]} {LINKING_HOOK} --json"
+
+    def linked_return(self):
+        """To the previous release, by either command."""
+        if len(self.deployed["app"]) > 1:
+            bad, good = self.deployed["app"].pop(), self.deployed["app"][-1]
+            change = self.rng.choice((f"rollback @{bad}", f"release @{good}", f"release %{good}"))
+            yield f"deploy app {change} {LINKING_HOOK} --json"
+
+    def clear_cache(self):
+        if self.deployed["app"]:
+            yield f"remove app/current/{CLEARED_FILE}"
+            yield from self.linked_release()
+
     def status(self):
         yield "deploy app status --json"
 
@@ -291,6 +309,7 @@ THEMES = {
     "grants": Theme("724bd89", 1.5, "store", CAPACITY + 1, {"grant": 2, "renew": 4, "revoke": 2, "redeem": 3, "restart": 1}, {}),
     "deployments": Theme("724bd89", 4, "release", CAPACITY + 1, {"redeploy": 2, "rollback": 2, "status": 1, "look": 1, "restart": 1},
                          {"retire": 4, "gc": 1, "store": 1, "pin": 1, "unpin": 1}),
+    "hooks": Theme("9568d6f", 2, "linked_release", CAPACITY + 1, {"linked_return": 4, "clear_cache": 1, "status": 1}, {}),
     "replicas": Theme("724bd89", 2, "replicate", REPLICAS + 1, {"replicas": 2, "pin": 1, "unpin": 1, "gc": 2, "restart": 1},
                       {"withdraw": 10, "rm": 1}),
     "releases": Theme("95243c0", 1, "publish", LISTED + 1, {"back": 3, "silence": 3, "latest": 1, "releases": 1, "gc": 1, "restart": 1}, {}),

@@ -72,6 +72,18 @@ class Verdicts(unittest.TestCase):
         self.assertTrue(agrees("new", "other"))
         self.assertFalse(agrees("new", "own"))
 
+    def test_a_refused_rollback_may_succeed_only_with_the_missing_file_put_back(self):
+        def agrees(**changes):
+            script = ["setup 9568d6f hooks", "remove app/current/logs/build.log", "deploy app rollback @bad"]
+            before = {"file app/current": "link to releases/bad", "file app/history": "good\nbad\n", "file app/releases/good": "folder"}
+            after = before | {"exit": 0, "file app/current": "link to releases/good"} | {f"file app/{path}": data for path, data in changes.items()}
+            return not compare(script, records(before, before | {"exit": 8}), records(before, after))[0]
+
+        put_back = {"releases/good/logs/build.log": "built good\n"}
+        self.assertTrue(agrees(**put_back))
+        self.assertFalse(agrees())
+        self.assertFalse(agrees(**put_back, stray="data"))
+
     def test_a_listed_release_may_make_way_only_for_the_target_of_a_rollback(self):
         def agrees(listed):
             script = ["setup 6581126 releases", "publish --back", "releases"]
