@@ -173,14 +173,19 @@ class Contents(Hosts):
         app, second = self.folder / "app", self.serve_link(self.random_folder("second", 1000))[1]
         self.host.start_agent(*self.network_flags).run("deploy", app, "release", self.link)
         first = (app / "current").resolve()
-        for how in (rot, os.remove):
-            self.host.run("deploy", app, "release", second)
-            (first / "upload").write_text(how.__name__)
-            damage_below(first, how, "a.bin")
-            self.assert_refused(self.host.start("deploy", app, "rollback", second), (8, "previous release .* is corrupt"))
-            self.host.run("deploy", app, "release", first.name)
-            self.assert_files(self.source, app / "current")
-            self.assertIn(how.__name__, [path.read_text() for path in app.glob("releases/.*damaged*/upload")])
+        self.host.run("deploy", app, "release", second)
+        (first / "upload").write_text("data")
+        damage_below(first, rot, "a.bin")
+        self.assert_refused(self.host.start("deploy", app, "rollback", second), (8, "previous release .* is corrupt"))
+        self.host.run("deploy", app, "release", first.name)
+        self.assert_files(self.source, app / "current")
+        self.assertEqual([path.read_text() for path in app.glob("releases/.*damaged*/upload")], ["data"])
+
+        self.host.run("deploy", app, "release", second)
+        damage_below(first, os.remove, "a.bin")
+        self.host.run("deploy", app, "rollback", second)
+        self.assert_files(self.source, app / "current")
+
         self.host.run("deploy", app, "release", second)
         (first / "a.bin").write_text("rewritten by the application")
         os.utime(first / "a.bin", (0, 0))  # as cp -p does
