@@ -5,8 +5,10 @@ add_library(p2p_copy_core STATIC
   folder_level.cc
   frames.cc
   host_list.cc
+  login_queue.cc
   round_tracker.cc
   rsync_patterns.cc
+  source_limits.cc
 )
 target_link_libraries(p2p_copy_core PUBLIC p2p_net)
 

@@ -26,9 +26,9 @@ constexpr std::size_t kBinaryHashDigits = 16;
 // the first upload win. With `as_root`, a program runs only if no third user can change it or any
 // folder above it.
 // The script prefers a cached binary, then a recent p2p in PATH, then an upload. An older p2p is
-// the last resort: 0.6.0 needs fixed cuts and withholds all deletions or none, 0.5.0 cannot take a
-// further round, and 0.4.0 also lacks the checks of the folder level and the top folder's
-// permissions, and --delete with an exclude that rsync reads differently.
+// the last resort: 0.7.0 lacks --as-is, 0.6.0 needs fixed cuts and withholds all deletions or none,
+// 0.5.0 cannot take a further round, and 0.4.0 also lacks the checks of the folder level and the
+// top folder's permissions, and --delete with an exclude that rsync reads differently.
 constexpr const char* kScript = R"sh({
 unset P2P_CONFIG
 say() { printf '\n%s%s\n' '@MARKER@' "$*"; }
@@ -53,7 +53,7 @@ own() { [ -O "$1" ] && [ ! -h "$1" ] && case $(ls -ld "$1") in ?????w* | ???????
 new=
 refuse() {
   rm -f "$new"
-  for version in 3 2; do
+  for version in 4 3 2; do
     if works p2p; then say earlier $version; run p2p; fi
   done
   version=1

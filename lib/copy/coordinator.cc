@@ -56,7 +56,8 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   return job;
 }
 
-Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, std::size_t host) {
+Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, std::size_t host,
+                                     bool is_as_is) {
   std::vector<Done> results;
   std::vector<std::string> problems;
   std::size_t withheld = 0;
@@ -73,6 +74,8 @@ Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, s
     if (!round.failure.empty()) problems.push_back(round.failure);
   }
 
+  // The flag does not bring back a file that has vanished.
+  const bool has_open_files = !problems.empty() && !is_as_is;
   if (withheld > 0)
     problems.push_back(
         "withheld " + counted(withheld, "deletion") +
@@ -80,7 +83,8 @@ Result<std::vector<Done>> outcome_of(const std::vector<RoundTracker>& sources, s
   if (problems.empty()) return results;
   return corrupt_error(Cause::kSourceChanged, absl::StrJoin(problems, "; "),
                        has_spared ? "; run it again once that file is saved"
-                                  : "; run it again with --update, or exclude such files");
+                                  : "; run it again with --update, or exclude such files",
+                       has_open_files ? kAsIsAdvice : "");
 }
 
 }  // namespace
@@ -104,7 +108,7 @@ void Coordinator::on_timeout(Time now) {
   const bool pings = now >= next_ping_;
   if (pings) next_ping_ = now + kPingInterval;
   const Duration timeout = plan_.timeout;
-  for (std::size_t number = 0; number < started_; ++number) {
+  for (std::size_t number = 0; number < logins_.started(); ++number) {
     const Member& member = members_[number];
     if (pings) send(number, {});
     if (timeout == Duration::zero() || member.state == State::kClosed ||
@@ -148,31 +152,22 @@ void Coordinator::restart_for_earlier_hosts(Time now) {
     if (members_[number].is_done) on_closed(number, {});
   handlers_.kill(0);
   members_[0] = {};
-  retries_.emplace(now + kSourceRestartPause, 0);
+  logins_.restart(0, now + kSourceRestartPause);
   seeded_.clear();
   namesakes_.clear();
   source_.reset();
 }
 
 void Coordinator::start_more(Time now) {
-  auto busy = static_cast<std::size_t>(std::ranges::count_if(members_, [&](const Member& each) {
-    return each.state == State::kStarting &&
-           (now - each.heard < kHandshakeSlotTime || (plan_.has_jump_host && !each.has_logged_in));
-  }));
-  for (; busy < kHandshakesAtOnce && !source_failure_; ++busy) {
-    const bool retries = !retries_.empty() && retries_.begin()->first <= now;
-    if (!retries && started_ == members_.size()) return;
-    const std::size_t number =
-        retries ? retries_.extract(retries_.begin()).value().second : started_++;
-    members_[number] = {
-        .state = State::kStarting, .heard = now, .logins = members_[number].logins + 1};
-    handlers_.start(number);
+  while (const auto number = source_failure_ ? std::nullopt : logins_.next(now)) {
+    members_[*number] = {.state = State::kStarting, .heard = now};
+    handlers_.start(*number);
   }
 }
 
 void Coordinator::on_activity(std::size_t number, Time now) {
   members_[number].heard = now;
-  members_[number].has_logged_in = true;
+  logins_.on_activity(number, now);
 }
 
 // Fails if the job needs a feature or a check that this version lacks.
@@ -210,7 +205,12 @@ void Coordinator::on_ready(std::size_t number, Time now, unsigned version) {
     handlers_.warn(std::nullopt, plan_.names[number] + ": " + describe_version(version) +
                                      "does not guard against a target that is one level off, or "
                                      "more private than the source");
+  if (number == 0 && plan_.seeds.front().as_is && version < kAsIsVersion)
+    handlers_.warn(std::nullopt, plan_.names[number] +
+                                     ": --as-is has no effect, since it cannot run this p2p, and "
+                                     "its own is older than 0.8.0; upgrade it");
 
+  logins_.on_ready(number);
   members_[number].state = State::kReady;
   members_[number].version = version;
   if (number > 0) send_jobs(number, now);
@@ -247,7 +247,8 @@ void Coordinator::advance_rounds(Time now) {
   if (!source_) return;
   for (RoundTracker& source : seeded_) {
     if (source.offer().round.kind != Round::Kind::kWhole)
-      for (std::size_t number = 1; number < started_; ++number) send_job(number, source, now);
+      for (std::size_t number = 1; number < logins_.started(); ++number)
+        send_job(number, source, now);
     if (const auto rescan = source.take_rescan(now - received_ >= kRevisionDelay))
       send(0, frame_of(*rescan));
   }
@@ -287,7 +288,7 @@ void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
   Seeding offer = seeding;
   offer.index = seeded_.size();  // earlier versions send none
   RoundTracker& source = seeded_.emplace_back(std::move(offer), members_.size() - 1);
-  for (std::size_t number = 1; number < started_; ++number)
+  for (std::size_t number = 1; number < logins_.started(); ++number)
     if (members_[number].state == State::kClosed) source.on_lost(number);
   begin_copy(now);
 }
@@ -317,7 +318,7 @@ void Coordinator::on_message(std::size_t, const Shrunk& shrunk, Time now) {
 void Coordinator::on_later_offer(const Seeding& offer, Time now) {
   if (offer.index >= seeded_.size()) return;
   RoundTracker& source = seeded_[offer.index];
-  for (std::size_t number = 1; number < started_; ++number) {
+  for (std::size_t number = 1; number < logins_.started(); ++number) {
     Member& member = members_[number];
     if (!source.is_complete(number)) continue;
     --member.complete_sources;
@@ -350,7 +351,7 @@ void Coordinator::begin_copy(Time now) {
     job.placement.updates |= std::exchange(job.overwrite, false);
     job.placement.deletes = false;
   }
-  for (std::size_t number = 1; number < started_; ++number) send_jobs(number, now);
+  for (std::size_t number = 1; number < logins_.started(); ++number) send_jobs(number, now);
 }
 
 void Coordinator::on_message(std::size_t number, const Progress& progress, Time now) {
@@ -406,7 +407,7 @@ void Coordinator::on_message(std::size_t number, const Done& done, Time now) {
 
 void Coordinator::finish(std::size_t number) {
   Member& member = members_[number];
-  const auto outcome = outcome_of(seeded_, number);
+  const auto outcome = outcome_of(seeded_, number, plan_.seeds.front().as_is);
   if (!outcome) return on_closed(number, outcome.error());
 
   member.is_done = true;
@@ -422,14 +423,12 @@ void Coordinator::on_message(std::size_t number, const Failed& failed, Time) {
   on_closed(number, {error_code_of(failed.exit_code), failed.message, parse_cause(failed.cause)});
 }
 
-void Coordinator::on_closed(std::size_t number, const Error& why) {
+void Coordinator::on_closed(std::size_t number, const Error& why, LoginFailure login) {
   Member& member = members_[number];
   if (std::exchange(member.state, State::kClosed) == State::kClosed) return;
   handlers_.kill(number);
-  if (!member.has_logged_in && why.cause == Cause::kConnectionLost &&
-      member.logins < plan_.login_attempts) {
+  if (logins_.on_failed(number, login, now_)) {
     member.state = State::kQueued;
-    retries_.emplace(now_ + kLoginRetryPause * (1 << (member.logins - 1)), number);
     return;
   }
   // The source then gives the chunks that it has promised this host to others.

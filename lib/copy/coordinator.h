@@ -19,6 +19,7 @@
 #include <set>
 #include <vector>
 
+#include "copy/login_queue.h"
 #include "copy/messages.h"
 #include "copy/round_tracker.h"
 
@@ -26,13 +27,6 @@ namespace p2p::copy {
 
 inline constexpr Duration kCoordinatorTick = std::chrono::milliseconds(100);
 inline constexpr Duration kPingInterval = std::chrono::seconds(1);
-// By default, sshd on a jump host drops connections above this many handshakes.
-inline constexpr std::size_t kHandshakesAtOnce = 10;
-// A shell that has been silent for this long lets another one start, except behind a jump host.
-inline constexpr Duration kHandshakeSlotTime = std::chrono::seconds(1);
-// Behind a jump host, which others use too, a failed login is tried so often. The pause doubles.
-inline constexpr int kLoginAttempts = 3;
-inline constexpr Duration kLoginRetryPause = std::chrono::seconds(1);
 // A source gets this long to free its port before it is started again.
 inline constexpr Duration kSourceRestartPause = std::chrono::milliseconds(200);
 // In stall timeouts: hosts that respond fail if none of them has got on for this long.
@@ -47,8 +41,7 @@ class Coordinator {
     std::vector<SeedJob> seeds;
     FetchJob fetch;    // without what depends on the source
     Duration timeout;  // for a silent participant; 0: none
-    bool has_jump_host = false;
-    int login_attempts = 1;
+    LoginRules logins = {};
   };
   struct Handlers {
     std::function<void(std::size_t)> start, kill;
@@ -71,7 +64,7 @@ class Coordinator {
   void on_activity(std::size_t number, Time now);
   void on_ready(std::size_t number, Time now, unsigned version = kProtocolVersion);
   void on_frame(std::size_t number, Frame frame, Time now);
-  void on_closed(std::size_t number, const Error& why);
+  void on_closed(std::size_t number, const Error& why, LoginFailure login = LoginFailure::kFinal);
 
   bool is_finished() const;
   // Ends the job; the hosts that were at work get no outcome.
@@ -87,9 +80,8 @@ class Coordinator {
     State state = State::kQueued;
     Time heard = {};
     bool is_done = false, has_failed = false, is_tunnelled = false;
-    bool has_logged_in = false, has_outcome = false;
+    bool has_outcome = false;
     unsigned version = kProtocolVersion;
-    int logins = 0;
     std::size_t complete_sources = 0;
     Progress progress = {};
     std::set<std::uint32_t> streams = {};  // of its tunnel
@@ -123,8 +115,8 @@ class Coordinator {
   Plan plan_;
   const Handlers handlers_;
   std::vector<Member> members_;
-  std::size_t started_ = 0, ended_ = 0, unreadable_sources_ = 0;
-  std::set<std::pair<Time, std::size_t>> retries_;
+  LoginQueue logins_{members_.size(), plan_.logins};
+  std::size_t ended_ = 0, unreadable_sources_ = 0;
   Time now_;
   std::vector<RoundTracker> seeded_;
   std::map<std::string, decltype(FetchJob::namesakes)> namesakes_;  // by the sources' names

@@ -42,6 +42,13 @@ std::string setting(const std::string& settings, const std::string& key) {
   return "";
 }
 
+bool has_refusal(const std::string& log) {
+  std::ifstream lines(log);
+  for (std::string line; std::getline(lines, line);)
+    if (is_ssh_refusal(line)) return true;
+  return false;
+}
+
 // Including a file would subject it to ssh's check of its mode, which -F does not.
 std::string usual_configuration(const std::string& file) {
   // ssh finds its file by the user database, but would expand a "~" here by HOME.
@@ -134,10 +141,13 @@ Status JumpHost::prepare(SshCommand& ssh, const std::string& host, const std::st
   const std::vector<std::string> asking = std::exchange(arguments_, {"-F", file});
   arguments_.insert(arguments_.end(), asking.begin() + (asking.front() == "-F" ? 2 : 0),
                     asking.end());
-  for (int probe = 0; probe < (may_ask ? 1 : kJumpProbes); ++probe) {
+  const std::string log = folder_->path() / "log";
+  std::vector<std::string> logged = master;
+  logged.insert(logged.end(), {"-oLogLevel=ERROR", "-E", log});
+  for (int probe = 0; probe < (may_ask ? 1 : kJumpProbes) && !has_refusal(log); ++probe) {
     if (probe > 0) std::this_thread::sleep_for(kJumpProbePause);
     // With a connection each, the hosts do not depend on the limits of one process there.
-    if (run_ssh(master)) return run_ssh({"-Oexit", "-o" + std::exchange(socket_, "")}), Status();
+    if (run_ssh(logged)) return run_ssh({"-Oexit", "-o" + std::exchange(socket_, "")}), Status();
   }
   arguments_ = asking;
   const bool has_logged_in = may_ask && run_ssh(master, true);

@@ -124,7 +124,7 @@ Result<LiveSource::Offer> LiveSource::first() {
     unreadable_ = walked.skipped.size();
     P2P_TRY(add_vanished(walked.vanished));
     const bool has_patterns = !job_.tree.excludes.empty() || !job_.part.empty();
-    if (job_.deletes && has_patterns && walked.manifest.root == Manifest::Root::kFolder)
+    if (has_patterns && protects_from_deletion(walked.manifest))
       spared_extensions_ = extensions_being_saved(walked);
     std::vector<std::string> notes = std::move(walked.notes);
 
@@ -147,6 +147,10 @@ bool LiveSource::is_selected(const std::string& path) {
   return path.empty() || selection_.selects(path, false);
 }
 
+bool LiveSource::protects_from_deletion(const Manifest& manifest) const {
+  return job_.deletes && !job_.as_is && manifest.root == Manifest::Root::kFolder;
+}
+
 Status LiveSource::add_vanished(const std::vector<std::string>& paths) {
   P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(job_.part.except));
   for (const std::string& path : paths) {
@@ -162,17 +166,18 @@ Status LiveSource::add_vanished(const std::vector<std::string>& paths) {
 void LiveSource::add_open_files(Round& round) {
   using enum VersionTrust::Warning;
   using enum VersionTrust::Spares;
-  const bool deletes = job_.deletes && whole_->manifest().root == Manifest::Root::kFolder;
+  const bool protects = protects_from_deletion(whole_->manifest());
   std::vector<std::string> names;
   for (const LiveScan::File& file : latest_->files()) {
     const Entry& entry = latest_->manifest().entries[file.entry];
     const VersionTrust& trust = file.trust;
     if (trust == VersionTrust() || file.is_dropped() || !is_selected(entry.path)) continue;
 
-    if (trust.max_replaced_bytes) round.half_saved.emplace(entry.path, *trust.max_replaced_bytes);
+    if (trust.max_replaced_bytes && !job_.as_is)
+      round.half_saved.emplace(entry.path, *trust.max_replaced_bytes);
     if (trust.warning == kIfShorter) round.open_text.emplace(entry.path, entry.size_bytes);
     if (trust.warning == kHalfSaved) names.push_back(shown(entry.path));
-    if (!deletes || trust.spares == kNothing) continue;
+    if (!protects || trust.spares == kNothing) continue;
     spared_extensions_.insert(trust.spares == kAnywhere ? saved_extension(entry.path)
                                                         : extension_at_depth(entry.path));
   }
@@ -207,6 +212,10 @@ Result<LiveSource::Offer> LiveSource::next() {
     else
       again.push_back(file);
   }
+
+  // A file that a job has begun again may then be shorter than before, and still grow.
+  if (job_.as_is)
+    for (LiveScan::File& file : again) file.accept_any_length();
 
   first_revision_.reset();
   if (++round_ == kTriesPerFile || again.empty()) return close(again);

@@ -37,6 +37,7 @@ class LiveSource {
   Result<Offer> close(const std::vector<LiveScan::File>& left);
   void add_open_files(Round& round);
   Status add_vanished(const std::vector<std::string>& paths);
+  bool protects_from_deletion(const Manifest& manifest) const;
   bool is_selected(const std::string& path);
   std::string shown(const std::string& path) const;
 

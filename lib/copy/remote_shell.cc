@@ -13,6 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "base/json.h"
+#include "copy/ssh_command.h"
 
 namespace p2p::copy {
 namespace {
@@ -80,11 +81,12 @@ RemoteShell::RemoteShell(net::Loop& loop, ShellProcesses& processes, const Boots
                          }),
       end_timer_(loop, [this] {
         close();
-        if (failure_) return handlers_.on_closed(*failure_);
+        if (failure_) return handlers_.on_closed(*failure_, LoginFailure::kFinal);
         std::string text = is_ready_ ? "lost the connection" : "cannot run a shell there";
         if (!last_errors_.empty()) text += ": " + last_words();
         if (!is_ready_ && is_ssh_) text += " (ssh must log in without any prompt)";
-        handlers_.on_closed(unreachable_error(Cause::kConnectionLost, text));
+        handlers_.on_closed(unreachable_error(Cause::kConnectionLost, text),
+                            was_refused_ ? LoginFailure::kFinal : LoginFailure::kDropped);
       }) {
   if (const Status started = start(loop, processes, command); !started) fail(started.error());
 }
@@ -182,6 +184,7 @@ void RemoteShell::upload(const HostBinary& binary, bool may_compress) {
 
   const bool compresses = may_compress && !binary.compressed()->empty();
   const std::string& bytes = compresses ? *binary.compressed() : binary.bytes;
+  if (!uploaded_) handlers_.on_upload(bytes.size());
   io_->write(absl::StrCat(bytes.size(), compresses ? " gzip -dc\n" : " cat\n"));
   upload_from(bytes, 0);
 }
@@ -204,6 +207,7 @@ void RemoteShell::on_error_line(std::optional<std::string_view> line) {
     return handlers_.on_warning(json_text(logged, "message"));
   std::string text(line->substr(0, kMaxShellLineBytes));
   absl::StripAsciiWhitespace(&text);
+  was_refused_ |= is_ssh_refusal(text);
   if (!text.empty()) last_errors_.push_back(std::move(text));
   if (last_errors_.size() > kKeptErrorLines) last_errors_.pop_front();
 }

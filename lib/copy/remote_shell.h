@@ -10,6 +10,7 @@
 
 #include "copy/bootstrap.h"
 #include "copy/frames.h"
+#include "copy/login_queue.h"
 #include "net/sockets/line_client.h"
 #include "os/child_process.h"
 
@@ -39,10 +40,11 @@ class RemoteShell {
   // None runs within a call, and none may destroy the shell.
   struct Handlers {
     std::function<void()> on_activity;
+    std::function<void(std::size_t bytes)> on_upload;  // the host needs the binary; once
     std::function<void(unsigned version)> on_ready;
     std::function<void(Frame)> on_frame;
     std::function<void(const std::string&)> on_warning;
-    std::function<void(const Error&)> on_closed;
+    std::function<void(const Error&, LoginFailure)> on_closed;
   };
 
   // An empty `command` runs p2p on this host. The first three arguments must outlive the shell.
@@ -79,7 +81,7 @@ class RemoteShell {
   FrameReader frames_;
   int uploads_ = 0;
   std::optional<double> uploaded_;
-  bool is_ready_ = false, is_ssh_ = false;
+  bool is_ready_ = false, is_ssh_ = false, was_refused_ = false;
   unsigned version_ = kProtocolVersion;
   std::optional<Error> failure_;
   const HostBinary* compressing_ = nullptr;

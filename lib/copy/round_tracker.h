@@ -49,6 +49,11 @@ class RoundTracker {
   std::size_t pending_writers_ = 0;  // hosts that have written in an earlier round
 };
 
+// Ends a message about a file or a deletion that was withheld because of a writer.
+inline constexpr char kAsIsAdvice[] =
+    ". --as-is copies open files as far as they are written, and withholds no deletion for them, "
+    "so it may replace or delete the last whole checkpoint";
+
 // Continues the words "withheld " for deletions that the round's extensions have spared.
 std::string describe_spared(std::size_t deletions, const Round& round);
 

@@ -93,4 +93,11 @@ std::vector<std::string> SshCommand::shell_on(const std::string& host) const {
   return words;
 }
 
+bool is_ssh_refusal(std::string_view line) {
+  constexpr std::string_view kRefusals[] = {
+      "Permission denied (", "Too many authentication failures", "Host key verification failed"};
+  return std::ranges::any_of(kRefusals,
+                             [&](std::string_view text) { return line.find(text) != line.npos; });
+}
+
 }  // namespace p2p::copy

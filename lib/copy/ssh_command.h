@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/result.h"
@@ -19,5 +20,9 @@ struct SshCommand {
   Status check(const std::vector<std::string>& typed) const;
   std::vector<std::string> shell_on(const std::string& host) const;
 };
+
+// Whether this line of OpenSSH's log says that one side has refused the other's key or password.
+// Its exit code is the same for every failure.
+bool is_ssh_refusal(std::string_view line);
 
 }  // namespace p2p::copy

@@ -73,7 +73,11 @@ Result<ChildProcess> ChildProcess::start(std::vector<std::string> arguments,
                                    pointers_to(arguments).data(), pointers_to(variables).data());
   posix_spawnattr_destroy(&attributes);
   posix_spawn_file_actions_destroy(&actions);
-  if (failure != 0) return system_error("run", arguments.front(), failure);
+  if (failure != 0) {
+    Error why = system_error("run", arguments.front(), failure);
+    if (failure == EAGAIN) why.cause = Cause::kOutOfResources;  // a limit on processes
+    return why;
+  }
   return ChildProcess(id, options.own_group);
 }
 

@@ -2,6 +2,8 @@
 
 #include <absl/strings/match.h>
 #include <sched.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -44,6 +46,20 @@ std::uint64_t usable_memory(const std::filesystem::path& root) {
   return least;
 }
 
+// The folder /proc/PID/task has two links, and one more for each thread.
+std::uint64_t tasks_of_user(const std::filesystem::path& root) {
+  std::uint64_t tasks = 0;
+  std::error_code failure;
+  for (std::filesystem::directory_iterator each(root / "proc", failure), end;
+       !failure && each != end; each.increment(failure)) {
+    struct stat threads {};
+    if (!each->is_symlink(failure) && stat((each->path() / "task").c_str(), &threads) == 0 &&
+        threads.st_uid == getuid() && threads.st_nlink > 2)
+      tasks += threads.st_nlink - 2;
+  }
+  return tasks;
+}
+
 unsigned usable_cores(const std::filesystem::path& root) {
   std::array<cpu_set_t, 8> allowed{};  // for the 8,192 CPUs that a kernel can have
   std::int64_t least = std::max(1U, std::thread::hardware_concurrency());
@@ -70,6 +86,22 @@ Resources read_resources(const std::filesystem::path& root) {
 const Resources& own_resources() {
   static const Resources resources = read_resources("/");
   return resources;
+}
+
+SpareTasks read_spare_tasks(const std::filesystem::path& root) {
+  SpareTasks spare;
+  // The kernel exempts root from this limit.
+  if (rlimit limit{};
+      getuid() != 0 && getrlimit(RLIMIT_NPROC, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY)
+    spare.of_user = limit.rlim_cur - std::min<std::uint64_t>(tasks_of_user(root), limit.rlim_cur);
+
+  for (const auto& group : cgroup_folders(root, "pids")) {
+    std::uint64_t most = 0, used = 0;  // no limit is "max"
+    if (!(std::ifstream(group / "pids.max") >> most)) continue;
+    std::ifstream(group / "pids.current") >> used;
+    spare.of_cgroup = std::min(spare.of_cgroup.value_or(most), most - std::min(used, most));
+  }
+  return spare;
 }
 
 PoolSizes pool_sizes(const Resources& resources) {

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <filesystem>
+#include <optional>
 
 namespace p2p {
 
@@ -16,6 +17,12 @@ struct Resources {
 Resources read_resources(const std::filesystem::path& root);
 // As of the first call.
 const Resources& own_resources();
+
+// How many more processes and threads this one may start. Nothing: no such limit is known.
+struct SpareTasks {
+  std::optional<std::uint64_t> of_user, of_cgroup;
+};
+SpareTasks read_spare_tasks(const std::filesystem::path& root);
 
 struct PoolSizes {
   unsigned workers = 0;                   // threads for connections; the default of --threads

@@ -17,8 +17,7 @@ struct TestCopy {
               {{}},
               {},
               30s,
-              has_jump_host,
-              has_jump_host ? kLoginAttempts : 1},
+              has_jump_host ? LoginRules{kHandshakesAtOnce, kLoginAttempts} : LoginRules()},
              {[this](std::size_t) { ++started; }, [](std::size_t) {},
               [this](std::size_t to, const Frame& frame) { last[to] = frame; }, nullptr,
               [this](std::size_t host, const auto& outcome) { is_ok[host] = bool(outcome); },
@@ -59,7 +58,8 @@ TEST_CASE("behind a jump host, a login keeps its slot, and is tried again if it 
   TestCopy test(1, true);
   for (int attempt = 1; attempt <= kLoginAttempts; ++attempt) {
     CHECK((test.started == 1u + attempt && test.is_ok.empty()));
-    test.core.on_closed(1, {ErrorCode::kUnreachable, "", Cause::kConnectionLost});
+    test.core.on_closed(1, {ErrorCode::kUnreachable, "", Cause::kConnectionLost},
+                        LoginFailure::kDropped);
     test.run(5s, {0});
   }
   CHECK_FALSE(test.is_ok.at(1));

@@ -155,7 +155,8 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
   if (job_.dry_run) {
     for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
     if (withheld_deletions_ > 0)
-      net::log_warn("would withhold ", describe_spared(withheld_deletions_, job_.source.round));
+      net::log_warn("would withhold ", describe_spared(withheld_deletions_, job_.source.round),
+                    kAsIsAdvice);
     const UpdateCounts counts = plan->counts();
     return end(Done{plan->target(), 0,
                     reports_only_deletions ? UpdateCounts{.deleted = counts.deleted} : counts});

@@ -153,6 +153,8 @@ Status LiveScan::catch_versions(SnapshotSpace& space) {
       substitutes_[wanted[i].file] = *caught.snapshot;
     } else {
       ends_[wanted[i].file] = caught.ends;
+      const bool looks_finished = caught.outcome == kWhole && caught.trust == VersionTrust();
+      if (looks_finished && !is_retry_) unproven_.insert(wanted[i].file);
     }
   }
   update_links();
@@ -245,9 +247,10 @@ Result<std::vector<std::size_t>> LiveScan::find_changed(const Bitfield& chunks,
       changed.push_back(i);
     } else if (now[i].size_bytes > files_[i].stamp.size_bytes) {
       // If it was rewritten before it was hashed, the hashes match the start of the new version.
+      // That may even have the same ends, so a file that would arrive as finished is tried again.
       P2P_ASSIGN(const bool is_appended, was_appended(*reader, i));
-      if (!is_appended) changed.push_back(i);
-      files_[i].is_log |= !ends_.contains(i);
+      if (!is_appended || unproven_.contains(i)) changed.push_back(i);
+      files_[i].is_log |= !ends_.contains(i) || (is_appended && unproven_.contains(i));
     }
   }
   return changed;
@@ -281,6 +284,7 @@ Result<Scan> LiveScan::hash(const ScanOptions& options, SnapshotSpace& space) {
 
   const Bitfield unknown = take_known(*manifest_, options, reliable_stamps(), devices_);
   P2P_TRY(hash_until_consistent(unknown, options.job));
+  unproven_.clear();
 
   P2P_ASSIGN(Scan scan, content());
   const std::vector<FileStamp> stamps = reliable_stamps();

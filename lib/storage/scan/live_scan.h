@@ -11,6 +11,7 @@
 #pragma once
 
 #include <mutex>
+#include <set>
 
 #include "storage/scan/file_catcher.h"
 #include "storage/scan/scan.h"
@@ -41,6 +42,11 @@ class LiveScan {
     VersionTrust trust = {};
     FileStamp stamp = {};
     bool is_dropped() const { return state == State::kDropped || state == State::kGone; }
+    // For retry().
+    void accept_any_length() {
+      is_log = true;
+      earlier_bytes = stamp.size_bytes = 0;
+    }
   };
 
   LiveScan(Walked walked, FileSet::Mode mode);
@@ -94,6 +100,7 @@ class LiveScan {
   FileSet::Substitutes substitutes_;
   FileSet::HeldFiles held_;
   std::map<std::size_t, Digest> ends_;  // of the watched files that are read in place
+  std::set<std::size_t> unproven_;      // those of them that look finished, until they are hashed
   std::shared_ptr<Failures> failures_ = std::make_shared<Failures>();
 };
 

@@ -35,9 +35,9 @@ struct CopyOptions : WriteOptions, CopyRunOptions {
   AgentOptions agent;
   TreeFlags tree_flags;
   PartPatterns part;
-  unsigned port = 0;
+  unsigned port = 0, fanout = 0;
   double timeout_seconds = 30;
-  bool is_copy_itself = false, skips_unreadable = false;
+  bool is_copy_itself = false, skips_unreadable = false, as_is = false;
   bool is_habit = false;  // a flag of scp or rsync that asks for the default
 };
 
@@ -122,7 +122,8 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
                     .port = plan.fetch.port,
                     .up_limit = plan.fetch.up_limit,
                     .same_owner = options.same_owner,
-                    .skips_unreadable = options.skips_unreadable};
+                    .skips_unreadable = options.skips_unreadable,
+                    .as_is = options.as_is};
   P2P_SET(job.tree, read_tree_flags(options.tree_flags,
                                     is_local_folder ? paths : std::vector<std::string>()));
   job.tree.archive = true;
@@ -232,8 +233,10 @@ Result<int> copy_to_hosts(const CopyOptions& given) {
   if (is_staged) P2P_SET(stage, stage_source(options, plan.seeds.front()));
   P2P_ASSIGN(const auto jump,
              copy::JumpHost::open(options.ssh, {plan.names[1], plan.names[0], plan.names.back()}));
-  plan.has_jump_host = jump != nullptr;
-  if (jump && jump->failure().empty()) plan.login_attempts = copy::kLoginAttempts;
+  options.has_proxy = jump != nullptr;
+  if (jump)
+    plan.logins = {copy::kHandshakesAtOnce, jump->failure().empty() ? copy::kLoginAttempts : 1};
+  if (options.fanout > 0) plan.logins.fixed_width = options.fanout;
   if (jump && !jump->failure().empty()) net::log_warn(jump->failure());
   const Status copied = run_copy(plan, options);
   if (stage && !copied)
@@ -267,6 +270,11 @@ void add_cp(CommandSpec& app, Run& run) {
   add_for_ssh("-o,--ssh-option OPTION", options->ssh.options, "an option, like User=root");
   add_for_ssh("-J,--jump HOST", options->ssh.jump, "connect through this jump host");
   add_for_ssh("-F,--ssh-config FILE", options->ssh.config, "its configuration file");
+  add_own_option(*command, "--fanout N", &options->fanout,
+                 "Log in to so many hosts at a time. By default cp starts with 10, and widens "
+                 "while logins succeed")
+      ->range(1, copy::kMaxCopyHosts)
+      ->group(FlagGroup::kNetwork);
   add_option(*command, "--port PORT", options->port,
              "The TCP port on which the hosts serve each other; any free one by default")
       ->range(1, UINT16_MAX);
@@ -293,6 +301,10 @@ void add_cp(CommandSpec& app, Run& run) {
                    "Neither copy nor delete the matching files");
   add_option(*command, "--skip-unreadable", options->skips_unreadable,
              "If some files cannot be read, copy the rest, delete nothing, and exit with 8")
+      ->group(FlagGroup::kSelection);
+  add_own_option(*command, "--as-is", &options->as_is,
+                 "Copy a file that is open for writing as far as it is written, and withhold no "
+                 "deletion for it. This may replace or delete the last whole checkpoint")
       ->group(FlagGroup::kSelection);
   add_source_options(*command, options->source, "P2P_CP_");
   add_file_option(*command, "--cluster-key", options->cluster_key,

@@ -1,5 +1,7 @@
 #include "tools/p2p/transfer/cp_run.h"
 
+#include <sys/resource.h>
+
 #include <algorithm>
 #include <deque>
 #include <map>
@@ -12,6 +14,7 @@
 #include "base/units.h"
 #include "copy/host_list.h"
 #include "copy/remote_shell.h"
+#include "copy/source_limits.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "tools/p2p/engine_choice.h"
@@ -26,6 +29,14 @@ constexpr Duration kCopyJsonInterval = std::chrono::milliseconds(500);
 constexpr Duration kRateWindow = std::chrono::seconds(5);
 constexpr std::size_t kBarColumns = 10, kBarNameColumns = 16;
 constexpr std::size_t kMaxNamedPaths = 3;
+// The binary is not relayed, so more uploads than this get a notice.
+constexpr std::size_t kMaxSilentUploads = 50;
+
+copy::SourceLimits own_limits() {
+  rlimit files{RLIM_INFINITY, RLIM_INFINITY};
+  getrlimit(RLIMIT_NOFILE, &files);
+  return {files.rlim_cur, read_spare_tasks("/"), own_resources().memory_bytes};
+}
 
 // Shows one run of a Coordinator, and connects it to the shells.
 class CopyRun {
@@ -48,6 +59,9 @@ class CopyRun {
         shells_(names_.size()) {}
 
   Status run() {
+    for (const copy::Shortage& each : shortages_)
+      net::log_warn(each.text, ", or copy to fewer hosts at a time");
+
     on_interrupt(loop_, [this] { loop_.stop(); });
     timer_.arm(began_);
     loop_.run();
@@ -81,6 +95,7 @@ class CopyRun {
     };
     copy::RemoteShell::Handlers handlers{
         [this, number] { coordinator_.on_activity(number, net::Loop::now()); },
+        std::bind_front(&CopyRun::on_upload, this),
         [=, this](unsigned version) {
           coordinator_.on_ready(number, net::Loop::now(), version);
           stop_if_finished();
@@ -90,8 +105,8 @@ class CopyRun {
           stop_if_finished();
         },
         std::bind_front(&CopyRun::on_warning, this, number),
-        [=, this](const Error& why) {
-          coordinator_.on_closed(number, why);
+        [=, this](const Error& why, copy::LoginFailure login) {
+          coordinator_.on_closed(number, with_shortage(why), login);
           stop_if_finished();
         }};
     const std::string& name = names_[number];
@@ -101,6 +116,22 @@ class CopyRun {
                                                  : std::vector<std::string>(as_root ? 1 : 0, "sh");
     shells_[number] = std::make_unique<copy::RemoteShell>(loop_, processes_, bootstrap_, command,
                                                           as_root, std::move(handlers));
+  }
+
+  Error with_shortage(Error why) const {
+    for (const copy::Shortage& each : shortages_)
+      if (why.cause == Cause::kOutOfResources ||
+          (why.cause == Cause::kConnectionLost && each.ends_shells))
+        why.message += "; " + each.text;
+    return why;
+  }
+
+  void on_upload(std::size_t bytes) {
+    if (++uploads_ != kMaxSilentUploads + 1) return;
+    net::log_info("over ", kMaxSilentUploads, " hosts lack this version of p2p, and each gets ",
+                  format_bytes(bytes), " from this host, once: up to ",
+                  format_bytes(bytes * (names_.size() - 1)),
+                  " in all. A shared home or an installed p2p avoids that");
   }
 
   void on_warning(std::optional<std::size_t> sender, const std::string& text) {
@@ -259,6 +290,8 @@ class CopyRun {
   const CopyRunOptions& options_;
   const bool is_dry_run_;
   const std::vector<std::string> names_;  // that of the source is empty if it is this host
+  const std::vector<copy::Shortage> shortages_ =
+      copy::find_shortages(names_.size() - 1, options_.has_proxy, own_limits());
   const copy::Bootstrap& bootstrap_;
   copy::ShellProcesses& processes_;
   const Time began_ = net::Loop::now();
@@ -269,7 +302,7 @@ class CopyRun {
   net::Timer timer_{loop_, [this] { tick(); }};
   std::map<std::size_t, Error> failures_;
   std::set<std::string> warnings_, paths_;
-  std::size_t unchanged_ = 0;
+  std::size_t unchanged_ = 0, uploads_ = 0;
   UpdateCounts changes_;                                // of all hosts together
   std::deque<std::pair<Time, std::uint64_t>> history_;  // of the bytes that the hosts lack
   Time next_json_;

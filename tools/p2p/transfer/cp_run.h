@@ -9,6 +9,7 @@ namespace p2p::cli {
 struct CopyRunOptions {
   copy::SshCommand ssh;
   bool as_root = false, json = false;
+  bool has_proxy = false;  // a jump host or a ProxyCommand
 };
 
 // Blocks until all hosts have ended, or until Ctrl-C.
