@@ -104,6 +104,25 @@ def copy_during_a_save(world, host, item, text):
     host.check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that withheld deletions", process)
 
 
+@step(0.5, host=HOSTS, item=FOLDERS, text=YES_NO, overwrite=YES_NO)
+def copy_open_files_as_they_are(world, host, item, text, overwrite):
+    require(host.tested and b"--as-is" in host.run("cp", "--help").out)
+    root, fragment = world.new_path(host.folder), (b"row\n" if text == "yes" else b"row\0") * 2000
+    write_tree(source := root / "run", CONTENTS[item])
+    write_tree(root / "a", OWN | {"run/restarted.saved": fragment * 2, "run/earlier.saved": b"whole"})
+    (root / "bin").mkdir()
+    (root / "bin/p2p").symlink_to(host.binary["path"])
+
+    with open(source / "restarted.saved", "wb", buffering=0) as file:
+        file.write(fragment)
+        process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "--as-is",
+                           *(["--overwrite"] if overwrite == "yes" else ["--update", "--delete"]))
+
+    host.check(read_tree(root / "a/logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", process)
+    host.check(files_at(root / "a/run") == CONTENTS[item] | {"restarted.saved": fragment}, BYTES, "cp --as-is left another tree", process)
+    host.check(process.code == OK, EXIT_CODE, f"exit code {process.code} of cp --as-is", process)
+
+
 @step(0.5, host=HOSTS, item=FOLDERS, overwrite=YES_NO)
 def copy_without_an_unreadable_file(world, host, item, overwrite):
     require(host.tested and b"--skip-unreadable" in host.run("cp", "--help").out)

@@ -1,10 +1,12 @@
 """`p2p cp` of a folder that a job is writing to."""
 
 import contextlib
+import ctypes
 import itertools
 import mmap
 import os
 import shutil
+import struct
 import subprocess
 import threading
 import time
@@ -171,6 +173,27 @@ class Writers(Jobs):
         self.cp("model", "a:", "--update")
         self.assert_same(self.source, copy)
 
+    def test_a_file_that_is_rewritten_longer_with_the_same_ends_before_its_hash_is_not_cut(self):
+        read, closed = 0x1, 0x10  # IN_ACCESS and IN_CLOSE_NOWRITE
+        old, events = self.checkpoint.read_bytes(), []
+        new = old[:4096] + os.urandom(len(old) - 8192) + old[-4096:] + os.urandom(MIB)
+        self.login("a", f"until [ -e {self.folder}/gate ]; do sleep 0.1; done")
+        libc = ctypes.CDLL(None)
+
+        def has_been_examined():
+            events.extend(mask for _, mask, _, _ in struct.iter_unpack("iIII", watch.read() or b""))
+            return read in events and closed in events[events.index(read):]
+
+        # The scan hashes nothing while it waits for a whole version of the other file.
+        with (open(libc.inotify_init1(os.O_NONBLOCK), "rb", buffering=0) as watch, open(self.source / "weights", "r+b") as other,
+              running(lambda _: os.pwrite(other.fileno(), os.urandom(100), 0), 0.01)):
+            libc.inotify_add_watch(watch.fileno(), bytes(self.checkpoint), read | closed)
+            process = self.start_cp("model", "a:")
+            wait_until(has_been_examined, "the scan has noted the size and the ends", process)
+            self.checkpoint.write_bytes(new)
+        (self.folder / "gate").touch()
+        self.assert_fetched(process, self.source, self.hosts / "a/model")
+
     def test_a_write_through_a_mapping_is_noticed(self):
         with open(self.checkpoint, "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
             mapped.write(b"the page is dirty from now on")
@@ -273,6 +296,54 @@ class GoodCopies(Jobs):
             (self.source / f"link{number}").symlink_to("nowhere")
         self.login("a", "exec 2>/dev/null")  # as if stderr came too late
         self.assertEqual(self.said(f"a:{self.source}", "copy", "-L", code=FAILED).count("skip it with --exclude"), 300)
+
+
+class AsIs(Jobs):
+    ADVICE = "--as-is .* may replace or delete the last whole checkpoint"
+
+    def test_an_open_event_file_withholds_no_deletion(self):
+        (self.folder / "config").write_text("[cp]\nas-is = true\n")
+        events, mirror = self.source / "friday.events", ("model", "a:", "--update", "--delete")
+        old = self.random_file("hosts/a/model/monday/monday.events", 10)
+        with growing(events, "wb", bytes(5000)):
+            self.assertRegex(self.said(*mirror, "--dry-run"), f"would withhold .*{self.ADVICE}")
+            self.assertRegex(self.said(*mirror, code=CORRUPT), f"withheld .*{self.ADVICE}")
+            self.assertTrue(old.exists())
+
+            for flags, variable in ((["--as-is"], ""), (["--config", "config"], ""), ([], "1")):
+                self.random_file("hosts/a/model/monday/monday.events", 10)
+                self.env["P2P_CP_AS_IS"], at_start = variable, events.stat().st_size
+                self.assertRegex(self.said(*mirror, *flags), "warning: .*still being written.*model/friday.events")
+                self.assertFalse(old.parent.exists())
+                self.assertGreaterEqual((self.hosts / "a/model" / events.name).stat().st_size, at_start)
+
+    def test_a_restarted_file_replaces_a_longer_copy(self):
+        metrics, copy = self.source / "metrics.csv", self.hosts / "a/model/metrics.csv"
+        for flag in ("--update", "--overwrite"):
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            copy.write_bytes(whole := b"1,old\n" * MIB)
+            with growing(metrics, "wb", b"2,new\n", first=1000):
+                self.assertRegex(self.said("model", "a:", flag, code=CORRUPT), f"except model/metrics.csv, .*{self.ADVICE}")
+                self.assertTrue(copy.read_bytes() == whole)
+                self.assertRegex(self.said("model", "a:", flag, "--as-is"), "warning: .*model/metrics.csv")
+            self.assertRegex(copy.read_text(), r"\A(2,new\n){1000,}\Z")
+
+    def test_a_file_that_is_restarted_during_the_copy_arrives_as_far_as_it_is_written(self):
+        with open(self.checkpoint, "r+b", buffering=0) as file:
+            self.copy_with_change(lambda: (file.truncate(0), file.write(bytes(5000))), "model", "a,b:", "--as-is")
+        self.assert_same(self.source, self.hosts / "b/model")
+
+    def test_an_excluded_temporary_file_withholds_no_deletion(self):
+        self.random_file("model/2.npz.tmp", 10)
+        last = self.random_file("hosts/a/model/1.npz", 10)
+        self.cp("model", "a:", "--update", "--delete", "--exclude", "*.tmp", "--as-is")
+        self.assertFalse(last.exists())
+
+    def test_a_vanished_file_still_withholds_deletions(self):
+        kept = self.random_file("hosts/a/model/surplus", 10)
+        results = self.copy_with_change(self.checkpoint.unlink, "model", "a:", "--update", "--delete", "--as-is", code=CORRUPT)
+        self.assertTrue(kept.exists())
+        self.assertNotIn("--as-is", results["a"]["message"])
 
 
 class Surroundings(Jobs):

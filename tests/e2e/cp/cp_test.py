@@ -959,11 +959,14 @@ class Besidee5ca2ea(Versions, Copies):
     commit = "e5ca2ea"
     has_current_frames = False
 
+    def use_own_p2p(self, version):
+        """Sets up the host of that name. A released version is used only where this one cannot run."""
+        self.login(version, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
+                            f"PATH=$PWD/bin:{pathlib.Path(self.binaries[version]).resolve().parent}:$PATH")
+
     def test_hosts_use_their_own_p2p_of_either_version(self):
         for version in (OLD, NEW):
-            # A released version is used only where this one cannot run.
-            self.login(version, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
-                                f"PATH=$PWD/bin:{pathlib.Path(self.binaries[version]).resolve().parent}:$PATH")
+            self.use_own_p2p(version)
         for version in (OLD, NEW):
             with self.by(version):
                 results = self.cp(self.source, f"{OLD},{NEW}:from-{version}/")
@@ -1003,4 +1006,12 @@ class Beside9568d6f(Beside2c84110):
 
 @for_releases(since="db85a9e")
 class Besidedb85a9e(Beside9568d6f):
-    has_current_frames = True
+    @property
+    def has_current_frames(self):
+        return self.commit != "db85a9e"
+
+    def test_as_is_warns_only_if_the_source_must_run_a_p2p_without_it(self):
+        self.use_own_p2p(OLD)
+        self.assertNotIn("warning", self.said("model", f"{OLD}:", "--as-is") + self.said(f"{OLD}:model", "plain"))
+        self.assertEqual(f"{OLD}: --as-is has no effect" in self.said(f"{OLD}:model", "back", "--as-is"), not self.has_current_frames)
+        self.assert_same(self.source, self.folder / "back/model")
