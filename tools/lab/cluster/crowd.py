@@ -10,6 +10,9 @@
   medium                   8 MiB to 120 hosts at 2000 kbit/s, by a tracker
   large-1000, large-1500   2 MiB from a seeder at 8000 kbit/s that is also the tracker
   large-N-nofile           the same with a limit of 1,024 open files at the seeder
+  cp-1100, cp-1500         `p2p cp` of 1 MiB, without rate limits
+  cp-logins                the same to 256 hosts whose logins take 0.9 s
+  cp-uplink                `p2p cp` of 8 MiB to 250 hosts, from a source at 4000 kbit/s
   killed-ROUTE             slow-tracker or slow-direct with a seeder that is killed after half a copy
   frozen-ROUTE             the same with SIGSTOP
 

@@ -14,7 +14,6 @@ from tools.lab.cluster.crowd_rows import Route
 from tools.lab.cluster.crowd_testbed import FILE_NAME, POLL_S, SOURCE, TRACKER, CrowdTestbed, Transfer, agent_of
 from tools.lab.cluster.lab import GOSSIP_PORT, TRACKER_PORT
 
-SSH_LOGIN_S = 0.3
 FETCH_STARTS_PER_S = 200
 LIBTORRENT = python_command(pathlib.Path(__file__).resolve().with_name("crowd_libtorrent.py"), interpreter=PYTHON)
 
@@ -116,7 +115,7 @@ class Crowd:
         (programs / "rsh").write_text(f"""#!/bin/sh
 cd -P {shlex.quote(str(by_address))}/"$1" || exit 255
 shift
-sleep {SSH_LOGIN_S}
+sleep {bed.row.login_s}
 exec nsenter --net="/run/netns/{bed.network.namespace('${PWD##*/}')}" \\
   env -i HOME="$PWD" PATH={shlex.quote(str(programs))}:/usr/bin:/bin P2P_NO_AGENT=true sh -c "$*"
 """)

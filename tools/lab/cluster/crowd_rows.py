@@ -40,11 +40,13 @@ class Row:
     hosts: int
     mib: float
     host_kbit: int | None  # None: the links are not shaped
-    source_kbit: int
+    source_kbit: int | None
     inbound: Inbound = Inbound.OPEN
     source_files: int | None = None  # the source's limit of open files
     fault: signal.Signals | None = None  # sent to the source when it has sent half a copy
     stall_timeout_s: float = DEFAULT_STALL_TIMEOUT_S  # passed only in the rows with a fault
+    login_s: float = 0.3  # of the stand-in for ssh, in the route cp
+    max_seconds: float | None = None
     max_times_bound: float | None = None
     max_accepts_per_host: float | None = None
 
@@ -54,9 +56,9 @@ class Row:
 
     @property
     def bound_s(self) -> float:
-        """Hosts that cannot reach each other need one copy each from the sources."""
+        """Hosts that cannot reach each other need one copy each from the sources. Without any rate limit, the bound is 0."""
         copies = 1.0 if self.inbound is Inbound.OPEN else self.hosts / (HOLDERS if self.route is Route.HOLDERS else 1)
-        return self.size * 8 / 1000 / min(self.source_kbit / copies, self.host_kbit or math.inf)
+        return self.size * 8 / 1000 / min((self.source_kbit or math.inf) / copies, self.host_kbit or math.inf)
 
     @property
     def timeout_s(self) -> float:
@@ -66,8 +68,10 @@ class Row:
         return self.bound_s * (6 if self.inbound is Inbound.OPEN else 2) + 60 + self.hosts / 5
 
     def __str__(self) -> str:
-        links = f"at {self.host_kbit} kbit/s" if self.host_kbit else "without a rate limit"
-        parts = [f"{self.route}, {self.hosts} {self.inbound} hosts {links}", f"{self.mib:g} MiB", f"source at {self.source_kbit} kbit/s"]
+        links, source_link = (f"at {kbit} kbit/s" if kbit else "without a rate limit" for kbit in (self.host_kbit, self.source_kbit))
+        parts = [f"{self.route}, {self.hosts} {self.inbound} hosts {links}", f"{self.mib:g} MiB", f"source {source_link}"]
+        if self.route is Route.CP:
+            parts.append(f"logins of {self.login_s:g} s")
         if self.source_files:
             parts.append(f"with {self.source_files} open files")
         if self.fault:
@@ -83,6 +87,8 @@ class Row:
         if self.fault:
             return f"every fetch exits with {EXIT_UNREACHABLE}, {self.stall_timeout_s:g} to {self.longest_wait_s:g} s after the data has stopped"
         parts = ["all finish and none gives up"]
+        if self.max_seconds:
+            parts.append(f"within {self.max_seconds:g} s")
         if self.max_times_bound:
             parts.append(f"within {self.max_times_bound:g} times the bound")
         if self.max_accepts_per_host:
@@ -101,6 +107,8 @@ class Row:
             yield f"{figures['gave_up']} gave up"
         if figures.get("command_failed"):
             yield "the source's command failed or did not end"
+        if self.max_seconds and figures["last_s"] > self.max_seconds:
+            yield f"{figures['last_s']:.1f} s"
         if self.max_times_bound and figures["last_by_bound"] > self.max_times_bound:
             yield f"{figures['last_by_bound']:.2f} times the bound"
         if self.max_accepts_per_host and figures["accepts_per_host"] > self.max_accepts_per_host:
@@ -142,6 +150,10 @@ ROWS = {
     "large-1500": _large(1500),
     "large-1000-nofile": _large(1000, 1024),
     "large-1500-nofile": _large(1500, 1024),
+    "cp-1100": Row(Route.CP, 1100, 1, None, None),
+    "cp-1500": Row(Route.CP, 1500, 1, None, None),
+    "cp-logins": Row(Route.CP, 256, 1, None, None, login_s=0.9, max_seconds=9),
+    "cp-uplink": Row(Route.CP, 250, 8, None, 4000, max_times_bound=1.5),
     **{f"{name}-{route}": dataclasses.replace(_slow(route), fault=fault)
        for name, fault in (("killed", signal.SIGKILL), ("frozen", signal.SIGSTOP)) for route in (Route.TRACKER, Route.DIRECT)},
 }

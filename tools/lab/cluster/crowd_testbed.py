@@ -154,9 +154,11 @@ class CrowdTestbed(Testbed):
 
         row = self.row
         figures = {"hosts": row.hosts, "complete": len(complete), "gave_up": len(gave_up), "bound_s": row.bound_s,
-                   "median_s": statistics.median_high(seconds), "last_s": max(seconds), "last_by_bound": max(seconds) / row.bound_s,
+                   "median_s": statistics.median_high(seconds), "last_s": max(seconds),
                    "source_copies": used["sent"] / row.size, "source_accepts": used["accepts"], "accepts_per_host": used["accepts"] / row.hosts,
                    "cpu_idle": used["idle_ticks"] / max(1, used["ticks"]), **outcome}
+        if row.bound_s:
+            figures["last_by_bound"] = max(seconds) / row.bound_s
         if row.route is not Route.CP:  # its hosts report to the command, and have no log
             figures["log_lines_per_host"] = used["log_lines"] / row.hosts
         return figures
