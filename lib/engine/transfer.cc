@@ -603,6 +603,7 @@ bool Transfer::evict_chunks() {
   for (const ChunkIndex chunk : oldest) chunks.set(chunk);
   net::log_debug("evicting ", chunks.count(), " chunks of ", entry_.title());
   consumers_.remove_chunks(chunks);
+  edit_.forget_former_target();  // or the next download would copy the same chunks from it again
   restart();
   context_.cache->evict_chunks(edit_, chunks,
                                context_.network.wait_until_closed(entry_.record.content));
