@@ -79,7 +79,7 @@ std::string names_text(const std::vector<HostReport>& hosts) {
   std::string text;
   for (std::size_t i = 0; i < std::min(hosts.size(), kMaxNamesInText); ++i)
     absl::StrAppend(&text, i == 0 ? "" : ", ", hosts[i].name,
-                    hosts[i].why.empty() ? "" : " (" + hosts[i].why + ")");
+                    hosts[i].why.empty() ? "" : " (" + explained_why(hosts[i]) + ")");
   if (hosts.size() > kMaxNamesInText)
     absl::StrAppend(&text, " and ", hosts.size() - kMaxNamesInText, " more");
   return text;
@@ -110,7 +110,7 @@ std::string StageTally::text() const {
   absl::StrAppend(&text, "running on ", running, " of ", hosts,
                   hosts == 1 ? " canary" : " canaries", ", failed on ", evidence);
   if (failure != nullptr)
-    absl::StrAppend(&text, ", including ", failure->name, ": ", as_failed(*failure).why);
+    absl::StrAppend(&text, ", including ", failure->name, ": ", explained_why(as_failed(*failure)));
   return text;
 }
 

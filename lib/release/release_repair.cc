@@ -22,25 +22,25 @@ namespace {
 namespace fs = std::filesystem;
 
 // The bytes that a file has in a chunk.
-struct Piece {
+struct Span {
   const ReleaseFile* file;
   off_t in_file;
   std::size_t in_chunk, bytes;
 };
 
-std::vector<Piece> pieces_of(const InstalledFiles& installed, const Layout& layout,
-                             ChunkIndex chunk) {
+std::vector<Span> spans_of(const InstalledFiles& installed, const Layout& layout,
+                           ChunkIndex chunk) {
   const std::uint64_t begin = layout.offset_of(chunk), end = layout.end_of(chunk);
-  std::vector<Piece> pieces;
+  std::vector<Span> spans;
   auto file = std::ranges::upper_bound(installed.files, begin, {}, &ReleaseFile::offset) - 1;
   for (; file != installed.files.end() && file->offset < end; ++file) {
     const std::uint64_t from = std::max(begin, file->offset);
     const std::uint64_t to =
         std::min(end, file->offset + installed.manifest->entries[file->entry].size_bytes);
     if (from < to)
-      pieces.push_back({&*file, static_cast<off_t>(from - file->offset), from - begin, to - from});
+      spans.push_back({&*file, static_cast<off_t>(from - file->offset), from - begin, to - from});
   }
-  return pieces;
+  return spans;
 }
 
 Digest hash_of(ByteView chunk) { return Hasher().update(chunk).finish(); }
@@ -142,15 +142,15 @@ bool ReleaseRepair::assemble(ChunkIndex chunk, int other_release, bool distrusts
                              Bytes& bytes) const {
   const Layout layout = manifest()->layout();
   bytes.assign(layout.length_of(chunk), 0);
-  return std::ranges::all_of(pieces_of(installed_, layout, chunk), [&](const Piece& piece) {
-    const ReleaseFile& file = *piece.file;
+  return std::ranges::all_of(spans_of(installed_, layout, chunk), [&](const Span& span) {
+    const ReleaseFile& file = *span.file;
     if (file.change == FileChange::kRecorded) return true;
 
     const bool is_own = distrusts_changed ? file.change == FileChange::kNone : file.is_present();
     const Opened opened = try_open_beneath(is_own ? root_fd_.get() : other_release,
                                            manifest()->entries[file.entry].path, O_RDONLY, 0);
     return opened.fd &&
-           try_read_all(opened.fd.get(), &bytes[piece.in_chunk], piece.bytes, piece.in_file) == 0;
+           try_read_all(opened.fd.get(), &bytes[span.in_chunk], span.bytes, span.in_file) == 0;
   });
 }
 
@@ -169,11 +169,11 @@ Status ReleaseRepair::take_from(ByteSource& content) {
 }
 
 Status ReleaseRepair::stage(ChunkIndex chunk, ByteView verified) {
-  for (const Piece& piece : pieces_of(installed_, manifest()->layout(), chunk)) {
-    if (!wanted_[piece.file->entry]) continue;
-    P2P_ASSIGN(const Opened staged, open_staged(*piece.file));
-    P2P_TRY(write_all(staged.fd.get(), &verified[piece.in_chunk], piece.bytes, piece.in_file,
-                      staging_));
+  for (const Span& span : spans_of(installed_, manifest()->layout(), chunk)) {
+    if (!wanted_[span.file->entry]) continue;
+    P2P_ASSIGN(const Opened staged, open_staged(*span.file));
+    P2P_TRY(
+        write_all(staged.fd.get(), &verified[span.in_chunk], span.bytes, span.in_file, staging_));
   }
   needed_.reset(chunk);
   return {};
