@@ -33,8 +33,9 @@ std::optional<std::size_t> LoginQueue::next(Time now) {
 // A retry proves nothing while extra logins may still load the server.
 std::optional<std::size_t> LoginQueue::take_retry(Time now) {
   if (retries_.empty() || retries_.begin()->first > now) return std::nullopt;
-  const bool is_wide = std::ranges::any_of(starting_, [](const auto& each) {
-    return each.second.is_extra && !each.second.has_logged_in;
+  const bool is_wide = std::ranges::any_of(starting_, [now](const auto& each) {
+    const Start& start = each.second;
+    return start.is_extra && !start.has_logged_in && now - start.heard < kExtraLoginWait;
   });
   if (is_wide && !suspects_.empty()) return std::nullopt;
   return retries_.extract(retries_.begin()).value().second;

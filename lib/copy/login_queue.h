@@ -25,6 +25,8 @@ inline constexpr std::size_t kHandshakesAtOnce = 10;
 inline constexpr std::size_t kMaxHandshakesAtOnce = 128;
 // A shell that has been silent for this long lets another one start, unless the number is fixed.
 inline constexpr Duration kHandshakeSlotTime = std::chrono::seconds(1);
+// A retry waits so long for each extra login. One that takes longer may be stuck.
+inline constexpr Duration kExtraLoginWait = std::chrono::seconds(3);
 // Behind a jump host, which others use too, a dropped login is tried so often. The pause doubles.
 inline constexpr int kLoginAttempts = 3;
 inline constexpr Duration kLoginRetryPause = std::chrono::seconds(1);

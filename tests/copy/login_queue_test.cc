@@ -77,6 +77,19 @@ TEST_CASE("a dead host is retried once, and narrows the logins only meanwhile") 
   CHECK(some.took < 15s);
 }
 
+TEST_CASE("a retry does not wait for an extra login that is stuck") {
+  LoginQueue queue(13, {});
+  const Time start;
+  while (queue.next(start)) continue;
+  for (const std::size_t host : {0U, 1U}) queue.on_activity(host, start), queue.on_ready(host);
+  REQUIRE(queue.next(start) == 10);
+  REQUIRE(queue.next(start) == 11);
+  REQUIRE(queue.next(start) == 12);
+  REQUIRE(queue.on_failed(2, LoginFailure::kDropped, start));
+  CHECK_FALSE(queue.next(start + kLoginRetryPause));
+  CHECK(queue.next(start + kExtraLoginWait) == 2);
+}
+
 TEST_CASE("a refused login is never retried") {
   const LoginRules rules = GENERATE(LoginRules(), LoginRules{kHandshakesAtOnce, kLoginAttempts});
   const Logins some(200, rules, [](std::size_t host, std::size_t) {
