@@ -882,7 +882,8 @@ class Failures(Copies):
     def test_dead_and_stuck_hosts_delay_no_other(self):
         self.cp(self.source, "first:.")  # caches the binary, which takes long to send if it is sanitized
         results = self.cp(self.source, "dead,stuck[1-11],a:.", "--stall-timeout", "8", code=UNREACHABLE)
-        self.assertEqual([(host, each["ok"]) for host, each in results.items()][:2], [("dead", False), ("a", True)])
+        # Both end before any stuck host times out. The dead host may be retried, so their order varies.
+        self.assertCountEqual([(host, each["ok"]) for host, each in results.items()][:2], [("dead", False), ("a", True)])
         self.assertIn("No route to host", results["dead"]["message"])
         self.assertEqual(results["stuck11"]["cause"], "timeout")
         self.assertEqual(self.leftovers(), [])
