@@ -462,8 +462,8 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool wi
     allow_sharing(source, entry->record, record, context_.network);
     source.verified_at = entry->record.verified_at;
     if (entry->problem.kind == Problem::Kind::kNone)
-      source.verified_stamps = [catalog = context_.cache->catalog(), id = entry->record.content] {
-        return catalog->load_hashes(id).value_or({}).stamps;
+      source.evidence = [catalog = context_.cache->catalog(), id = entry->record.content] {
+        return catalog->load_hashes(id).value_or({}).files;
       };
 
     const bool may_share = source.by_version || source.by_digest || source.by_bytes;

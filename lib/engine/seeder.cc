@@ -440,7 +440,7 @@ void Seeder::check_damaged(const ContentId& id, const CacheEntry& entry) {
     if (!stamps || transfer == nullptr || transfer->entry().problem.kind != Problem::Kind::kDamaged)
       return;
     Damaged& damaged = damaged_[id];
-    if (damaged.stamps != *stamps)
+    if (!are_same_versions(damaged.stamps, *stamps))
       damaged = {*stamps};
     else if (!std::exchange(damaged.is_verified, true))
       transfer->step() == Step::kIdle ? transfer->restore() : transfer->verify();

@@ -51,7 +51,7 @@ Result<std::optional<HashRecord>> load_stamps(const ReleasesFolder& folder, cons
   auto record = decode_hash_record(text ? bytes_of(*text) : ByteView(), record_key(id));
   const bool fits =
       record && record->chunk_hashes.size() == manifest.chunk_hashes.size() &&
-      std::ssize(record->stamps) == std::ranges::count_if(manifest.entries, &p2p::Entry::is_file);
+      std::ssize(record->files) == std::ranges::count_if(manifest.entries, &p2p::Entry::is_file);
   return fits ? std::optional(*std::move(record)) : std::nullopt;
 }
 
@@ -79,10 +79,12 @@ Result<InstalledFiles> InstalledFiles::compare(const fs::path& root,
 
   const auto change_of = [&](std::size_t file, const std::string& path) {
     using enum FileChange;
-    if (found.record && found.record->stamps[file].inode == 0) return kRecorded;
-    if (found.record && found.record->stamps[file] == now[file]) return kNone;
+    if (found.record && found.record->files[file].is_none()) return kRecorded;
+    if (found.record &&
+        found.record->files[file].holds(now[file], FileEvidence::Purpose::kKeepOwnFile))
+      return kNone;
     if (is_cached_bytecode(path)) return kHarmless;
-    if (now[file] != FileStamp()) return kRewritten;
+    if (now[file].exists()) return kRewritten;
     return has_become_symlink(root, path) ? kHarmless : kMissing;
   };
   const Layout layout = manifest->layout();

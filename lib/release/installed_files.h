@@ -48,7 +48,7 @@ struct ReleaseFile {
   FileChange change;
   FileStamp stamp;  // empty unless a regular file is there
 
-  bool is_present() const { return stamp != FileStamp(); }
+  bool is_present() const { return stamp.exists(); }
   void mark_chunks(Bitfield& set) const {
     for (ChunkIndex chunk = chunks.first; chunk < chunks.second; ++chunk) set.set(chunk);
   }

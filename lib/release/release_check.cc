@@ -56,7 +56,7 @@ Result<std::optional<fs::path>> find_edit(const InstalledFiles& installed, const
     if (is_cached_bytecode(manifest.entries[file.entry].path)) continue;
     file.mark_chunks(touched);
 
-    const FileStamp& first = installed.record->stamps[i];
+    const FileStamp& first = installed.record->files[i].stamp();
     const bool is_written =
         file.stamp.size_bytes != first.size_bytes || file.stamp.mtime_ns != first.mtime_ns;
     if (is_written && linked.next_set(file.chunks.first) < file.chunks.second)
@@ -132,7 +132,7 @@ Status save_hook_changes(const ReleasesFolder& folder, const ContentId& id) {
     if (!is_new(installed.files[i])) continue;
     installed.files[i].mark_chunks(chunks);
     installed.files[i].change = FileChange::kRecorded;
-    record.stamps[i].inode = 0;
+    record.files[i].withdraw();
   }
 
   installed.read_recorded_as_zeros();
@@ -151,7 +151,9 @@ void record_installation(const ReleasesFolder& folder, const ContentId& id,
   const auto files = FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead);
   const auto stamps = files ? (*files)->take_stamps() : files.error();
   if (!stamps) return net::log_warn(stamps.error().message);
-  save_stamps(folder, id, {manifest->chunk_bytes, *stamps, manifest->chunk_hashes, manifest->cuts});
+  save_stamps(folder, id,
+              {manifest->chunk_bytes, evidence_of_own_writes(*stamps), manifest->chunk_hashes,
+               manifest->cuts});
 }
 
 bool has_suspect_files(const ReleasesFolder& folder, const ContentId& id) {
@@ -184,14 +186,14 @@ bool has_changed_files(const ReleasesFolder& folder, const ContentId& id) {
 
 IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
                             const fs::path& inner) {
-  std::map<fs::path, FileStamp> files;
+  std::map<fs::path, FileEvidence> files;
   std::map<fs::path, fs::path> links;
   const auto manifest = load_release_manifest(folder, id).value_or(nullptr);
   if (const auto record = manifest ? load_stamps(folder, id, *manifest).value_or({}) : std::nullopt)
     for (std::size_t file = 0; const p2p::Entry& entry : manifest->entries) {
       file += entry.is_file();
       if (!entry.path.starts_with(inner.native())) continue;
-      if (entry.is_file()) files[entry.path] = record->stamps[file - 1];
+      if (entry.is_file()) files[entry.path] = record->files[file - 1];
       if (entry.kind == p2p::Entry::Kind::kSymlink) links[entry.path] = entry.target;
     }
 
@@ -201,7 +203,7 @@ IsPublished published_files(const ReleasesFolder& folder, const ContentId& id,
       return links.at(path) == fs::read_symlink(root / path, ignored);
     struct stat now {};
     return files.contains(path) && lstat((root / path).c_str(), &now) == 0 &&
-           files.at(path) == stamp_of(now);
+           files.at(path).holds(stamp_of(now), FileEvidence::Purpose::kKeepOwnFile);
   };
 }
 

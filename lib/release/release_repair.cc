@@ -269,7 +269,7 @@ void ReleaseRepair::record_stamps() {
     const ReleaseFile& file = installed_.files[i];
     if (!wanted_[file.entry] || file.change != FileChange::kMissing) continue;
     if (const auto status = release.look(manifest()->entries[file.entry].path); status && *status) {
-      installed_.record->stamps[i] = stamp_of(**status);
+      installed_.record->files[i] = FileEvidence::of_own_write(stamp_of(**status));
       has_changed = true;
     }
   }

@@ -10,6 +10,7 @@ add_library(p2p_storage STATIC
   download/store_part.cc
   download/target_folders.cc
   download/target_probe.cc
+  files/file_evidence.cc
   files/file_mover.cc
   files/file_set.cc
   files/folders.cc

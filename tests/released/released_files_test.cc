@@ -92,7 +92,7 @@ TEST_CASE("a store's records, manifests and hashes are read") {
       const auto hashes = catalog->load_hashes(record.content);
       REQUIRE(hashes.has_value());
       CHECK(hashes->chunk_hashes == held->manifest->chunk_hashes);
-      CHECK(hashes->stamps.front().mtime_ns > 0);
+      CHECK(hashes->files.front().stamp().mtime_ns > 0);
     }
   }
 }
@@ -153,8 +153,8 @@ TEST_CASE("the hashes of what was seeded are read") {
     const auto record =
         decode_hash_record(bytes_of(read_file(file)), id_of<Digest>(file.stem().string()));
     REQUIRE(record.has_value());
-    REQUIRE(record->stamps.size() == 1);
-    CHECK(record->stamps[0].size_bytes == kUnfinishedBytes);
+    REQUIRE(record->files.size() == 1);
+    CHECK(record->files[0].size_bytes() == kUnfinishedBytes);
     CHECK(record->chunk_bytes == kMinChunkBytes);
   }
 }

@@ -31,7 +31,7 @@ struct Source {
   void settle_at_once() const {
     auto stamps = files->take_stamps();
     REQUIRE(stamps.has_value());
-    files->expect_stamps(*std::move(stamps), FileSet::OnChange::kHash, {});
+    files->expect(evidence_of_looks(*stamps), FileSet::OnChange::kHash, {});
   }
   fs::path file(std::size_t i) const { return temp / "tree" / std::to_string(100 + i); }
   // The chunk that holds the start of the file, and where in it.
@@ -76,7 +76,7 @@ std::unique_ptr<FileSet> touched_file(const fs::path& path, std::string_view tex
   options.chunk_bytes = kLargeChunkBytes;
   auto scan = scan_path(path, options);
   REQUIRE(scan.has_value());
-  scan->files->expect_stamps({FileStamp{}}, FileSet::OnChange::kHash, settle_time);
+  scan->files->expect({FileEvidence()}, FileSet::OnChange::kHash, settle_time);
   return std::move(scan->files);
 }
 
@@ -168,7 +168,7 @@ TEST_CASE("once all of a changed file is known to be good it is read as it lies 
   REQUIRE(files.has_value());
   (*files)->expect_anything();
   CHECK(reads_all(**files, sample));
-  (*files)->expect_stamps({FileStamp{}}, FileSet::OnChange::kHash, {});
+  (*files)->expect({FileEvidence()}, FileSet::OnChange::kHash, {});
   CHECK(reads_all(**files, sample));
   // The same look, other bytes: nobody hashes them now.
   const fs::file_time_type time = fs::last_write_time(temp / "source-1");

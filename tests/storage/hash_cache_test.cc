@@ -19,7 +19,7 @@ namespace {
 // A moment at which all that was written until now has settled.
 std::int64_t later_ns() {
   const auto now = std::chrono::system_clock::now().time_since_epoch();
-  return std::chrono::nanoseconds(now).count() + 2 * kUnsettledNs;
+  return std::chrono::nanoseconds(now).count() + 2 * std::chrono::nanoseconds(kSettleTime).count();
 }
 
 // Counts what is read by what is reported as hashed.
@@ -82,6 +82,8 @@ void wait_a_tick() {
 
 constexpr std::uint64_t kChunk = kMinChunkBytes;
 
+FileEvidence own_file(std::uint64_t bytes) { return FileEvidence::of_own_write({bytes, 1, 2, 3}); }
+
 }  // namespace
 
 TEST_CASE("what has not changed is not hashed again") {
@@ -141,7 +143,7 @@ TEST_CASE("a touch, or another length, is a change") {
 TEST_CASE("what was written just before the scan is hashed again, as it may be written once more") {
   const TempFolder temp;
   write_file(temp / "file", random_text(3 * kChunk, 1));
-  const auto now = [] { return later_ns() - 2 * kUnsettledNs; };
+  const auto now = [] { return later_ns() - 2 * std::chrono::nanoseconds(kSettleTime).count(); };
   const Scanned before = scan(temp / "file", nullptr, now);
   CHECK(hashed_again(temp / "file", before) == 3 * kChunk);
 }
@@ -234,7 +236,6 @@ TEST_CASE("a record survives the disk, and a harmed one is none") {
   CHECK(mode_of(path) == 0600);
   REQUIRE(cache.load(*key));
   CHECK(*cache.load(*key) == record);
-  CHECK(cache.load(*key)->stamps.front().ctime_ns == record.stamps.front().ctime_ns);
 
   const std::string whole = read_file(path);
   for (std::size_t i = 0; i < whole.size(); ++i) {
@@ -261,14 +262,13 @@ TEST_CASE("a record survives the disk, and a harmed one is none") {
 
 TEST_CASE("a record whose numbers do not fit each other is none, whatever its checksum") {
   const Digest key = chunk_digest({});
-  HashRecord record{kMinChunkBytes, {{kChunk, 1, 2, 3}}, {Digest{}}};
+  HashRecord record{kMinChunkBytes, {own_file(kChunk)}, {Digest{}}};
   CHECK(decode_hash_record(encode_hash_record(record, key), key).has_value());
   SECTION("too few chunks") { record.chunk_hashes.clear(); }
   SECTION("too many") { record.chunk_hashes.emplace_back(); }
   SECTION("no chunk size") { record.chunk_bytes = 12345; }
   SECTION("sizes beyond all bounds") {
-    record.stamps.front().size_bytes = UINT64_MAX;
-    record.stamps.push_back({kChunk + 1, 1, 2, 3});
+    record.files = {own_file(UINT64_MAX), own_file(kChunk + 1)};
   }
   CHECK(decode_hash_record(encode_hash_record(record, key), key).error().code ==
         ErrorCode::kMalformed);
@@ -276,7 +276,7 @@ TEST_CASE("a record whose numbers do not fit each other is none, whatever its ch
 
 TEST_CASE("records that were used longest ago make room") {
   const TempFolder temp;
-  const HashRecord record{kMinChunkBytes, {{kChunk, 1, 2, 3}}, {Digest{}}};
+  const HashRecord record{kMinChunkBytes, {own_file(kChunk)}, {Digest{}}};
   const auto key = [](unsigned char i) { return chunk_digest(ByteView(&i, 1)); };
   const std::uint64_t each = encode_hash_record(record, key(0)).size();
   SECTION("by number") {
@@ -312,14 +312,14 @@ TEST_CASE("a cache that cannot be written says so, and is empty") {
   const TempFolder temp;
   write_file(temp / "hashes", "no folder");
   const HashCache cache(temp / "hashes");
-  CHECK_FALSE(cache.save(chunk_digest({}), {kMinChunkBytes, {{1, 1, 2, 3}}, {Digest{}}}));
+  CHECK_FALSE(cache.save(chunk_digest({}), {kMinChunkBytes, {own_file(1)}, {Digest{}}}));
   CHECK_FALSE(cache.load(chunk_digest({})));
 }
 
 TEST_CASE("two writers at once leave one whole record") {
   const TempFolder temp;
   const HashCache cache(temp / "hashes");
-  const HashRecord record{kMinChunkBytes, {{kChunk, 1, 2, 3}}, {Digest{}}};
+  const HashRecord record{kMinChunkBytes, {own_file(kChunk)}, {Digest{}}};
   const Digest key = chunk_digest({});
   const auto write = [&] {
     for (int i = 0; i < 100; ++i)

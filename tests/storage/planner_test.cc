@@ -139,10 +139,10 @@ TEST_CASE("a stored file is linked unread only by a verified stamp") {
   write_file(test.older / "data/x", random_text(kShardBytes, 1));  // shows whether it is read
   for (const Entry& entry : stored.manifest->entries)
     fs::permissions(test.older / entry.path, fs::perms(0444));
-  std::vector<FileStamp> stamps = stored.files->take_stamps().value();
+  std::vector<FileEvidence> stamps = evidence_of_own_writes(stored.files->take_stamps().value());
   const auto index = std::make_shared<FileIndex>(index_of_stored(*stored.manifest, stamps));
   FileSource source{test.older, stored.manifest, index, false, false, true};
-  source.verified_stamps = [&] { return stamps; };
+  source.evidence = [&] { return stamps; };
   source.verified_at = 77;
 
   write_file(test.source / "config", "22");
@@ -151,11 +151,11 @@ TEST_CASE("a stored file is linked unread only by a verified stamp") {
     SharingJob job{sample.id, test.temp / name, sample.manifest, nullptr, {source}};
     job.trusts_records = trusts_records;
     const auto shared = share_files(job, {});
-    return std::pair(shared->index[1].stamp != 0, shared->verified_at.value_or(0));
+    return std::pair(shared->index[1].stamp.has_value(), shared->verified_at.value_or(0));
   };
   CHECK(share("trusting", true) == std::pair(true, 77L));
   CHECK(share("verifying", false) == std::pair(false, 0L));
-  stamps[1].inode = kSuspectInode;
+  stamps[1].mark_suspect();
   CHECK(share("suspecting", true) == std::pair(false, 77L));
 }
 
@@ -167,7 +167,8 @@ TEST_CASE("a claimed range counts only where its bytes come from the same place"
 }
 
 TEST_CASE("only brief work on many files goes without a second look") {
-  const std::int64_t now = file_clock_ns(), earlier = now - 2 * kUnsettledNs;
+  const std::int64_t now = file_clock_ns(),
+                     earlier = now - 2 * std::chrono::nanoseconds(kSettleTime).count();
   CHECK(is_look_recent(kMinEntriesForOneLook, 0, earlier));
   CHECK_FALSE(is_look_recent(kMinEntriesForOneLook, earlier, earlier));
   CHECK_FALSE(is_look_recent(kMinEntriesForOneLook - 1, 0, now));

@@ -19,10 +19,10 @@ TEST_CASE("a suspect is found under any hard link, and only until it is rewritte
   FileStamp linked = kSuspect, rewritten = kSuspect;
   ++linked.ctime_ns;
   ++rewritten.mtime_ns;
-  HashRecord record{0, {linked, rewritten}, {}};
+  HashRecord record{0, evidence_of_own_writes({linked, rewritten}), {}};
   CHECK(suspects.mark_in(record));
-  CHECK(record.stamps[0].inode == kSuspectInode);
-  CHECK(record.stamps[1] == rewritten);
+  CHECK(record.files[0].is_suspect());
+  CHECK(record.files[1].holds(rewritten, FileEvidence::Purpose::kSkipHash));
   CHECK_FALSE(suspects.mark_in(record));
 
   FileIndex index{{stamp_hash(kSuspect)}, {stamp_hash(kSuspect) ^ 2}, {stamp_hash(rewritten)}};

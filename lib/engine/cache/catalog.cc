@@ -207,7 +207,7 @@ Found Catalog::look(const EntryRecord& record) const {
     if (trusted) {
       found.files = *std::move(files);
       found.has_data = true;
-      found.has_suspects = found.files->expects_inode(kSuspectInode);
+      found.has_suspects = found.files->has_suspects();
       return found;
     }
     if (!files) found.problem = std::move(files).error();
@@ -310,20 +310,24 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
   P2P_ASSIGN(std::vector<FileStamp> stamps, files->take_stamps());
   if (std::array<std::uint8_t, 1> first{}; record.target() != nullptr && record.bytes > 0)
     P2P_TRY(files->read(0, 0, first));  // the agent's user may not be allowed to
-  if (as_checked && *as_checked != stamps)
+  if (as_checked && !are_same_versions(*as_checked, stamps))
     return corrupt_error(data_of(record).string() + " changed during verification");
   // The record only saves hashing, so a full disk does not keep intact data from being served.
-  const Status saved = save_hashes(
-      record.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes, manifest->cuts});
+  const Status saved =
+      save_hashes(record.content, {manifest->chunk_bytes, evidence_of_own_writes(stamps),
+                                   manifest->chunk_hashes, manifest->cuts});
   if (!saved && saved.error().code != ErrorCode::kDiskFull) return saved.error();
-  files->expect_stamps(std::move(stamps));
+  files->expect(evidence_of_looks(stamps));
   return files;
 }
 
 bool Catalog::is_unchanged(const ContentId& content, const FileSet& files) const {
   const auto then = load_hashes(content);
   const auto now = files.take_stamps();
-  return then && now && then->stamps == *now;
+  return then && now &&
+         std::ranges::equal(then->files, *now, [](const FileEvidence& file, const FileStamp& look) {
+           return file.holds(look, FileEvidence::Purpose::kKeepOwnFile);
+         });
 }
 
 std::shared_ptr<const FileIndex> Catalog::load_index(const EntryRecord& record) const {
@@ -340,7 +344,7 @@ std::shared_ptr<const FileIndex> Catalog::update_index(const EntryRecord& record
   if (!hashes) return nullptr;
   // The files of a target take no space here, and only their keys count.
   FileIndex index = index_of_stored(
-      manifest, record.in_store() ? std::move(hashes->stamps) : std::vector<FileStamp>());
+      manifest, record.in_store() ? std::move(hashes->files) : std::vector<FileEvidence>());
   const auto old = load_index(record);
   if (const StoredBlob* const blob = record.blob();
       blob != nullptr && blob->kind <= BlobKind::kClosed)
@@ -384,8 +388,8 @@ Result<std::unique_ptr<FileSet>> Catalog::open_files(
                                         read_mode(record.tree()), record.parts()));
   if (record.target() != nullptr) opened->keep_no_descriptors();
   auto hashes = load_hashes(record.content);
-  if (hashes && hashes->stamps.size() == static_cast<std::size_t>(files)) {
-    opened->expect_stamps(std::move(hashes->stamps));
+  if (hashes && hashes->files.size() == static_cast<std::size_t>(files)) {
+    opened->expect(std::move(hashes->files));
   } else {
     net::log_warn("cannot read the saved hashes of ", data_of(record).string(),
                   "; they will be recomputed as needed");

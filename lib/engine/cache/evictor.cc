@@ -230,9 +230,7 @@ void Evictor::find_links(bool is_short, std::function<void()> then) {
     std::map<std::uint64_t, std::size_t> names;  // by stamp, since versions share their first file
     std::set<ContentId> with_copy;
     for (const auto& [id, status] : linked) {
-      FileStamp stamp = stamp_of(status);
-      stamp.ctime_ns = 0;
-      const auto [known, is_new] = names.try_emplace(stamp_hash(stamp));
+      const auto [known, is_new] = names.try_emplace(stored_stamp_hash(stamp_of(status)));
       if (is_new) known->second = cache_.files().names_of(known->first);
       if (status.st_nlink > known->second) with_copy.insert(id);
     }

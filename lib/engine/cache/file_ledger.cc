@@ -15,7 +15,7 @@ void FileLedger::set(const ContentId& id, std::shared_ptr<const FileIndex> index
   std::vector<NewFile> files;
   files.reserve(index->size());
   for (const IndexedFile& file : *index)
-    if (file.bytes > 0) files.push_back({file.stamp, file.bytes});
+    if (file.stamp && file.bytes > 0) files.push_back({*file.stamp, file.bytes});
   std::ranges::sort(files, {}, &NewFile::stamp);
 
   Listed& listed = entries_[id] = {std::move(index)};

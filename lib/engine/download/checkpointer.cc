@@ -82,7 +82,7 @@ void Checkpointer::share(EntryEditor& edit, SharingJob job, std::function<void()
         const auto index = std::make_shared<FileIndex>(shared_->index);
         const auto before = context_.cache->files().index_of(entry.record.content);
         for (std::size_t i = 0; before && i < std::min(before->size(), index->size()); ++i)
-          if ((*index)[i].stamp == 0) (*index)[i] = (*before)[i];
+          if (!(*index)[i].stamp) (*index)[i] = (*before)[i];
         context_.cache->files().set(entry.record.content, index);
         done();
       });

@@ -11,7 +11,6 @@
 #include <cstdio>
 #include <set>
 #include <string_view>
-#include <thread>
 #include <utility>
 
 #include "absl/hash/hash.h"
@@ -596,16 +595,12 @@ bool Store::Impl::has_outdated_part_record() const {
   return old && (!part || old->content != content);
 }
 
-Status Store::Impl::record_placed(const std::vector<FileStamp>& verified,
+Status Store::Impl::record_placed(std::vector<FileEvidence> verified,
                                   const std::vector<FileStamp>& now) const {
-  // Some file systems store whole seconds, so an edit in this second would not change the stamp.
-  constexpr std::int64_t kSecond = 1'000'000'000, kStep = kSecond + kSecond / 50;
-  if (const auto last = std::ranges::max_element(now, {}, &FileStamp::ctime_ns);
-      last != now.end() && last->ctime_ns % kSecond == 0)
-    std::this_thread::sleep_for(
-        std::chrono::nanoseconds(std::min(last->ctime_ns + kStep - file_clock_ns(), kStep)));
+  wait_until_writes_show(now);
   if (const auto& copy = options.placement.url_copy) return copy->record(*manifest, verified, now);
-  save_placed_hashes(target, *manifest, verified, now, update ? update->no_xattrs_before_ns() : 0);
+  save_placed_hashes(target, *manifest, std::move(verified), now,
+                     update ? update->no_xattrs_before_ns() : 0);
   return {};
 }
 
@@ -618,14 +613,14 @@ Status Store::Impl::place_update() {
   P2P_TRY(partial.remove_journal());
   std::unique_lock lock(files_mutex);
   const std::vector<bool> staged = entries_to_stage(*update);
-  P2P_ASSIGN(auto verified, files->take_stamps(&staged));
+  P2P_ASSIGN(auto written, files->take_stamps(&staged));
   // libfuse deletes an open file even if the rename that was to replace it fails.
   present_files->keep_no_descriptors();
   files->keep_no_descriptors();  // BeeGFS moves no open file
   P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job, mover));
-  mover.restamp(verified);
+  mover.restamp(written);
   P2P_ASSIGN(auto stamps, placed_stamps(*update, *present_files));
-  P2P_ASSIGN(verified, check_kept_files(*update, std::move(verified), stamps));
+  P2P_ASSIGN(auto verified, check_kept_files(*update, std::exchange(written, {}), stamps));
   if (has_outdated_part_record()) {
     const bool is_inside = is_mount_point(AT_FDCWD, target);
     const fs::path folder = is_inside ? target : target.parent_path() / ".";
@@ -634,12 +629,12 @@ Status Store::Impl::place_update() {
   // The descriptors of `present_files` may be those of replaced files.
   P2P_ASSIGN(Fd root, duplicate(update->root(), target));
   files = FileSet::open_at(manifest, std::move(root), target_name, target, FileSet::Mode::kRead);
-  files->expect_stamps(stamps);
+  files->expect(evidence_of_looks(stamps));
   present_files.reset();
   proof_journal.reset();
   placed = true;
   lock.unlock();  // the record may wait for the file clock
-  return record_placed(verified, stamps);
+  return record_placed(std::move(verified), stamps);
 }
 
 // Leaves `parent` closed if there is nothing to do, so that the target may be read-only.
@@ -839,17 +834,17 @@ Status Store::Impl::place() {
   auto at_target =
       FileSet::open_at(manifest, std::move(root), target_name, target, FileSet::Mode::kRead);
   mover.restamp(stamps);
-  at_target->expect_stamps(stamps);
+  at_target->expect(evidence_of_looks(stamps));
   if (!adds && part && old) P2P_TRY(record.save(parent, target_name, beside));
   const Placement& how = options.placement;
   const bool needs_record = how.updates || how.url_copy || how.records_hashes;
   // The rename of a folder changes no file in it.
   const bool is_renamed_folder = is_folder() && !is_volume && !old_target;
   if (needs_record && is_renamed_folder && !how.url_copy)
-    P2P_TRY(record_placed(stamps, stamps));
+    P2P_TRY(record_placed(evidence_of_own_writes(stamps), stamps));
   else if (needs_record)
     if (auto now = at_target->take_stamps(part ? &part->chosen : nullptr))
-      P2P_TRY(record_placed(stamps, *now));
+      P2P_TRY(record_placed(evidence_of_own_writes(stamps), *now));
   at_target->release_folder();
   files = std::move(at_target);
   proof_journal.reset();

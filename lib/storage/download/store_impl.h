@@ -53,8 +53,7 @@ struct Store::Impl {
   Status open_update();
   Status end_unchanged();
   Status free_space_for_update();
-  Status record_placed(const std::vector<FileStamp>& verified,
-                       const std::vector<FileStamp>& now) const;
+  Status record_placed(std::vector<FileEvidence> verified, const std::vector<FileStamp>& now) const;
   Status stage_update(const Store& store);
   bool has_outdated_part_record() const;
   Status place_update();

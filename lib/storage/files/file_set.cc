@@ -45,11 +45,6 @@ FileStamp cached_stamp(const Fd& file) {
           status.stx_ino, nanoseconds({status.stx_ctime.tv_sec, status.stx_ctime.tv_nsec})};
 }
 
-// A writer can set the modification time back, but not the change time.
-bool is_untouched(const FileStamp& now, const FileStamp& before) {
-  return now == before && now.ctime_ns == before.ctime_ns;
-}
-
 // Among the open files of a set: its folder. Files are numbers from 0.
 constexpr OpenFiles::Key kFolder = SIZE_MAX;
 
@@ -116,11 +111,6 @@ struct Span {
 
 }  // namespace
 
-FileStamp stamp_of(const struct stat& status) {
-  return {static_cast<std::uint64_t>(status.st_size), nanoseconds(status.st_mtim),
-          static_cast<std::uint64_t>(status.st_ino), nanoseconds(status.st_ctim)};
-}
-
 Error changed_during_fetch(const std::filesystem::path& file) {
   return corrupt_error(file.string() +
                        " was changed or removed during the fetch; run the same command again");
@@ -160,7 +150,7 @@ struct FileSet::Impl {
   // `writing`.
   std::vector<std::optional<FileStamp>> written_stamps;
   mutable std::atomic<bool> may_keep_atimes = true, can_probe_cache = true;
-  std::vector<FileStamp> stamps;
+  std::vector<FileEvidence> expected;
   OnChange on_change = OnChange::kHash;
   std::chrono::nanoseconds settle_time = kSettleTime;
   Substitutes substitutes;
@@ -194,6 +184,9 @@ struct FileSet::Impl {
   Result<bool> needs_write(const Span& span, const std::uint8_t* bytes);
   Status write(const Span& span, const std::uint8_t* bytes);
   void start_writeback(const Fd& file, const Span& span);
+  bool is_expected(std::size_t file, const std::optional<FileStamp>& now) const {
+    return now && expected[file].holds(*now, FileEvidence::Purpose::kServe);
+  }
   bool is_single() const { return manifest->root == Manifest::Root::kFile; }
   std::string path_of(std::size_t file) const {
     if (is_single()) return name;
@@ -303,7 +296,7 @@ Result<std::shared_ptr<const Fd>> FileSet::Impl::descriptor(std::size_t file, bo
   if (opened.fd) return open.keep(file, std::make_shared<const Fd>(std::move(opened.fd)));
   // The folder may be another by now.
   if (!held_folder) open.close(kFolder);
-  if (!stamps.empty() && is_missing_or_other(opened.error_number))
+  if (!expected.empty() && is_missing_or_other(opened.error_number))
     return on_change == OnChange::kFail
                ? changed(file, " was removed or is no longer a regular file")
                : waits(file,
@@ -366,18 +359,18 @@ Result<bool> FileSet::Impl::read_expected(ChunkIndex chunk, const Span& span,
   P2P_ASSIGN(const auto fd, descriptor(span.file, false));
   const int failure = try_read_all(fd->get(), to, span.bytes, static_cast<off_t>(span.offset));
   const auto stamp = stamp_of_open(span.file, *fd);
-  const bool expected = stamp && *stamp == stamps[span.file];
-  if (failure == 0 && expected) return true;
+  const bool is_same = is_expected(span.file, stamp);
+  if (failure == 0 && is_same) return true;
   if (on_change == OnChange::kHash)
     return failure == 0 && stamp && is_proven(span.file, chunk, *stamp);
-  if (!expected) return changed(span.file, " was modified, replaced or removed");
+  if (!is_same) return changed(span.file, " was modified, replaced or removed");
   return read_error(failure, shown_path(span.file));
 }
 
 bool FileSet::Impl::is_proven(std::size_t file, ChunkIndex chunk, const FileStamp& stamp) const {
   const std::lock_guard lock(doubts_mutex);
   const auto found = doubts.find(file);
-  return found != doubts.end() && found->second.stamp == stamp &&
+  return found != doubts.end() && found->second.stamp.is_same_version(stamp) &&
          (found->second.whole || found->second.proven.contains(chunk));
 }
 
@@ -427,9 +420,9 @@ Result<bool> FileSet::Impl::check(ChunkIndex chunk, MutableBytes bytes) const {
     to += span.bytes;
   }
   for (Seen& was : seen) {
-    if (was.stamp == stamps[was.file]) continue;
+    if (is_expected(was.file, was.stamp)) continue;
     const auto now = look(was.file);
-    was.same = now && now->second == was.stamp;
+    was.same = now && now->second.is_same_version(was.stamp);
   }
   return judge(chunk, whole && chunk_digest(bytes) == manifest->chunk_hashes[chunk], seen);
 }
@@ -443,10 +436,11 @@ Result<bool> FileSet::Impl::judge(ChunkIndex chunk, bool good,
   bool all_settled = true;
   std::size_t doubtful = seen.front().file;
   for (const Seen& was : seen) {
-    if (was.stamp == stamps[was.file]) continue;
+    if (is_expected(was.file, was.stamp)) continue;
     doubtful = was.file;
     Doubt& doubt = doubts[was.file];
-    if (doubt.stamp != was.stamp || doubt.since == SteadyTime()) doubt = {was.stamp, now, {}};
+    if (!doubt.stamp.is_same_version(was.stamp) || doubt.since == SteadyTime())
+      doubt = {was.stamp, now, {}};
     // Before, it could be written to again without a trace.
     const bool settled = was.same && now - doubt.since >= settle_time;
     all_settled = all_settled && settled;
@@ -549,13 +543,13 @@ void FileSet::Impl::prefetch(ChunkIndex chunk) const {
 // is unusual; the other reads then find out what.
 bool FileSet::Impl::try_read_whole(Looker& looker, const Span& span, std::uint8_t* to) const {
   if (span.bytes < files[span.file].size || held.contains(span.file)) return false;
-  const bool is_served = !stamps.empty() && on_change == OnChange::kHash;
+  const bool is_served = !expected.empty() && on_change == OnChange::kHash;
 
   // A mere comparison should not write each inode. Only a file's owner can prevent that.
   const Fd file = looker.open(path_of(span.file), !is_served && may_keep_atimes ? O_NOATIME : 0);
   if (!file && errno == EPERM) may_keep_atimes = false;
   if (!file || try_read_all(file.get(), to, span.bytes, 0) != 0) return false;
-  return !is_served || stamp_of_open(span.file, file) == stamps[span.file];
+  return !is_served || is_expected(span.file, stamp_of_open(span.file, file));
 }
 
 Status FileSet::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
@@ -570,7 +564,7 @@ Status FileSet::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes 
       P2P_TRY(read_substitute(span, to));
     } else if (above && try_read_whole(opener, span, to)) {
       // Done.
-    } else if (stamps.empty()) {
+    } else if (expected.empty()) {
       P2P_TRY(read_plain(span, to));
     } else {
       P2P_ASSIGN(const bool good, read_expected(chunk, span, to));
@@ -604,8 +598,8 @@ bool FileSet::is_hole(ChunkIndex chunk) const {
   if (impl_->substitutes.contains(first.file)) return !impl_->substitutes.at(first.file).file;
   const auto fd = impl_->descriptor(first.file, false);
   if (!fd || !is_hole_at((*fd)->get(), first.offset, length)) return false;
-  return impl_->stamps.empty() ||
-         impl_->stamp_of_open(first.file, **fd) == impl_->stamps[first.file];
+  return impl_->expected.empty() ||
+         impl_->is_expected(first.file, impl_->stamp_of_open(first.file, **fd));
 }
 
 Status FileSet::keep_shared(std::string spare) {
@@ -676,17 +670,17 @@ Status FileSet::Impl::write(const Span& span, const std::uint8_t* bytes) {
   if (!lock) lock.lock();
   std::optional<FileStamp>& written = written_stamps[span.file];
   const FileStamp before = written ? cached_stamp(*fd) : FileStamp();
-  if (before.inode != 0 && before.size_bytes < written->size_bytes)
+  if (before.exists() && before.size_bytes < written->size_bytes)
     return changed_during_fetch(shown_path(span.file));
   const int failure = bytes != nullptr
                           ? try_write_sparse(fd->get(), {bytes, span.bytes}, span.offset)
                           : try_write_zeros(fd->get(), span.offset, span.bytes);
   const FileStamp after = cached_stamp(*fd);
   // After another program's write the stamp stays outdated, for check_written_stamps().
-  if (!written || is_untouched(before, *written)) written = after;
+  if (!written || before.is_untouched_since(*written)) written = after;
   if (failure != 0) return system_error("write", shown_path(span.file), failure);
   // A truncation that had to wait for this write.
-  if (after.inode != 0 && after.size_bytes < std::max(before.size_bytes, span.offset + span.bytes))
+  if (after.exists() && after.size_bytes < std::max(before.size_bytes, span.offset + span.bytes))
     return changed_during_fetch(shown_path(span.file));
   lock.unlock();
   if (bytes != nullptr) start_writeback(*fd, span);
@@ -730,7 +724,7 @@ Status FileSet::check_written_stamps() const {
                         P2P_ASSIGN(const FileStatus status, looker.look(impl_->path_of(i)));
                         // A file that is too long was there before the first write.
                         if (!status || written->size_bytes > impl_->files[i].size ||
-                            !is_untouched(stamp_of(*status), *written))
+                            !stamp_of(*status).is_untouched_since(*written))
                           return changed_during_fetch(impl_->shown_path(i));
                       }
                       return {};
@@ -813,18 +807,18 @@ Result<bool> FileSet::keep_only(const Bitfield& kept) {
   return true;
 }
 
-void FileSet::expect_stamps(std::vector<FileStamp> stamps, OnChange on_change,
-                            std::chrono::nanoseconds settle_time) {
-  P2P_CHECK(stamps.size() == impl_->files.size());
-  impl_->stamps = std::move(stamps);
+void FileSet::expect(std::vector<FileEvidence> files, OnChange on_change,
+                     std::chrono::nanoseconds settle_time) {
+  P2P_CHECK(files.size() == impl_->files.size());
+  impl_->expected = std::move(files);
   impl_->on_change = on_change;
   impl_->settle_time = settle_time;
 }
 
-void FileSet::expect_anything() { expect_stamps(std::vector<FileStamp>(impl_->files.size())); }
+void FileSet::expect_anything() { expect(std::vector<FileEvidence>(impl_->files.size())); }
 
-bool FileSet::expects_inode(std::uint64_t inode) const {
-  return std::ranges::count(impl_->stamps, inode, &FileStamp::inode) > 0;
+bool FileSet::has_suspects() const {
+  return std::ranges::any_of(impl_->expected, &FileEvidence::is_suspect);
 }
 
 Result<std::vector<FileStamp>> FileSet::take_stamps(const std::vector<bool>* entries) const {
@@ -877,9 +871,10 @@ std::vector<FileStamp> FileSet::suspects_in(const Bitfield& bad_chunks) const {
     const auto status = impl_->stat_file((*folder)->get(), looker, file);
     if (!status) return std::nullopt;
     const FileStamp now = stamp_of(*status);
-    FileStamp expected = impl_->stamps.empty() ? now : impl_->stamps[file];
-    if (expected.inode == 0) expected.inode = now.inode;  // see HashRecord
-    if (now != expected || now.size_bytes != impl_->files[file].size) return std::nullopt;
+    const bool shows_write =
+        !impl_->expected.empty() &&
+        !impl_->expected[file].holds(now, FileEvidence::Purpose::kReportDamage);
+    if (shows_write || now.size_bytes != impl_->files[file].size) return std::nullopt;
     return now;
   };
   std::map<std::size_t, FileStamp> suspects;

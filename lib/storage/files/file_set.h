@@ -4,8 +4,6 @@
 // descriptors are of the budget in storage/files/open_files.h. Thread-safe.
 #pragma once
 
-#include <sys/stat.h>
-
 #include <chrono>
 #include <cstdint>
 #include <filesystem>
@@ -20,27 +18,9 @@
 #include "content/chunk_reader.h"
 #include "content/manifest.h"
 #include "os/rooted.h"
+#include "storage/files/file_evidence.h"
 
 namespace p2p {
-
-// A file that was written to can be written to again without a trace for so long: the time of a
-// file moves in steps, of two seconds on some file systems.
-inline constexpr std::chrono::seconds kSettleTime{2};
-
-// What a file looked like when it was hashed; a difference later means that it may have changed.
-struct FileStamp {
-  std::uint64_t size_bytes = 0;
-  std::int64_t mtime_ns = 0;
-  std::uint64_t inode = 0;
-  // A rename, a chmod or a new link moves it too, so that it says nothing against a file that is
-  // being served: not compared. But nobody can set it back.
-  std::int64_t ctime_ns = 0;
-  bool operator==(const FileStamp& other) const {
-    return size_bytes == other.size_bytes && mtime_ns == other.mtime_ns && inode == other.inode;
-  }
-};
-
-FileStamp stamp_of(const struct stat& status);
 
 // kCorrupt, for a file of an unfinished download.
 Error changed_during_fetch(const std::filesystem::path& file);
@@ -108,12 +88,12 @@ class FileSet : public ChunkReader {
     // file, so the caller must compare the stamps or the hashes afterwards.
     kFail,
   };
-  // One stamp for each file entry, in order. Not while others read.
-  void expect_stamps(std::vector<FileStamp> stamps, OnChange on_change = OnChange::kHash,
-                     std::chrono::nanoseconds settle_time = kSettleTime);
+  // One for each file entry, in order. Not while others read.
+  void expect(std::vector<FileEvidence> files, OnChange on_change = OnChange::kHash,
+              std::chrono::nanoseconds settle_time = kSettleTime);
   // The same where nothing is known of the files: no chunk is given away that was not hashed.
   void expect_anything();
-  bool expects_inode(std::uint64_t inode) const;
+  bool has_suspects() const;
   // kCorrupt for what is no regular file. `entries`: of these alone, for each of the manifest's;
   // the others are not looked at.
   Result<std::vector<FileStamp>> take_stamps(const std::vector<bool>* entries = nullptr) const;

@@ -70,7 +70,7 @@ Bytes encode_file_index(const FileIndex& index, ByteView subject) {
                      [&](MutableBytes body) {
                        std::uint8_t* at = body.data();
                        for (const IndexedFile& file : index) {
-                         put_u64(at, file.stamp);
+                         put_u64(at, file.stamp.value_or(0));
                          put_u64(at + 8, file.bytes);
                          at = std::copy(file.key.bytes.begin(), file.key.bytes.end(), at + 16);
                        }
@@ -82,8 +82,9 @@ Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject) {
   if (body.size() % kIndexedFileBytes != 0) return malformed_record(kIndexRecord, "wrong length");
   FileIndex index(body.size() / kIndexedFileBytes);
   for (IndexedFile& file : index) {
-    file = {get_u64(body.data()), get_u64(&body[8]),
-            *Digest::from_bytes(body.subspan(16, Digest::kSize))};
+    if (const std::uint64_t stamp = get_u64(body.data()); stamp != 0) file.stamp = stamp;
+    file.bytes = get_u64(&body[8]);
+    file.key = *Digest::from_bytes(body.subspan(16, Digest::kSize));
     body = body.subspan(kIndexedFileBytes);
   }
   return index;

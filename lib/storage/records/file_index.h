@@ -1,7 +1,8 @@
 // FileIndex: remembers which files on this disk are which objects of an origin. A store has one for
 // each entry, and the state folder one for each copy of a URL.
 //
-// A checked record "p2pf". Its body has, for each file: u64 stamp, u64 bytes, and the 32-byte key.
+// A checked record "p2pf". Its body has, for each file: u64 stamp (0: none), u64 bytes, and the
+// 32-byte key.
 #pragma once
 
 #include <stop_token>
@@ -13,15 +14,19 @@
 namespace p2p {
 
 struct IndexedFile {
-  std::uint64_t stamp = 0;  // see stamp_hash(); 0: no file
-  std::uint64_t bytes = 0;  // without holes
-  Digest key = {};          // see FileId
+  std::optional<std::uint64_t> stamp = std::nullopt;  // see stamp_hash(); none without a file
+  std::uint64_t bytes = 0;                            // without holes
+  Digest key = {};                                    // see FileId
   bool operator==(const IndexedFile&) const = default;
 };
 using FileIndex = std::vector<IndexedFile>;
 
-// Covers the ctime too. A store clears that first, since each new hard link changes it.
+// Of a user's file, so it covers the ctime too.
 std::uint64_t stamp_hash(const FileStamp& stamp);
+// Of a file in a store, where each new hard link changes the ctime.
+inline std::uint64_t stored_stamp_hash(const FileStamp& stamp) {
+  return stamp_hash({stamp.size_bytes, stamp.mtime_ns, stamp.inode});
+}
 
 // Flips a bit of the stamps of files from Google and Azure, so that no entry of version 0.4.0
 // matches them. That version took a CRC or a client's MD5 as evidence.

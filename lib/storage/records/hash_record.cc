@@ -22,36 +22,37 @@ Error malformed(const char* problem) { return malformed_record(kHashRecord, prob
 // Finds the recorded file that has a stamp. Most files follow the previous one, and need no search.
 class RecordedFiles {
  public:
-  explicit RecordedFiles(const std::vector<FileStamp>& stamps) : stamps_(stamps) {
-    offsets_.reserve(stamps.size());
-    for (std::uint64_t end = 0; const FileStamp& stamp : stamps)
-      offsets_.push_back(std::exchange(end, end + stamp.size_bytes));
+  RecordedFiles(const std::vector<FileEvidence>& files, FileEvidence::Purpose purpose)
+      : files_(files), purpose_(purpose) {
+    offsets_.reserve(files.size());
+    for (std::uint64_t end = 0; const FileEvidence& file : files)
+      offsets_.push_back(std::exchange(end, end + file.size_bytes()));
   }
 
-  std::optional<std::uint64_t> offset_of(const FileStamp& stamp) {
+  std::optional<std::uint64_t> offset_of(const FileEvidence& look) {
+    const FileStamp& now = look.stamp();
     // A file that has changed in place needs no search either.
-    const bool is_next = next_ < stamps_.size() && stamps_[next_].inode == stamp.inode;
-    const std::size_t file = is_next || stamp.inode == 0 ? next_ : search(stamp);
-    const bool is_same = matches(file, stamp);
+    const bool is_next = next_ < files_.size() && files_[next_].stamp().inode == now.inode;
+    const std::size_t file = is_next || look.is_none() ? next_ : search(now);
+    const bool is_same =
+        !look.is_none() && file < files_.size() && files_[file].holds(now, purpose_);
     next_ = (is_same ? file : next_) + 1;
     return is_same ? std::optional(offsets_[file]) : std::nullopt;
   }
 
  private:
-  bool matches(std::size_t file, const FileStamp& stamp) const {
-    return file < stamps_.size() && is_unchanged(stamps_[file], stamp);
-  }
-
   std::size_t search(const FileStamp& stamp) {
     if (by_inode_.empty()) {
-      for (std::size_t i = 0; i < stamps_.size(); ++i) by_inode_.emplace_back(stamps_[i].inode, i);
+      for (std::size_t i = 0; i < files_.size(); ++i)
+        by_inode_.emplace_back(files_[i].stamp().inode, i);
       std::ranges::sort(by_inode_);
     }
     const auto found = std::ranges::lower_bound(by_inode_, std::pair(stamp.inode, std::size_t{0}));
-    return found == by_inode_.end() ? stamps_.size() : found->second;
+    return found == by_inode_.end() ? files_.size() : found->second;
   }
 
-  const std::vector<FileStamp>& stamps_;
+  const std::vector<FileEvidence>& files_;
+  const FileEvidence::Purpose purpose_;
   std::vector<std::uint64_t> offsets_;
   std::vector<std::pair<std::uint64_t, std::size_t>> by_inode_;
   std::size_t next_ = 0;
@@ -61,48 +62,48 @@ class RecordedFiles {
 
 Layout HashRecord::layout() const {
   Layout layout{0, chunk_bytes, cuts};
-  for (const FileStamp& stamp : stamps) layout.total_bytes += stamp.size_bytes;
+  for (const FileEvidence& file : files) layout.total_bytes += file.size_bytes();
   return layout;
 }
 
-std::vector<MovedRange> unchanged_files(const HashRecord& record,
-                                        const std::vector<FileStamp>& stamps) {
+std::vector<MovedRange> unchanged_files(const HashRecord& record, const Looks& looks) {
   std::vector<MovedRange> ranges;
-  RecordedFiles recorded(record.stamps);
-  for (std::uint64_t end = 0; const FileStamp& stamp : stamps) {
-    const std::uint64_t offset = std::exchange(end, end + stamp.size_bytes);
-    if (const auto earlier = recorded.offset_of(stamp))
-      append_moved(ranges, {offset, *earlier, stamp.size_bytes});
+  RecordedFiles recorded(record.files, looks.purpose);
+  for (std::uint64_t end = 0; const FileEvidence& look : looks.files) {
+    const std::uint64_t offset = std::exchange(end, end + look.size_bytes());
+    if (const auto earlier = recorded.offset_of(look))
+      append_moved(ranges, {offset, *earlier, look.size_bytes()});
   }
   return ranges;
 }
 
 std::vector<Digest> recorded_hashes(const HashRecord& record, const Layout& layout,
-                                    const std::vector<FileStamp>& stamps) {
-  return carried_hashes(layout, unchanged_files(record, stamps), record.layout(),
+                                    const Looks& looks) {
+  return carried_hashes(layout, unchanged_files(record, looks), record.layout(),
                         record.chunk_hashes);
 }
 
 FilesWithoutXattrs::FilesWithoutXattrs(const HashRecord* record) {
   if (record == nullptr || record->no_xattrs_before_ns == 0) return;
-  files_.reserve(record->stamps.size());
-  for (const FileStamp& file : record->stamps)
-    if (file.inode != 0 && file.ctime_ns < record->no_xattrs_before_ns)
-      files_.emplace(file.inode, file.ctime_ns);
+  files_.reserve(record->files.size());
+  for (const FileEvidence& file : record->files)
+    if (!file.is_none() && file.stamp().ctime_ns < record->no_xattrs_before_ns)
+      files_.emplace(file.stamp().inode, file.stamp().ctime_ns);
 }
 
 Bytes encode_hash_record(const HashRecord& record, const Digest& key) {
   const auto lengths = record.cuts ? record.cuts->lengths() : std::vector<std::uint32_t>();
-  const std::size_t bytes = kStampsAt + record.stamps.size() * kStampBytes +
+  const std::size_t bytes = kStampsAt + record.files.size() * kStampBytes +
                             record.chunk_hashes.size() * Digest::kSize +
                             (record.cuts ? lengths.size() * 4 + 8 : 0);
   const RecordKind& kind = record.cuts ? kCutHashRecord : kHashRecord;
   return wrap_record(kind, key.view(), bytes, [&](MutableBytes body) {
     put_u32(body.data() + kChunkBytesAt, record.chunk_bytes);
-    put_u32(body.data() + kFilesAt, static_cast<std::uint32_t>(record.stamps.size()));
+    put_u32(body.data() + kFilesAt, static_cast<std::uint32_t>(record.files.size()));
     put_u32(body.data() + kChunksAt, static_cast<std::uint32_t>(record.chunk_hashes.size()));
     std::uint8_t* at = body.data() + kStampsAt;
-    for (const FileStamp& stamp : record.stamps) {
+    for (const FileEvidence& file : record.files) {
+      const FileStamp stamp = file.encode();
       put_u64(at, stamp.size_bytes);
       put_u64(at + 8, static_cast<std::uint64_t>(stamp.mtime_ns));
       put_u64(at + 16, static_cast<std::uint64_t>(stamp.ctime_ns));
@@ -129,7 +130,7 @@ Result<HashRecord> decode_hash_record(ByteView bytes, const Digest& key) {
     return malformed("wrong length");
   HashRecord record;
   record.chunk_bytes = get_u32(body.data() + kChunkBytesAt);
-  record.stamps.reserve(files);
+  record.files.reserve(files);
   record.chunk_hashes.reserve(chunks);
   const std::uint8_t* at = body.data() + kStampsAt;
   std::uint64_t total = 0;
@@ -141,7 +142,7 @@ Result<HashRecord> decode_hash_record(ByteView bytes, const Digest& key) {
     if (stamp.size_bytes > kMaxContentBytes - total)
       return malformed("exceeds the maximum content size");
     total += stamp.size_bytes;
-    record.stamps.push_back(stamp);
+    record.files.push_back(FileEvidence::decode(stamp));
   }
   for (std::uint64_t i = 0; i < chunks; ++i, at += Digest::kSize)
     record.chunk_hashes.push_back(*Digest::from_bytes(ByteView(at, Digest::kSize)));

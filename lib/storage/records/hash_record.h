@@ -21,29 +21,19 @@
 
 namespace p2p {
 
-// A file that was written to less than this before it was looked at can be written to again without
-// a trace: the time of a file moves in steps, of two seconds on some file systems. It is hashed
-// again next time.
-inline constexpr std::int64_t kUnsettledNs = 2'000'000'000;
-
-// The present time, to compare with a file's.
-inline std::int64_t file_clock_ns() {
-  return std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count();
-}
-
 // Scans and updates end with a second look at each file, to notice changes during their work. With
 // this many files, they look only at those that they have read or written, unless the work has
-// taken longer than both kUnsettledNs and the first look.
+// taken longer than both kSettleTime and the first look.
 inline constexpr std::size_t kMinEntriesForOneLook = 10'000;
 inline bool is_look_recent(std::size_t entries, std::int64_t began_ns, std::int64_t ended_ns) {
+  const std::int64_t now_ns = file_clock_ns();
   return entries >= kMinEntriesForOneLook &&
-         file_clock_ns() - ended_ns < std::max(ended_ns - began_ns, kUnsettledNs);
+         (now_ns - ended_ns < ended_ns - began_ns || ended_ns > settled_before_ns(now_ns));
 }
 
 struct HashRecord {
   std::uint32_t chunk_bytes = 0;
-  // One for each file, in the content's order; its inode is 0 where it is not to be relied upon.
-  std::vector<FileStamp> stamps;
+  std::vector<FileEvidence> files;  // in the content's order
   std::vector<Digest> chunk_hashes;
   std::optional<ChunkCuts> cuts = std::nullopt;
   // Only with cuts: none of the files with an earlier ctime has extended attributes.
@@ -53,16 +43,17 @@ struct HashRecord {
   bool operator==(const HashRecord&) const = default;
 };
 
-inline bool is_unchanged(const FileStamp& then, const FileStamp& now) {
-  return then.inode != 0 && then == now && then.ctime_ns == now.ctime_ns;
-}
+// The files of a content as they are now. The hash of one whose look is none is never reused.
+struct Looks {
+  std::vector<FileEvidence> files;
+  FileEvidence::Purpose purpose = FileEvidence::Purpose::kSkipHash;
+};
 
-// The bytes of a content of these files that lie in files which are as the record has them.
-std::vector<MovedRange> unchanged_files(const HashRecord& record,
-                                        const std::vector<FileStamp>& stamps);
-// The hashes that the record knows of such a content's chunks; see carried_hashes().
+// The bytes of such a content that lie in files which are as the record has them.
+std::vector<MovedRange> unchanged_files(const HashRecord& record, const Looks& looks);
+// The hashes that the record knows of its chunks; see carried_hashes().
 std::vector<Digest> recorded_hashes(const HashRecord& record, const Layout& layout,
-                                    const std::vector<FileStamp>& stamps);
+                                    const Looks& looks);
 
 // The files that need no listxattr(2), which costs as much as their stat(2). Setting an attribute
 // changes the ctime.

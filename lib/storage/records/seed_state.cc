@@ -74,17 +74,19 @@ void save_target_hashes(const std::filesystem::path& target, const Layout& layou
 }
 
 void save_placed_hashes(const std::filesystem::path& target, const Manifest& manifest,
-                        const std::vector<FileStamp>& verified, std::vector<FileStamp> now,
+                        std::vector<FileEvidence> verified, const std::vector<FileStamp>& now,
                         std::int64_t no_xattrs_before_ns) {
   std::size_t file = 0;
   for (const Entry& entry : manifest.entries) {
     if (!entry.is_file()) continue;
-    if (now[file] != verified[file] || now[file].inode == 0) now[file] = {entry.size_bytes};
+    verified[file] = verified[file].holds(now[file], FileEvidence::Purpose::kKeepOwnFile)
+                         ? FileEvidence::of_own_write(now[file])
+                         : FileEvidence::none(entry.size_bytes);
     ++file;
   }
   save_target_hashes(target, manifest.layout(),
-                     {manifest.chunk_bytes, std::move(now), manifest.chunk_hashes, manifest.cuts,
-                      no_xattrs_before_ns});
+                     {manifest.chunk_bytes, std::move(verified), manifest.chunk_hashes,
+                      manifest.cuts, no_xattrs_before_ns});
 }
 
 }  // namespace p2p

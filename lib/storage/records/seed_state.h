@@ -36,10 +36,10 @@ std::optional<HashRecord> load_target_hashes(const std::filesystem::path& target
 void save_target_hashes(const std::filesystem::path& target, const Layout& layout,
                         const HashRecord& record);
 
-// For a target that has just been given the content. A file counts if it still looks as `verified`
-// has it, where inode 0 stands for a file that must not count.
+// For a target that has just been given the content. A file counts if `verified` still holds
+// for it. Moving it into place may have changed its ctime.
 void save_placed_hashes(const std::filesystem::path& target, const Manifest& manifest,
-                        const std::vector<FileStamp>& verified, std::vector<FileStamp> now,
+                        std::vector<FileEvidence> verified, const std::vector<FileStamp>& now,
                         std::int64_t no_xattrs_before_ns);
 
 }  // namespace p2p

@@ -98,9 +98,9 @@ Suspects Suspects::merge(const Suspects& other) {
 
 bool Suspects::mark_in(HashRecord& record) const {
   bool has_changed = false;
-  for (FileStamp& stamp : record.stamps) {
-    if (stamp.inode == kSuspectInode || !contains(stamp)) continue;
-    stamp.inode = kSuspectInode;
+  for (FileEvidence& file : record.files) {
+    if (file.is_suspect() || !contains(file.stamp())) continue;
+    file.mark_suspect();
     has_changed = true;
   }
   return has_changed;
@@ -113,7 +113,9 @@ bool Suspects::erase_from(FileIndex& index) const {
         stamp_hash({key.size_bytes, key.mtime_ns, key.inode, report.ctime_ns});
     stamps.insert({hash, hash ^ kProvenStampBit});
   }
-  const auto is_suspect = [&](const IndexedFile& file) { return stamps.contains(file.stamp); };
+  const auto is_suspect = [&](const IndexedFile& file) {
+    return file.stamp && stamps.contains(*file.stamp);
+  };
   return std::erase_if(index, is_suspect) > 0;
 }
 

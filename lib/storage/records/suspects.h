@@ -23,8 +23,6 @@ namespace p2p {
 // A list keeps this many of the latest reports.
 inline constexpr std::size_t kMaxSuspects = 10'000;
 inline constexpr std::size_t kMaxSuspectsBytes = kMaxSuspects * 40 + 1024;
-// Replaces the inode of a suspect in a HashRecord, so that no version takes the file as unchanged.
-inline constexpr std::uint64_t kSuspectInode = UINT64_MAX;
 
 using OnSuspects = std::function<void(const std::vector<FileStamp>&)>;
 

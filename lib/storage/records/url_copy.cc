@@ -23,7 +23,7 @@ constexpr char kListedButNotFound[] = " is listed, but not found";
 // Each fetch leaves one entry without a stamp in the index, which is sorted. It has a random number
 // for its size, and the key of the whole listing.
 IndexedFile mark_of(const FileIndex& index) {
-  return index.empty() || index.front().stamp != 0 ? IndexedFile() : index.front();
+  return index.empty() || index.front().stamp ? IndexedFile() : index.front();
 }
 
 Digest key_of_all(const std::vector<FileId>& ids) {
@@ -135,7 +135,8 @@ Status UrlCopy::check_verdict() const {
 
 UrlCopy::Record UrlCopy::find_record(const FileStamp& stamp, const Digest& key) const {
   const auto find = [&](std::uint64_t hash) -> const IndexedFile* {
-    const auto found = std::ranges::lower_bound(earlier_, hash, {}, &IndexedFile::stamp);
+    const auto found =
+        std::ranges::lower_bound(earlier_, std::optional(hash), {}, &IndexedFile::stamp);
     return found != earlier_.end() && found->stamp == hash ? &*found : nullptr;
   };
 
@@ -216,7 +217,7 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
       seen_[i] = indexed_stamp(stamp);
       if (stamp.size_bytes != entries[i].size_bytes || id.key == Digest()) continue;
       records_[i] = find_record(stamp, id.key);
-      if (is_up_to_date(root, i, id, stop)) found_[i] = stamp;
+      if (stamp.size_bytes > 0 && is_up_to_date(root, i, id, stop)) found_[i] = stamp;
     }
   });
   if (stop.stop_requested()) return interrupted_error("interrupted");
@@ -224,12 +225,12 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
 
   std::ranges::sort(seen_);
   std::erase_if(earlier_, [&](const IndexedFile& file) {
-    return std::ranges::binary_search(seen_, file.stamp);
+    return file.stamp && std::ranges::binary_search(seen_, *file.stamp);
   });
   const bool forgets = placement_.rehashes || (placement_.deletes && patterns_.empty());
   earlier_.resize(forgets ? 0 : std::min(earlier_.size(), kMaxEarlierFiles));
   for (ChunkIndex i = 0; i < held.size(); ++i)
-    if (found_[i].size_bytes > 0) held.set(i);
+    if (found_[i]) held.set(i);
   return held;
 }
 
@@ -253,8 +254,10 @@ Status UrlCopy::check_not_overtaken(bool overwrites) const {
   Looker looker(root.get(), root_path());
   for (std::size_t i = 0; i < found_.size(); ++i) {
     P2P_ASSIGN(const FileStatus status, looker.look(path_of(objects_.manifest->entries[i])));
-    const std::uint64_t stamp = status ? indexed_stamp(stamp_of(*status)) : 0;
-    const auto placed = std::ranges::lower_bound(index, stamp, {}, &IndexedFile::stamp);
+    if (!status) continue;
+    const std::uint64_t stamp = indexed_stamp(stamp_of(*status));
+    const auto placed =
+        std::ranges::lower_bound(index, std::optional(stamp), {}, &IndexedFile::stamp);
     if (placed != index.end() && placed->stamp == stamp && placed->key != (*objects_.ids)[i].key &&
         !std::ranges::binary_search(seen_, stamp))
       return overtaken;
@@ -272,8 +275,7 @@ FileIds UrlCopy::ids_in(const Manifest& fetched) const {
 Part UrlCopy::missing_in(const Manifest& fetched) const {
   Part part = empty_part(fetched);
   for (std::size_t i = 0; i < fetched.entries.size(); ++i)
-    if (!objects_.manifest || found_[number_of(fetched.entries[i])].size_bytes == 0)
-      part.choose(fetched, i);
+    if (!objects_.manifest || !found_[number_of(fetched.entries[i])]) part.choose(fetched, i);
   return part;
 }
 
@@ -282,11 +284,12 @@ bool UrlCopy::has_other_version(const Entry& fetched) const {
   return record == Record::kOther || record == Record::kUnprovenOther;
 }
 
-Status UrlCopy::record(const Manifest& fetched, const std::vector<FileStamp>& verified,
+Status UrlCopy::record(const Manifest& fetched, const std::vector<FileEvidence>& verified,
                        const std::vector<FileStamp>& now) const {
   if (!objects_.manifest) return {};
   FileIndex index = earlier_;
-  index.push_back({0, get_u64(Secret::random().view().data()), key_of_all(*objects_.ids)});
+  index.push_back(
+      {std::nullopt, get_u64(Secret::random().view().data()), key_of_all(*objects_.ids)});
   const auto add = [&](std::size_t entry, const FileStamp& stamp) {
     if (const Digest& key = (*objects_.ids)[entry].key; key != Digest())
       index.push_back({indexed_stamp(stamp), stamp.size_bytes, key});
@@ -295,17 +298,19 @@ Status UrlCopy::record(const Manifest& fetched, const std::vector<FileStamp>& ve
   const Fd root = open_folder(root_path());
   Looker looker(root.get(), root_path());
   for (std::size_t i = 0; i < found_.size(); ++i) {
-    if (found_[i].size_bytes == 0) continue;
+    if (!found_[i]) continue;
     const Entry& entry = objects_.manifest->entries[i];
     P2P_ASSIGN(const FileStatus status, looker.look(path_of(entry)));
-    if (!status || stamp_of(*status) != found_[i])
+    if (!status || !stamp_of(*status).is_same_version(*found_[i]))
       outcome = changed_during_update(entry.path.empty() ? target_ : target_ / entry.path);
-    add(i, found_[i]);
+    add(i, *found_[i]);
   }
   std::size_t file = 0;
   for (const Entry& entry : fetched.entries) {
     if (!entry.is_file()) continue;
-    if (now[file].size_bytes > 0 && now[file] == verified[file]) add(number_of(entry), now[file]);
+    if (now[file].size_bytes > 0 &&
+        verified[file].holds(now[file], FileEvidence::Purpose::kKeepOwnFile))
+      add(number_of(entry), now[file]);
     ++file;
   }
   Suspects(suspects_).merge(load_user_suspects()).erase_from(index);

@@ -73,9 +73,9 @@ class UrlCopy {
   // Whether compare() has found the file of this entry recorded as another version.
   bool has_other_version(const Entry& fetched) const;
 
-  // Saves the index. The stamps are those of save_placed_hashes(). kCorrupt if a file that
+  // Saves the index. The arguments are those of save_placed_hashes(). kCorrupt if a file that
   // compare() found has changed since.
-  Status record(const Manifest& fetched, const std::vector<FileStamp>& verified,
+  Status record(const Manifest& fetched, const std::vector<FileEvidence>& verified,
                 const std::vector<FileStamp>& now) const;
 
  private:
@@ -108,8 +108,8 @@ class UrlCopy {
   Suspects suspects_;                // those that were known before the comparison
   IndexedFile mark_;                 // of the last fetch before compare()
   std::vector<std::uint64_t> seen_;  // the indexed stamps of the files at compare(), sorted
-  std::vector<FileStamp> found_;     // by entry; of size 0 if the file is missing or different
-  std::vector<Record> records_;      // by entry
+  std::vector<std::optional<FileStamp>> found_;  // by entry: those that compare() returns
+  std::vector<Record> records_;                  // by entry
   FileIndex earlier_;  // files of other selections or URLs, as far as they still exist
 };
 

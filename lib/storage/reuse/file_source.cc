@@ -60,7 +60,7 @@ class MissingFiles {
   bool may_guess(const FileSource& source) const {
     if (wanted_ == nullptr || !source.by_bytes) return false;
     return !has_keys_ || std::ranges::any_of(*source.index, [](const IndexedFile& file) {
-      return file.stamp != 0 && file.key == Digest();
+      return file.stamp && file.key == Digest();
     });
   }
 

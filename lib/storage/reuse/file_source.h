@@ -28,9 +28,8 @@ struct FileSource {
   std::function<std::shared_ptr<const Manifest>()> manifest_loader = nullptr;
   std::function<std::shared_ptr<const FileIndex>()> index_loader = nullptr;
 
-  // If set, returns the stamps that its files had when they were last hashed, at `verified_at`. A
-  // suspect's stamp matches no file. Blocks.
-  std::function<std::vector<FileStamp>()> verified_stamps = nullptr;
+  // If set, returns the evidence from when its files were last hashed, at `verified_at`. Blocks.
+  std::function<std::vector<FileEvidence>()> evidence = nullptr;
   std::int64_t verified_at = 0;
 
   bool is_loaded() const { return !index_loader; }

@@ -52,12 +52,13 @@ class FileSharer {
         (!job_.ids &&
          std::ranges::all_of(shared.hashes, [](const Digest& hash) { return hash == Digest(); })))
       return SharedFiles();
-    std::vector<FileStamp> stamps;
+    std::vector<FileEvidence> files;
     if (!job_.links) {
       for (std::size_t i = 0; i < entries_.size(); ++i)
         if (entries_[i].is_file())
-          stamps.push_back(matches_[i].is_usable ? matches_[i].stamp : FileStamp());
-      return SharedFiles{index_of_stored(*job_.manifest, stamps), shared.hashes, true};
+          files.push_back(matches_[i].is_usable ? FileEvidence::of_own_write(matches_[i].stamp)
+                                                : FileEvidence());
+      return SharedFiles{index_of_stored(*job_.manifest, files), shared.hashes, true};
     }
     if (job_.prepare) P2P_TRY(job_.prepare(stop_));
     const Fd parent = open_folder(job_.data.parent_path());
@@ -69,11 +70,12 @@ class FileSharer {
     FolderCursor cursor(partial.fd().get());
     for (std::size_t i = 0; i < entries_.size(); ++i) {
       if (!entries_[i].is_file()) continue;
-      stamps.push_back(matches_[i].is_usable && !stop_.stop_requested() ? link(i, partial, cursor)
-                                                                        : FileStamp());
-      if (stamps.back().size_bytes != entries_[i].size_bytes) clear_hashes(i, shared.hashes);
+      const bool is_wanted = matches_[i].is_usable && !stop_.stop_requested();
+      const auto linked = is_wanted ? link(i, partial, cursor) : std::nullopt;
+      files.push_back(linked ? FileEvidence::of_own_write(*linked) : FileEvidence());
+      if (files.back().size_bytes() != entries_[i].size_bytes) clear_hashes(i, shared.hashes);
     }
-    shared.index = index_of_stored(*job_.manifest, stamps);
+    shared.index = index_of_stored(*job_.manifest, files);
     return shared;
   }
 
@@ -141,7 +143,7 @@ class FileSharer {
     std::map<Digest, Candidate> by_key;
     std::map<std::pair<std::uint64_t, std::string_view>, Candidate> by_path;
     std::unordered_map<std::uint64_t, std::vector<Candidate>> by_size;
-    std::set<std::uint64_t> listed;
+    std::set<std::optional<std::uint64_t>> listed;
     for (const Entry& entry : entries_) by_size[entry.size_bytes];
     by_size.erase(0);
     for (const FileSource& source : sources_)
@@ -287,15 +289,16 @@ class FileSharer {
 
   // The files of this source that are as they were when it was last hashed.
   std::vector<MovedRange> verified_ranges(const FileSource& source) const {
-    const std::vector<FileStamp> by_file = source.verified_stamps();
-    std::vector<FileStamp> stamps(source.manifest->entries.size());
-    for (std::size_t i = 0, file = 0; i < stamps.size() && file < by_file.size(); ++i)
-      if (source.manifest->entries[i].is_file()) stamps[i] = by_file[file++];
+    const std::vector<FileEvidence> by_file = source.evidence();
+    std::vector<FileEvidence> by_entry(source.manifest->entries.size());
+    for (std::size_t i = 0, file = 0; i < by_entry.size() && file < by_file.size(); ++i)
+      if (source.manifest->entries[i].is_file()) by_entry[i] = by_file[file++];
 
     std::vector<MovedRange> ranges;
     for (std::size_t i = 0; i < matches_.size(); ++i)
       if (const Match& match = matches_[i];
-          match.from.source == &source && match.stamp == stamps[match.from.entry])
+          match.from.source == &source &&
+          by_entry[match.from.entry].holds(match.stamp, FileEvidence::Purpose::kKeepOwnFile))
         append_moved(ranges, range_of(i, match.from));
     return ranges;
   }
@@ -304,7 +307,7 @@ class FileSharer {
   std::vector<Digest> take_recorded(std::optional<std::int64_t>& verified_at) const {
     std::vector<Digest> hashes(layout_.chunk_count());
     for (const auto& [source, open] : opened_) {
-      if (!job_.trusts_records || !source->verified_stamps) continue;
+      if (!job_.trusts_records || !source->evidence) continue;
       const std::vector<MovedRange> verified = verified_ranges(*source);
       std::vector<Digest> carried =
           carried_hashes(layout_, verified, open.layout, source->manifest->chunk_hashes);
@@ -359,14 +362,15 @@ class FileSharer {
     return {cursor.open(folder_part(path)), name_part(path)};
   }
 
-  // Returns the stamp of the new name, or an empty one.
-  FileStamp link(std::size_t entry, const PartialFolder& partial, FolderCursor& cursor) const {
+  // Returns the stamp of the new name.
+  std::optional<FileStamp> link(std::size_t entry, const PartialFolder& partial,
+                                FolderCursor& cursor) const {
     const Match& match = matches_[entry];
     const auto [folder, name] = place_of(entry, partial, cursor);
     const Opened file = match.from.open();
-    if (folder < 0 || !file.fd || stamp_of(file.status) != match.stamp) return {};
+    if (folder < 0 || !file.fd || !stamp_of(file.status).is_same_version(match.stamp)) return {};
     const Opened present = try_open_beneath(folder, name, O_RDONLY, 0);
-    if (present.fd && stamp_of(present.status) == match.stamp) return match.stamp;
+    if (present.fd && stamp_of(present.status).is_same_version(match.stamp)) return match.stamp;
     if (present.fd && !job_.ids && !has_same_ends(entry, file, present)) return {};
 
     // A present file is replaced in one step, since the journal may list its chunks.
@@ -379,7 +383,7 @@ class FileSharer {
     struct stat status {};
     const bool is_expected_file = is_made &&
                                   fstatat(place, made, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
-                                  (!is_linked || stamp_of(status) == match.stamp);
+                                  (!is_linked || stamp_of(status).is_same_version(match.stamp));
     if (is_expected_file && (!present.fd || renameat(place, made, folder, name.c_str()) == 0))
       return stamp_of(status);
     unlinkat(place, made, 0);
@@ -406,8 +410,7 @@ std::shared_ptr<const ReusePlan> SharedFiles::plan(const Manifest& manifest,
   const std::vector<std::uint64_t> starts = entry_offsets(manifest);
   std::vector<ReusePlan::Known> known;
   for (std::size_t i = 0; i < index.size(); ++i)
-    if (index[i].stamp != 0)
-      known.push_back({starts[i], starts[i + 1] - starts[i], {0, starts[i]}});
+    if (index[i].stamp) known.push_back({starts[i], starts[i + 1] - starts[i], {0, starts[i]}});
   const Layout layout = manifest.layout();
   return std::make_shared<ReusePlan>(
       layout, std::make_shared<OldContents>(std::vector{OldSource{layout, std::move(store)}}),
@@ -418,7 +421,9 @@ std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std:
   FileSharer sharer(job, stop);
   auto shared = sharer.run();
   sharer.report_suspects();
-  if (!shared || std::ranges::none_of(shared->index, &IndexedFile::stamp)) return nullptr;
+  if (!shared || std::ranges::none_of(
+                     shared->index, [](const IndexedFile& file) { return file.stamp.has_value(); }))
+    return nullptr;
   return std::make_shared<const SharedFiles>(*std::move(shared));
 }
 
@@ -480,17 +485,17 @@ Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolde
   return FileSharer(job, stop).take(partial);
 }
 
-FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>& stamps) {
+FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileEvidence>& files) {
   const std::vector<std::uint64_t> starts = entry_offsets(manifest);
   const Layout layout = manifest.layout();
   const Bitfield zeros = zero_chunks(manifest);
   FileIndex index(manifest.entries.size());
-  for (std::size_t i = 0, file = 0; i < index.size() && file < stamps.size(); ++i) {
+  for (std::size_t i = 0, file = 0; i < index.size() && file < files.size(); ++i) {
     if (!manifest.entries[i].is_file()) continue;
-    FileStamp stamp = stamps[file++];
-    stamp.ctime_ns = 0;
-    if (stamp.size_bytes == 0) continue;
-    index[i].stamp = stamp_hash(stamp);
+    const FileEvidence& evidence = files[file++];
+    if (evidence.size_bytes() == 0 || evidence.is_none()) continue;
+    // A suspect takes space too, but has no other name that could be told from here.
+    index[i].stamp = stored_stamp_hash(evidence.encode());
     for (std::uint64_t at = starts[i], end = 0; at < starts[i + 1]; at = end) {
       const ChunkIndex chunk = layout.chunk_at(at);
       end = std::min(starts[i + 1], layout.end_of(chunk));

@@ -18,12 +18,12 @@
 namespace p2p {
 
 struct SharedFiles {
-  FileIndex index;             // by entry; the stamp is 0 unless the file is shared
+  FileIndex index;             // by entry; only the shared files have a stamp
   std::vector<Digest> hashes;  // by chunk; all zeros unless the chunk is complete and verified
   bool is_exact = false;       // no file is a guess
   std::optional<std::int64_t> verified_at = std::nullopt;  // the earliest, of files not read
 
-  bool has_exactly(std::size_t entry) const { return is_exact && index[entry].stamp != 0; }
+  bool has_exactly(std::size_t entry) const { return is_exact && index[entry].stamp; }
   // For the chunks that lie partly in shared files, which `store` reads.
   std::shared_ptr<const ReusePlan> plan(const Manifest& manifest,
                                         std::shared_ptr<const ChunkReader> store) const;
@@ -63,8 +63,8 @@ class PartialFolder;
 Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolder& partial,
                                        const std::stop_token& stop);
 
-// The index of a store's entry, without keys. `stamps` has one for each file; size 0 leaves it out.
-FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>& stamps);
+// The index of a store's entry, without keys. It leaves out the files without evidence.
+FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileEvidence>& files);
 
 // Files in a store are read-only, and only its owner can read the private files of an archive.
 inline mode_t stored_mode(const Entry& entry, bool is_private) {

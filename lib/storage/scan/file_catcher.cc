@@ -10,7 +10,6 @@
 #include "crypto/digest.h"
 #include "os/file_system.h"
 #include "storage/files/metadata.h"
-#include "storage/records/hash_record.h"
 
 namespace p2p {
 namespace {
@@ -39,7 +38,7 @@ bool still_holds(const Fd& file, const CaughtFile& caught) {
   if (fstat(file.get(), &status) != 0) return false;
   const FileStamp now = stamp_of(status);
   return caught.outcome == CaughtFile::Outcome::kGrowing ? now.size_bytes >= caught.stamp.size_bytes
-                                                         : now == caught.stamp;
+                                                         : now.is_same_version(caught.stamp);
 }
 
 class FileCatcher {
@@ -63,7 +62,7 @@ class FileCatcher {
     if (verdict == WriteWatch::Verdict::kUnfinished) return CaughtFile{kChanging};
 
     caught.outcome = verdict == WriteWatch::Verdict::kWhole ? kWhole : kGrowing;
-    caught.hides_changes = writers == Writers::kSome || age < timestamp_step(caught.stamp);
+    caught.hides_changes = writers == Writers::kSome || age < caught.stamp.clock_step();
     caught.is_text = begins_like_text(head);
     if (writers != Writers::kNone) caught.trust = judge(file, shown, head, caught, writers);
     // A writer that has just finished was not visible, and may have added the rest.

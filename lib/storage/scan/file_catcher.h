@@ -4,6 +4,7 @@
 #include <optional>
 #include <vector>
 
+#include "storage/files/file_set.h"
 #include "storage/scan/changing_file.h"
 #include "storage/scan/snapshot_space.h"
 #include "storage/scan/write_watch.h"

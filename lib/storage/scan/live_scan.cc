@@ -13,7 +13,7 @@ namespace {
 
 // A file that has grown, or has a new mode or name, may still begin with the same bytes.
 bool may_have_same_start(const FileStamp& now, const FileStamp& then) {
-  return now == then || (now.inode == then.inode && now.size_bytes > then.size_bytes);
+  return now.is_same_version(then) || (now.inode == then.inode && now.size_bytes > then.size_bytes);
 }
 
 // The manifest of these files and the folders above them, without hashes.
@@ -86,10 +86,10 @@ Result<std::unique_ptr<FileSet>> LiveScan::open_files() const {
   return reader;
 }
 
-// A stamp without an inode matches no file.
-std::vector<FileStamp> LiveScan::reliable_stamps() const {
+std::vector<FileEvidence> LiveScan::looks() const {
   return transformed(files_, [](const File& file) {
-    return file.hides_changes ? FileStamp{file.stamp.size_bytes} : file.stamp;
+    return file.hides_changes || file.is_dropped() ? FileEvidence::none(file.stamp.size_bytes)
+                                                   : FileEvidence::of_look(file.stamp);
   });
 }
 
@@ -116,7 +116,7 @@ std::vector<WantedFile> LiveScan::choose_watched() const {
     const bool is_small = files_[i].stamp.size_bytes <= kMaxEarlySnapshotBytes;
     if (is_small && ++snapshots <= kMaxEarlySnapshots)
       wanted.push_back({i, true, Medium::kMemory});
-    else if (!is_small || age < kQuietTime + timestamp_step(files_[i].stamp))
+    else if (!is_small || age < kQuietTime + files_[i].stamp.clock_step())
       wanted.push_back({i, true});
   }
   return wanted;
@@ -173,7 +173,7 @@ void LiveScan::update_links() {
     const File*& first = firsts[file.link_group];
     if (first == nullptr)
       first = &file;
-    else if (first->stamp == file.stamp &&
+    else if (first->stamp.is_same_version(file.stamp) &&
              archive.entries[first->entry] == archive.entries[file.entry])
       archive.first_names[file.entry] = first->entry;
   }
@@ -199,7 +199,6 @@ Bitfield LiveScan::drop(const std::vector<std::size_t>& files) {
     File& file = files_[i];
     if (std::exchange(file.state, State::kDropped) == State::kDropped) continue;
     file.earlier_inode = file.stamp.inode;
-    file.stamp = {file.stamp.size_bytes};
     substitutes_[i] = {};
     // The content needs a new id even if the file held only zeros.
     manifest_->archive->entries[file.entry].mtime_seconds ^= 1;
@@ -230,12 +229,11 @@ Result<std::vector<std::size_t>> LiveScan::find_changed(const Bitfield& chunks,
     const FileStamp& then = files_[i].stamp;
     if (!may_have_same_start(now[i], then))
       changed.push_back(i);
-    else if (now[i] != then || now[i].ctime_ns != then.ctime_ns || files_[i].hides_changes)
+    else if (!now[i].is_untouched_since(then) || files_[i].was_touched || files_[i].hides_changes)
       doubtful.push_back(i);
   }
   if (doubtful.empty()) return changed;
-  // Their hashes may be of a later version than their stamps, which must now match no record.
-  for (const std::size_t i : doubtful) files_[i].stamp.ctime_ns = 0;
+  for (const std::size_t i : doubtful) files_[i].was_touched = true;
 
   // The chunks of the changed files are about to be hashed again, which leads back here.
   Bitfield differing = chunks_of(doubtful) -= chunks_of(changed);
@@ -282,17 +280,19 @@ Result<Scan> LiveScan::hash(const ScanOptions& options, SnapshotSpace& space) {
   P2P_TRY(catch_versions(space));
   P2P_TRY(prepare_for_hashing(*manifest_, root_, options));
 
-  const Bitfield unknown = take_known(*manifest_, options, reliable_stamps(), devices_);
+  const Bitfield unknown = take_known(*manifest_, options, looks_on(devices_, looks()));
   P2P_TRY(hash_until_consistent(unknown, options.job));
   unproven_.clear();
 
   P2P_ASSIGN(Scan scan, content());
-  const std::vector<FileStamp> stamps = reliable_stamps();
-  scan.record = record_of(*manifest_, stamps, stamps, walked_ns_, devices_);
-  scan.hashed_bytes = bytes_of_chunks(manifest_->layout(), unknown);
+  Looks hashed = looks_on(devices_, looks());
+  for (std::size_t i = 0; i < files_.size(); ++i)
+    if (files_[i].was_touched) hashed.files[i].withdraw();
   if (options.known && options.rehashes)
     scan.suspects =
-        scan.files->suspects_in(contradicted_chunks(*options.known, *manifest_, stamps));
+        scan.files->suspects_in(contradicted_chunks(*options.known, *manifest_, hashed.files));
+  scan.record = record_of(*manifest_, std::move(hashed), walked_ns_);
+  scan.hashed_bytes = bytes_of_chunks(manifest_->layout(), unknown);
   return scan;
 }
 
@@ -326,8 +326,7 @@ Result<Scan> LiveScan::revise(const HashJob& job,
 Result<Scan> LiveScan::content() {
   P2P_ASSIGN(auto reader, open_files());
   // Each upload from a file with another stamp is hashed, however long that stamp has lasted.
-  reader->expect_stamps(reliable_stamps(), FileSet::OnChange::kHash,
-                        std::chrono::nanoseconds::max());
+  reader->expect(looks(), FileSet::OnChange::kHash, std::chrono::nanoseconds::max());
 
   failures_ = std::make_shared<Failures>();
   reader->map_read_errors([failures = failures_](ChunkIndex chunk, const Error& why) {

@@ -36,8 +36,9 @@ class LiveScan {
     std::uint32_t entry = 0;
     std::uint32_t link_group = 0;  // equal for the names of one file
     State state = State::kInPlace;
-    bool is_log = false;                                 // may grow during a retry
-    bool hides_changes = false, lacks_space = false;     // see CaughtFile
+    bool is_log = false;                              // may grow during a retry
+    bool hides_changes = false, lacks_space = false;  // see CaughtFile
+    bool was_touched = false;  // so its hashes may be of a later version than its stamp
     std::uint64_t earlier_bytes = 0, earlier_inode = 0;  // see WantedFile
     VersionTrust trust = {};
     FileStamp stamp = {};
@@ -88,7 +89,7 @@ class LiveScan {
   void update_links();
   std::vector<std::size_t> in_place_within(const Bitfield& chunks) const;
   Bitfield chunks_of(const std::vector<std::size_t>& files) const;
-  std::vector<FileStamp> reliable_stamps() const;
+  std::vector<FileEvidence> looks() const;
 
   std::shared_ptr<Manifest> manifest_;
   std::filesystem::path root_;

@@ -13,7 +13,6 @@
 #include "content/part.h"
 #include "crypto/digest.h"
 #include "os/state_file.h"
-#include "storage/files/file_system_trust.h"
 #include "storage/files/folders.h"
 #include "storage/scan/scan_steps.h"
 
@@ -61,7 +60,7 @@ ChangedPaths compare_stamps(const Manifest& manifest, const std::vector<FileStam
   std::size_t file = 0;
   for (const Entry& entry : manifest.entries) {
     if (!entry.is_file()) continue;
-    if (before[file] != after[file]) changed.entries.insert(entry.path);
+    if (!before[file].is_same_version(after[file])) changed.entries.insert(entry.path);
     ++file;
   }
   return changed;
@@ -125,21 +124,12 @@ void add_expected_archive(const std::vector<fs::path>& paths, const ScanOptions&
     manifest.archive.reset();
 }
 
-// Gives inode 0 to the stamps that prove nothing on these file systems.
-std::vector<FileStamp> trusted_on(const std::map<dev_t, fs::path>& devices,
-                                  std::vector<FileStamp> stamps) {
-  for (const auto& [device, file] : devices) stamps = trusted_stamps(std::move(stamps), file);
-  return stamps;
-}
-
-void suggest_file_cuts(const ScanOptions& options, const std::vector<FileStamp>& stamps,
-                       const Layout& layout, std::uint64_t hashed_bytes, Walked& walked) {
+void suggest_file_cuts(const ScanOptions& options, const Looks& looks, const Layout& layout,
+                       std::uint64_t hashed_bytes, Walked& walked) {
   if (!options.known || options.rehashes || layout.cuts) return;
 
   std::uint64_t changed = layout.total_bytes;
-  for (const MovedRange& range :
-       unchanged_files(*options.known, trusted_on(walked.devices, stamps)))
-    changed -= range.bytes;
+  for (const MovedRange& range : unchanged_files(*options.known, looks)) changed -= range.bytes;
   if (hashed_bytes > changed + kNotableRereadBytes)
     walked.notes.push_back(absl::StrCat(
         "read ", format_bytes(hashed_bytes - changed),
@@ -176,44 +166,45 @@ Status prepare_for_hashing(Manifest& manifest, const std::string& given,
                                 "; seed it in parts, or as a tar file");
 }
 
-HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
-                     const std::vector<FileStamp>& after, std::int64_t first_look_ns,
-                     const std::map<dev_t, fs::path>& devices) {
-  for (std::size_t i = 0; i < before.size(); ++i) {
-    FileStamp& stamp = before[i];
-    if (stamp != after[i] || stamp.ctime_ns != after[i].ctime_ns ||
-        std::max(stamp.mtime_ns, stamp.ctime_ns) > first_look_ns - kUnsettledNs)
-      stamp.inode = 0;
+Looks looks_on(const std::map<dev_t, fs::path>& devices, std::vector<FileEvidence> files) {
+  Looks looks{std::move(files)};
+  for (const auto& [device, file] : devices)
+    looks.purpose = std::max(looks.purpose, FileEvidence::skip_hash_at(file));
+  return looks;
+}
+
+HashRecord record_of(const Manifest& manifest, Looks looks, std::int64_t first_look_ns) {
+  for (FileEvidence& file : looks.files) {
+    // A source may lie on a file system whose ctime is the time of creation.
+    if (file.is_none() || file.stamp().mtime_ns > settled_before_ns(first_look_ns))
+      file.withdraw();
+    else
+      file = FileEvidence::of_settled_read(file.stamp(), first_look_ns);
   }
-  HashRecord record{manifest.chunk_bytes, std::move(before), manifest.chunk_hashes, manifest.cuts};
+  HashRecord record{manifest.chunk_bytes, std::move(looks.files), manifest.chunk_hashes,
+                    manifest.cuts};
   if (!manifest.archive || !manifest.cuts) return record;
 
   const auto has_xattrs = [](const Metadata& each) { return !each.xattrs.empty(); };
-  const auto may_lack_ctimes = [](const auto& each) {
-    return FileSystem::at(each.second).is_unknown();
-  };
   if (std::ranges::none_of(manifest.archive->entries, has_xattrs) &&
-      std::ranges::none_of(devices, may_lack_ctimes))
-    record.no_xattrs_before_ns = first_look_ns - kUnsettledNs;
+      looks.purpose != FileEvidence::Purpose::kSkipHashWithoutCtime)
+    record.no_xattrs_before_ns = settled_before_ns(first_look_ns);
   return record;
 }
 
-Bitfield take_known(Manifest& manifest, const ScanOptions& options,
-                    const std::vector<FileStamp>& stamps,
-                    const std::map<dev_t, fs::path>& devices) {
+Bitfield take_known(Manifest& manifest, const ScanOptions& options, const Looks& looks) {
   Bitfield unknown(manifest.layout().chunk_count(), true);
   if (!options.known || options.rehashes) return unknown;
 
-  manifest.chunk_hashes =
-      recorded_hashes(*options.known, manifest.layout(), trusted_on(devices, stamps));
+  manifest.chunk_hashes = recorded_hashes(*options.known, manifest.layout(), looks);
   for (ChunkIndex i = 0; i < unknown.size(); ++i)
     if (manifest.chunk_hashes[i] != Digest()) unknown.reset(i);
   return unknown;
 }
 
 Bitfield contradicted_chunks(const HashRecord& known, const Manifest& hashed,
-                             const std::vector<FileStamp>& stamps) {
-  const std::vector<Digest> hashes = recorded_hashes(known, hashed.layout(), stamps);
+                             const std::vector<FileEvidence>& files) {
+  const std::vector<Digest> hashes = recorded_hashes(known, hashed.layout(), {files});
   Bitfield chunks(static_cast<ChunkIndex>(hashes.size()));
   for (ChunkIndex i = 0; i < chunks.size(); ++i)
     if (hashes[i] != Digest() && hashes[i] != hashed.chunk_hashes[i]) chunks.set(i);
@@ -235,11 +226,12 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   const std::int64_t first_look_ns =
       options.wall_clock_ns ? options.wall_clock_ns() : walked.began_ns;
   const std::vector<FileStamp> stamps = std::move(walked.stamps);
+  Looks looks = looks_on(walked.devices, evidence_of_looks(stamps));
   // From here on a file that changes is noticed by the reads themselves, and after the last by a
   // second look.
-  files->expect_stamps(stamps, FileSet::OnChange::kFail);
+  files->expect(looks.files, FileSet::OnChange::kFail);
   const Layout layout = manifest->layout();
-  const Bitfield unknown = take_known(*manifest, options, stamps, walked.devices);
+  const Bitfield unknown = take_known(*manifest, options, looks);
   const auto keep = [&](ChunkIndex chunk, const Digest& digest) {
     manifest->chunk_hashes[chunk] = digest;
   };
@@ -263,15 +255,17 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   P2P_TRY(hashed);
 
   add_expected_archive(paths, options, *manifest, walked.notes);
-  suggest_file_cuts(options, stamps, layout, bytes_of_chunks(layout, unknown), walked);
+  suggest_file_cuts(options, looks, layout, bytes_of_chunks(layout, unknown), walked);
   if (!manifest->cuts &&
       is_large_manifest(manifest->entries.size(), encoded_manifest_bytes(*manifest)))
     walked.notes.emplace_back("versions of p2p before 0.6 cannot fetch this many files");
-  files->expect_stamps(stamps);  // now there are hashes to check it by
-  HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns, walked.devices);
+  files->expect(looks.files);  // now there are hashes to check it by
   std::vector<FileStamp> suspects;
   if (options.known && options.rehashes)
-    suspects = files->suspects_in(contradicted_chunks(*options.known, *manifest, stamps));
+    suspects = files->suspects_in(contradicted_chunks(*options.known, *manifest, looks.files));
+  for (std::size_t i = 0; i < stamps.size(); ++i)
+    if (!stamps_after[i].is_untouched_since(stamps[i])) looks.files[i].withdraw();
+  HashRecord record = record_of(*manifest, std::move(looks), first_look_ns);
   return Scan{std::move(manifest),     std::move(files),
               std::move(record),       bytes_of_chunks(layout, unknown),
               std::move(walked.notes), std::move(walked.root),
@@ -335,7 +329,7 @@ Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manif
       return other(absl::StrCat((entry.path.empty() ? path : path / entry.path).string(), " has ",
                                 bytes, " bytes instead of ", entry.size_bytes));
   }
-  files->expect_stamps(*stamps, FileSet::OnChange::kFail);
+  files->expect(evidence_of_looks(*stamps), FileSet::OnChange::kFail);
   const ChunkIndex count = manifest->layout().chunk_count();
   P2P_ASSIGN(const Bitfield good,
              check_readable_chunks(*manifest, *files, Bitfield(count, true), job));
@@ -344,7 +338,7 @@ Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manif
     return other(absl::StrCat(count - good.count(), " of ", count,
                               " chunks differ, the first is chunk ", first, ", which begins in ",
                               files->path_of(first).string()));
-  files->expect_stamps(*std::move(stamps));
+  files->expect(evidence_of_looks(*stamps));
   return files;
 }
 

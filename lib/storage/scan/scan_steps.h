@@ -9,19 +9,19 @@ namespace p2p {
 Status prepare_for_hashing(Manifest& manifest, const std::string& given,
                            const ScanOptions& options);
 
-// Fills in the hashes that `options` knows for files with these stamps. Returns the other chunks.
-Bitfield take_known(Manifest& manifest, const ScanOptions& options,
-                    const std::vector<FileStamp>& stamps,
-                    const std::map<dev_t, std::filesystem::path>& devices);
+// `devices` has a file on each file system of the content.
+Looks looks_on(const std::map<dev_t, std::filesystem::path>& devices,
+               std::vector<FileEvidence> files);
 
-// The next scan may rely on the files that were the same before and after, and had been so for a
-// while at the first look.
-HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
-                     const std::vector<FileStamp>& after, std::int64_t first_look_ns,
-                     const std::map<dev_t, std::filesystem::path>& devices);
+// Fills in the hashes that `options` knows for these files. Returns the other chunks.
+Bitfield take_known(Manifest& manifest, const ScanOptions& options, const Looks& looks);
+
+// The next scan may rely on the files that were settled at the first look. The caller withdraws
+// those that were touched during the hashing.
+HashRecord record_of(const Manifest& manifest, Looks looks, std::int64_t first_look_ns);
 
 // The chunks whose files look as they did for `known`, and yet have other hashes.
 Bitfield contradicted_chunks(const HashRecord& known, const Manifest& hashed,
-                             const std::vector<FileStamp>& stamps);
+                             const std::vector<FileEvidence>& files);
 
 }  // namespace p2p

@@ -231,8 +231,7 @@ class Walk {
         selection_(std::move(selection)),
         report_(options.on_refused) {
     // Some to spare, since growing copies them all.
-    const std::size_t expected =
-        options.known != nullptr ? options.known->stamps.size() * 9 / 8 : 0;
+    const std::size_t expected = options.known != nullptr ? options.known->files.size() * 9 / 8 : 0;
     entries_.reserve(expected);
     stamps_.reserve(expected);
     if (options.tree.archive) metadata_.reserve(expected);

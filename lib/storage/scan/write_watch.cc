@@ -5,25 +5,18 @@
 
 namespace p2p {
 
-std::chrono::seconds timestamp_step(const FileStamp& stamp) {
-  using namespace std::chrono_literals;
-  const std::chrono::nanoseconds time(stamp.ctime_ns);
-  if (time % 1s != 0s) return 0s;
-  return time % 2s == 0s ? 2s : 1s;
-}
-
 WriteWatch::Verdict WriteWatch::on_look(Look look) {
   const std::uint64_t size = look.stamp.size_bytes;
   // The latest time of a change that this stamp allows. A file server's clock may be ahead.
   auto changed =
-      look.time - std::max(look.age, std::chrono::nanoseconds::zero()) + timestamp_step(look.stamp);
+      look.time - std::max(look.age, std::chrono::nanoseconds::zero()) + look.stamp.clock_step();
   // The head shows each further change of a small file.
   if (size < kSingleWriteBytes) changed = std::min(changed, look.time);
 
   if (!last_) {
     began_ = look.time;
     quiet_since_ = changed;
-  } else if (look.stamp != last_->stamp || look.head != last_->head) {
+  } else if (!look.stamp.is_same_version(last_->stamp) || look.head != last_->head) {
     quiet_since_ = std::max(changed, look.time);
     has_grown_ |= size > last_->stamp.size_bytes;
     may_grow_ &= look.stamp.inode == last_->stamp.inode && size >= last_->stamp.size_bytes &&

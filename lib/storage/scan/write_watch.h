@@ -8,7 +8,7 @@
 #include <optional>
 #include <string>
 
-#include "storage/files/file_set.h"
+#include "storage/files/file_evidence.h"
 
 namespace p2p {
 
@@ -19,10 +19,6 @@ inline constexpr std::size_t kSingleWriteBytes = 4096;
 inline constexpr std::chrono::milliseconds kSingleWriteQuietTime{100};
 // The length of one try.
 inline constexpr std::chrono::milliseconds kWatchTime{2000};
-
-// A file can change for this long after its ctime, and keep that ctime. Lustre and sshfs store
-// whole seconds, and FAT even ones.
-std::chrono::seconds timestamp_step(const FileStamp& stamp);
 
 enum class Writers { kNone, kSome, kUnknown };
 
@@ -43,7 +39,7 @@ class WriteWatch {
   Verdict on_look(Look look);
   // Whether the try is over. Needs a look.
   bool has_expired() const {
-    return last_->time - began_ >= kWatchTime + timestamp_step(last_->stamp);
+    return last_->time - began_ >= kWatchTime + last_->stamp.clock_step();
   }
 
  private:

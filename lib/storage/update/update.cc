@@ -141,7 +141,8 @@ Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t
   const Opened file = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
   if (!file.fd) return open_error(shown, file.error_number);
   // Somebody who can write to the target may have put another file there, to have it chowned.
-  if (stamp_of(file.status) != stamp_of(plan.found(index))) return changed_during_update(shown);
+  if (!stamp_of(file.status).is_same_version(stamp_of(plan.found(index))))
+    return changed_during_update(shown);
   job.keeps_access = false;
   if (archive && job.restore != Restore::kNothing)
     return unless_foreign(restore_metadata(file.fd.get(), plan.metadata_of(index), job, shown),
@@ -254,7 +255,7 @@ Result<std::vector<FileStamp>> placed_stamps(const UpdatePlan& plan, const FileS
   const std::vector<Entry>& entries = plan.manifest().entries;
   std::vector<bool> examined = plan.part().chosen;
   for (std::size_t i = 0; i < entries.size(); ++i)
-    if (plan.change_of(i) == Change::kNone && plan.is_settled(i)) examined[i] = false;
+    if (plan.change_of(i) == Change::kNone && !plan.evidence(i).is_none()) examined[i] = false;
 
   P2P_ASSIGN(std::vector<FileStamp> stamps, target.take_stamps(&examined));
   for (std::size_t i = 0, file = 0; i < entries.size(); file += entries[i++].is_file())
@@ -263,18 +264,20 @@ Result<std::vector<FileStamp>> placed_stamps(const UpdatePlan& plan, const FileS
   return stamps;
 }
 
-Result<std::vector<FileStamp>> check_kept_files(const UpdatePlan& plan,
-                                                std::vector<FileStamp> staged,
-                                                const std::vector<FileStamp>& placed) {
+Result<std::vector<FileEvidence>> check_kept_files(const UpdatePlan& plan,
+                                                   const std::vector<FileStamp>& staged,
+                                                   const std::vector<FileStamp>& placed) {
+  std::vector<FileEvidence> verified = evidence_of_own_writes(staged);
   for (std::size_t i = 0, next = 0; i < plan.manifest().entries.size(); ++i) {
     if (!plan.manifest().entries[i].is_file()) continue;
     const std::size_t file = next++;
     if (!plan.part().chosen[i] || plan.change_of(i) != Change::kNone) continue;
-    const FileStamp hashed = stamp_of(plan.found(i));
-    if (placed[file] != hashed) return changed_during_update(plan.shown_root() / plan.path_of(i));
-    if (plan.is_settled(i) && placed[file].ctime_ns == hashed.ctime_ns) staged[file] = hashed;
+    if (!placed[file].is_same_version(stamp_of(plan.found(i))))
+      return changed_during_update(plan.shown_root() / plan.path_of(i));
+    if (plan.evidence(i).holds(placed[file], FileEvidence::Purpose::kSkipHash))
+      verified[file] = plan.evidence(i);
   }
-  return staged;
+  return verified;
 }
 
 }  // namespace p2p

@@ -37,8 +37,8 @@ Result<std::vector<FileStamp>> placed_stamps(const UpdatePlan& plan, const FileS
 // Takes the stamps of the staged files and those of the updated target, as FileSet::take_stamps()
 // gives them, and returns the `verified` of save_placed_hashes(). kCorrupt if a file that the plan
 // keeps is not the one that was hashed.
-Result<std::vector<FileStamp>> check_kept_files(const UpdatePlan& plan,
-                                                std::vector<FileStamp> staged,
-                                                const std::vector<FileStamp>& placed);
+Result<std::vector<FileEvidence>> check_kept_files(const UpdatePlan& plan,
+                                                   const std::vector<FileStamp>& staged,
+                                                   const std::vector<FileStamp>& placed);
 
 }  // namespace p2p

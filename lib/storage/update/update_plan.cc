@@ -18,7 +18,6 @@
 #include "os/on_threads.h"
 #include "storage/download/place.h"
 #include "storage/download/staged_tree.h"
-#include "storage/files/file_system_trust.h"
 #include "storage/files/metadata.h"
 #include "storage/files/placeholders.h"
 #include "storage/records/seed_state.h"
@@ -255,10 +254,6 @@ Status UpdatePlan::open_root(const fs::path& target) {
   return {};
 }
 
-bool UpdatePlan::is_settled(std::size_t entry) const {
-  return stamp_of(entries_[entry].status).ctime_ns < began_ns_ - kUnsettledNs;
-}
-
 bool UpdatePlan::is_mounted_over(std::string_view path) const {
   return std::ranges::any_of(mounts_, [&](const fs::path& mount) {
     return path == mount.native() || is_below(path, mount.native());
@@ -286,7 +281,7 @@ Status UpdatePlan::look_at_entries(const HashRecord* known) {
   looked_ns_ = file_clock_ns();
   const bool has_ctimes = mounts_.empty() && !file_system_.is_unknown();
   if (restores_ && has_ctimes && std::ranges::none_of(entries_, &Found::has_xattrs))
-    no_xattrs_before_ns_ = began_ns_ - kUnsettledNs;
+    no_xattrs_before_ns_ = settled_before_ns(began_ns_);
   return {};
 }
 
@@ -405,21 +400,21 @@ Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
   if (!root_) return {};
   P2P_ASSIGN(Fd root, duplicate(root_, shown_root_));
   files_ = FileSet::open_at(manifest_, std::move(root), name_, target_, FileSet::Mode::kRead);
-  // `record` has the content's sizes, and inode 0 for a file that it says nothing about.
-  HashRecord record{
-      layout_.chunk_bytes, {}, std::vector<Digest>(count), layout_.cuts, no_xattrs_before_ns_};
-  std::vector<FileStamp> stamps;
-  stamps.reserve(entries_.size());
-  record.stamps.reserve(entries_.size());
+  std::vector<FileEvidence> seen;
+  Looks looks{{}, FileEvidence::skip_hash_at(target_)};  // with the content's sizes
+  seen.reserve(entries_.size());
+  looks.files.reserve(entries_.size());
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     const Entry& entry = manifest_->entries[i];
     if (!entry.is_file()) continue;
-    const FileStamp stamp = stamps.emplace_back(stamp_of(entries_[i].status));
+    seen.push_back(FileEvidence::of_look(stamp_of(found(i))));
     const bool is_reliable =
-        has_size(entries_[i].status, entry) && is_settled(i) &&
+        has_size(found(i), entry) && !evidence(i).is_none() &&
         (!is_mounted_over(path_of(i)) || !FileSystem::at(shown_root_ / path_of(i)).is_unknown());
-    record.stamps.push_back(is_reliable ? stamp : FileStamp{entry.size_bytes});
+    looks.files.push_back(is_reliable ? evidence(i) : FileEvidence::none(entry.size_bytes));
   }
+  HashRecord record{
+      layout_.chunk_bytes, {}, std::vector<Digest>(count), layout_.cuts, no_xattrs_before_ns_};
   // The hashes of a new blob are not known yet.
   Bitfield unhashed = part_.chunks(*manifest_);
   for (ChunkIndex i = unhashed.next_set(0); i < count; i = unhashed.next_set(i + 1)) {
@@ -432,8 +427,7 @@ Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
     });
   }
   if (known != nullptr) {
-    unchanged_ = {id_of_hashes(known->chunk_hashes),
-                  unchanged_files(*known, trusted_stamps(record.stamps, target_))};
+    unchanged_ = {id_of_hashes(known->chunk_hashes), unchanged_files(*known, looks)};
     record.chunk_hashes =
         carried_hashes(layout_, unchanged_.ranges, known->layout(), known->chunk_hashes);
     for (ChunkIndex i = 0; i < count; ++i)
@@ -450,7 +444,8 @@ Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
     hashed_.set(i);
     if (record.chunk_hashes[i] == manifest_->chunk_hashes[i]) present_.set(i);
   }
-  files_->expect_stamps(std::move(stamps));
+  files_->expect(std::move(seen));
+  record.files = std::move(looks.files);
   // Before the new hashes are saved, since those are right.
   if (placement_.rehashes) {
     Bitfield differing = hashed_;

@@ -69,8 +69,10 @@ class UpdatePlan {
   std::size_t first_name(std::size_t entry) const { return first_names_[entry]; }
   // As make() found it; st_mode is 0 if there was nothing.
   const struct stat& found(std::size_t entry) const { return entries_[entry].status; }
-  // Whether any write to the file since then has changed its stamp.
-  bool is_settled(std::size_t entry) const;
+  // For the bytes that it had then.
+  FileEvidence evidence(std::size_t entry) const {
+    return FileEvidence::of_settled_read(stamp_of(found(entry)), began_ns_);
+  }
   // See is_look_recent().
   bool is_recent() const { return is_look_recent(entries_.size(), began_ns_, looked_ns_); }
   // For the HashRecord of the updated target.
