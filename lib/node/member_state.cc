@@ -13,6 +13,8 @@
 #include "crypto/datagram.h"
 #include "net/log.h"
 #include "node/gossip_service.h"
+#include "os/file_system.h"
+#include "os/host_name.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "os/state_folder.h"
@@ -54,6 +56,8 @@ Status keep_identity(const std::filesystem::path& file, const MemberState& state
   return write_private_file(file, json_line(json) + "\n", Replace::kYes);
 }
 
+std::string name_with_host(std::uint16_t port) { return absl::StrCat(port, "-", host_name()); }
+
 }  // namespace
 
 std::uint64_t clock_ms() {
@@ -69,11 +73,21 @@ MemberState renewed_member(const std::filesystem::path& identity_file) {
   return state;
 }
 
+std::string member_name(std::uint16_t port) {
+  const auto state = state_folder();
+  const std::string own = name_with_host(port);
+  return state && may_exist(*state / "members" / (own + ".json")) ? own : absl::StrCat(port);
+}
+
 Result<MemberState> open_member_state(std::uint16_t port) {
   if (port == 0 || !state_folder()) return passing_member();
   P2P_ASSIGN(const std::filesystem::path folder, make_state_folder("members"));
-  const std::filesystem::path file = folder / absl::StrCat(port, ".json");
-  auto lock = lock_file(folder / absl::StrCat(port, ".lock"));
+  std::string name = member_name(port);
+  auto lock = lock_file(folder / (name + ".lock"));
+  if (!lock && lock.error().code == ErrorCode::kExists && !FileSystem::at(folder).is_local()) {
+    name = name_with_host(port);
+    lock = lock_file(folder / (name + ".lock"));
+  }
   if (!lock && lock.error().code == ErrorCode::kExists) {
     net::log_info("another process uses this host's member identity for port ", port,
                   "; joining as a new member");
@@ -81,11 +95,12 @@ Result<MemberState> open_member_state(std::uint16_t port) {
   }
   if (!lock) return lock.error();
   lock->release();  // until the process ends
+  const std::filesystem::path file = folder / (name + ".json");
   P2P_ASSIGN(MemberState state, read_identity(file));
   P2P_ASSIGN(state.epoch, fresh_epoch(clock_ms(), state.epoch));
   P2P_TRY(keep_identity(file, state));
   state.identity_file = file;
-  const std::filesystem::path known_file = folder / absl::StrCat(port, ".members");
+  const std::filesystem::path known_file = folder / (name + ".members");
   if (const auto known = read_known(known_file)) {
     state.known_file = known_file;
     state.known = *known;

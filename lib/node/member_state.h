@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <filesystem>
+#include <string>
 #include <vector>
 
 #include "base/endpoint.h"
@@ -28,6 +29,9 @@ struct MemberState {
 // process ends; where another process has it, or without a port, it is a new one that is not kept.
 // Errors: what is kept is damaged, or cannot be written: an epoch used twice would be unsafe.
 Result<MemberState> open_member_state(std::uint16_t port);
+
+// The name of those files: PORT, or PORT-HOST once another host with this home has taken that.
+std::string member_name(std::uint16_t port);
 
 // One that is not kept, for who only looks on.
 MemberState passing_member();

@@ -4,6 +4,7 @@
 #include "base/exit_code.h"
 #include "net/log.h"
 #include "net/state/key_file_watch.h"
+#include "node/member_state.h"
 #include "node/node.h"
 #include "os/startup_pages.h"
 #include "os/state_folder.h"
@@ -57,7 +58,8 @@ Result<int> run_node(const NodeOptions& options) {
   keys.set_on_change([&](const Keyring& ring) { member.set_cluster_keys(ring); });
   if (const auto state = state_folder(); port != 0)
     member.owner_service()->keep_state(
-        state ? Result<std::filesystem::path>(*state / "members" / std::to_string(port)) : state);
+        state ? Result<std::filesystem::path>(*state / "members" / node::member_name(port))
+              : state);
   std::optional<replica::PlannerService> planner;
   if (!open) planner.emplace(member, operators);
 
