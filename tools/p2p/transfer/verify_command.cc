@@ -171,6 +171,10 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
   how.tree = tree;
   how.tree.cuts_at_files = is_known_to_have_cuts(subject.job, tree, options);
   how.expected = subject.link.content;
+  // The link's own cuts decide which names are allowed, and may be unknown so far.
+  std::vector<std::string> refused;
+  const OnRefused on_refused =
+      std::exchange(how.on_refused, [&](const std::string& text) { refused.push_back(text); });
   Result<Scan> scanned = scan_with_either_cuts(how, std::bind_front(scan_path, options.path()));
   line.wipe();
   // A path with the link's id needs no peer.
@@ -179,9 +183,11 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
     P2P_ASSIGN(const FoundManifest fetched, fetch_manifest(subject.job, options));
     expected = fetched.manifest;
   }
-  // The link's own cuts decide which names are allowed.
-  if (!scanned && expected->cuts && !std::exchange(how.tree.cuts_at_files, true))
+  if (!scanned && expected->cuts && !std::exchange(how.tree.cuts_at_files, true)) {
+    refused.clear();
     scanned = scan_path(options.path(), how);
+  }
+  if (on_refused) std::ranges::for_each(refused, on_refused);
   if (!scanned) return scanned.error();
   const Manifest& found = *scanned->manifest;
   if (found.root != expected->root) {
