@@ -96,6 +96,7 @@ class OnlyCopy {
     options.resume_job.stop = stop_;
     options.resumes = opening.resumes != 0;
     options.trusts_journal = false;
+    options.is_read_by_name = true;
     options.edition = opening.edition;
     options.proofs = proofs_;
     if (!part_.empty()) options.part = part_;

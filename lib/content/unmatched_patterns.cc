@@ -34,9 +34,10 @@ void UnmatchedPatterns::add(std::string_view path, bool is_folder) {
   previous_ = path;
 }
 
-std::vector<std::string> UnmatchedPatterns::warnings(const std::string& name) const {
+std::vector<std::string> UnmatchedPatterns::warnings(const std::string& name,
+                                                     const char* except_flag) const {
   std::vector<std::string> texts;
-  for (auto [flag, left] : {std::pair("--only", &only_), {"--except", &except_}}) {
+  for (auto [flag, left] : {std::pair("--only", &only_), {except_flag, &except_}}) {
     if (left->empty()) continue;
     std::string text = absl::StrCat("nothing in ", name, " matches ", flag);
     for (std::size_t i = 0; i < std::min(left->size(), kMaxListedPatterns); ++i)

@@ -21,7 +21,8 @@ class UnmatchedPatterns {
   void add(const Manifest& manifest);
   PartPatterns left() const;
   // At most one for --only and one for --except. `name` is that of the content.
-  std::vector<std::string> warnings(const std::string& name) const;
+  std::vector<std::string> warnings(const std::string& name,
+                                    const char* except_flag = "--except") const;
 
  private:
   using Patterns = std::vector<std::pair<std::string, NamePattern>>;

@@ -41,6 +41,7 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   job.has_slash = seed.has_slash;
   job.is_one_of_several = seed.is_one_of_several;
   job.excludes = excludes_for(seed, source);
+  job.excludes_from_files = source.is_folder ? seed.excludes_from_files : 0;
   job.dereferences = seed.tree.dereference;
   job.doubts = seed.doubts;
   // As in rsync, what is excluded is not deleted either. Only an update can keep it.

@@ -122,6 +122,9 @@ Result<LiveSource::Offer> LiveSource::first() {
     P2P_ASSIGN(Walked walked, walk_live(path, walk));
     for (const std::string& why : walked.skipped) net::log_warn("skipped: ", why);
     unreadable_ = walked.skipped.size();
+    for (const std::string& pattern : job_.tree.excludes)
+      if (std::ranges::count(walked.unused_excludes, pattern) == 0)
+        matched_excludes_.push_back(pattern);
     P2P_TRY(add_vanished(walked.vanished));
     const bool has_patterns = !job_.tree.excludes.empty() || !job_.part.empty();
     if (has_patterns && protects_from_deletion(walked.manifest))
@@ -133,7 +136,7 @@ Result<LiveSource::Offer> LiveSource::first() {
     scan.notes = std::move(notes);
     return scan;
   };
-  P2P_ASSIGN(Scan scan, engine::scan_with_kept_hashes({path}, how, use, scan_live));
+  P2P_ASSIGN(Scan scan, engine::scan_with_kept_hashes({path}, how, use, scan_live, job_.part));
   return offer(std::move(scan));
 }
 

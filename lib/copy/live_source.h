@@ -28,6 +28,7 @@ class LiveSource {
   // After first(): the name of the copies, which may differ from the manifest's.
   const std::string& name() const { return name_; }
   std::size_t unreadable() const { return unreadable_; }
+  const std::vector<std::string>& matched_excludes() const { return matched_excludes_; }
   bool is_stale() const { return latest_ && latest_->is_stale(); }
   Result<Offer> revise(const FileSizes& earlier_sizes);
   Result<Offer> next();
@@ -50,7 +51,7 @@ class LiveSource {
   unsigned round_ = 0;
   std::size_t unreadable_ = 0;
   std::optional<ContentId> first_revision_;  // of this round
-  std::vector<std::string> vanished_;
+  std::vector<std::string> vanished_, matched_excludes_;
   std::set<std::string> spared_extensions_;
 };
 

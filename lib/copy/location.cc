@@ -9,10 +9,11 @@
 #include "absl/strings/str_cat.h"
 #include "content/path_rules.h"
 #include "os/disk_space.h"
+#include "os/file_system.h"
 #include "os/private_file.h"
 #include "os/state_file.h"
 #include "storage/download/partial_folder.h"
-#include "storage/files/file_system_trust.h"
+#include "storage/files/file_evidence.h"
 #include "storage/files/folders.h"
 
 namespace p2p::copy {

@@ -106,10 +106,12 @@ struct Seeding {
   std::uint32_t group = 0;
   GroupNames project_groups = {};
   std::size_t unreadable = 0;  // the number of paths that it has skipped
+  std::vector<std::string> matched_excludes = {};
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
     P2P_KEYS(kOptional, sample, nested, mode, address, disk, backing, ctime_ns, hides_inode, home);
     P2P_KEYS(kOptional, plain_mode, index, round, has_cuts, group, project_groups, unreadable);
+    P2P_KEYS(kOptional, matched_excludes);
   }
 };
 
@@ -170,6 +172,7 @@ struct FetchJob {
   bool is_one_of_several = false;
   std::string host = {};                     // as the user has named it
   std::vector<DoubtfulExclude> doubts = {};  // as in SeedJob
+  std::size_t excludes_from_files = 0;       // as in SeedJob
   bool dereferences = true;                  // -L, or not known
   bool has_written = false;                  // not sent: an earlier round has written the target
   friend void json_fields(auto& f, FetchJob& job) {
@@ -177,7 +180,7 @@ struct FetchJob {
       FetchJob& r = job;
       P2P_KEYS(kOptional, source, path, is_copy_itself, part, same_owner, overwrite, dry_run, port);
       P2P_KEYS(kOptional, excludes, has_slash, up_limit, lists, is_one_of_several, namesakes, host);
-      P2P_KEYS(kOptional, doubts, dereferences);
+      P2P_KEYS(kOptional, doubts, dereferences, excludes_from_files);
     }
     Placement& r = job.placement;
     P2P_KEYS(kOptional, allocates, updates, deletes, rehashes, max_deletes);

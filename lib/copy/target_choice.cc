@@ -10,12 +10,13 @@
 #include "copy/folder_level.h"
 #include "copy/location.h"
 #include "os/disk_space.h"
+#include "os/file_system.h"
 #include "os/private_file.h"
 #include "os/remove_tree.h"
 #include "os/state_file.h"
 #include "storage/download/partial_folder.h"
 #include "storage/download/place.h"
-#include "storage/files/file_system_trust.h"
+#include "storage/files/file_evidence.h"
 #include "storage/files/folders.h"
 
 namespace p2p::copy {
@@ -220,6 +221,12 @@ Result<Placement> placement_for(const FetchJob& job) {
   placement.skipped = round.skipped;
   placement.spared_extensions = round.spared_extensions;
   placement.records_hashes = true;
+  placement.round = round.number;
+  for (const std::string& pattern : job.excludes)
+    placement.excludes.push_back(
+        {pattern,
+         placement.excludes.size() < job.excludes_from_files ? "--exclude-from" : "--exclude",
+         std::ranges::count(job.source.matched_excludes, pattern) > 0});
 
   const bool patterns_start_inside = (job.has_slash && job.is_copy_itself) || job.is_one_of_several;
   P2P_SET(placement.spared,

@@ -1,5 +1,7 @@
 #include "engine/kept_hashes.h"
 
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "base/units.h"
 #include "crypto/digest.h"
 #include "net/log.h"
@@ -26,25 +28,39 @@ Result<Digest> cache_key_of(const std::vector<std::filesystem::path>& paths,
   return chunk_digest(bytes_of(keys));
 }
 
+std::string selection_of(const TreeOptions& tree, const PartPatterns& part) {
+  std::string text;
+  for (const auto* patterns : {&tree.excludes, &part.only, &part.except})
+    absl::StrAppend(&text, absl::StrJoin(*patterns, "\n"), "\n\n");
+  return text;
+}
+
 }  // namespace
 
 Result<Scan> scan_with_kept_hashes(const std::vector<std::filesystem::path>& paths, ScanOptions how,
-                                   KeptHashes use, const Scanner& scanner) {
+                                   KeptHashes use, const Scanner& scanner,
+                                   const PartPatterns& part) {
   const auto cache = open_hash_cache();
   P2P_ASSIGN(const Digest key, cache_key_of(paths, how));
   how.rehashes = use == KeptHashes::kReplace;
-  if (cache && use != KeptHashes::kIgnore)
-    if (auto known = cache->load(key)) how.known = std::make_shared<HashRecord>(*std::move(known));
+  std::optional<PlaceRecords> records;
+  if (cache && use != KeptHashes::kIgnore) {
+    records.emplace(*cache, key, Place::of(paths.front(), cache->folder()),
+                    selection_of(how.tree, part));
+    if (auto known = records->load()) how.known = std::make_shared<HashRecord>(*std::move(known));
+    how.other_selections = &*records;
+  }
+
   P2P_ASSIGN(Scan scanned, scanner(paths, how));
   report_suspects(scanned.suspects);
   const std::uint64_t total = scanned.manifest->layout().total_bytes;
-  if (!cache || total < kMinKeptBytes || use == KeptHashes::kIgnore) return scanned;
-  if (how.known && scanned.hashed_bytes == 0) {
-    cache->touch(key);
-  } else if (Status kept = cache->save(key, scanned.record); !kept) {
-    net::log_warn("cannot save the hashes, so all files will be hashed again next time: " +
-                  kept.error().message);
-  }
+  if (records && how.rehashes) records->remove_contradicted(scanned.record);
+  if (!records || total < kMinKeptBytes) return scanned;
+
+  if (!how.known || scanned.hashed_bytes > 0)
+    if (const Status kept = records->save(scanned.record); !kept)
+      net::log_warn("cannot save the hashes, so all files will be hashed again next time: " +
+                    kept.error().message);
   if (how.known && scanned.hashed_bytes == 0)
     net::log_info("nothing has changed since it was last hashed");
   else if (how.known && scanned.hashed_bytes < total)

@@ -63,10 +63,12 @@ Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& pat
   Scan& scan = checked.scan;
   // The stamps come first, so that a change during the check is noticed later.
   P2P_ASSIGN(const auto before, FileSet::open(scan.manifest, path, mode));
-  P2P_ASSIGN(auto stamps, before->take_stamps());
+  const std::int64_t look_ns = file_clock_ns();
+  P2P_ASSIGN(const auto stamps, before->take_stamps());
   P2P_ASSIGN(scan.files, open_checked_source(scan.manifest, path, options.job, mode));
-  scan.record = {scan.manifest->chunk_bytes, std::move(stamps), scan.manifest->chunk_hashes,
-                 scan.manifest->cuts};
+  scan.record = {scan.manifest->chunk_bytes, {}, scan.manifest->chunk_hashes, scan.manifest->cuts};
+  for (const FileStamp& stamp : stamps)
+    scan.record.files.push_back(FileEvidence::of_settled_read(stamp, look_ns));
   return checked;
 }
 

@@ -73,8 +73,10 @@ Result<std::unique_ptr<Store>> open_target(const Target& target,
   P2P_TRY(check_unambiguous(target.output, *manifest, target.placement));
   P2P_ASSIGN(const auto path, place_of(target.output, *manifest));
   P2P_ASSIGN(auto store, Store::open(manifest, id, path, options));
-  if (const UpdatePlan* const plan = store->update())
+  if (const UpdatePlan* const plan = store->update()) {
+    if (!plan->why_rehashed().empty()) net::log_debug(plan->why_rehashed());
     for (const std::string& note : plan->notes()) net::log_warn(note);
+  }
   return store;
 }
 

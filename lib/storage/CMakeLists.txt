@@ -14,6 +14,7 @@ add_library(p2p_storage STATIC
   files/file_mover.cc
   files/file_set.cc
   files/folders.cc
+  files/hard_links.cc
   files/holes.cc
   files/metadata.cc
   files/open_files.cc
@@ -24,6 +25,7 @@ add_library(p2p_storage STATIC
   records/hash_cache.cc
   records/hash_record.cc
   records/moved_ranges.cc
+  records/place_records.cc
   records/seed_state.cc
   records/suspects.cc
   records/url_copy.cc
@@ -47,6 +49,7 @@ add_library(p2p_storage STATIC
   update/permissions.cc
   update/plan_text.cc
   update/surplus.cc
+  update/target_hashes.cc
   update/update.cc
   update/update_plan.cc
 )

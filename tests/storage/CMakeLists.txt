@@ -4,7 +4,7 @@ p2p_test(
   ../support/failing_stats.cc
   ../support/failing_syncs.cc
   changing_file_test.cc
-  file_evidence_test.cc file_set_test.cc
+  file_evidence_test.cc hard_links_test.cc place_records_test.cc file_set_test.cc
   file_source_test.cc
   sync_set_test.cc
   hash_cache_test.cc

@@ -291,7 +291,7 @@ TEST_CASE("records that were used longest ago make room") {
       CHECK(cache.load(key(i)).has_value() == (i == 1 || i >= 3));
   }
   SECTION("by size, what is not ours too") {
-    const HashCache cache(temp / "hashes", {each * 3, 100, 1});
+    const HashCache cache(temp / "hashes", {each * 3, 100, 1, {}});
     fs::create_directory(temp / "hashes");
     write_file(temp / "hashes/left-behind.new", std::string(each, 'x'));
     for (unsigned char i = 0; i < 5; ++i) {

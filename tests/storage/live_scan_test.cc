@@ -56,14 +56,16 @@ TEST_CASE("a live scan of a quiet tree gives the content of a plain scan") {
   CHECK((*tree.hash().manifest == *scan_path(tree.root, {.tree = {.archive = true}})->manifest));
 }
 
-TEST_CASE("a live scan keeps a file that grows, and drops those that are rewritten or removed") {
+TEST_CASE("a live scan drops files that are rewritten or removed, or that grow after they ended") {
   LiveTree tree;
   const Scan scan = tree.hash([&] {
     write_file(tree.root / "a", random_text(kLiveBytes + 1, 9));
     std::ofstream(tree.root / "b", std::ios::app) << "more";
     std::filesystem::remove(tree.root / "c");
   });
-  CHECK(tree.dropped() == "ac");
+  CHECK(tree.dropped() == "abc");
+  CHECK_FALSE(tree.live->files()[0].is_log);
+  CHECK(tree.live->files()[1].is_log);
   CHECK(serves_all(scan));
 }
 

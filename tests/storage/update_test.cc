@@ -432,3 +432,17 @@ TEST_CASE("an update whose sync has failed changes nothing, and fetches its data
   CHECK(must_place(sample, target, updating()).fetched == 1);
   CHECK(snapshot(target) == snapshot(source));
 }
+
+TEST_CASE("an update removes an abandoned partial folder of its target, but not one in use") {
+  const TempFolder temp;
+  const fs::path source = make_tree(temp / "source"), target = temp / "target";
+  const Sample sample = sample_of(source);
+  auto unfinished = Store::open(sample.manifest, sample.id, target, {}).value();
+  fs::create_directory(target);
+
+  must_place(sample, target, updating());
+  CHECK(is_there(temp / ".target.p2p-partial"));
+  unfinished.reset();
+  must_place(sample, target, updating());
+  CHECK_FALSE(is_there(temp / ".target.p2p-partial"));
+}

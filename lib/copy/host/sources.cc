@@ -111,6 +111,7 @@ void CopySources::scan(const SeedJob& job) {
           source.seeding =
               describe_source(offer->scan.root, source.live.name(), *offer->scan.manifest);
         source.seeding.unreadable = source.live.unreadable();
+        source.seeding.matched_excludes = source.live.matched_excludes();
         source.seeding.index = sources_.size() - 1;
         source.seeding.address = config_.address;
         serve(source, std::move(offer));

@@ -136,6 +136,9 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
     const auto fail = [this, why = *difference] { on_failed(why); };
     if (!overwrites) return may_be_source ? ask_if_source(choice, fail) : fail();
   }
+  // Only warnings reach the user.
+  if (plan != nullptr && job_.lists && !plan->why_rehashed().empty())
+    net::log_warn(plan->why_rehashed());
   if (plan == nullptr) return open_unless_source(choice, overwriting(choice, nullptr));
   if (!difference && choice.only_compares) {
     if (plan->closed_top_note()) net::log_warn(*plan->closed_top_note());

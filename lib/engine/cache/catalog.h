@@ -114,7 +114,7 @@ class Catalog {
   Result<HashRecord> load_hashes(const ContentId& content) const;
   // The hashes of the latest paths that were copied into the store, for their next seed.
   HashCache copied_paths() const {
-    return HashCache(folder_ / "hashes", {.records = kMaxCopiedPaths});
+    return HashCache(folder_ / "hashes", {.records = kMaxCopiedPaths, .in_use_time = {}});
   }
   // The content's saved stamps no longer vouch for these files. False if it has none of them.
   bool distrust(const ContentId& content, const Suspects& suspects) const;

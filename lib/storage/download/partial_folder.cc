@@ -11,6 +11,7 @@
 #include "content/path_rules.h"
 #include "crypto/digest.h"
 #include "os/private_file.h"
+#include "storage/files/folders.h"
 #include "storage/files/placeholders.h"
 
 namespace p2p {
@@ -77,6 +78,19 @@ Result<PartialFolder> PartialFolder::open(const Fd& parent, const fs::path& pare
   if (!partial || partial->exclude_other_users(usual)) return partial;
   if (partial->is_new_) (void)partial->remove();
   return exists_error(Cause::kInUse, target.string(), " is being fetched by another user");
+}
+
+void PartialFolder::remove_abandoned_beside(const fs::path& target) {
+  const fs::path folder = target.parent_path() / ".";
+  const Fd parent = open_folder(folder);
+  for (const std::string& name :
+       {name_for(target.filename()), name_for(with_user(target.filename()))}) {
+    const FileStatus there = stat_at(parent.get(), name, {}).value_or({});
+    if (!there || !S_ISDIR(there->st_mode) || there->st_uid != geteuid()) continue;
+    // Without locks, nothing tells whether another host is writing there.
+    if (auto partial = open_named(parent, folder, name, target); partial && partial->is_exclusive())
+      (void)partial->remove();
+  }
 }
 
 std::string PartialFolder::with_user(const std::string& target_name) {

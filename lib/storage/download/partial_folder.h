@@ -59,6 +59,9 @@ class PartialFolder {
                                     const std::string& target_name,
                                     const std::filesystem::path& target);
 
+  // Removes those of this user that a fetch of a new `target` has left, unless one is in use.
+  static void remove_abandoned_beside(const std::filesystem::path& target);
+
   const Fd& fd() const { return folder_; }
   const std::filesystem::path& path() const { return path_; }  // for errors
   std::filesystem::path data_path() const { return path_ / kData; }

@@ -19,6 +19,13 @@ class UrlCopy;
 // Ranges [first, end) of a manifest's entries.
 using EntryRanges = std::vector<std::pair<std::size_t, std::size_t>>;
 
+// A pattern that the source has applied before it made the content.
+struct SourceExclude {
+  std::string pattern;
+  std::string flag;          // by which the user has given it
+  bool has_matched = false;  // something at the source
+};
+
 // How a content is put at its target.
 struct Placement {
   Restore restore = Restore::kNothing;
@@ -37,6 +44,8 @@ struct Placement {
   EntryRanges skipped = {};                         // an update neither writes nor deletes these
   bool records_hashes = false;  // also a new target gets a record, for its first update
   ProjectGroups project_groups = {};
+  std::vector<SourceExclude> excludes = {};
+  unsigned round = 0;  // a later round of `cp` has only the files that have changed meanwhile
 };
 
 // What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends

@@ -80,7 +80,18 @@ Status StagedTree::link(std::size_t entry, int from, const std::string& path) {
   return system_error("create the hard link", shown_ / own, errno);
 }
 
-Status StagedTree::reopen() {
+Status StagedTree::reopen(const HardLinks& links) {
+  // The data may be only under a further name, as that of another version of the content.
+  FolderCursor firsts(root_);
+  for (const auto& [further, first] : links) {
+    const std::string path = path_of(further), name = name_part(path), kept = path_of(first);
+    const int folder = cursor_.open(folder_part(path));
+    if (folder >= 0 &&
+        rename_without_replacing(folder, name.c_str(), firsts.open(folder_part(kept)),
+                                 name_part(kept).c_str()) != 0)
+      unlinkat(folder, name.c_str(), 0);
+  }
+
   for (std::size_t i = 0; i < manifest_.entries.size(); ++i) {
     if (!manifest_.entries[i].is_file()) continue;
     const std::string path = path_of(i), name = name_part(path);

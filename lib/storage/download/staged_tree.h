@@ -9,6 +9,7 @@
 
 #include "content/manifest.h"
 #include "storage/files/folders.h"
+#include "storage/files/hard_links.h"
 #include "storage/files/metadata.h"
 
 namespace p2p {
@@ -32,7 +33,7 @@ class StagedTree {
   // Makes the entry another name of `path` beneath `from`.
   Status link(std::size_t entry, int from, const std::string& path);
   // Makes the files that an interrupted commit has restored writable again, and removes its links.
-  Status reopen();
+  Status reopen(const HardLinks& links);
 
  private:
   Status restore(std::size_t entry);

@@ -32,11 +32,11 @@
 #include "storage/files/placeholders.h"
 #include "storage/files/project_groups.h"
 #include "storage/files/sync_set.h"
-#include "storage/records/seed_state.h"
 #include "storage/records/url_copy.h"
 #include "storage/reuse/earlier_download.h"
 #include "storage/reuse/shared_files.h"
 #include "storage/update/surplus.h"
+#include "storage/update/target_hashes.h"
 
 namespace p2p {
 namespace {
@@ -140,6 +140,7 @@ Status Store::Impl::prepare() {
   // Again: the one who held the lock before us may just have put it there.
   P2P_TRY(check_target());
   if (!update) P2P_TRY(choose());
+  find_links();
   // A volume must be as private as the content before anything is moved into it.
   if (is_volume && restores())
     P2P_TRY(TargetFolders({{"", &manifest->archive->folders.front()}}, parent.get(), target,
@@ -168,12 +169,27 @@ Status Store::Impl::prepare() {
   if (found && options.keeps_links)
     P2P_TRY(files->keep_shared(absl::StrCat(is_folder() ? "../" : "", PartialFolder::kOld)));
   else if (found && manifest->archive)
-    P2P_TRY(staged_tree().reopen());
+    P2P_TRY(staged_tree().reopen(links));
   P2P_TRY(found ? find_resumed(carried, earlier) : check_space(Bitfield(zeros.size())));
   earlier_version = EarlierVersion::opener(partial);
   if (staged_manifest != manifest && resumes_by_hashes())
     save_staged_paths(data, *manifest, Bitfield(zeros.size(), true) -= update->present());
   return access(options.salvage.c_str(), F_OK) == 0 ? salvage() : Status();
+}
+
+void Store::Impl::find_links() {
+  // Only the staged files of a folder's update are hidden from open_staged().
+  if (!restores() || (options.is_read_by_name && !update)) return;
+  const std::vector<std::size_t> first_names = first_chosen_names(*manifest, chosen_entries());
+  links = hard_links_of(
+      *manifest, [&](std::size_t entry) { return chosen(entry) ? first_names[entry] : entry; });
+  twins = twin_chunks(*manifest, links);
+}
+
+bool Store::Impl::has_twin_on_disk(ChunkIndex chunk) const {
+  const auto twin = twins.find(chunk);
+  return twin != twins.end() && checksums[twin->second] != 0 &&
+         manifest->chunk_hashes[twin->second] == manifest->chunk_hashes[chunk];
 }
 
 // Returns the hashes of the chunks that those files complete, or nothing.
@@ -251,6 +267,7 @@ Result<bool> Store::Impl::open_data() {
   P2P_ASSIGN(Fd root, duplicate(staged_root(), shown_staged_root()));
   files = FileSet::open_at(staged_manifest, std::move(root), PartialFolder::kData,
                            partial.data_path(), FileSet::Mode::kWrite);
+  files->follow_links(links);
   if (options.drops_written_pages) files->drop_written_pages();
   return found;
 }
@@ -270,12 +287,21 @@ std::uint64_t Store::Impl::missing_bytes(Bitfield stored) const {
   Bitfield lacking = part                          ? part->chunks(*manifest)
                      : options.selected.size() > 0 ? options.selected
                                                    : Bitfield(zeros.size(), true);
+  HardLinks further_names = links;
   if (update) {
+    // A new name may be that of a file which stays.
+    if (restores())
+      further_names =
+          hard_links_of(*manifest, [&](std::size_t entry) { return update->first_name(entry); });
+    std::vector<bool> staged = entries_to_stage(*update);
+    for (const auto& [name, first] : further_names) staged[name] = false;
     lacking -= update->present();
-    lacking |= Part{entries_to_stage(*update)}.chunks(*manifest);
+    lacking |= Part{staged}.chunks(*manifest);
   }
   if (!options.placement.allocates) stored |= zeros;
-  return bytes_of_chunks(manifest->layout(), lacking -= stored);
+  lacking -= stored;
+  return bytes_of_chunks(manifest->layout(), lacking) -
+         linked_bytes(*manifest, further_names, lacking);
 }
 
 Status Store::Impl::check_space(Bitfield stored) const {
@@ -309,11 +335,15 @@ Status Store::Impl::find_resumed(const std::vector<Digest>& carried,
   // What is not in the journal may still have been written before a crash: it is hashed. What is
   // not all there need not be, whatever the journal says: somebody has cut it off since.
   const bool unsynced = partial.may_be_unsynced();
+  // Before 0.8, each name had its own staged file, and the journal does not tell the version.
+  std::vector<bool> is_linked(manifest->entries.size());
+  for (const auto& [name, first] : links) is_linked[name] = is_linked[first] = true;
+  const Bitfield linked_chunks = Part{is_linked}.chunks(*manifest);
   Bitfield unsure(count);
   for (ChunkIndex i = found.whole.next_set(0); i < count; i = found.whole.next_set(i + 1)) {
     if (resumed.test(i)) continue;
     if (trusted.test(i) && found.any.test(i))
-      (options.trusts_journal ? resumed : unsure).set(i);
+      (options.trusts_journal && !linked_chunks.test(i) ? resumed : unsure).set(i);
     else if (!unsynced && (trusted.test(i) || found.any.test(i)))
       unsure.set(i);  // after a failed sync it is fetched again
   }
@@ -341,6 +371,7 @@ Status Store::Impl::verify_staged(Bitfield chunks, const Error& suspicion) {
   if ((chunks -= zeros).none()) return {};
   const auto staged = FileSet::open(staged_manifest, partial.data_path(), FileSet::Mode::kRead);
   if (!staged) return suspicion;
+  (*staged)->follow_links(links);
   const Layout layout = manifest->layout();
   Bytes bytes;
   for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1)) {
@@ -505,7 +536,7 @@ Status Store::Impl::finish_entries(const std::vector<bool>& staged, const Bitfie
   for (std::size_t i = 0, file = 0; i < manifest->entries.size(); ++i) {
     const Entry& entry = staged_manifest->entries[i];
     const bool is_own_file = entry.is_file() && !files->is_shared(file++) && !linked;
-    if (!staged[i]) continue;
+    if (!staged[i] || links.contains(i)) continue;
     const bool is_final = is_fresh && entry.kind == Entry::Kind::kFile && entry.size_bytes > 0;
     if (is_own_file && !is_final) P2P_TRY(finish_file(root, looker, entry));
     if (entry.kind == Entry::Kind::kEmptyFolder)
@@ -575,6 +606,7 @@ Status Store::Impl::finish_staging(const Store& store) {
     const std::unique_lock lock(files_mutex);
     files = FileSet::open_at(staged_manifest, std::move(root), PartialFolder::kData,
                              partial.data_path(), FileSet::Mode::kRead);
+    files->follow_links(links);
     is_finished = true;
     // A file whose owner may not read it cannot be opened for its sync afterwards.
     if (!is_folder() && !update) P2P_TRY(sync_data());
@@ -599,8 +631,10 @@ Status Store::Impl::record_placed(std::vector<FileEvidence> verified,
                                   const std::vector<FileStamp>& now) const {
   wait_until_writes_show(now);
   if (const auto& copy = options.placement.url_copy) return copy->record(*manifest, verified, now);
-  save_placed_hashes(target, *manifest, std::move(verified), now,
-                     update ? update->no_xattrs_before_ns() : 0);
+  if (const auto records = open_target_hashes(
+          target, *manifest, options.part.value_or(PartPatterns()), options.placement))
+    (void)records->save(record_of_placed(*manifest, std::move(verified), now,
+                                         update ? update->no_xattrs_before_ns() : 0));
   return {};
 }
 
@@ -679,6 +713,7 @@ Status Store::Impl::end_unchanged() {
                check_kept_files(*update, std::vector<FileStamp>(now.size()), now));
     P2P_TRY(record_placed(verified, now));
   }
+  PartialFolder::remove_abandoned_beside(target);
   files = std::move(present_files);
   placed = true;
   return {};
@@ -990,7 +1025,8 @@ Status Store::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
   const std::shared_lock lock(impl_->files_mutex);
   // A duplicate that comes in after the end: the same bytes are in place already.
   if (impl_->placed || impl_->is_finished || impl_->zeros.test(chunk)) return {};
-  P2P_TRY(impl_->unless_removed(impl_->files->write(chunk, verified_bytes)));
+  if (!impl_->has_twin_on_disk(chunk))
+    P2P_TRY(impl_->unless_removed(impl_->files->write(chunk, verified_bytes)));
   impl_->checksums[chunk] = impl_->hash_of(chunk) == Digest() ? checksum_of(verified_bytes) : 1;
   if (!impl_->proof_journal) return {};
   const auto proven = impl_->options.proofs->find(chunk);
@@ -1073,6 +1109,7 @@ Status Store::commit() {
   if (Status removed = impl_->partial.remove(); !removed)
     return removed.error().reworded(impl_->target.string(), " is complete and in place, but ",
                                     removed.error().message);
+  if (impl_->update) PartialFolder::remove_abandoned_beside(impl_->target);
   // After the removal, which changes the time of a target that holds the partial folder.
   if (impl_->target_folders) P2P_TRY(impl_->target_folders->finish(false));
   impl_->target_folders.reset();

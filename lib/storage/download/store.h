@@ -64,6 +64,9 @@ struct StoreOptions {
   std::function<void(const std::filesystem::path& target, std::uint64_t bytes)> make_space =
       nullptr;
   bool drops_written_pages = false;  // see FileSet
+  // Somebody reads the data through open_staged(), so each name of a hard link needs its own file
+  // until commit().
+  bool is_read_by_name = false;
 };
 
 // How the files of a copy come to be. kClone: they share their data until one is written to

@@ -49,6 +49,10 @@ struct Store::Impl {
   std::optional<TargetFolders> target_folders;  // beneath `target_root`
   Fd target_root;
   bool restores() const { return manifest->archive && restore_job.restore != Restore::kNothing; }
+  HardLinks links;   // the further names of the staged files, which commit() makes
+  TwinChunks twins;  // by `links`
+  void find_links();
+  bool has_twin_on_disk(ChunkIndex chunk) const;
   Status open_parent();
   Status open_update();
   Status end_unchanged();

@@ -12,6 +12,7 @@
 #include <climits>
 #include <list>
 #include <mutex>
+#include <numeric>
 #include <optional>
 #include <set>
 #include <shared_mutex>
@@ -155,6 +156,7 @@ struct FileSet::Impl {
   std::chrono::nanoseconds settle_time = kSettleTime;
   Substitutes substitutes;
   HeldFiles held;
+  std::vector<std::size_t> data_files;  // by file; empty unless follow_links() has got any
   std::function<Error(ChunkIndex, const Error&)> map_read_error;
 
   // The root folder, or the one that holds the single file. One that is read may be closed
@@ -186,6 +188,9 @@ struct FileSet::Impl {
   void start_writeback(const Fd& file, const Span& span);
   bool is_expected(std::size_t file, const std::optional<FileStamp>& now) const {
     return now && expected[file].holds(*now, FileEvidence::Purpose::kServe);
+  }
+  std::size_t data_file(std::size_t file) const {
+    return data_files.empty() ? file : data_files[file];
   }
   bool is_single() const { return manifest->root == Manifest::Root::kFile; }
   std::string path_of(std::size_t file) const {
@@ -316,7 +321,7 @@ std::vector<Span> FileSet::Impl::spans(std::uint64_t offset, std::size_t bytes) 
     const std::uint64_t within = offset - file.start;
     const auto length =
         static_cast<std::size_t>(std::min<std::uint64_t>(bytes, file.size - within));
-    found.push_back({index, within, length});
+    found.push_back({data_file(index), within, length});
     offset += length;
     bytes -= length;
   }
@@ -446,7 +451,8 @@ Result<bool> FileSet::Impl::judge(ChunkIndex chunk, bool good,
     all_settled = all_settled && settled;
     if (!good || !settled || doubt.whole) continue;
     doubt.proven.insert(chunk);
-    if (doubt.proven.size() < chunks_of(was.file)) continue;
+    // The chunks of another name would count twice.
+    if (doubt.proven.size() < chunks_of(was.file) || !data_files.empty()) continue;
     doubt.whole = true;
     doubt.proven.clear();
   }
@@ -585,6 +591,17 @@ Status FileSet::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) c
 void FileSet::substitute(Substitutes substitutes) { impl_->substitutes = std::move(substitutes); }
 
 void FileSet::hold(HeldFiles files) { impl_->held = std::move(files); }
+
+void FileSet::follow_links(const HardLinks& links) {
+  const std::vector<Impl::File>& files = impl_->files;
+  const auto file_of = [&](std::size_t entry) {
+    return static_cast<std::size_t>(std::ranges::lower_bound(files, entry, {}, &Impl::File::entry) -
+                                    files.begin());
+  };
+  impl_->data_files.resize(links.empty() ? 0 : files.size());
+  std::iota(impl_->data_files.begin(), impl_->data_files.end(), std::size_t{0});
+  for (const auto& [name, first] : links) impl_->data_files[file_of(name)] = file_of(first);
+}
 
 void FileSet::map_read_errors(std::function<Error(ChunkIndex, const Error&)> map) {
   impl_->map_read_error = std::move(map);
@@ -909,6 +926,7 @@ Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found)
     for (auto [c, end] = layout.chunks_touching(file.start + from, file.start + to); c < end; ++c)
       change(c);
   };
+  index = data_file(index);
   Opened opened = try_open_beneath(folder, path_of(index), O_RDONLY, 0);
   if (mode == Mode::kWrite && opened.fd && opened.status.st_nlink > 1 && !is_shared(index)) {
     // A copy by hard links was interrupted. What its other name stands for is not written to.

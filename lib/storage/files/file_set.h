@@ -19,6 +19,7 @@
 #include "content/manifest.h"
 #include "os/rooted.h"
 #include "storage/files/file_evidence.h"
+#include "storage/files/hard_links.h"
 
 namespace p2p {
 
@@ -115,6 +116,9 @@ class FileSet : public ChunkReader {
   // None of these may be called while others read. `map` runs on the threads that read.
   void substitute(Substitutes substitutes);
   void hold(HeldFiles files);
+  // The bytes of a further name are then read from and written to the file that stands for it.
+  // Stamps are still taken by each name.
+  void follow_links(const HardLinks& links);
   void map_read_errors(std::function<Error(ChunkIndex, const Error&)> map);
 
   // The present stamps of the files in chunks that have failed their check. It skips a chunk if a

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
 #include "crypto/digest.h"
@@ -27,11 +28,17 @@ struct Kept {
   fs::file_time_type used;
 };
 
-std::vector<Kept> all_in(const fs::path& folder) {
+const char* extension_of(HashCache::Kind kind) {
+  return kind == HashCache::Kind::kHashes ? ".hashes" : ".index";
+}
+
+// The last used first. Examines only the files whose names begin with `prefix`.
+std::vector<Kept> all_in(const fs::path& folder, const std::string& prefix = "") {
   std::vector<Kept> all;
   std::error_code failure;
   for (fs::directory_iterator at(folder, failure), end; !failure && at != end;
        at.increment(failure)) {
+    if (!at->path().filename().native().starts_with(prefix)) continue;
     // One that goes meanwhile needs no room.
     std::error_code gone;
     if (!fs::is_regular_file(at->symlink_status(gone))) continue;
@@ -39,6 +46,7 @@ std::vector<Kept> all_in(const fs::path& folder) {
     const fs::file_time_type used = gone ? fs::file_time_type() : at->last_write_time(gone);
     if (!gone) all.push_back({at->path(), bytes, used});
   }
+  std::ranges::sort(all, std::greater(), &Kept::used);
   return all;
 }
 
@@ -52,7 +60,18 @@ Result<Digest> HashCache::key_of(const fs::path& path, std::uint32_t chunk_bytes
   return chunk_digest(bytes_of(absl::StrCat(chunk_bytes, " ", real.string())));
 }
 
-fs::path HashCache::file_of(const Digest& key) const { return folder_ / (key.hex() + ".hashes"); }
+fs::path HashCache::file_of(const Digest& key, Kind kind) const {
+  return folder_ / (key.hex() + extension_of(kind));
+}
+
+std::vector<HashCache::Listed> HashCache::list(ByteView prefix, Kind kind) const {
+  std::vector<Listed> listed;
+  for (const Kept& each : all_in(folder_, absl::BytesToHexString(std::string(text_of(prefix)))))
+    if (const auto key = id_of_hex<Digest>(each.path.stem().string());
+        key && each.path.extension() == extension_of(kind))
+      listed.push_back({*key, each.bytes});
+  return listed;
+}
 
 std::optional<Bytes> HashCache::read(const fs::path& path) const {
   const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
@@ -89,16 +108,13 @@ Status HashCache::save_manifest(const ContentId& content, ByteView encoded) cons
   return write(folder_ / (content.hex() + ".manifest"), encoded);
 }
 
-FileIndex HashCache::load_index(const fs::path& target) const {
-  const auto key = key_of(target, 0);
-  const auto bytes = key ? read(folder_ / (key->hex() + ".index")) : std::nullopt;
-  if (!bytes) return {};
-  return decode_file_index(*bytes, key->view()).value_or({});
+FileIndex HashCache::load_index(const Digest& key) const {
+  const auto bytes = read(file_of(key, Kind::kIndex));
+  return bytes ? decode_file_index(*bytes, key.view()).value_or({}) : FileIndex();
 }
 
-void HashCache::save_index(const fs::path& target, const FileIndex& index) const {
-  if (const auto key = key_of(target, 0))
-    (void)write(folder_ / (key->hex() + ".index"), encode_file_index(index, key->view()));
+void HashCache::save_index(const Digest& key, const FileIndex& index) const {
+  (void)write(file_of(key, Kind::kIndex), encode_file_index(index, key.view()));
 }
 
 void HashCache::distrust(const Suspects& suspects) const {
@@ -124,9 +140,12 @@ void HashCache::distrust(const Suspects& suspects) const {
 Status HashCache::write(const fs::path& path, ByteView bytes) const {
   if (bytes.size() > limits_.record_bytes) return {};
   P2P_TRY(make_folder(folder_, 0700));
+  // Making room examines every file, which hundreds of hosts need not do each night.
+  std::error_code is_new;
+  const bool needs_room = fs::file_size(path, is_new) < bytes.size() / 2 || is_new;
   // Not synced: the checksum reveals a file that a crash has damaged.
   Status written = write_file_atomically(path, text_of(bytes), {.sync = false});
-  make_room();
+  if (needs_room) make_room();
   return written;
 }
 
@@ -134,14 +153,18 @@ void HashCache::touch(const Digest& key) const {
   utimensat(AT_FDCWD, file_of(key).c_str(), nullptr, AT_SYMLINK_NOFOLLOW);
 }
 
-// What crashed writers left counts as well, and goes the same way.
+void HashCache::remove(const Digest& key) const { unlink(file_of(key).c_str()); }
+
+// What crashed writers left counts as well, and goes the same way. Hosts share their manifests.
 void HashCache::make_room() const {
-  std::vector<Kept> all = all_in(folder_);
-  std::sort(all.begin(), all.end(), [](const Kept& a, const Kept& b) { return a.used > b.used; });
-  std::uint64_t bytes = 0;
+  const std::vector<Kept> all = all_in(folder_);
+  const auto unused_before = fs::file_time_type::clock::now() - limits_.in_use_time;
+  std::uint64_t in_use_bytes = 0, other_bytes = 0;
   for (std::size_t i = 0; i < all.size(); ++i) {
-    bytes += all[i].bytes;
-    if (i >= limits_.records || (bytes > limits_.bytes && i >= limits_.recent_records))
+    const bool is_in_use = all[i].used > unused_before && all[i].path.extension() != ".manifest";
+    const bool is_over = is_in_use ? (in_use_bytes += all[i].bytes) > limits_.in_use_bytes
+                                   : (other_bytes += all[i].bytes) > limits_.bytes;
+    if (i >= limits_.records || (is_over && i >= limits_.recent_records))
       unlink(all[i].path.c_str());
   }
 }

@@ -1,7 +1,8 @@
-// HashCache: hash records in a folder of the user's own, one file for each path that was scanned.
+// HashCache: hash records in a folder of the user's own, one file for each key.
 // It only ever saves time: what is missing, harmed or not ours is as if it were not there.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <filesystem>
 #include <optional>
@@ -17,11 +18,15 @@ class Suspects;
 
 struct HashCacheLimits {
   // Past either, the records that were used longest ago go.
-  std::uint64_t bytes = 256 * 1024 * 1024;
-  std::size_t records = 1000;
+  std::uint64_t bytes = std::uint64_t{256} << 20;
+  std::size_t records = 20'000;
   // A content of millions of files has several records, which must not evict each other. So the
   // most recent ones stay even beyond `bytes`.
   std::size_t recent_records = 4;
+  // Nor must the records of hundreds of hosts with one home, so those in use have their own
+  // limit.
+  std::chrono::hours in_use_time = std::chrono::days(35);
+  std::uint64_t in_use_bytes = std::uint64_t{8} << 30;
   std::uint64_t record_bytes = kMaxManifestBytes;  // a larger one is not kept
 };
 
@@ -29,6 +34,16 @@ class HashCache {
  public:
   // The folder is made when something is first kept; its parent must exist by then.
   explicit HashCache(std::filesystem::path folder, HashCacheLimits limits = {});
+
+  const std::filesystem::path& folder() const { return folder_; }
+
+  enum class Kind { kHashes, kIndex };
+  struct Listed {
+    Digest key;
+    std::uint64_t bytes = 0;
+  };
+  // Those whose keys begin so, the last used first.
+  std::vector<Listed> list(ByteView prefix, Kind kind) const;
 
   // What a record is of: the path, with its symlinks resolved, and the chunk size that was asked
   // for (0: none).
@@ -40,14 +55,15 @@ class HashCache {
   Status save(const Digest& key, const HashRecord& record) const;
   // It was of use: it goes later than others.
   void touch(const Digest& key) const;
+  void remove(const Digest& key) const;
 
   // Encoded manifests share the folder and its limits. A damaged one is not returned.
   std::optional<Bytes> load_manifest(const ContentId& content) const;
   Status save_manifest(const ContentId& content, ByteView encoded) const;
 
   // So do the indexes of copies of URLs. A missing one is empty.
-  FileIndex load_index(const std::filesystem::path& target) const;
-  void save_index(const std::filesystem::path& target, const FileIndex& index) const;
+  FileIndex load_index(const Digest& key) const;
+  void save_index(const Digest& key, const FileIndex& index) const;
 
   // No record or index vouches for these files any more. Reads the whole cache.
   void distrust(const Suspects& suspects) const;
@@ -55,7 +71,7 @@ class HashCache {
  private:
   std::optional<Bytes> read(const std::filesystem::path& path) const;
   Status write(const std::filesystem::path& path, ByteView bytes) const;
-  std::filesystem::path file_of(const Digest& key) const;
+  std::filesystem::path file_of(const Digest& key, Kind kind = Kind::kHashes) const;
   void make_room() const;
 
   std::filesystem::path folder_;

@@ -20,9 +20,6 @@ Result<std::filesystem::path> seed_file(const ContentId& content) {
   return folder / kSeeds / (content.hex() + ".json");
 }
 
-// A smaller target is hashed faster than its record is read.
-constexpr std::uint64_t kMinRecordedBytes = std::uint64_t{1024} * 1024;
-
 }  // namespace
 
 Result<SeedState> load_seed_state(const ContentId& content) {
@@ -57,36 +54,13 @@ Result<HashCache> open_hash_cache() {
   return HashCache(folder / "hashes");
 }
 
-std::optional<HashRecord> load_target_hashes(const std::filesystem::path& target,
-                                             const Layout& layout) {
-  if (layout.total_bytes < kMinRecordedBytes) return std::nullopt;
+std::optional<PlaceRecords> open_target_records(const std::filesystem::path& target,
+                                                std::uint32_t chunk_bytes,
+                                                const std::string& selection) {
   const auto cache = open_hash_cache();
-  const auto key = HashCache::key_of(target, layout.chunk_bytes);
-  return cache && key ? cache->load(*key) : std::nullopt;
-}
-
-void save_target_hashes(const std::filesystem::path& target, const Layout& layout,
-                        const HashRecord& record) {
-  if (layout.total_bytes < kMinRecordedBytes) return;
-  const auto cache = open_hash_cache();
-  const auto key = HashCache::key_of(target, layout.chunk_bytes);
-  if (cache && key) (void)cache->save(*key, record);
-}
-
-void save_placed_hashes(const std::filesystem::path& target, const Manifest& manifest,
-                        std::vector<FileEvidence> verified, const std::vector<FileStamp>& now,
-                        std::int64_t no_xattrs_before_ns) {
-  std::size_t file = 0;
-  for (const Entry& entry : manifest.entries) {
-    if (!entry.is_file()) continue;
-    verified[file] = verified[file].holds(now[file], FileEvidence::Purpose::kKeepOwnFile)
-                         ? FileEvidence::of_own_write(now[file])
-                         : FileEvidence::none(entry.size_bytes);
-    ++file;
-  }
-  save_target_hashes(target, manifest.layout(),
-                     {manifest.chunk_bytes, std::move(verified), manifest.chunk_hashes,
-                      manifest.cuts, no_xattrs_before_ns});
+  const auto key = HashCache::key_of(target, chunk_bytes);
+  if (!cache || !key) return std::nullopt;
+  return PlaceRecords(*cache, *key, Place::of(target, cache->folder()), selection);
 }
 
 }  // namespace p2p

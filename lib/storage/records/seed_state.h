@@ -10,8 +10,7 @@
 #include "base/id.h"
 #include "base/result.h"
 #include "crypto/keys.h"
-#include "storage/records/hash_cache.h"
-#include "storage/records/hash_record.h"
+#include "storage/records/place_records.h"
 
 namespace p2p {
 
@@ -28,18 +27,10 @@ Status save_seed_state(const ContentId& content, const SeedState& state);
 // The hashes of paths that were scanned before.
 Result<HashCache> open_hash_cache();
 
-// The chunk hashes of an updated target, so that the next update need not read it again. They only
-// save time, so failures are ignored.
-
-std::optional<HashRecord> load_target_hashes(const std::filesystem::path& target,
-                                             const Layout& layout);
-void save_target_hashes(const std::filesystem::path& target, const Layout& layout,
-                        const HashRecord& record);
-
-// For a target that has just been given the content. A file counts if `verified` still holds
-// for it. Moving it into place may have changed its ctime.
-void save_placed_hashes(const std::filesystem::path& target, const Manifest& manifest,
-                        std::vector<FileEvidence> verified, const std::vector<FileStamp>& now,
-                        std::int64_t no_xattrs_before_ns);
+// The records of a target's files, so that the next update need not read them again. Nothing if
+// there is no state folder or no target. `chunk_bytes` is 0 for the index of a copy of a URL.
+std::optional<PlaceRecords> open_target_records(const std::filesystem::path& target,
+                                                std::uint32_t chunk_bytes,
+                                                const std::string& selection = "");
 
 }  // namespace p2p

@@ -59,8 +59,8 @@ std::uint64_t UrlCopy::indexed_stamp(const FileStamp& stamp) const {
 
 // Sorted by stamp.
 FileIndex UrlCopy::load_index() const {
-  const auto cache = open_hash_cache();
-  FileIndex index = cache ? cache->load_index(target_) : FileIndex();
+  const auto records = open_target_records(target_, 0);
+  FileIndex index = records ? records->load_index() : FileIndex();
   std::ranges::sort(index, {}, &IndexedFile::stamp);
   return index;
 }
@@ -314,7 +314,7 @@ Status UrlCopy::record(const Manifest& fetched, const std::vector<FileEvidence>&
     ++file;
   }
   Suspects(suspects_).merge(load_user_suspects()).erase_from(index);
-  if (const auto cache = open_hash_cache()) cache->save_index(target_, index);
+  if (const auto records = open_target_records(target_, 0)) records->save_index(index);
   return outcome;
 }
 

@@ -73,7 +73,7 @@ class UrlCopy {
   // Whether compare() has found the file of this entry recorded as another version.
   bool has_other_version(const Entry& fetched) const;
 
-  // Saves the index. The arguments are those of save_placed_hashes(). kCorrupt if a file that
+  // Saves the index. The arguments are those of record_of_placed(). kCorrupt if a file that
   // compare() found has changed since.
   Status record(const Manifest& fetched, const std::vector<FileEvidence>& verified,
                 const std::vector<FileStamp>& now) const;

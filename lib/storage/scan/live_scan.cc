@@ -179,6 +179,18 @@ void LiveScan::update_links() {
   }
 }
 
+// Those of files that show no sign of a writer, so that each name has the same bytes.
+HardLinks LiveScan::quiet_links() const {
+  HardLinks links = hard_links_of(*manifest_);
+  const auto is_quiet = [&](std::size_t entry) {
+    const File& file = *std::ranges::lower_bound(files_, entry, {}, &File::entry);
+    return file.state == State::kInPlace && !file.hides_changes && !file.was_touched;
+  };
+  std::erase_if(links,
+                [&](const auto& each) { return !is_quiet(each.first) || !is_quiet(each.second); });
+  return links;
+}
+
 Bitfield LiveScan::chunks_of(const std::vector<std::size_t>& files) const {
   Part part = empty_part(*manifest_);
   for (const std::size_t i : files) part.choose(*manifest_, files_[i].entry);
@@ -259,7 +271,9 @@ Status LiveScan::hash_until_consistent(Bitfield chunks, const HashJob& job) {
   while (!chunks.none()) {
     P2P_ASSIGN(const auto reader, open_files());
     ReadErrors errors;
-    P2P_TRY(hash_chunks(manifest_->layout(), *reader, chunks, job,
+    Bitfield read = chunks;
+    const TwinChunks twins = take_twins(read, twin_chunks(*manifest_, quiet_links()));
+    P2P_TRY(hash_chunks(manifest_->layout(), *reader, read, job,
                         [&](ChunkIndex chunk, const Result<Digest>& hash) {
                           if (hash)
                             manifest_->chunk_hashes[chunk] = *hash;
@@ -267,6 +281,10 @@ Status LiveScan::hash_until_consistent(Bitfield chunks, const HashJob& job) {
                             errors.emplace(chunk, hash.error());
                           return true;
                         }));
+    for (const auto& [twin, original] : twins) {
+      manifest_->chunk_hashes[twin] = manifest_->chunk_hashes[original];
+      if (errors.contains(original)) errors.emplace(twin, errors.at(original));
+    }
 
     P2P_ASSIGN(const std::vector<std::size_t> changed, find_changed(chunks, job));
     chunks = drop(changed);

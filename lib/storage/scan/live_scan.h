@@ -87,6 +87,7 @@ class LiveScan {
   Result<bool> was_appended(const FileSet& reader, std::size_t file) const;
   Bitfield drop(const std::vector<std::size_t>& files);
   void update_links();
+  HardLinks quiet_links() const;
   std::vector<std::size_t> in_place_within(const Bitfield& chunks) const;
   Bitfield chunks_of(const std::vector<std::size_t>& files) const;
   std::vector<FileEvidence> looks() const;

@@ -197,6 +197,8 @@ Bitfield take_known(Manifest& manifest, const ScanOptions& options, const Looks&
   if (!options.known || options.rehashes) return unknown;
 
   manifest.chunk_hashes = recorded_hashes(*options.known, manifest.layout(), looks);
+  if (options.other_selections != nullptr)
+    options.other_selections->fill_in(manifest.chunk_hashes, unknown, manifest.layout(), looks);
   for (ChunkIndex i = 0; i < unknown.size(); ++i)
     if (manifest.chunk_hashes[i] != Digest()) unknown.reset(i);
   return unknown;
@@ -235,7 +237,10 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   const auto keep = [&](ChunkIndex chunk, const Digest& digest) {
     manifest->chunk_hashes[chunk] = digest;
   };
-  const Status hashed = hash_readable_chunks(layout, *files, unknown, options.job, keep);
+  Bitfield read = unknown;
+  const TwinChunks twins = take_twins(read, twin_chunks(*manifest, hard_links_of(*manifest)));
+  const Status hashed = hash_readable_chunks(layout, *files, read, options.job, keep);
+  for (const auto& [twin, original] : twins) keep(twin, manifest->chunk_hashes[original]);
   if (!hashed && hashed.error().code != ErrorCode::kCorrupt) return hashed.error();
 
   const bool is_recent =

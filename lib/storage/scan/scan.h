@@ -10,7 +10,7 @@
 #include "content/chunk_reader.h"
 #include "content/manifest.h"
 #include "storage/files/file_set.h"
-#include "storage/records/hash_record.h"
+#include "storage/records/place_records.h"
 #include "storage/scan/walk.h"
 
 namespace p2p {
@@ -32,6 +32,7 @@ struct ScanOptions {
   std::optional<ContentId> expected = std::nullopt;
   // Hashes all files in spite of `known`, and reports in `suspects` those that contradict it.
   bool rehashes = false;
+  const PlaceRecords* other_selections = nullptr;  // for the hashes that `known` lacks
 
   WalkOptions walk() const {
     return {name, true, tree, on_refused, nullptr, rehashes ? nullptr : known.get()};

@@ -22,6 +22,7 @@
 #include "base/counted.h"
 #include "content/name_pattern.h"
 #include "content/path_rules.h"
+#include "content/unmatched_patterns.h"
 #include "os/on_threads.h"
 #include "os/resources.h"
 #include "os/rooted.h"
@@ -279,6 +280,7 @@ class Walk {
     walked.skipped = std::move(skipped_);
     walked.temporary = std::move(temporary_);
     walked.devices = std::move(devices_);
+    walked.unused_excludes = unused_excludes_.left().except;
     return {};
   }
 
@@ -306,8 +308,12 @@ class Walk {
   }
 
   bool is_skipped(int folder, const Listed& listed, const std::string& path) {
-    return is_deleted(folder, listed.name, path) ||
-           (!excludes_.empty() && excludes_.match_itself(path, is_folder(folder, listed)));
+    if (is_deleted(folder, listed.name, path)) return true;
+    if (excludes_.empty()) return false;
+    const bool names_folder = is_folder(folder, listed);
+    if (!excludes_.match_itself(path, names_folder)) return false;
+    unused_excludes_.add(path, names_folder);
+    return true;
   }
 
   // Makes all system calls that a file needs. Thread-safe.
@@ -582,6 +588,7 @@ class Walk {
   const WalkOptions& options_;
   const FilesWithoutXattrs without_xattrs_{options_.known};
   NamePatterns excludes_;
+  UnmatchedPatterns unused_excludes_{{{}, options_.tree.excludes}};
   PartFilter selection_;
   WalkReport report_;
   std::vector<Entry> entries_;

@@ -47,6 +47,7 @@ struct Walked {
   std::vector<std::string> skipped = {};  // the error for each
   // Paths that have a temporary name, also those that patterns leave out.
   std::vector<std::string> temporary = {};
+  std::vector<std::string> unused_excludes = {};  // those that have left nothing out
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,

@@ -319,9 +319,8 @@ Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patte
   search.unmatched.add(manifest);
   for (const std::string& pattern : search.unmatched.left().except)
     P2P_TRY(check_not_list(pattern, search.found));
-  for (const std::string& warning : search.unmatched.warnings(shown.string()))
-    if (!search.has_spared && std::ranges::find_first_of(spared, unmatched) == spared.end())
-      search.found.notes.push_back(warning + ", so it protects nothing from --delete");
+  if (!search.has_spared && std::ranges::find_first_of(spared, unmatched) == spared.end())
+    search.found.unused_patterns = search.unmatched.left().except;
   return std::move(search.found);
 }
 

@@ -19,7 +19,8 @@ struct Surplus {
   std::vector<std::string> notes;  // for the user
   // Files that were deleted while open. They are not in `all`, since they may refuse to go.
   std::vector<std::string> placeholders;
-  std::size_t withheld = 0;  // by spare_extensions()
+  std::vector<std::string> unused_patterns;  // of `unmatched`: they match nothing here either
+  std::size_t withheld = 0;                  // by spare_extensions()
 };
 
 // Finds the paths that the content lacks and the patterns select. Keeps mount points, the folders

@@ -35,7 +35,7 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
 Result<std::vector<FileStamp>> placed_stamps(const UpdatePlan& plan, const FileSet& target);
 
 // Takes the stamps of the staged files and those of the updated target, as FileSet::take_stamps()
-// gives them, and returns the `verified` of save_placed_hashes(). kCorrupt if a file that the plan
+// gives them, and returns the `verified` of record_of_placed(). kCorrupt if a file that the plan
 // keeps is not the one that was hashed.
 Result<std::vector<FileEvidence>> check_kept_files(const UpdatePlan& plan,
                                                    const std::vector<FileStamp>& staged,

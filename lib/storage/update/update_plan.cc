@@ -14,16 +14,17 @@
 #include "content/hash_chunks.h"
 #include "content/path_rules.h"
 #include "content/repeats.h"
+#include "content/unmatched_patterns.h"
 #include "os/mounts.h"
 #include "os/on_threads.h"
 #include "storage/download/place.h"
 #include "storage/download/staged_tree.h"
 #include "storage/files/metadata.h"
 #include "storage/files/placeholders.h"
-#include "storage/records/seed_state.h"
 #include "storage/records/suspects.h"
 #include "storage/records/url_copy.h"
 #include "storage/scan/scan.h"
+#include "storage/update/target_hashes.h"
 
 namespace p2p {
 namespace {
@@ -108,11 +109,15 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
                                              : choose_part(content, patterns));
   leave_out(options.placement.skipped, content, plan->part_);
   plan->first_names_ = first_chosen_names(content, plan->part_.chosen);
+  if (plan->restores_)
+    plan->links_ = hard_links_of(
+        content, [&](std::size_t i) { return plan->part_.chosen[i] ? plan->first_names_[i] : i; });
   plan->starts_ = entry_offsets(content);
   plan->began_ns_ = file_clock_ns();
   P2P_TRY(plan->open_root(target));
-  const auto record =
-      options.placement.rehashes ? std::nullopt : load_target_hashes(target, plan->layout_);
+  auto records =
+      open_target_hashes(target, content, options.part.value_or(PartPatterns()), options.placement);
+  const auto record = records && !options.placement.rehashes ? records->load() : std::nullopt;
   const HashRecord* const known = record ? &*record : nullptr;
 
   // The search for the surplus cannot use several threads, so it runs beside the other.
@@ -136,8 +141,10 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
                        ", but --max-delete is ", limit, gone == 0 ? "; nothing was changed" : "",
                        ". --dry-run lists them");
   P2P_TRY(plan->check_obstacles());
-  P2P_TRY(plan->hash_files(known, options.resume_job));
+  P2P_TRY(plan->hash_files(records ? &*records : nullptr, known, options.resume_job));
+  P2P_TRY(plan->hash_other_names(options.resume_job));
   plan->mark_missing_chunks();
+  plan->choose_first_names();
   if (plan->undecided_chunks().none()) plan->settle_links();
   P2P_TRY(plan->check_obstacles());
   return plan;
@@ -199,8 +206,26 @@ bool UpdatePlan::opens(std::size_t entry) const {
   return (manifest_->archive->entries[entry].mode & ~found(entry).st_mode & S_IROTH) != 0;
 }
 
+std::vector<std::string> UpdatePlan::unused_pattern_notes() const {
+  std::map<std::string, PartPatterns> by_flag;
+  for (const std::string& pattern : surplus_.unused_patterns) {
+    const auto exclude = std::ranges::find(placement_.excludes, pattern, &SourceExclude::pattern);
+    if (exclude == placement_.excludes.end())
+      by_flag["--except"].except.push_back(pattern);
+    else if (!exclude->has_matched)
+      by_flag[exclude->flag].except.push_back(pattern);
+  }
+
+  std::vector<std::string> notes;
+  for (const auto& [flag, patterns] : by_flag)
+    for (const std::string& warning : UnmatchedPatterns(patterns).warnings(target_, flag.c_str()))
+      notes.push_back(warning + ", so it protects nothing from --delete");
+  return notes;
+}
+
 std::vector<std::string> UpdatePlan::notes() const {
   std::vector<std::string> all = surplus_.notes, opened, withheld = withheld_, disabled;
+  for (const std::string& note : unused_pattern_notes()) all.push_back(note);
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     if (opens(i)) opened.push_back(shown_root_ / path_of(i));
     if (!keeps_groups(placement_) || !part_.chosen[i] || !S_ISREG(found(i).st_mode)) continue;
@@ -394,7 +419,32 @@ void UpdatePlan::for_files_in(ChunkIndex chunk, Each each) const {
   }
 }
 
-Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
+// Whether the target's files are long enough to hash the chunk.
+bool UpdatePlan::has_bytes_in(ChunkIndex chunk, const HardLinks& links) const {
+  bool has_all = manifest_->chunk_hashes[chunk] != Digest();  // unknown for a new blob
+  for_files_in(
+      chunk, [&](std::size_t entry, std::uint64_t offset, std::uint64_t, std::uint64_t bytes) {
+        const struct stat& status = found(links.contains(entry) ? links.at(entry) : entry);
+        has_all &= S_ISREG(status.st_mode) && stamp_of(status).size_bytes >= offset + bytes;
+      });
+  return has_all;
+}
+
+std::string UpdatePlan::explain_rehash(const HashRecord* known, bool has_records) const {
+  if (placement_.rehashes) return "this was asked for";
+  if (!has_records) return "the state folder, which keeps the hashes, cannot be used";
+  if (known == nullptr) return "the state folder has no hashes for this disk, path and chunk size";
+
+  std::uint64_t unchanged = 0;
+  for (const MovedRange& range : unchanged_.ranges) unchanged += range.bytes;
+  if (unchanged > part_.bytes / 2)
+    return "its files are unchanged, but their chunks have moved; --chunking files avoids that";
+  return "its files have other times or inodes than when they were last hashed, or have changed in "
+         "the last two seconds";
+}
+
+Status UpdatePlan::hash_files(const PlaceRecords* records, const HashRecord* known,
+                              const HashJob& job) {
   const ChunkIndex count = layout_.chunk_count();
   present_ = Bitfield(count);
   if (!root_) return {};
@@ -415,29 +465,37 @@ Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
   }
   HashRecord record{
       layout_.chunk_bytes, {}, std::vector<Digest>(count), layout_.cuts, no_xattrs_before_ns_};
-  // The hashes of a new blob are not known yet.
   Bitfield unhashed = part_.chunks(*manifest_);
-  for (ChunkIndex i = unhashed.next_set(0); i < count; i = unhashed.next_set(i + 1)) {
-    if (manifest_->chunk_hashes[i] == Digest()) unhashed.reset(i);
-    for_files_in(i, [&](std::size_t entry, std::uint64_t offset, std::uint64_t,
-                        std::uint64_t bytes) {
-      const struct stat& status = entries_[entry].status;
-      if (!S_ISREG(status.st_mode) || static_cast<std::uint64_t>(status.st_size) < offset + bytes)
-        unhashed.reset(i);
-    });
-  }
+  for (ChunkIndex i = unhashed.next_set(0); i < count; i = unhashed.next_set(i + 1))
+    if (!has_bytes_in(i, {})) unhashed.reset(i);
+  const std::uint64_t readable_bytes = bytes_of_chunks(layout_, unhashed);
   if (known != nullptr) {
     unchanged_ = {id_of_hashes(known->chunk_hashes), unchanged_files(*known, looks)};
     record.chunk_hashes =
         carried_hashes(layout_, unchanged_.ranges, known->layout(), known->chunk_hashes);
+    records->fill_in(record.chunk_hashes, unhashed, layout_, looks);
     for (ChunkIndex i = 0; i < count; ++i)
       if (record.chunk_hashes[i] != Digest()) unhashed.reset(i);
   }
+  if (readable_bytes >= kMinRecordedBytes &&
+      bytes_of_chunks(layout_, unhashed) > readable_bytes - readable_bytes / 10)
+    why_rehashed_ = absl::StrCat("hashed all of ", target_.string(), " again, because ",
+                                 explain_rehash(known, records != nullptr));
+
+  HardLinks linked = links_;
+  std::erase_if(linked, [&](const auto& each) {
+    const struct stat &name = found(each.first), &first = found(each.second);
+    return name.st_nlink < 2 || inode_of(name) != inode_of(first) ||
+           !stamp_of(name).is_untouched_since(stamp_of(first));
+  });
+  const TwinChunks twins = take_twins(unhashed, twin_chunks(*manifest_, linked));
   P2P_TRY(
       hash_chunks(layout_, *files_, unhashed, job, [&](ChunkIndex i, const Result<Digest>& hash) {
         if (hash) record.chunk_hashes[i] = *hash;
         return true;
       }));
+  for (const auto& [twin, original] : twins)
+    record.chunk_hashes[twin] = record.chunk_hashes[original];
   hashed_ = Bitfield(count);
   for (ChunkIndex i = 0; i < count; ++i) {
     if (record.chunk_hashes[i] == Digest()) continue;
@@ -458,13 +516,89 @@ Status UpdatePlan::hash_files(const HashRecord* known, const HashJob& job) {
         if (bytes < layout_.length_of(i)) differing.reset(i);
       });
     report_suspects(files_->suspects_in(differing));
+    if (records != nullptr) records->remove_contradicted(record);
   }
   // The commit saves a record too, so a little hashing is not worth one of many files.
   const bool is_worth_saving =
       present_.all() || entries_.size() < kMinEntriesForOneLook ||
       bytes_of_chunks(layout_, unhashed) > entries_.size() * sizeof(FileStamp);
-  if (!unhashed.none() && is_worth_saving) save_target_hashes(target_, layout_, record);
+  if (!unhashed.none() && is_worth_saving && records != nullptr) (void)records->save(record);
   return {};
+}
+
+// The share of the file's chunks that are present. The file must not be empty.
+double UpdatePlan::present_share(std::size_t entry) const {
+  const auto [first, end] = layout_.chunks_touching(starts_[entry], starts_[entry + 1]);
+  ChunkIndex present = 0;
+  for (ChunkIndex i = first; i < end; ++i) present += present_.test(i);
+  return static_cast<double>(present) / (end - first);
+}
+
+// For each name that lacks its bytes, the name of its file that most likely has them. A mere guess
+// must not spoil a chunk that is present.
+HardLinks UpdatePlan::find_stand_ins() const {
+  std::map<std::size_t, std::vector<std::size_t>> groups;
+  for (const auto& [name, first] : links_)
+    if (manifest_->entries[name].size_bytes > 0)
+      groups.try_emplace(first, 1, first).first->second.push_back(name);
+
+  HardLinks stand_ins;
+  for (const auto& [first, names] : groups) {
+    const auto rank = [&](std::size_t name) {
+      return has_size(found(name), manifest_->entries[name]) ? present_share(name) : -1;
+    };
+    const std::size_t best = std::ranges::max(names, {}, rank);
+    const double likelihood = rank(best);
+    if (likelihood < 0) continue;
+
+    for (const std::size_t name : names) {
+      if (inode_of(found(name)) == inode_of(found(best))) continue;
+      const double own = present_share(name);
+      const bool is_worse = likelihood == 1 ? own < 1 : own == 0 && rank(name) < likelihood;
+      if (is_worse) stand_ins[name] = best;
+    }
+  }
+  return stand_ins;
+}
+
+Status UpdatePlan::hash_other_names(const HashJob& job) {
+  const HardLinks stand_ins = root_ ? find_stand_ins() : HardLinks();
+  if (stand_ins.empty()) return {};
+  files_->follow_links(stand_ins);
+
+  Bitfield unhashed(present_.size());
+  for (const auto& [name, stand_in] : stand_ins) {
+    if (entries_[name].change == Change::kNone) entries_[name].change = Change::kReplace;
+    for (auto [i, end] = layout_.chunks_touching(starts_[name], starts_[name + 1]); i < end; ++i)
+      if (!present_.test(i) && has_bytes_in(i, stand_ins)) unhashed.set(i);
+  }
+
+  for (const auto& [twin, original] : take_twins(unhashed, twin_chunks(*manifest_, stand_ins)))
+    if (present_.test(original) &&
+        manifest_->chunk_hashes[twin] == manifest_->chunk_hashes[original])
+      present_.set(twin);
+  return hash_chunks(layout_, *files_, unhashed, job,
+                     [&](ChunkIndex i, const Result<Digest>& hash) {
+                       if (hash && *hash == manifest_->chunk_hashes[i]) present_.set(i);
+                       return true;
+                     });
+}
+
+// The names of a file become links to one that may stay, so that its data is not copied. If none
+// does, they become links to the first one, under which the data is staged.
+void UpdatePlan::choose_first_names() {
+  const auto may_stay = [&](std::size_t entry) {
+    return change_of(entry) != Change::kAdd && change_of(entry) != Change::kReplace;
+  };
+  // The kernel may refuse a link to another user's file.
+  const auto can_link = [&](std::size_t entry) {
+    return may_stay(entry) && !is_left_to_its_owner("", found(entry));
+  };
+  std::map<std::size_t, std::size_t> kept;  // by the first name
+  for (const auto& [name, first] : links_)
+    if (!may_stay(first) && can_link(name)) kept.try_emplace(first, name);
+  for (const auto& [name, first] : links_)
+    first_names_[name] = first_names_[first] = kept.contains(first) ? kept.at(first) : first;
 }
 
 // With --only or --except, a chunk that spans a selected file and an omitted one cannot be hashed
@@ -552,6 +686,7 @@ Status UpdatePlan::end_decisions() {
 
 // Once the bytes of all files are known to be right or wrong.
 void UpdatePlan::settle_links() {
+  choose_first_names();
   struct Inode {
     std::size_t first_name;
     nlink_t names = 0;  // that stay with it
@@ -597,6 +732,7 @@ void UpdatePlan::settle_links() {
         (cannot_run || (may_replace && !is_tolerable_mode(mode, metadata_of(i).mode)));
     found.change = found.status.st_nlink > names || replaces ? Change::kReplace : Change::kMetadata;
   }
+  choose_first_names();
 }
 
 Status UpdatePlan::check_obstacles() const {

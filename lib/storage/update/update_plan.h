@@ -3,7 +3,8 @@
 //
 // make() hashes the target's files as if they were the content's. A chunk that matches is present.
 // A manifest has no hashes of single files, so the files that share another chunk are undecided
-// until decide() has compared them with that chunk's bytes.
+// until decide() has compared them with that chunk's bytes. A new name of a hard link is read
+// through a name that the target has.
 #pragma once
 
 #include <deque>
@@ -17,7 +18,7 @@
 #include "storage/download/store.h"
 #include "storage/download/target_folders.h"
 #include "storage/files/file_set.h"
-#include "storage/records/hash_record.h"
+#include "storage/records/place_records.h"
 #include "storage/reuse/old_contents.h"
 #include "storage/update/permissions.h"
 #include "storage/update/surplus.h"
@@ -88,6 +89,8 @@ class UpdatePlan {
   // Sorted by path.
   std::vector<Line> lines() const;
   UpdateCounts counts() const;
+  // For the user. Empty unless make() has read nearly all of the target.
+  const std::string& why_rehashed() const { return why_rehashed_; }
   // Warnings for the user, to be shown before the download.
   std::vector<std::string> notes() const;
   // The warning among them, if any, that the top folder stays more closed than its source.
@@ -122,7 +125,14 @@ class UpdatePlan {
   Status plan_metadata(ContentFolder& folder, int fd, const struct stat& status,
                        const std::string& shown);
   Permissions permissions_of(std::size_t entry) const;
-  Status hash_files(const HashRecord* known, const HashJob& job);
+  Status hash_files(const PlaceRecords* records, const HashRecord* known, const HashJob& job);
+  std::string explain_rehash(const HashRecord* known, bool has_records) const;
+  bool has_bytes_in(ChunkIndex chunk, const HardLinks& links) const;
+  double present_share(std::size_t entry) const;
+  HardLinks find_stand_ins() const;
+  Status hash_other_names(const HashJob& job);
+  void choose_first_names();
+  std::vector<std::string> unused_pattern_notes() const;
   void mark_missing_chunks();
   bool has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const;
   bool opens(std::size_t entry) const;
@@ -142,13 +152,15 @@ class UpdatePlan {
   bool restores_ = false;  // the archive's metadata counts
   std::filesystem::path target_, shown_root_;
   std::string name_;  // of a single file
+  std::string why_rehashed_;
   Fd root_;
   std::int64_t began_ns_ = 0, looked_ns_ = 0, no_xattrs_before_ns_ = 0;  // since 1970
   std::vector<std::filesystem::path> mounts_;                            // relative to root_
   Part part_;
   std::vector<Found> entries_;
-  std::vector<std::uint64_t> starts_;  // of each entry within the content
-  std::vector<std::size_t> first_names_;
+  std::vector<std::uint64_t> starts_;     // of each entry within the content
+  std::vector<std::size_t> first_names_;  // see choose_first_names()
+  HardLinks links_;                       // to the first chosen names
   std::vector<ContentFolder> folders_;
   std::deque<Metadata> kept_;          // of the folders that exist
   std::vector<std::string> withheld_;  // folders whose group gets less than in the archive
