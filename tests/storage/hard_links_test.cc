@@ -81,6 +81,22 @@ TEST_CASE("a download resumes although each name had its own staged file") {
   CHECK(full_snapshot(target) == full_snapshot(source));
 }
 
+TEST_CASE("a part of an archive keeps the links among its own names") {
+  const TempFolder temp;
+  const fs::path source = temp / "source", target = temp / "target";
+  write_version(source / "v1", 1);
+  for (const char* name : {"v2", "v3"}) link_version(source / "v1", source / name);
+  const Sample sample = linked_archive(source, GENERATE(false, true));
+  StoreOptions options = restoring();
+  options.part = PartPatterns{{"/v2/large", "/v3/large"}, {}};
+
+  must_place(sample, target, options);
+  CHECK(status_of(target / "v3/large").st_nlink == 2);
+  CHECK(read_file(target / "v3/large") == read_file(source / "v1/large"));
+  must_place(sample, target, restoring());
+  CHECK(snapshot(target) == snapshot(source));
+}
+
 TEST_CASE("a new name of a file that the target has is linked, and not fetched") {
   const TempFolder temp;
   const fs::path source = temp / "source", target = temp / "target";

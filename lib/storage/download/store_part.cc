@@ -143,6 +143,7 @@ Status Store::Impl::note_ends() {
   P2P_ASSIGN(Fd root, duplicate(data, partial.data_path()));
   const auto reader = FileSet::open_at(manifest, std::move(root), PartialFolder::kData,
                                        partial.data_path(), FileSet::Mode::kRead);
+  reader->follow_links(links);
   P2P_ASSIGN(record.fetches.back().ends,
              hash_ends(*manifest, record.parts_of(*manifest).back(), *reader));
   return {};
