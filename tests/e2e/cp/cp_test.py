@@ -10,6 +10,7 @@ import signal
 import struct
 import subprocess
 import sys
+import time
 import unittest
 
 from tests.e2e.reference.json_test import documented, keys_in
@@ -258,6 +259,7 @@ class Habits(Copies):
 
     def test_a_home_is_copied_without_the_hash_cache(self):
         self.env["XDG_STATE_HOME"] = str(self.source / "state")
+        time.sleep(2.1)  # the hashes of newer files are not kept
         for _ in range(2):
             self.cp("model", "a:", "--update")
         self.assertEqual([(each / "state/p2p/hashes").exists() for each in (self.source, self.hosts / "a/model")], [True, False])
