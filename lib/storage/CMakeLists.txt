@@ -1,15 +1,22 @@
 add_library(p2p_storage STATIC
+  download/entry_finisher.cc
   download/fetch_turn.cc
   download/journal.cc
+  download/new_target_placer.cc
+  download/part_placer.cc
   download/part_record.cc
   download/partial_folder.cc
   download/place.cc
+  download/placer.cc
   download/staged_tree.cc
+  download/staging.cc
   download/store.cc
   download/store_copy.cc
-  download/store_part.cc
   download/target_folders.cc
   download/target_probe.cc
+  download/tree_placer.cc
+  download/update_placer.cc
+  download/volume_placer.cc
   files/file_evidence.cc
   files/file_mover.cc
   files/file_set.cc

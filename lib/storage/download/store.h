@@ -1,8 +1,6 @@
-// Store: a download on disk, crash-safe. Chunks are written to their final place in a partial
-// folder beside the target (storage/download/partial_folder.h); commit() renames the data into
-// place. A target that is a mounted volume keeps its folder: the partial one is in it, and commit()
-// renames what is to be in there, one by one. An update also keeps the folder, and renames only the
-// files that change.
+// Store: a download on disk, crash-safe. Chunks are written to their final offsets in a partial
+// folder (storage/download/staging.h), and commit() moves the data into place
+// (storage/download/placer.h).
 //
 // Resume after a crash loses nothing: chunks in the journal may be trusted, and every other chunk
 // with data on disk is hashed. So the journal may lag behind the data, and is never ahead of it.

@@ -1,4 +1,4 @@
-// Fills a Store with clones of, or hard links to, the files of a complete copy.
+// Fills a Staging with clones of, or hard links to, the files of a complete copy.
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -8,13 +8,14 @@
 #include <cerrno>
 
 #include "absl/strings/str_cat.h"
-#include "base/check.h"
 #include "content/hash_chunks.h"
 #include "os/reflink.h"
-#include "storage/download/store_impl.h"
+#include "storage/download/staging.h"
 
 namespace p2p {
 namespace {
+
+namespace fs = std::filesystem;
 
 // The file system has no such thing, or not between these two places or for this user; another way
 // may do.
@@ -25,11 +26,11 @@ bool is_unsupported(int error_number) {
 
 }  // namespace
 
-class Store::Impl::Copier {
+class Staging::Copier {
  public:
-  Copier(Impl& impl, const fs::path& source, CopyMode mode,
+  Copier(Staging& staging, const fs::path& source, CopyMode mode,
          const std::function<bool(std::uint64_t)>& progress)
-      : impl_(impl), source_(source), mode_(mode), progress_(progress) {}
+      : staging_(staging), job_(staging.job_), source_(source), mode_(mode), progress_(progress) {}
 
   Result<CopyMode> run() {
     P2P_TRY(clear());
@@ -37,8 +38,7 @@ class Store::Impl::Copier {
       P2P_TRY(clear());
       return shared.error();
     }
-    impl_.is_shared = true;
-    impl_.linked = mode_ == CopyMode::kLink;
+    staging_.copied_ = mode_;
     return mode_;
   }
 
@@ -49,19 +49,20 @@ class Store::Impl::Copier {
   }
 
   Status clear() {
-    impl_.is_shared = impl_.linked = false;
-    P2P_TRY(remove_tree_at(impl_.partial.fd().get(), PartialFolder::kData, impl_.partial.path()));
-    P2P_TRY(impl_.open_data());
+    staging_.copied_.reset();
+    P2P_TRY(remove_tree_at(staging_.partial_.fd().get(), PartialFolder::kData,
+                           staging_.partial_.path()));
+    P2P_TRY(staging_.open_data());
     return {};
   }
 
   // A part also takes the other files in its chunks, which the hashes cover. commit() removes them.
   Status share_all() {
-    const fs::path folder = impl_.is_folder() ? source_ : source_.parent_path();
+    const fs::path folder = job_.is_folder() ? source_ : source_.parent_path();
     from_ = open_folder(folder);
     if (!from_) return damaged(folder);
-    const Manifest& manifest = *impl_.manifest;
-    const Bitfield chunks = Part{impl_.chosen_entries()}.chunks(manifest);
+    const Manifest& manifest = *job_.manifest;
+    const Bitfield chunks = Part{staging_.plan_.chosen}.chunks(manifest);
     const Layout layout = manifest.layout();
     const auto is_hashed = [&](std::uint64_t offset) {
       return chunks.test(layout.chunk_at(offset));
@@ -72,7 +73,8 @@ class Store::Impl::Copier {
       if (!entry.is_file()) continue;
       const std::uint64_t start = end;
       end += entry.size_bytes;
-      if (!impl_.chosen(i) && !(end > start && (is_hashed(start) || is_hashed(end - 1)))) continue;
+      if (!staging_.plan_.chosen[i] && !(end > start && (is_hashed(start) || is_hashed(end - 1))))
+        continue;
       P2P_TRY(share(entry));
       done_ += entry.size_bytes;
       if (!progress_(done_)) return interrupted();
@@ -82,9 +84,9 @@ class Store::Impl::Copier {
 
   // Hashes the new files and not the source, which a repair may have replaced by now.
   Status verify(const Bitfield& chunks) const {
-    const Manifest& manifest = *impl_.manifest;
-    P2P_ASSIGN(Fd root, duplicate(impl_.staged_root(), impl_.partial.path()));
-    const auto files = FileSet::open_at(impl_.manifest, std::move(root), PartialFolder::kData,
+    const Manifest& manifest = *job_.manifest;
+    P2P_ASSIGN(Fd root, duplicate(staging_.root(), staging_.partial_.path()));
+    const auto files = FileSet::open_at(job_.manifest, std::move(root), PartialFolder::kData,
                                         source_, FileSet::Mode::kRead);
     Status outcome;
     const auto check = [&](ChunkIndex chunk, const Result<Digest>& hash) {
@@ -99,11 +101,11 @@ class Store::Impl::Copier {
   }
 
   Status share(const Entry& entry) const {
-    const bool folder = impl_.is_folder();
+    const bool folder = job_.is_folder();
     const std::string name = folder ? entry.path : source_.filename().string();
     const std::string target = folder ? entry.path : PartialFolder::kData;
-    const int root = impl_.staged_root().get();
-    const fs::path shown = impl_.shown_staged_root();
+    const int root = staging_.root().get();
+    const fs::path shown = staging_.shown_root();
     const Opened file = try_open_beneath(from_.get(), name, O_RDONLY, 0);
     if (file.error_number == EACCES)
       return usage_error(Cause::kPermissionDenied,
@@ -117,7 +119,7 @@ class Store::Impl::Copier {
     if (!is_unsupported(failure)) return system_error("copy to", shown / target, failure);
     return usage_error(
         Cause::kUnsupported, mode_ == CopyMode::kLink ? "cannot hard-link " : "cannot clone ",
-        source_.string(), " to ", impl_.target.string(),
+        source_.string(), " to ", job_.target.string(),
         ": both must be on one file system that supports it, and this user needs permission");
   }
 
@@ -140,7 +142,8 @@ class Store::Impl::Copier {
     return errno == EBADF ? EOPNOTSUPP : errno;
   }
 
-  Impl& impl_;
+  Staging& staging_;
+  const StoreJob& job_;
   const fs::path source_;
   const CopyMode mode_;
   const std::function<bool(std::uint64_t)>& progress_;
@@ -148,18 +151,9 @@ class Store::Impl::Copier {
   std::uint64_t done_ = 0;
 };
 
-const char* Store::why_not_shared(CopyMode mode) const {
-  if (impl_->update) return "an update copies the files that change";
-  if (mode != CopyMode::kLink) return nullptr;
-  if (impl_->restores()) return "a hard link cannot have the archive's metadata";
-  return impl_->options.placement.allocates ? "--allocate needs files of its own" : nullptr;
-}
-
-Result<CopyMode> Store::copy_from(const fs::path& source, CopyMode mode,
-                                  const std::function<bool(std::uint64_t)>& progress) {
-  P2P_CHECK(mode == CopyMode::kClone || mode == CopyMode::kLink);
-  if (const char* const why = why_not_shared(mode)) return usage_error(why);
-  return Impl::Copier(*impl_, source, mode, progress).run();
+Result<CopyMode> Staging::copy_from(const fs::path& source, CopyMode mode,
+                                    const std::function<bool(std::uint64_t)>& progress) {
+  return Copier(*this, source, mode, progress).run();
 }
 
 }  // namespace p2p
