@@ -26,6 +26,7 @@ add_library(p2p_copy STATIC
   source_plan.cc
   ssh_command.cc
   target_choice.cc
+  target_decision.cc
   target_turn.cc
   tunnel.cc
 )

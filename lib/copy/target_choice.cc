@@ -4,8 +4,6 @@
 
 #include <algorithm>
 
-#include "absl/strings/str_cat.h"
-#include "absl/strings/str_format.h"
 #include "copy/exclude_checks.h"
 #include "copy/folder_level.h"
 #include "copy/location.h"
@@ -25,23 +23,6 @@ namespace {
 namespace fs = std::filesystem;
 
 std::string update_partial() { return PartialFolder::name_for(PartialFolder::kUpdateName); }
-
-// ---- probe ----
-
-struct TargetFacts {
-  fs::path path;                   // the destination
-  bool is_inside = false;          // the copy goes into it
-  fs::path place, absolute_place;  // of the copy
-  Seeding location;
-  fs::file_status found;
-  bool leads_to_folder = false, is_empty_folder = false;
-  bool has_shown_marker = false;  // the source has found this target's Marker in itself
-  bool is_under_sudo = false, starts_at_home = false;
-  bool may_overlap_in_container = false;
-  FileSizes longer_copies = {}, longer_text = {};
-  LevelVerdict level = LevelVerdict::kProceed;
-  ProjectGroups project_groups = {};
-};
 
 // The engine would put the copy into a path that ends in "/", "." or "..".
 Result<fs::path> with_own_name(const fs::path& given) {
@@ -147,151 +128,6 @@ Result<TargetFacts> probe_target(const FetchJob& job, const std::string& home,
   return facts;
 }
 
-// ---- decide, without I/O ----
-
-bool may_replace(const FetchJob& job) { return job.placement.updates || job.overwrite; }
-
-// Returns a warning, or an empty string.
-Result<std::string> check_level(const FetchJob& job, const TargetFacts& facts) {
-  const std::string path = facts.path, inner = facts.path / job.source.name;
-  const auto refuse = [&](const std::string& written, const std::string& copy, const char* advice) {
-    return usage_error("this would write ", written, ", but the copy of ", job.source.name,
-                       " seems to be ", copy, "; this host was not changed. ", advice);
-  };
-
-  switch (facts.level) {
-    case LevelVerdict::kTooHigh:
-      return refuse(path, inner, "Omit -T, or run the command once without deleting");
-    case LevelVerdict::kTooDeep:
-      return refuse(inner, path, "Pass -T, with the path that is to be the copy");
-    case LevelVerdict::kAmbiguousSlash:
-      return refuse(inner, path, "Pass -T for that, or else omit the source's final slash");
-    case LevelVerdict::kWarn:
-      return absl::StrCat("writing ", inner, ", and not the files of the same names in ", path,
-                          "; pass -T to update those");
-    case LevelVerdict::kProceed:
-      break;
-  }
-  return std::string();
-}
-
-// A source from `mktemp -d` is private, and would close a folder that others need.
-Result<std::string> check_closing(const FetchJob& job, const TargetFacts& facts) {
-  const unsigned mode = facts.location.mode;
-  const bool closes = job.source.is_folder && facts.leads_to_folder &&
-                      (mode & ~job.source.mode & (S_IXGRP | S_IXOTH)) != 0;
-  const bool may_be_shared = job.is_copy_itself || facts.is_under_sudo;
-  if (!closes || !may_be_shared) return std::string();
-
-  const std::string text = absl::StrFormat("%s to other users, since %s has the mode %o",
-                                           facts.place.string(), job.source.name, job.source.mode);
-  if (!facts.is_under_sudo && (mode & S_ISVTX) == 0) return "closing " + text;
-  return usage_error("this would close ", text, "; nothing was changed. Run chmod on one of them");
-}
-
-// Returns the most important warning, or an empty string.
-Result<std::string> check_place(const FetchJob& job, const TargetFacts& facts) {
-  P2P_ASSIGN(const std::string level, check_level(job, facts));
-  P2P_ASSIGN(const std::string closing, check_closing(job, facts));
-  if (!job.source.is_folder && facts.leads_to_folder)
-    return exists_error(facts.place.string() + " is a folder, which no file can replace");
-
-  if (!level.empty()) return level;
-  if (!closing.empty() && may_replace(job)) return closing;
-  const bool gets_own_groups = !fs::exists(facts.found) && !facts.is_under_sudo && !job.same_owner;
-  for (const auto& [id, name] : job.source.project_groups)
-    if (gets_own_groups && !facts.project_groups.contains(id))
-      return absl::StrCat("you are not in the group ", name.empty() ? absl::StrCat(id) : name,
-                          " here, so check who may enter ", facts.place.string());
-  if (facts.place.is_relative() && !job.host.empty() && !facts.starts_at_home)
-    return "writing " + facts.location.path + ", since the shell does not start in the home folder";
-  return std::string();
-}
-
-Result<Placement> placement_for(const FetchJob& job) {
-  Placement placement = job.placement;
-  placement.is_exact = true;
-  placement.restore = job.same_owner ? Restore::kAll : Restore::kUnprivileged;
-  placement.access = job.same_owner ? kMirrorBelowTop : kJoinDestination;
-
-  // The guards have judged the whole command, also if this round deletes nothing.
-  const Round& round = job.source.round;
-  placement.deletes &= round.kind != Round::Kind::kPartial;
-  placement.updates |= job.has_written;
-  placement.skipped = round.skipped;
-  placement.spared_extensions = round.spared_extensions;
-  placement.records_hashes = true;
-  placement.round = round.number;
-  for (const std::string& pattern : job.excludes)
-    placement.excludes.push_back(
-        {pattern,
-         placement.excludes.size() < job.excludes_from_files ? "--exclude-from" : "--exclude",
-         std::ranges::count(job.source.matched_excludes, pattern) > 0});
-
-  const bool patterns_start_inside = (job.has_slash && job.is_copy_itself) || job.is_one_of_several;
-  P2P_SET(placement.spared,
-          rsync_readings(job.excludes, patterns_start_inside ? "" : job.source.name));
-  // A pattern may be meant for another source, so there is no warning if it matches nothing here.
-  if (job.is_one_of_several)
-    placement.spared.insert(placement.spared.end(), job.excludes.begin(), job.excludes.end());
-  return placement;
-}
-
-bool may_share_disk(const Seeding& a, const Seeding& b) {
-  return a.disk == kSharedDisk || b.disk == kSharedDisk;
-}
-
-// Across network file systems, equal inode numbers prove little, and different ones nothing.
-bool is_surely_same(const Seeding& a, const Seeding& b) {
-  if (a.inode != b.inode) return false;
-  return may_share_disk(a, b) ? a.path == b.path && a.ctime_ns == b.ctime_ns : a.disk == b.disk;
-}
-
-Result<TargetChoice> decide_target(const FetchJob& job, const TargetFacts& facts) {
-  const Seeding& source = job.source;
-  TargetChoice choice{{.output = facts.place}};
-  Placement& placement = choice.target.placement;
-  P2P_SET(choice.warning, check_place(job, facts));
-  P2P_SET(placement, placement_for(job));
-  placement.project_groups = facts.project_groups;
-
-  // Any user who can write to PATH could direct an update at any other folder.
-  choice.replaces_link = fs::is_symlink(facts.found);
-  choice.is_symlink = choice.replaces_link && facts.is_inside && source.is_folder;
-  const bool is_link = source.is_folder ? choice.is_symlink : choice.replaces_link;
-
-  choice.is_source = !is_link && (facts.has_shown_marker || is_surely_same(facts.location, source));
-  const bool has_data = source.is_folder ? facts.leads_to_folder : fs::exists(facts.found);
-  choice.has_source_inode = facts.location.inode == source.inode;
-  const bool is_shared = may_share_disk(facts.location, source) || facts.may_overlap_in_container;
-  const bool needs_proof = (may_replace(job) || choice.has_source_inode) && has_data && !is_link;
-  if (needs_proof && is_shared && !source.disk.empty())
-    choice.to_mark = source.is_folder ? facts.place : facts.absolute_place.parent_path();
-  if (source.is_folder) choice.backing = facts.location.backing;
-
-  if (choice.is_source) {
-    choice.only_compares = placement.updates = true;
-    placement.deletes = false;
-  } else if (fs::exists(facts.found) && (!placement.updates || choice.is_symlink)) {
-    choice.only_compares = !facts.is_empty_folder;
-    placement.updates = true;
-    placement.deletes |= job.overwrite && choice.only_compares;
-  }
-  placement.updates |= !placement.skipped.empty();
-
-  if ((may_replace(job) || job.has_written) && !choice.is_source) {
-    choice.longer_copies = facts.longer_copies;
-    for (const auto& [path, bytes] : facts.longer_text)
-      choice.shortened.push_back(path.empty() ? facts.place : facts.place / path);
-  }
-
-  // With -L, the source lacks the files that replace its symlinks in a copy.
-  const bool is_proven_source = choice.is_source && (facts.has_shown_marker || !is_shared);
-  const bool has_work = source.round.has_files() || (source.is_folder && placement.deletes);
-  choice.has_no_work = !has_work || (is_proven_source && !job.dereferences);
-  return choice;
-}
-
 // A swap would replace the folder's mode, and cannot move a read-only folder.
 bool must_keep_top_folder(const std::filesystem::path& folder, const Manifest& manifest) {
   if (!manifest.archive || manifest.root != Manifest::Root::kFolder) return false;
@@ -348,16 +184,17 @@ Status prepare_round(const FetchJob& job, const engine::Target& target) {
 
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
   engine::Target target = choice.target;
+  const bool replaces_link = choice.link != TargetChoice::Link::kNone;
   struct stat parent = {};
   const bool changes_group = stat((target.output->parent_path() / ".").c_str(), &parent) == 0 &&
                              (parent.st_mode & S_ISGID) != 0 && parent.st_gid != getegid();
-  if (plan != nullptr && !choice.replaces_link && (changes_group || plan->has_own_permissions()))
+  if (plan != nullptr && !replaces_link && (changes_group || plan->has_own_permissions()))
     return target;
   if (plan != nullptr && must_keep_top_folder(*target.output, plan->manifest())) return target;
 
   target.placement = {target.placement.restore, target.placement.allocates};
   target.placement.is_exact = target.overwrite = true;
-  const bool is_new_copy = plan == nullptr || choice.replaces_link;
+  const bool is_new_copy = plan == nullptr || replaces_link;
   target.placement.access = is_new_copy ? choice.target.placement.access : kMirrorSource;
   if (is_new_copy) target.placement.project_groups = choice.target.placement.project_groups;
   return target;
@@ -393,7 +230,7 @@ bool has_wrong_modes(const UpdatePlan& plan) {
 
 Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
   const std::string place = plan.target();
-  if (choice.is_source)
+  if (choice.identity == TargetChoice::Identity::kSource)
     return corrupt_error(place, " is the source itself, and has changed during the copy");
   if (const auto lock = lock_file(plan.target() / update_partial() / "lock");
       !lock && lock.error().code == ErrorCode::kExists)
@@ -401,7 +238,7 @@ Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
   return exists_error(place +
                       (has_wrong_modes(plan) ? " already exists, with other modes or owners; "
                                              : " already exists, and differs; ") +
-                      (choice.is_symlink
+                      (choice.link == TargetChoice::Link::kUnnamed
                            ? "it is a symlink, so name its target with -T to update that"
                            : "pass --update to replace the files that differ"));
 }

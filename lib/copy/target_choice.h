@@ -1,26 +1,10 @@
 // The target of `p2p cp` on a host. These functions block on the disk.
 #pragma once
 
-#include "copy/messages.h"
+#include "copy/target_decision.h"
 #include "storage/update/update_plan.h"
 
 namespace p2p::copy {
-
-struct TargetChoice {
-  engine::Target target;       // its output is the copy itself
-  bool only_compares = false;  // `target` is then for an UpdatePlan
-  bool is_symlink = false;
-  std::string warning = {};
-  bool replaces_link = false;  // if it is overwritten; also with -T
-  bool is_source = false;      // it may have changed since the scan, so it is never written
-  // If set, only a Marker in this folder can tell whether a write would reach the source.
-  std::filesystem::path to_mark = {};
-  std::string backing = {};  // for that Marker
-  bool has_source_inode = false;
-  bool has_no_work = false;
-  FileSizes longer_copies = {};  // of the files in Round::half_saved, which the job would replace
-  std::vector<std::string> shortened = {};  // the paths of such copies for Round::open_text
-};
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without
 // --update, an existing target is only compared. Creates missing parent folders. Refuses a target

@@ -14,6 +14,9 @@
 namespace p2p::copy {
 namespace {
 
+using Action = TargetChoice::Action;
+using Identity = TargetChoice::Identity;
+
 constexpr Duration kTargetRetryPause = std::chrono::milliseconds(300);
 
 }  // namespace
@@ -57,11 +60,12 @@ void CopyTarget::attempt() {
        seen = seen_in_.value_or("")]() -> Result<TargetChoice> {
         P2P_ASSIGN(TargetChoice choice, choose_target(job, home, seen));
         // A comparison may have failed only because another host was writing.
-        const bool may_write = job.overwrite || !choice.only_compares;
+        const bool prepares = choice.action == Action::kWrite || choice.action == Action::kPrepare;
+        const bool may_write = job.overwrite || prepares;
         const bool needs_turn = !job.dry_run && (may_write || is_retry);
         if (needs_turn && turn->empty())
           P2P_SET(*turn, take_turn(*choice.target.output, *job.source.link.secret));
-        if (!job.dry_run && !choice.only_compares) P2P_TRY(prepare_round(job, choice.target));
+        if (!job.dry_run && prepares) P2P_TRY(prepare_round(job, choice.target));
         return choice;
       },
       [this, turn](const Result<TargetChoice>& choice) {
@@ -73,11 +77,12 @@ void CopyTarget::attempt() {
 
 void CopyTarget::on_chosen(const TargetChoice& choice) {
   if (!choice.warning.empty()) net::log_warn(choice.warning);
-  if (choice.has_no_work) return end(Done{*choice.target.output, 0, UpdateCounts()});
+  if (choice.action == Action::kPrepare || choice.action == Action::kNothing)
+    return end(Done{*choice.target.output, 0, UpdateCounts()});
 
   // The source itself has longer and newer files than its scan, as soon as a job writes to it.
   const bool has_longer_files = !choice.longer_copies.empty() || !choice.shortened.empty();
-  if (choice.has_source_inode && (has_longer_files || !job_.source.round.has_files()))
+  if (choice.identity != Identity::kOther && (has_longer_files || !job_.source.round.has_files()))
     return ask_if_source(choice, [=, this] { begin(choice); });
   begin(choice);
 }
@@ -94,7 +99,7 @@ void CopyTarget::begin(const TargetChoice& choice) {
   const bool may_withhold =
       round.kind == Round::Kind::kWithheldDeletions || !round.spared_extensions.empty();
   const bool reports = job_.dry_run || job_.lists;
-  if (may_withhold || reports || choice.only_compares) return compare(choice);
+  if (may_withhold || reports || choice.action == Action::kCompare) return compare(choice);
   open_unless_source(choice, choice.target);
 }
 
@@ -110,12 +115,14 @@ void CopyTarget::compare(const TargetChoice& choice) {
   const auto difference = std::make_shared<std::optional<Error>>();
   net::run_job(
       loop_, *choice.target.output, net::Loop::Job::kLong,
-      [=, overwrites = job_.overwrite && !choice.is_source, plan_update = handlers_.plan_update,
+      [=, overwrites = job_.overwrite && choice.identity != Identity::kSource,
+       plan_update = handlers_.plan_update,
        request = request_for(choice.target)]() -> Result<std::shared_ptr<UpdatePlan>> {
         P2P_ASSIGN(auto plan, plan_update(request, may_download));
         UpdateCounts counts = plan->counts();
         if (!overwrites) counts.metadata = 0;
-        if (choice.only_compares && (counts != UpdateCounts() || has_wrong_modes(*plan)))
+        if (choice.action == Action::kCompare &&
+            (counts != UpdateCounts() || has_wrong_modes(*plan)))
           *difference = explain_difference(choice, *plan);
         return plan;
       },
@@ -129,10 +136,10 @@ void CopyTarget::compare(const TargetChoice& choice) {
 void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
                              const std::optional<Error>& difference) {
   if (difference) {
-    const bool overwrites =
-        job_.overwrite && !choice.is_source && difference->code == ErrorCode::kExists;
+    const bool overwrites = job_.overwrite && choice.identity != Identity::kSource &&
+                            difference->code == ErrorCode::kExists;
     // The source itself differs from its scan as soon as a job writes to it.
-    const bool may_be_source = plan != nullptr && choice.has_source_inode;
+    const bool may_be_source = plan != nullptr && choice.identity != Identity::kOther;
     const auto fail = [this, why = *difference] { on_failed(why); };
     if (!overwrites) return may_be_source ? ask_if_source(choice, fail) : fail();
   }
@@ -140,7 +147,7 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
   if (plan != nullptr && job_.lists && !plan->why_rehashed().empty())
     net::log_warn(plan->why_rehashed());
   if (plan == nullptr) return open_unless_source(choice, overwriting(choice, nullptr));
-  if (!difference && choice.only_compares) {
+  if (!difference && choice.action == Action::kCompare) {
     if (plan->closed_top_note()) net::log_warn(*plan->closed_top_note());
     return end(Done{plan->target(), 0, UpdateCounts()});
   }
@@ -164,9 +171,9 @@ void CopyTarget::on_compared(const TargetChoice& choice, const UpdatePlan* plan,
     return end(Done{plan->target(), 0,
                     reports_only_deletions ? UpdateCounts{.deleted = counts.deleted} : counts});
   }
-  if (!choice.only_compares) return open_unless_source(choice, choice.target);
+  if (choice.action == Action::kWrite) return open_unless_source(choice, choice.target);
   // Overwriting replaces a symlink itself, and otherwise also the files that were not compared.
-  if (!choice.replaces_link) {
+  if (choice.link == TargetChoice::Link::kNone) {
     planned_ = plan->counts();
     planned_->replaced += std::exchange(planned_->unverified, 0);
   }
