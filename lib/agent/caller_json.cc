@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "net/log.h"
+
 namespace p2p::agent {
 namespace {
 
@@ -51,6 +53,10 @@ void CredentialRelay::poll() {
       jobs_.guard([this, rejected, report = on_change_](const Result<origin::Credentials>& now) {
         timer_.arm(net::Loop::now() + kCredentialCheck);
         // After a failed renewal the last credentials may still work.
+        if (!now && rejected) {
+          net::log_warn(now.error().message);
+          return report(*rejected);
+        }
         if (now ? std::exchange(last_, *now) != *now || rejected : !last_) report(now);
       }));
 }

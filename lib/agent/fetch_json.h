@@ -3,7 +3,8 @@
 //   supply    with `older` or `compare`: the command opens the channel "supply". With `compare` it
 //             carries the agent's ObjectList, and then the bitfield of those that the target has
 //   target    with `only_copy`: the command opens the channel "target"
-//   open      with `tell_open`: the command may open the channel "read"
+//   open      with `tell_open`: the command may open the channel "read". Its greeting is the
+//             manifest; with `tell_times`, `times` numbers of 8 bytes precede that
 //   progress; waiting, with `tell_waiting`; warning; expired, if it needs new credentials
 //   ready     the connection is the handle from then on. A detached fetch ends with "done" instead
 //   pong      for each further line {"ping": true}
@@ -84,12 +85,13 @@ struct FetchRequest {
   std::string output;  // absolute; of an only copy that is compared
   // Released commands take any event that they do not know for the last one.
   bool tell_waiting = false, tell_open = false, tell_queued = false;
+  bool tell_times = false;         // see Handle::object_times()
   std::optional<bool> store_only;  // it has no target, and does not read; not said before 0.3
 
   friend void json_fields(auto& f, FetchRequest& r) {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
              compare, only_copy, tell_waiting, tell_open);
-    P2P_KEYS(kHint, tell_queued, store_only, weak_checksums);
+    P2P_KEYS(kHint, tell_queued, tell_times, store_only, weak_checksums);
     P2P_KEYS(kSparse, is_retry, retry_key, output, local_copy, mounted);
     option_fields(f, r.options);
   }
@@ -106,6 +108,8 @@ struct FetchRequest {
   }
 };
 
+inline constexpr std::size_t kObjectTimeBytes = 8;
+
 // All events but "progress" and "waiting"; each has some of the keys.
 struct FetchEvent {
   std::string token = {};  // for the channels
@@ -113,8 +117,9 @@ struct FetchEvent {
   std::optional<SwarmId> swarm = {};
   std::string manifest_hex = {};  // of "open", if it is small
   std::string message = {};       // of "warning"
+  std::uint64_t times = 0;        // of "open"
   friend void json_fields(auto& f, FetchEvent& r) {
-    P2P_KEYS(kSparse, token, id, swarm, manifest_hex, message);
+    P2P_KEYS(kSparse, token, id, swarm, manifest_hex, message, times);
   }
 };
 

@@ -70,6 +70,7 @@ class FetchSession : public Session {
       link->secret.reset();
     tells_waiting_ = fetch.tell_waiting;
     tells_open_ = fetch.tell_open;
+    tells_times_ = fetch.tell_times;
     request_.reads |= tells_open_;
     if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source))
       credentials_ = std::static_pointer_cast<RelayedCredentials>(url->caller->credentials);
@@ -144,8 +145,15 @@ class FetchSession : public Session {
   void on_read_channel(Fd socket) {
     if (!handle_ || !handle_->manifest()) return;
     if (admit_ && !reads_) log_access();
+    const auto greeting = [manifest = handle_->manifest(), times = told_times()] {
+      Bytes encoded = encode_manifest(*manifest);
+      encoded.insert(encoded.begin(), times.size() * kObjectTimeBytes, 0);
+      for (std::size_t i = 0; i < times.size(); ++i)
+        put_u64(encoded.data() + i * kObjectTimeBytes, static_cast<std::uint64_t>(times[i]));
+      return encoded;
+    };
     reads_.emplace(std::move(socket), handle_->bytes() ? handle_->bytes() : join_older({}).bytes,
-                   [manifest = handle_->manifest()] { return encode_manifest(*manifest); });
+                   greeting);
   }
 
   void on_target_channel(Fd socket) {
@@ -159,6 +167,10 @@ class FetchSession : public Session {
   }
 
  private:
+  std::vector<std::int64_t> told_times() const {
+    return tells_times_ ? handle_->object_times() : std::vector<std::int64_t>();
+  }
+
   void log_access() const {
     net::log_info("grant ", id_of_grant(*link_in(untrusted_request_)->secret).hex(), " reads ",
                   request_.part.empty() ? "" : "a part of ", handle_->manifest()->name, " (",
@@ -171,6 +183,7 @@ class FetchSession : public Session {
   // A small manifest goes with the event, which saves most commands a channel and its thread.
   void send_open() {
     FetchEvent event{token_, handle_->content(), handle_->swarm()};
+    event.times = told_times().size();
     const Manifest& manifest = *handle_->manifest();
     if (!admit_ && manifest.entries.size() + manifest.chunk_hashes.size() <=
                        kMaxInlineManifestBytes / Digest::kSize)
@@ -228,7 +241,7 @@ class FetchSession : public Session {
   engine::Request request_;
   std::shared_ptr<RelayedCredentials> credentials_;
   net::Inbox inbox_{engine_.loop()};
-  bool tells_waiting_ = false, tells_open_ = false, compares_ = false;
+  bool tells_waiting_ = false, tells_open_ = false, tells_times_ = false, compares_ = false;
   WeakChecksum withheld_ = WeakChecksum::kNone;  // from the command's comparison
   Time next_progress_, next_waiting_;
   std::vector<OlderSize> older_sizes_;

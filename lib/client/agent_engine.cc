@@ -41,7 +41,8 @@ Result<OpenChannel> open_channel(const Client& client, const char* op, const std
   Fd socket = client.connect();
   if (!socket || !net::send_all(socket, dump_exact({{"op", op}, {"token", token}}) + "\n"))
     return agent_gone();
-  auto greeting = agent::receive_greeting(socket, kMaxManifestBytes);
+  auto greeting =
+      agent::receive_greeting(socket, kMaxManifestBytes + kMaxEntries * agent::kObjectTimeBytes);
   if (!greeting) return agent_gone();
   return OpenChannel{std::move(socket), *std::move(greeting)};
 }
@@ -153,6 +154,12 @@ class RemoteHandle final : public CachedHandle {
     return request_.target && request_.target->copy == CopyMode::kNone && engine::is_copy_lost(why);
   }
 
+  // A mount that reconnects waits for its login, whichever way the renewal has failed.
+  Error without_credentials(Error why) const {
+    if (request_.url()->mounted) why.code = ErrorCode::kRefused;
+    return why;
+  }
+
   // Makes an error of `step` fail the request.
   template <typename Step>
   auto checked(Step step) {
@@ -165,7 +172,7 @@ class RemoteHandle final : public CachedHandle {
     if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source);
         url != nullptr && url->caller && url->caller->credentials) {
       relay_.emplace(loop_, url->caller->credentials, checked([this](auto credentials) -> Status {
-                       if (!credentials) return credentials.error();
+                       if (!credentials) return without_credentials(credentials.error());
                        credentials_ = *credentials;
                        if (!connection_) return send();
                        connection_->send({{"aws", *credentials}});
@@ -187,6 +194,7 @@ class RemoteHandle final : public CachedHandle {
     agent::FetchRequest fetch = request_for(client_, request_, older_.sizes);
     fetch.tell_waiting = fetch.tell_open = true;
     fetch.tell_queued = !client_.is_remote();
+    fetch.tell_times = request_.reads && fetch.url.has_value();
     fetch.store_only = !request_.target && !request_.reads && !fetch.local_copy;
     fetch.weak_checksums = fetch.compare && fetch.gs_or_az;
     fetch.aws = credentials_;
@@ -243,6 +251,7 @@ class RemoteHandle final : public CachedHandle {
     if (name == "target") emit(on_needs_target);
     if (name == "open") {
       swarm_ = event.swarm;
+      told_times_ = event.times;
       if (known_manifest && !request_.reads && !client_.is_remote()) {
         channel_timer_.arm(net::Loop::now() + kChannelCheck);
         return on_decoded(known_manifest);
@@ -288,7 +297,13 @@ class RemoteHandle final : public CachedHandle {
   Status on_read_channel(OpenChannel channel) {
     if (request_.reads) bytes_ = std::make_shared<agent::ReadClient>(std::move(channel.socket));
     channel_timer_.arm(net::Loop::now() + kChannelCheck);
-    return on_manifest(channel.greeting);
+
+    ByteView greeting = channel.greeting;
+    if (told_times_ > greeting.size() / agent::kObjectTimeBytes)
+      return malformed_error("the agent's list of modification times is truncated");
+    for (; object_times_.size() < told_times_; greeting = greeting.subspan(agent::kObjectTimeBytes))
+      object_times_.push_back(static_cast<std::int64_t>(get_u64(greeting.data())));
+    return on_manifest(greeting);
   }
 
   // Notices an agent that hangs, and a channel that was refused or has ended alone. The silence is
@@ -366,6 +381,7 @@ class RemoteHandle final : public CachedHandle {
   const Time began_ = net::Loop::now();
   std::unique_ptr<Connection> connection_;
   std::string token_;
+  std::uint64_t told_times_ = 0;  // see FetchEvent::times
   agent::JoinedVersions older_ = agent::join_older({});
   std::optional<agent::ReadServer> supply_;
   std::shared_ptr<agent::ReadClient> bytes_;

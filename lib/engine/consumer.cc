@@ -21,6 +21,16 @@ class Consumer::LocalHandle : public Handle {
   std::optional<SwarmId> swarm() const override { return consumer_->swarm_; }
   std::shared_ptr<const Manifest> manifest() const override { return consumer_->manifest_; }
   const Part* part() const override { return consumer_->part ? &*consumer_->part : nullptr; }
+  std::vector<std::int64_t> object_times() const override {
+    const auto* const blob = std::get_if<BlobSource>(&consumer_->request.source);
+    if (!consumer_->request.reads || blob == nullptr) return {};
+    if (!blob->listing || !blob->listing->bucket) return {};
+
+    std::vector<std::int64_t> times;
+    for (const origin::Object& object : blob->listing->objects)
+      times.push_back(std::max(object.modified, object.updated));
+    return times;
+  }
   std::shared_ptr<ByteSource> bytes() override {
     return consumer_->object_reads ? consumer_->object_reads : consumer_->reader_;
   }

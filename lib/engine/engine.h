@@ -37,6 +37,9 @@ class Handle {
   virtual std::shared_ptr<const Manifest> manifest() const = 0;
   // The selected files, less those that the target is known to have. Null without patterns.
   virtual const Part* part() const { return nullptr; }
+  // Needs Request::reads. For a bucket, the modification time of each entry of the manifest, as
+  // Unix time or 0. Empty for other contents, and from an old agent.
+  virtual std::vector<std::int64_t> object_times() const { return {}; }
   // Needs Request::reads. A read waits for its chunks and raises their priority. Reads fail with
   // kInterrupted once the handle is gone.
   virtual std::shared_ptr<ByteSource> bytes() = 0;

@@ -15,6 +15,7 @@ class ProxyHandle : public Handle {
   std::optional<SwarmId> swarm() const final { return swarm_; }
   std::shared_ptr<const Manifest> manifest() const final { return manifest_; }
   const Part* part() const final { return part_ ? &*part_ : nullptr; }
+  std::vector<std::int64_t> object_times() const final { return object_times_; }
   void interrupt() override { check(interrupted_error("interrupted")); }
 
  protected:
@@ -25,6 +26,7 @@ class ProxyHandle : public Handle {
     content_ = open.content();
     swarm_ = open.swarm();
     manifest_ = open.manifest();
+    object_times_ = open.object_times();
     if (open.part() != nullptr) part_ = *open.part();
   }
 
@@ -50,6 +52,7 @@ class ProxyHandle : public Handle {
   std::optional<SwarmId> swarm_;
   std::shared_ptr<const Manifest> manifest_;
   std::optional<Part> part_;
+  std::vector<std::int64_t> object_times_;
 
  private:
   net::Lifetime lifetime_;

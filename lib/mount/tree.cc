@@ -33,11 +33,15 @@ std::int64_t time_of(const ContentId& content) {
          static_cast<std::int64_t>(get_u64(content.bytes.data()) % (kLatest - kEarliest));
 }
 
-Tree::Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& shown) {
+Tree::Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& shown,
+           const std::vector<std::int64_t>& times) {
   Manifest part{manifest->root, manifest->name};
   std::uint64_t first_byte = 0;
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
-    if (shown.empty() || shown[i]) first_bytes_.push_back(first_byte);
+    if (shown.empty() || shown[i]) {
+      first_bytes_.push_back(first_byte);
+      if (times.size() == manifest->entries.size()) times_.push_back(times[i]);
+    }
     if (!shown.empty() && shown[i]) part.entries.push_back(manifest->entries[i]);
     first_byte += manifest->entries[i].size_bytes;
   }
@@ -127,7 +131,8 @@ std::optional<Item> Tree::look(Node node) const {
               .size_bytes = entry.size_bytes,
               .first_byte = first_bytes_[index],
               .metadata = metadata,
-              .links = is_archive() ? archived_[index].links : 1};
+              .links = is_archive() ? archived_[index].links : 1,
+              .time = times_.empty() ? 0 : times_[index]};
 }
 
 std::optional<Node> Tree::find(Node node, std::string_view name) const {

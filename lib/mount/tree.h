@@ -29,17 +29,19 @@ struct Item {
   const std::string* target = nullptr;  // of a symlink
   const Metadata* metadata = nullptr;   // of an archive
   std::uint32_t links = 1;              // of a file: its names in the tree
+  std::int64_t time = 0;                // of a file: its own modification time, or 0
 };
 
-// The time of all files of a content, in seconds since 1970, unless it is an archive. Programs
-// detect a changed file by its time, so it is derived from the id.
+// The time of the files that have none of their own, in seconds since 1970. Programs detect a
+// changed file by its time, so it is derived from the id.
 std::int64_t time_of(const ContentId& content);
 
 class Tree {
  public:
   // A content that is a single file is a folder with that file in it.
-  // `shown`: for each entry of the manifest; empty: all.
-  explicit Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& shown = {});
+  // `shown`: for each entry of the manifest; empty: all. `times`: for each entry; empty: none.
+  explicit Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& shown = {},
+                const std::vector<std::int64_t>& times = {});
 
   // Nothing for a number that no call has given.
   std::optional<Item> look(Node node) const;
@@ -83,6 +85,7 @@ class Tree {
   std::vector<Archived> archived_;                 // by entry
   std::vector<Folder> folders_;                    // the root, then each before those in it
   std::vector<std::uint64_t> first_bytes_;         // by entry
+  std::vector<std::int64_t> times_;                // by entry, or empty
   std::uint64_t total_bytes_ = 0;
 };
 

@@ -111,7 +111,8 @@ Status check_device(const std::string& device) {
   return usage_error(Cause::kUnsupported, "mounting needs the kernel's FUSE, and there is no ",
                      device,
                      "; load it with `modprobe fuse`. A container must be started with "
-                     "`--device /dev/fuse --cap-add SYS_ADMIN`");
+                     "`--device /dev/fuse --cap-add SYS_ADMIN`, and on a host with AppArmor also "
+                     "`--security-opt apparmor=unconfined`");
 }
 
 // What libfuse3 said last, which it would print to stderr.
@@ -129,6 +130,16 @@ void keep_fuse_log(fuse_log_level, const char* format, va_list arguments) {
 Error fuse_error(const std::string& what) {
   const std::lock_guard lock(fuse_log_mutex);
   return io_error(what, last_fuse_log.empty() ? "" : ": ", last_fuse_log);
+}
+
+// The cause is not known here: fusermount3 prints it, and libfuse3 reports only the failure.
+Error mount_error(const std::filesystem::path& folder) {
+  const Error why = fuse_error(absl::StrCat("cannot mount at ", folder.string()));
+  return why.reworded(
+      why.message,
+      ". If permission was denied, check AppArmor: a Docker container needs `--cap-add SYS_ADMIN "
+      "--security-opt apparmor=unconfined`, and Ubuntu 25.04 and later let users mount only in "
+      "some folders, such as below their home, /mnt or /tmp");
 }
 
 // Reads that were asked for and have no answer yet. Whoever takes one out answers it.
@@ -224,7 +235,9 @@ class Received {
 
 struct Impl final : TreeMount {
   Impl(std::shared_ptr<const Manifest> manifest, ByteSource& given_bytes, MountOptions given)
-      : tree(std::move(manifest), given.shown), bytes(given_bytes), options(std::move(given)) {}
+      : tree(std::move(manifest), given.shown, given.times),
+        bytes(given_bytes),
+        options(std::move(given)) {}
   ~Impl() override;
 
   Status start(const std::filesystem::path& folder);
@@ -424,7 +437,10 @@ Metadata Impl::metadata_of(const Item& item) const {
     const std::uint32_t mode = item.kind == Item::Kind::kSymlink ? 0777
                                : is_folder || item.is_executable ? 0555
                                                                  : 0444;
-    return {.mode = mode, .uid = user, .gid = group, .mtime_seconds = options.time};
+    return {.mode = mode,
+            .uid = user,
+            .gid = group,
+            .mtime_seconds = item.time != 0 ? item.time : options.time};
   }
   Metadata shown = restorable(*item.metadata, is_folder, options.restore);
   if (!shows_owners()) {
@@ -483,8 +499,7 @@ Status Impl::start(const std::filesystem::path& folder) {
   session = fuse().session_new(&arguments, &kOperations, kOperationsBytes, this);
   fuse().opt_free_args(&arguments);
   if (session == nullptr) return fuse_error("cannot create a FUSE session");
-  if (fuse().session_mount(session, folder.c_str()) != 0)
-    return fuse_error(absl::StrCat("cannot mount at ", folder.string()));
+  if (fuse().session_mount(session, folder.c_str()) != 0) return mount_error(folder);
   P2P_TRY(greet());
   return start_threads();
 }

@@ -27,8 +27,10 @@ struct MountOptions {
   // How much of an archive's metadata is shown. With kAll the kernel enforces its ACLs and, in a
   // mount of root, honours its setuid bits and capabilities.
   Restore restore = Restore::kUnprivileged;
-  std::int64_t time = 0;         // of all files unless it is an archive, in seconds since 1970
+  std::int64_t time = 0;         // of items without their own, in seconds since 1970
   std::vector<bool> shown = {};  // for each entry of the manifest; empty: all
+  // The files' own times: for each entry of the manifest, or empty. 0 stands for none.
+  std::vector<std::int64_t> times = {};
   // Whoever unmounted it, but not the destructor: called once, on another thread.
   std::function<void()> on_unmounted = nullptr;
   // The first of these that is there.

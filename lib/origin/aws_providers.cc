@@ -99,7 +99,7 @@ Result<IssuedCredentials> reload_profile(const std::string& name) {
       config ? key_of_profile(config->profile(name).value_or(AwsSection())) : Credentials();
   if (!key.key_id.empty() && !key.secret.empty()) return IssuedCredentials{key};
   return refused_error(
-      "its key has expired, and " +
+      "its key was rejected, and " +
       (config ? "it has no other; renew the AWS credentials" : config.error().message));
 }
 
@@ -284,7 +284,7 @@ class CredentialChain {
                           P2P_ASSIGN(const Credentials used, role.source->get(stop));
                           auto issued = assume_role(role, stop);
                           if (issued) return issued;
-                          // If STS has rejected the source's key as expired, the source may have a
+                          // If STS has rejected the source's key, the source may have a
                           // new one now.
                           P2P_ASSIGN(const Credentials current, role.source->get(stop));
                           return current == used ? issued : assume_role(role, stop);
@@ -422,7 +422,7 @@ Result<IssuedCredentials> assume_role(const AssumedRole& role, const std::stop_t
   P2P_ASSIGN(const Document document,
              get_document(client, request, kStsRetryTime, stop, {is_sts_busy, kStsAttempts}));
   auto fields = xml_fields(document.body);
-  if (role.source && fields["Code"] == "ExpiredToken") role.source->on_expired(credentials);
+  if (role.source && is_outdated_key_code(fields["Code"])) role.source->on_expired(credentials);
   if (const int status = document.answer.status; status != 200) {
     std::string message = absl::StrCat("STS responded with status ", status);
     for (const char* name : {"Code", "Message"})

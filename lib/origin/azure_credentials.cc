@@ -152,6 +152,13 @@ std::map<std::string, std::string> azure_storage_settings(const BucketUrl& url) 
   return has_account ? settings : azure_settings_with(configured_storage());
 }
 
+// The account's key, or else its SAS. Empty if the settings have neither.
+Credentials configured_secret(const std::string& account,
+                              std::map<std::string, std::string> settings) {
+  if (!settings["accountkey"].empty()) return {account, settings["accountkey"]};
+  return {.sas = std::string(absl::StripPrefix(settings["sharedaccesssignature"], "?"))};
+}
+
 }  // namespace
 
 std::map<std::string, std::string> parse_connection_string(const std::string& text) {
@@ -198,17 +205,21 @@ Status add_azure_settings(const BucketUrl& url, bool is_anonymous, Caller& calle
 
   Credentials fixed{.sas = url.sas};
   if (fixed.sas.empty() && is_anonymous) return {};
-  if (fixed.sas.empty() && !settings["accountkey"].empty())
-    fixed = {account, settings["accountkey"]};
-  else if (fixed.sas.empty())
-    fixed.sas = std::string(absl::StripPrefix(settings["sharedaccesssignature"], "?"));
+  if (fixed.sas.empty()) fixed = configured_secret(account, settings);
   if (fixed != Credentials()) {
     const char* const name = !url.sas.empty()    ? "the URL's SAS"
                              : fixed.sas.empty() ? "the account's key"
                                                  : "the configured SAS";
-    P2P_ASSIGN(caller.credentials, start_source(name, [fixed](const std::stop_token&) {
-                 return IssuedCredentials{fixed};
-               }));
+    // The CLI's file may get a new secret, which counts only if it is for the same account.
+    const auto reload = [url, account, fixed, name = settings["accountname"],
+                         endpoint = settings["blobendpoint"]](const std::stop_token&) {
+      if (!url.sas.empty()) return IssuedCredentials{fixed};
+      auto now = azure_storage_settings(url);
+      const Credentials secret = configured_secret(account, now);
+      const bool is_same_account = now["accountname"] == name && now["blobendpoint"] == endpoint;
+      return IssuedCredentials{is_same_account && secret != Credentials() ? secret : fixed};
+    };
+    P2P_ASSIGN(caller.credentials, start_source(name, reload, IssuedCredentials{fixed}));
     return {};
   }
   P2P_ASSIGN(caller.credentials, azure_application(caller.certificates));

@@ -287,13 +287,17 @@ Credentials Bucket::last_used() const {
 }
 
 Status Bucket::authorize(Request& request, const std::stop_token& stop) {
+  std::unique_lock lock(mutex_);
+  const auto rejected = rejected_.extract(request.key);
+  lock.unlock();
+
   Credentials credentials;
   if (caller_.credentials) P2P_SET(credentials, caller_.credentials->get(stop));
-  {
-    const std::lock_guard lock(mutex_);
-    if (expired_ && expired_->first == credentials) return expired_->second;
-    last_used_ = credentials;
-  }
+  if (rejected && rejected.mapped().first == credentials) return rejected.mapped().second;
+  lock.lock();
+  last_used_ = credentials;
+  lock.unlock();
+
   // A URL that an earlier response has redirected to is presigned.
   return request.url.starts_with(root_) ? sign(request, credentials) : Status();
 }
@@ -318,7 +322,7 @@ Result<bool> Bucket::on_rejected(const Request& sent, const Answer& answer, std:
                                           : header.second.ends_with(used.session_token);
       })) {
     std::unique_lock lock(mutex_);
-    expired_.emplace(used, std::move(error));
+    rejected_.emplace(sent.key, std::pair(used, std::move(error)));
     lock.unlock();
     caller_.credentials->on_expired(used);
   }
@@ -356,8 +360,7 @@ Error Bucket::error_for(const Request& request, const Answer& answer, std::strin
   if (cause_of_status(answer.status) == Cause::kNotFound && is_object_of_prefix && is_about_bucket)
     return malformed_error(Cause::kNotFound, message);
   // S3 refuses a token with status 400, and Azure an anonymous or archived read with 409.
-  const bool is_refused =
-      refusal.is_expiry || refusal.code == "InvalidToken" || answer.status == 409;
+  const bool is_refused = refusal.is_expiry || answer.status == 409;
   const ErrorCode code = is_refused ? ErrorCode::kRefused : error_code_for_status(answer.status);
   if (code == ErrorCode::kRefused || answer.status == 400)
     message += sent_credentials(caller_, answer);

@@ -2,6 +2,7 @@
 // the stores: how requests are addressed and signed, and how responses are read. Thread-safe.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -82,7 +83,9 @@ class Bucket : public Authorizer, public std::enable_shared_from_this<Bucket> {
   Credentials last_used() const;
 
   Credentials last_used_;
-  std::optional<std::pair<Credentials, Error>> expired_;
+  // By key, the requests that are about to be repeated. A repeat fails with its error if the
+  // credentials are still the same. Other requests are sent, since the rejection may not recur.
+  std::multimap<std::string, std::pair<Credentials, Error>> rejected_;
 };
 
 // Checks the caller's settings.

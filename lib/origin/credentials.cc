@@ -18,6 +18,8 @@ namespace p2p::origin {
 namespace {
 
 constexpr int kTokenAttempts = 3;
+// The time for a rejection to end its download, and to reach the command as an error.
+constexpr std::chrono::seconds kFailingTime{60};
 
 class RenewingCredentials : public CredentialSource {
  public:
@@ -54,21 +56,35 @@ class RenewingCredentials : public CredentialSource {
 
   void on_expired(const Credentials& rejected) override {
     const std::lock_guard lock(mutex_);
-    if (rejected != current_.credentials || rejected == rejected_) return;
-    rejected_ = rejected;
-    renew_at_ = now_();
+    if (rejected != current_.credentials) return;
+    const WallTime now = now_();
+    rejected_until_ = now + kRenewalPause;
+    failing_until_ = now + kFailingTime;
+
+    const WallTime earliest = std::max(now, next_forced_renewal_);
+    if (renew_at_ <= earliest) return;
+    renew_at_ = earliest;
+    next_forced_renewal_ =
+        std::max(next_forced_renewal_, now - (kRenewalBurst - 1) * kRenewalPause) + kRenewalPause;
+  }
+
+  bool is_failing() override {
+    const std::lock_guard lock(mutex_);
+    return failure_ || now_() < failing_until_;
   }
 
   std::string name() const override { return name_; }
 
  private:
   bool is_usable() const {
-    return current_.credentials != rejected_ && (!current_.expiry || now_() < *current_.expiry);
+    const WallTime now = now_();
+    return now >= rejected_until_ && (!current_.expiry || now < *current_.expiry);
   }
 
   void accept(IssuedCredentials issued) {
     current_ = std::move(issued);
     failure_.reset();
+    rejected_until_ = {};
     const WallTime now = now_();
     if (!is_usable())
       renew_at_ = now + kRenewalPause;
@@ -84,8 +100,9 @@ class RenewingCredentials : public CredentialSource {
   std::mutex mutex_;
   std::condition_variable_any renewed_;
   IssuedCredentials current_;
-  Credentials rejected_;
+  WallTime rejected_until_, failing_until_;
   WallTime renew_at_;
+  WallTime next_forced_renewal_;  // the earliest that a rejection can cause
   std::optional<Error> failure_;  // of the last renewal
   bool is_renewing_ = false;
 };

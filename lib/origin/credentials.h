@@ -17,6 +17,8 @@ using WallTime = std::chrono::sys_seconds;
 inline constexpr std::chrono::seconds kRenewalMargin{600};
 // The pause after a renewal that failed, or that gave expired credentials.
 inline constexpr std::chrono::seconds kRenewalPause{10};
+// Rejections cause this many renewals in quick succession, and then one for each kRenewalPause.
+inline constexpr int kRenewalBurst = 4;
 
 struct IssuedCredentials {
   Credentials credentials;
@@ -28,7 +30,9 @@ using CredentialProvider = std::function<Result<IssuedCredentials>(const std::st
 
 WallTime wall_time();
 
-// While a renewal runs or fails, callers get the previous credentials until those expire.
+// While a renewal runs or fails, callers get the previous credentials until those expire. After
+// a rejection they get the renewal's result, but the rejected credentials again after
+// kRenewalPause.
 std::shared_ptr<CredentialSource> renewing_credentials(IssuedCredentials first,
                                                        CredentialProvider provider,
                                                        std::function<WallTime()> now = wall_time,

@@ -20,11 +20,11 @@ namespace {
 Status check_one_object(Client& client, const Listing& listing, const Object& object,
                         const ListOptions& options) {
   const Request request = listing.request_for(object);
-  constexpr char kAdvice[] = ". Use --except to skip this object";
+  const std::string advice = listing.is_folder ? ". Use --except to skip this object" : "";
   const auto probed = get_first_byte(client, request, options.timeout, options.stop);
   if (!probed) {
     const Error& why = probed.error();
-    return why.code == ErrorCode::kRefused ? why.reworded(why.message + kAdvice) : why;
+    return why.code == ErrorCode::kRefused ? why.reworded(why.message + advice) : why;
   }
   const Answer& answer = probed->answer;
   if (is_file(answer))
@@ -32,7 +32,7 @@ Status check_one_object(Client& client, const Listing& listing, const Object& ob
   return Error{error_code_for_status(answer.status),
                absl::StrCat("cannot read ", shown_url(request.url),
                             ": the server responded with status ", answer.status,
-                            is_transient(answer.status) ? "; " + advice_on_busy(answer) : kAdvice),
+                            is_transient(answer.status) ? "; " + advice_on_busy(answer) : advice),
                cause_of_status(answer.status)};
 }
 

@@ -66,10 +66,8 @@ class S3Bucket : public Bucket {
                      const Credentials& credentials) const override {
     auto fields = xml_fields(body);
     const std::string code = fields["Code"];
-    // MinIO forgets a temporary key when it expires.
-    const bool is_forgotten = code == "InvalidAccessKeyId" && !credentials.session_token.empty();
     return {code, fields["Message"], advice_for(code, answer.status, credentials),
-            is_expiry_code(code) || is_forgotten};
+            is_outdated_key_code(code)};
   }
   std::optional<bool> adapt(const Request& sent, const Answer& answer,
                             std::string_view body) override {

@@ -428,6 +428,35 @@ TEST_CASE("credentials are renewed before they expire, and outlast a failing pro
   CHECK(key_after(0s) == "4");
 }
 
+TEST_CASE("rejections cause renewals at a bounded rate, and a rejected key is tried again") {
+  WallTime now(1000h);
+  int calls = 0;
+  bool fails = false;
+  const auto provider = [&](const std::stop_token&) -> Result<IssuedCredentials> {
+    if (fails) return unreachable_error("down");
+    return IssuedCredentials{{std::to_string(++calls)}};
+  };
+  const auto source = renewing_credentials({{"0"}}, provider, [&] { return now; });
+  const auto reject_all = [&] {
+    for (int i = 0; i < 100; ++i) source->on_expired(value_of(source->get({})));
+  };
+  CHECK_FALSE(source->is_failing());
+  reject_all();
+  CHECK(source->is_failing());
+  CHECK(calls == kRenewalBurst);
+  now += kRenewalPause;
+  reject_all();
+  CHECK(calls == kRenewalBurst + 1);
+
+  fails = true;
+  now += 1h;
+  const Credentials last = value_of(source->get({}));
+  source->on_expired(last);
+  check_error(source->get({}), ErrorCode::kUnreachable, "down");
+  now += kRenewalPause;
+  CHECK(value_of(source->get({})) == last);
+}
+
 TEST_CASE("a slow renewal does not hold up other requests") {
   std::promise<void> started, release;
   std::atomic<WallTime> now(WallTime(0h));

@@ -272,6 +272,23 @@ TEST_CASE("a shared key signature matches that of Azure's SDK") {
   check_error(shared_key_authorization(request, {"acct", "SECRET!"}), ErrorCode::kUsage, "base64");
 }
 
+TEST_CASE("a rejected key of Azure is read again from its file, but only for the same account") {
+  TestHome home;
+  const auto rotate = [&](const std::string& account, const std::string& key) {
+    home.write(".azure/config", "[storage]\naccount = " + account + "\nkey = " + key + "\n");
+  };
+  rotate("acct", "YQ==");
+  const auto source = value_of(caller_for("az://data/", {})).credentials;
+  const auto renewed = [&] {
+    source->on_expired(value_of(source->get({})));
+    return value_of(source->get({}));
+  };
+  rotate("acct", "Yg==");
+  CHECK(renewed() == Credentials{"acct", "Yg=="});
+  rotate("other", "Yw==");
+  CHECK(renewed().secret != "Yw==");
+}
+
 TEST_CASE("Azure's settings give the endpoint, and secrets stay with their account") {
   TestHome home;
   const auto endpoint = [](const char* url) { return value_of(caller_for(url, {})).endpoint; };

@@ -5,6 +5,7 @@
 
 #include "engine/attempts/replayed_reads.h"
 #include "net/log.h"
+#include "origin/caller.h"
 #include "origin/document.h"
 #include "origin/url.h"
 
@@ -12,6 +13,8 @@ namespace p2p::engine {
 namespace {
 
 constexpr Duration kReconnectInterval = std::chrono::milliseconds(200);
+// Each attempt of a mount whose credentials are refused is a request to its bucket.
+constexpr Duration kRefusalPause = std::chrono::seconds(5);
 // A download that could go on without its lost agent waits no longer, whatever its timeout.
 constexpr Duration kMaxAgentWait = std::chrono::seconds(30);
 // The pause before an unreachable origin is retried grows by a second, up to this.
@@ -22,6 +25,13 @@ const char* bypass_reason(const Error& why) {
   if (why.code == ErrorCode::kLimit) return "it has reached a limit";
   if (is_copy_lost(why)) return "it cannot read its copy";
   return why.side == Side::kAgent ? "it does not respond" : "it cannot reach the source";
+}
+
+// The exit code of an interruption would tell a scheduler that a person has cancelled the command.
+Error as_lost_agent(const Error& why) {
+  if (why.code != ErrorCode::kInterrupted || why.side != Side::kAgent) return why;
+  return unreachable_error(Cause::kConnectionLost, why.message, "; run the same command again")
+      .on(Side::kAgent);
 }
 
 }  // namespace
@@ -82,6 +92,8 @@ Attempt AttemptDriver::situation() const {
                   .is_reconnecting = loss_.has_value(),
                   .may_repeat = repeats_ < kMaxRepeats};
   attempt.fallbacks.relisting = relisting();
+  if (url != nullptr && url->caller && url->caller->credentials)
+    attempt.has_failing_login = url->caller->credentials->is_failing();
 
   if (loss_) {
     const bool has_last_resort =
@@ -211,8 +223,11 @@ void AttemptDriver::on_failed(const Error& why) {
     case NextAttempt::kWaitForOrigin:
       return wait_for_origin(why);
     case NextAttempt::kFail:
-      return check(routes_.explain ? routes_.explain(why, route_) : why);
+      break;
   }
+
+  const Error told = is_interrupted_ || route_ == Route::kOwnProcess ? why : as_lost_agent(why);
+  check(routes_.explain ? routes_.explain(told, route_) : told);
 }
 
 void AttemptDriver::on_timer() {
@@ -222,6 +237,7 @@ void AttemptDriver::on_timer() {
       reads_->fail_older_than(now - request_.timeout,
                               unreachable_error(loss_->why.cause, loss_->why.message));
     timer_.arm(now + kReconnectInterval);
+    if (now < loss_->paused_until) return;
   }
   if (!inner_) open();
 }
@@ -230,6 +246,7 @@ void AttemptDriver::on_timer() {
 
 void AttemptDriver::wait_for_agent(const Error& why) {
   timer_.arm(net::Loop::now() + kReconnectInterval);
+  if (why.code == ErrorCode::kRefused) return wait_for_credentials(why);
   if (loss_) {
     loss_->why = why;
     return;
@@ -243,6 +260,16 @@ void AttemptDriver::wait_for_agent(const Error& why) {
     net::log_warn(why.message + "; retrying");
   else
     net::log_warn("lost the connection to the process that serves the content; reconnecting");
+}
+
+// Reads outwait a single refusal, which may be a stray one.
+void AttemptDriver::wait_for_credentials(const Error& why) {
+  const Time now = net::Loop::now();
+  if (loss_ && loss_->why.code == ErrorCode::kRefused)
+    reads_->fail_older_than(kNever, why);
+  else
+    net::log_warn(why.message, "; the mount stays, and retries");
+  loss_ = {why, loss_ ? loss_->since : now, now + kRefusalPause};
 }
 
 void AttemptDriver::free_space(const Error& why) {

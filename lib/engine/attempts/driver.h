@@ -53,6 +53,7 @@ class AttemptDriver final : public ProxyHandle {
   struct Loss {
     Error why;
     Time since;
+    Time paused_until = Time::min();
   };
 
   bool is_durable() const { return routes_.fallbacks.reconnect == Reconnect::kHandle; }
@@ -70,6 +71,7 @@ class AttemptDriver final : public ProxyHandle {
   void on_timer();
 
   void wait_for_agent(const Error& why);
+  void wait_for_credentials(const Error& why);
   void free_space(const Error& why);
   void bypass_agent(const Error& why);
   void wait_for_origin(const Error& why);

@@ -488,9 +488,7 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
   const std::uint64_t allowed = limits_.max_bytes;
   if (allowed > 0 && bytes > allowed)
     return limit_error("no space in the store for ", what, "the store is limited to ",
-                       format_bytes(allowed),
-                       ". Raise the agent's --max-size, or fetch it with "
-                       "--no-agent",
+                       format_bytes(allowed), ". Raise the agent's --max-size, or pass --no-agent",
                        advice_on_less(entry))
         .on(Side::kStore);
   const std::uint64_t shared = cache_.files().shared_bytes(entry.record.content);

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
 #include "engine/sync/saved_listing.h"
 #include "engine/sync/url_blob.h"
 #include "origin/bucket.h"
@@ -64,9 +65,25 @@ class MountedListing {
     context.cache->change(nullptr, lifetime_.guard([this](const Status&) {
       if (mount_.consumer.is_waiting()) mount_.consumer.open({}, manifest_of(blob_), nullptr);
     }));
+    context.evictor->measure(0, lifetime_.guard([this] { warn_of_large_objects(); }));
   }
 
  private:
+  void warn_of_large_objects() const {
+    const origin::Listing& listing = *blob_.listing;
+    const std::uint64_t capacity = mount_.context.evictor->space().capacity;
+    const auto count = std::ranges::count_if(
+        listing.objects, [&](const origin::Object& each) { return each.bytes() > capacity; });
+    if (count == 0) return;
+
+    const auto largest = std::ranges::max_element(listing.objects, {}, &origin::Object::bytes);
+    mount_.consumer.warn(
+        absl::StrCat(count, count == 1 ? " object does" : " objects do",
+                     " not fit into the store, and cannot be read in full. The largest is ",
+                     listing.bucket->url().text_for(listing.request_for(*largest).key), ": ",
+                     mount_.too_large_text(largest->bytes())));
+  }
+
   void save() {
     save_listing(*mount_.context.cache, mount_.consumer.content, blob_.listing);
     save_timer_.arm(net::Loop::now() + kSavedListingTime / 4);

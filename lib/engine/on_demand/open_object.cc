@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/units.h"
 #include "engine/cache/evictor.h"
 #include "engine/on_demand/listed_object.h"
 #include "origin/bucket.h"
@@ -15,6 +16,13 @@ constexpr Duration kFirstSpacePause = std::chrono::milliseconds(20);
 constexpr Duration kLongestSpacePause = std::chrono::seconds(2);
 
 }  // namespace
+
+std::string OpenObject::Mount::too_large_text(std::uint64_t bytes) const {
+  return absl::StrCat("its ", format_bytes(bytes), " exceed the ",
+                      format_bytes(context.evictor->space().capacity), " that the store can hold; ",
+                      context.is_daemon ? "raise the agent's --max-size, " : "",
+                      "free disk space, or mount with --cache on a larger disk");
+}
 
 OpenObject::OpenObject(Mount& mount, origin::Listing listing, History& history,
                        std::function<void()> on_release)
@@ -159,6 +167,8 @@ void OpenObject::on_failed(const Error& why) {
   // The command would take kInterrupted for the loss of its engine, and keep the read waiting.
   Error told = why.prefixed(url_ + ": ");
   if (told.code == ErrorCode::kInterrupted) told.code = ErrorCode::kIo;
+  if (is_store_full(with_side(why)) && history_.was_too_large)
+    told = why.reworded(url_, ": ", mount_.too_large_text(listing_.objects.front().bytes()));
   for (const auto& [number, each] : std::exchange(pending_, {})) mount_.fail(each.read, told);
   state_.emplace<Error>(told);
   timer_.arm(net::Loop::now() + kRepeatedReadTime);

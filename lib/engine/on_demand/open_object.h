@@ -51,6 +51,8 @@ class OpenObject {
     void fail(const std::shared_ptr<ObjectRead>& read, const Error& why) {
       answers.post([read, why] { read->answer(why); });
     }
+    // Says that an object of this size cannot fit into the store, and what to do.
+    std::string too_large_text(std::uint64_t bytes) const;
   };
   // The facts about an object that outlast its release.
   struct History {

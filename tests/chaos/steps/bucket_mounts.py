@@ -11,7 +11,7 @@ from tests.chaos.steps import outages
 from tests.chaos.steps.fetch import VIA
 from tests.chaos.steps.prefixes import WORKERS, Bucket, can_fetch
 from tests.chaos.steps.system_disks import own_agent
-from tests.chaos.verdict import BYTES, DEADLINE, LIVENESS, SILENT, check, eventually, require
+from tests.chaos.verdict import ACCESS, BYTES, DEADLINE, LIVENESS, SILENT, check, eventually, require
 from tests.kit.harness import EXISTS, OK
 
 SIZES = {"a.bin": 2 * CHUNK + 10, "b.bin": CHUNK, "log": 100, "z/last.bin": CHUNK + 1}
@@ -69,6 +69,21 @@ def mount_on_demand(world, host, via, file, how, restart):
         if restart != "no" and via == "agent":
             outages.restart(world, host.name, restart)
         read_files(world, point, process, tree, may_fail=[file] * (how != "damaged"))
+
+
+@step(0.5, host=HOSTS, via=VIA, restart=("no", "SIGTERM", "SIGKILL"))
+def mount_while_refused(world, host, via, restart):
+    """The bucket refuses all requests for a while, as after a login has expired."""
+    require(world.has_fuse and can_fetch(host, via))
+    with contextlib.closing(Bucket(world, SIZES)) as bucket, mounted(host, via, bucket, ["--on-demand"]) as (point, [process]):
+        bucket.is_public = False
+        if restart != "no" and via == "agent":
+            outages.restart(world, host.name, restart)
+        reader = world.processes.start(["dd", f"if={point / 'log'}", "iflag=direct", "bs=1M"])
+        check(reader.finish(DEADLINE).code != OK, ACCESS, "a mount reads an object without access", process)
+
+        bucket.is_public = True
+        read_files(world, point, process, {"b.bin": bucket.tree()["b.bin"]})
 
 
 @step(0.5)

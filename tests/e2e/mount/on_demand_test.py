@@ -1,6 +1,7 @@
 """Mounts of a bucket that fetch each object when it is read, and what all mounts of a bucket share."""
 
 import concurrent.futures
+import contextlib
 import errno
 import io
 import os
@@ -17,7 +18,7 @@ import zlib
 from tests.e2e.mount.mount_test import BLOCK, read_some, setUpModule  # noqa: F401
 from tests.e2e.object_stores.object_store_test import ObjectStore
 from tests.kit import object_stores
-from tests.kit.harness import CORRUPT, EXISTS, OK, USAGE
+from tests.kit.harness import BINARY, CORRUPT, EXISTS, OK, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, files_in, needs_fuse, wait_mounted
 from tests.kit.waiting import DEADLINE, wait_until
 
@@ -120,6 +121,15 @@ class Reads(Mounts):
         self.assert_sent(SHARD)
         self.assert_refused(host.start_mount(PREFIX + "3", self.folder / "other", "--on-demand", "--sha256", "0" * 64), (USAGE, "--sha256"))
 
+    def test_files_have_the_times_of_their_objects(self):
+        self.put("deep/empty", b"")
+        self.s3.times |= {f"set/{name}": 1.6e9 + number for number, name in enumerate(self.files)}
+        for agent, flags in ((True, ["--on-demand"]), (True, ["--except", "1"]), (False, ["--on-demand"]), (False, [])):
+            host = self.mounted(self.caller(agent=agent), flags)
+            self.assertEqual({f"set/{path.relative_to(host.at)}": path.stat().st_mtime for path in files_in(host.at)},
+                             {key: time for key, time in self.s3.times.items() if key[4:] not in flags})
+            self.assertEqual((host.at / "deep").stat().st_mtime, max(self.s3.times.values()))
+
     def test_a_footer_costs_little_and_the_rest_follows_when_it_is_read(self):
         self.put("large", os.urandom(LARGE))
         host = self.mounted(self.caller())
@@ -211,6 +221,15 @@ class Failures(Mounts):
         for name, reason in {"big": "--max-size", "large": "--max-size", "0": "AccessDenied", "1": "changed", "2": "gone", "3": "checksum"}.items():
             self.assert_fails(host, name, reason)
         self.assert_reads(host, "4567")
+        host.mounting.wait_line(host.mounting.err, lambda line: "2 objects do not fit" in line and PREFIX + "large" in line)
+        self.assertNotRegex(host.mounting.error_text(), "--no-agent|--except")
+
+    @unittest.skipUnless(os.geteuid() == 0 and shutil.which("setpriv"), "it takes a capability from root")
+    def test_a_refused_mount_names_apparmor(self):
+        host = self.caller(agent=False)
+        refused = subprocess.run(["setpriv", "--bounding-set", "-sys_admin", BINARY, "mount", PREFIX, host.at, "--on-demand"],
+                                 env=host.env, capture_output=True, text=True, timeout=DEADLINE)
+        self.assertRegex(refused.stderr, "cannot mount at .*AppArmor")
 
     def test_wrong_bytes_of_a_large_object_end_the_mount(self):
         self.put("large", bytes(range(256)) * (LARGE // 256))
@@ -254,6 +273,84 @@ class Failures(Mounts):
         host = self.mounted(self.caller("--max-size", "1MiB"), ())
         self.assertRegex(host.mounting.error_text(), f"{host.folder}/cache/p2p/mounts.*--on-demand")
         self.assert_has(host.at, self.files)
+
+
+class Logins(Mounts):
+    def with_key_file(self, agent=True):
+        host = self.caller(agent=agent)
+        host.env = {name: value for name, value in host.env.items() if not name.endswith(("_KEY_ID", "_ACCESS_KEY", "_SESSION_TOKEN"))}
+        host.env["AWS_SHARED_CREDENTIALS_FILE"] = str(self.folder / "credentials")
+        self.s3.expired.clear()
+        self.write_key("ann")
+        return host
+
+    def write_key(self, key_id):
+        staged = self.folder / "staged"
+        staged.write_text(f"[default]\naws_access_key_id = {key_id}\naws_secret_access_key = {self.s3.secret_of(key_id)}\n"
+                          f"aws_session_token = {self.s3.token_of(key_id)}\n")
+        staged.replace(self.folder / "credentials")
+
+    def wait_readable(self, host, name):
+        def is_readable():
+            with contextlib.suppress(OSError):
+                return (host.at / name).read_bytes() == self.files[name]
+
+        wait_until(is_readable, f"a read of {name}", host.mounting)
+
+    def test_a_rejected_key_is_tried_again(self):
+        for agent in (False, True):
+            host = self.mounted(self.with_key_file(agent))
+            self.s3.expired.add("ann")
+            self.assert_fails(host, "0", "ExpiredToken")
+            self.s3.expired.clear()
+            self.assert_reads(host, "1")
+            self.wait_readable(host, "0")
+
+    def test_a_rotated_key_is_read_again(self):
+        refusal = self.s3._refusal
+        for agent, code in ((False, "SignatureDoesNotMatch"), (True, "InvalidAccessKeyId")):
+            host = self.mounted(self.with_key_file(agent))
+            with unittest.mock.patch.object(self.s3, "_refusal", lambda request, key: (
+                    (403, code) if "=ann/" in request.headers["Authorization"] else refusal(request, key))):
+                self.assert_fails(host, "0", code)
+                self.write_key("bob")
+                self.assert_reads(host, "1")
+
+    def test_the_agent_restarts_during_an_expired_login(self):
+        host = self.mounted(self.with_key_file())
+        self.assert_reads(host, "0")
+        self.s3.expired.add("ann")
+        host.agent.stop()
+        host.restart_agent()
+        self.assertRaises(OSError, (host.at / "1").read_bytes)
+        self.s3.denied["bob"] = {"set/2"}
+        self.write_key("bob")
+        self.wait_readable(host, "1")
+        self.assert_fails(host, "2", "AccessDenied")
+
+    def test_a_background_download_outlives_its_key(self):
+        for agent in (False, True):
+            respond = self.s3.respond
+
+            def expire_at_read(request):
+                if "list-type" not in request.query and request.headers["Range"] != "bytes=0-0":
+                    self.s3.expired.add("ann")
+                respond(request)
+
+            with unittest.mock.patch.object(self.s3, "respond", expire_at_read):
+                host = self.mounted(self.with_key_file(agent), ())
+                self.assertRaises(OSError, (host.at / "0").read_bytes)
+                self.write_key("bob")
+                self.wait_readable(host, "0")
+                self.assert_has(host.at, self.files)
+
+    def test_a_fetch_that_loses_its_agent_is_not_interrupted(self):
+        host = self.caller()
+        self.s3.hold_at(SHARD)
+        fetch = host.start("fetch", PREFIX, "-o", host.got, "--update")
+        wait_until(self.s3.holding.is_set, "the response stalls", fetch)
+        host.agent.stop()
+        self.assert_refused(fetch, (UNREACHABLE, "agent"))
 
 
 class Sharing(Mounts):

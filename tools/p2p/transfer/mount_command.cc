@@ -156,7 +156,9 @@ class MountRun {
     if (joins_) return join();
     if (job_.agent && !cache_) warn_of_private_archive(*job_.agent, *handle_->manifest());
     how_.shown_name = shown_name_of(handle_->content());
-    how_.time = mount::time_of(handle_->content());
+    how_.times = handle_->object_times();
+    const std::int64_t newest = how_.times.empty() ? 0 : std::ranges::max(how_.times);
+    how_.time = newest != 0 ? newest : mount::time_of(handle_->content());
     if (handle_->part() != nullptr) how_.shown = handle_->part()->chosen;
     how_.on_unmounted = [this] { loop_.post([this] { end({}); }); };
     auto mounted = mount::TreeMount::open(handle_->manifest(), *handle_->bytes(), folder_, how_);
