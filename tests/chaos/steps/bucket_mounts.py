@@ -79,11 +79,14 @@ def mount_while_refused(world, host, via, restart):
         bucket.is_public = False
         if restart != "no" and via == "agent":
             outages.restart(world, host.name, restart)
-        reader = world.processes.start(["dd", f"if={point / 'log'}", "iflag=direct", "bs=1M"])
-        check(reader.finish(DEADLINE).code != OK, ACCESS, "a mount reads an object without access", process)
 
+        def is_readable():
+            return world.processes.start(["dd", f"if={point / 'log'}", "iflag=direct", "bs=1M"]).finish(DEADLINE).code == OK
+
+        check(not is_readable(), ACCESS, "a mount reads an object without access", process)
         bucket.is_public = True
-        read_files(world, point, process, {"b.bin": bucket.tree()["b.bin"]})
+        eventually(is_readable)  # an error stays for a moment, for the kernel's repeat of the read
+        read_files(world, point, process, bucket.tree())
 
 
 @step(0.5)
