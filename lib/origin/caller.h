@@ -46,9 +46,6 @@ class CredentialSource {
   virtual Result<Credentials> get(const std::stop_token& stop) = 0;
   // A server has rejected these as expired or unknown: the next get() renews them, if it can.
   virtual void on_expired(const Credentials&) {}
-  // Whether that has just happened, or the last renewal has failed. If not, a refusal is about the
-  // caller's rights.
-  virtual bool is_failing() { return false; }
   // For messages, like "AWS credentials from the profile 'dev'".
   virtual std::string name() const { return {}; }
 };

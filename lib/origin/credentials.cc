@@ -18,8 +18,6 @@ namespace p2p::origin {
 namespace {
 
 constexpr int kTokenAttempts = 3;
-// The time for a rejection to end its download, and to reach the command as an error.
-constexpr std::chrono::seconds kFailingTime{60};
 
 class RenewingCredentials : public CredentialSource {
  public:
@@ -59,18 +57,12 @@ class RenewingCredentials : public CredentialSource {
     if (rejected != current_.credentials) return;
     const WallTime now = now_();
     rejected_until_ = now + kRenewalPause;
-    failing_until_ = now + kFailingTime;
 
     const WallTime earliest = std::max(now, next_forced_renewal_);
     if (renew_at_ <= earliest) return;
     renew_at_ = earliest;
     next_forced_renewal_ =
         std::max(next_forced_renewal_, now - (kRenewalBurst - 1) * kRenewalPause) + kRenewalPause;
-  }
-
-  bool is_failing() override {
-    const std::lock_guard lock(mutex_);
-    return failure_ || now_() < failing_until_;
   }
 
   std::string name() const override { return name_; }
@@ -100,7 +92,7 @@ class RenewingCredentials : public CredentialSource {
   std::mutex mutex_;
   std::condition_variable_any renewed_;
   IssuedCredentials current_;
-  WallTime rejected_until_, failing_until_;
+  WallTime rejected_until_;
   WallTime renew_at_;
   WallTime next_forced_renewal_;  // the earliest that a rejection can cause
   std::optional<Error> failure_;  // of the last renewal

@@ -5,7 +5,6 @@
 
 #include "engine/attempts/replayed_reads.h"
 #include "net/log.h"
-#include "origin/caller.h"
 #include "origin/document.h"
 #include "origin/url.h"
 
@@ -92,8 +91,6 @@ Attempt AttemptDriver::situation() const {
                   .is_reconnecting = loss_.has_value(),
                   .may_repeat = repeats_ < kMaxRepeats};
   attempt.fallbacks.relisting = relisting();
-  if (url != nullptr && url->caller && url->caller->credentials)
-    attempt.has_failing_login = url->caller->credentials->is_failing();
 
   if (loss_) {
     const bool has_last_resort =

@@ -17,11 +17,9 @@ bool is_agent_lost(const Error& failure) {
 
 bool reopens_handle(const Attempt& attempt, const Error& failure) {
   if (attempt.progress == Progress::kNotOpen) return false;
-  // The mount of a bucket outlives its credentials. A refused grant, or a download that lacks the
-  // right to an object, would only be refused again.
+  // The mount of a bucket outlives its credentials. A grant would only be refused again.
   const bool mounts_bucket = attempt.is_url && !attempt.is_demanded_now;
-  if (failure.code == ErrorCode::kRefused)
-    return mounts_bucket && (attempt.is_reconnecting || attempt.has_failing_login);
+  if (failure.code == ErrorCode::kRefused) return mounts_bucket && attempt.is_reconnecting;
   if (!is_cut_off(failure) && failure.cause != Cause::kOutOfResources) return false;
   if (!attempt.is_demanded_now || attempt.progress == Progress::kComplete) return true;
 

@@ -59,12 +59,11 @@ struct Attempt {
   Fallbacks fallbacks;
 
   bool is_url = false;
-  bool is_demanded_now = true;     // see Demand::kNow
-  bool shares_disk = false;        // the target is on the store's disk
-  bool has_other_access = false;   // this process has a key, proxy or login that the agent lacks
-  bool is_reconnecting = false;    // since the loss of the engine
-  bool has_failing_login = false;  // see CredentialSource::is_failing()
-  bool may_repeat = true;          // neither the timeout nor kMaxRepeats is used up
+  bool is_demanded_now = true;    // see Demand::kNow
+  bool shares_disk = false;       // the target is on the store's disk
+  bool has_other_access = false;  // this process has a key, proxy or login that the agent lacks
+  bool is_reconnecting = false;   // since the loss of the engine
+  bool may_repeat = true;         // neither the timeout nor kMaxRepeats is used up
 };
 
 // In the order in which they are considered.
