@@ -25,6 +25,15 @@ std::uint16_t permille_of(const peer::Swarm& swarm) {
                                     have.size());
 }
 
+bool has_tracker_outage(const OwnerConnections& owners) {
+  return std::ranges::any_of(owners.tracker_checks(),
+                             [](const auto& each) { return each.second && !each.second->empty(); });
+}
+
+bool can_name_no_peer(const AnnounceClient& announcer) {
+  return announcer.knows_nobody() || announcer.all_failed();
+}
+
 }  // namespace
 
 HostedSwarm::HostedSwarm(net::Loop& loop, net::Transport& transport, OwnerConnections& owners,
@@ -130,8 +139,15 @@ AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<Owne
       random_.fork("announcer " + std::to_string(announcers_.size())),
       [this](const std::vector<tracker::PeerRecord>& found) { peer_handler_->add_found(found); });
   added.set_on_report([this](bool trusted) { return report(trusted); });
-  added.set_on_news([this] {
-    tell_whether_alone();
+  // A download waits for a tracker that has only just failed, since it may be restarting. But an
+  // outage must not delay each further download that has an origin.
+  const bool skips_failed =
+      session_.config().may_read_origin.value_or(false) && has_tracker_outage(owners_);
+  added.set_on_news([this, skips_failed] {
+    if (skips_failed && std::ranges::all_of(announcers_, can_name_no_peer))
+      session_.on_alone();
+    else
+      tell_whether_alone();
     peer_handler_->on_announced();
   });
   listing.clients.push_back(&added);
