@@ -81,6 +81,9 @@ class BlobCheck::Run {
 
  private:
   const origin::Object& object() const { return config_->listing->objects[first_object + item_]; }
+  bool finds_sha256() const {
+    return config_->finds_sha256 && !config_->listing->is_folder && !object().sha256;
+  }
 
   Status try_advance(std::uint64_t available, const std::stop_token& stop) {
     const Layout& layout = config_->layout;
@@ -144,7 +147,7 @@ class BlobCheck::Run {
     const bool can_ask = listing.checksums && config_->client && object().bytes() > 0;
     if (object().has_digest() || !can_ask) return {origin::Expected{digest_of(object())}};
 
-    if (may_postpone_ && listing.is_folder && !listing.checksums->is_stated(object())) {
+    if (may_postpone_ && !finds_sha256() && !listing.checksums->is_stated(object())) {
       if (auto guessed = listing.checksums->guess(object())) return guessed;
       if (object().bytes() <= origin::kMaxMd5OnlyBytes || !config_->is_first_reader())
         return {std::nullopt};
@@ -165,10 +168,8 @@ class BlobCheck::Run {
       return {};
     }
 
-    const origin::Listing& listing = *config_->listing;
-    const bool finds_sha256 = config_->finds_sha256 && !listing.is_folder && !object().sha256;
-    check_.emplace(ObjectCheck::Config{listing, object(), config_->client.get(), config_->bandwidth,
-                                       finds_sha256},
+    check_.emplace(ObjectCheck::Config{*config_->listing, object(), config_->client.get(),
+                                       config_->bandwidth, finds_sha256()},
                    *std::move(expected));
     return {};
   }
