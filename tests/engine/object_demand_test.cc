@@ -6,36 +6,59 @@
 using namespace p2p;
 using namespace p2p::engine;
 
-TEST_CASE("every read of a small object waits for its checksum") {
-  ObjectDemand object(kMaxCheckedFirstBytes, true);
-  CHECK(object.demand() == Demand::kNow);
-  CHECK(object.on_read(0, 1, {}));
-  CHECK(ObjectDemand(kMaxCheckedFirstBytes + 1, true).demand() == Demand::kOnRead);
-  CHECK(ObjectDemand(kMaxCheckedFirstBytes + 1, false).demand() == Demand::kBackground);
+namespace {
+
+constexpr std::uint64_t kSize = 100 * kMiB, kBlock = kOnDemandBlockBytes;
+
+// Reads block after block, and returns the offset of the first read that waits, or else `end`.
+std::uint64_t read_until_held(ObjectDemand& object, std::uint64_t offset, std::uint64_t end) {
+  while (offset < end && !object.on_read(offset, kBlock)) offset += kBlock;
+  return offset;
 }
 
-TEST_CASE("a large object is sampled for its header and its footer") {
-  constexpr std::uint64_t kSize = 100 * kMiB;
-  ObjectDemand object(kSize, true);
-  CHECK_FALSE(object.on_read(0, kHeaderBytes, {}));
-  CHECK_FALSE(object.on_read(kSize - kFooterBytes, kFooterBytes, {}));
-  CHECK(object.demand() == Demand::kOnRead);
+}  // namespace
 
-  SECTION("until more is read") {
-    CHECK_FALSE(object.on_read(kSize - kFooterBytes - 1, 1, {}));
-    CHECK(object.demand() == Demand::kBackground);
-  }
-  SECTION("for a limited time after the first answer") {
-    const Time answered = Time() + 2 * kMaxSampleTime;
-    object.on_answered(answered);
-    object.on_read(kSize - 1, 1, answered + kMaxSampleTime / 2);
+TEST_CASE("every read of a small object waits for its checksum") {
+  ObjectDemand object(kMaxCheckedFirstBytes, false);
+  CHECK(object.demand() == Demand::kNow);
+  CHECK(object.on_read(0, 1));
+  CHECK(ObjectDemand(kMaxCheckedFirstBytes + 1, false).demand() == Demand::kOnRead);
+}
+
+TEST_CASE("a large object is downloaded whole while a program reads on from its start") {
+  ObjectDemand object(kSize, false);
+  CHECK_FALSE(object.on_read(0, kHeaderBytes));
+  CHECK(object.demand() == Demand::kOnRead);
+  CHECK_FALSE(object.on_read(kHeaderBytes, 1));
+  CHECK(object.demand() == Demand::kBackground);
+  CHECK_FALSE(object.on_read(kSize - 1, 1));
+  CHECK(object.demand() == Demand::kOnRead);
+}
+
+TEST_CASE("a large object is sampled until most of its blocks are touched") {
+  ObjectDemand object(kSize, false);
+  for (std::uint64_t end = kSize; end > 0; end -= 2 * kBlock) {
+    CHECK_FALSE(object.on_read(end - 1, 1));
     CHECK(object.demand() == Demand::kOnRead);
-    object.on_read(kSize - 1, 1, answered + kMaxSampleTime);
-    CHECK(object.demand() == Demand::kBackground);
   }
-  SECTION("and its end waits for the checksum once most of it is read") {
-    CHECK_FALSE(object.on_read(kHeaderBytes, kSize / 2, {}));
-    CHECK(object.on_read(kSize - 1, 1, {}));
-    CHECK(object.demand() == Demand::kNow);
+  CHECK_FALSE(object.on_read(kSize - kBlock - 1, 1));
+  CHECK(object.demand() == Demand::kBackground);
+}
+
+TEST_CASE("the last read that the kernel needs of a large object waits for its checksum") {
+  ObjectDemand object(kSize, false);
+  SECTION("in order") { CHECK(read_until_held(object, 0, kSize) == kSize - kBlock); }
+  SECTION("after its footer") {
+    CHECK(read_until_held(object, kSize - 20 * kBlock, kSize) == kSize);
+    CHECK(read_until_held(object, kBlock, kSize) == kSize - 21 * kBlock);
   }
+  SECTION("with its start last") {
+    CHECK(read_until_held(object, kSize / 2, kSize) == kSize);
+    CHECK(object.on_read(kSize / 2 - kBlock, kBlock));
+  }
+  SECTION("after reads that it has not seen") {
+    object = ObjectDemand(kSize, true);
+    CHECK(read_until_held(object, 0, kSize) == kSize - kFooterBytes - kBlock);
+  }
+  CHECK(object.demand() == Demand::kNow);
 }

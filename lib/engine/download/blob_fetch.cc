@@ -14,6 +14,10 @@ namespace {
 // What neighbours have is left out of what is read, as of so long ago at most.
 constexpr Duration kRescanInterval = std::chrono::milliseconds(100);
 
+// A host that reads only some blocks keeps its turn at the origin for this long while a neighbour
+// lacks chunks, since that neighbour may be waiting for the others.
+constexpr Duration kMaxSampleTurn = std::chrono::seconds(5);
+
 constexpr ChunkIndex kChunksPerCheck = 8;
 // From this mean size of the objects on, one more request for each hardly counts.
 constexpr std::uint64_t kLargeObjectBytes = std::uint64_t{64} * 1024 * 1024;
@@ -38,7 +42,8 @@ void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
   const auto is_first_reader = [has_notes =
                                     context_.check_notes->applies_to(entry_.record, manifest()),
                                 received = received_bytes_, sources = sources_] {
-    return !has_notes || *received > sources->store_bytes + sources->peer_bytes;
+    const std::uint64_t borrowed = sources->store_bytes + sources->peer_bytes;
+    return *received > borrowed || (borrowed == 0 && !has_notes);
   };
   check_.emplace(loop_, BlobCheck::Config{config_.listing, layout_, io.reader, config_.awaits_check,
                                           has_origin() ? config_.origin->client : nullptr, shared,
@@ -87,6 +92,7 @@ void BlobFetch::check_access(std::function<void()> then) {
 
 void BlobFetch::on_turn(bool reads) {
   turn_ = reads;
+  has_yielded_ &= !reads;
   update_reader();
 }
 
@@ -102,6 +108,7 @@ void BlobFetch::tick(Time now, Duration timeout) {
                     now);
   if (bypasses_peers() && !was_bypassing && !failure_)
     net::log_warn("peers are not delivering ", config_.shown_name, "; reading it from its origin");
+  limit_sample_turn(now);
   update_shortcut(now);
   update_reader();
   if (reader_ && session_->swarm().has_incomplete_neighbour()) reader_->on_peer_waiting(now);
@@ -135,6 +142,21 @@ void BlobFetch::set_on_demand(bool is_on_demand) {
   reader_->set_urgent(urgent_);  // opens the connections
 }
 
+void BlobFetch::limit_sample_turn(Time now) {
+  const bool may_block_peers = undemanded_ && !session_->leases().share().empty() &&
+                               session_->swarm().has_incomplete_neighbour();
+  blocks_peers_since_ = may_block_peers ? std::min(blocks_peers_since_, now) : kNever;
+  if (!may_block_peers || now - blocks_peers_since_ < kMaxSampleTurn) return;
+
+  has_yielded_ = true;
+  give_up_turn();
+}
+
+void BlobFetch::give_up_turn() {
+  session_->leases().set_helping(false);
+  if (std::exchange(turn_, false)) session_->on_reading_failed();
+}
+
 // Programs can read at random places only if they need not wait for the check of the whole.
 void BlobFetch::update_shortcut(Time now) {
   if (!fallback_ || config_.awaits_check) return;
@@ -142,7 +164,7 @@ void BlobFetch::update_shortcut(Time now) {
   const peer::Swarm& swarm = session_->swarm();
   const ChunkIndex chunk = urgent_.front();
   // The host whose turn it is may read on demand too, and then even the next chunk is far.
-  const std::uint64_t lead = undemanded_ ? peer::kMinShortcutBytes : 0;
+  const std::uint64_t lead = undemanded_ || has_yielded_ ? peer::kMinShortcutBytes : 0;
   shortcut_.update(peer::OriginShortcut::Wait{layout_.offset_of(chunk) + lead,
                                               swarm.next_nowhere(chunk) == chunk,
                                               layout_.offset_of(swarm.next_nowhere(0).value_or(0))},
@@ -232,8 +254,7 @@ void BlobFetch::on_end(const Status& read) {
   if (failure_->cause != Cause::kSourceChanged)
     net::log_warn("cannot read a file from its origin: ", failure_->message);
   fallback_->on_origin_failed(net::Loop::now());
-  session_->leases().set_helping(false);
-  if (std::exchange(turn_, false)) session_->on_reading_failed();
+  give_up_turn();
 }
 
 bool BlobFetch::is_resumable() const {

@@ -114,6 +114,8 @@ class BlobFetch {
   void apply(const CheckNote& note);
   void end_check();
   unsigned connections() const;
+  void limit_sample_turn(Time now);
+  void give_up_turn();
   void update_shortcut(Time now);
   void update_reader();
   void on_read(ChunkIndex chunk);
@@ -140,6 +142,8 @@ class BlobFetch {
   std::shared_ptr<const ReusePlan> reuse_;  // reads the shared files
   std::vector<ChunkIndex> urgent_;
   std::optional<Bitfield> undemanded_;  // see set_on_demand()
+  Time blocks_peers_since_ = kNever;
+  bool has_yielded_ = false;  // its turn, which perhaps no other host has taken
   peer::OriginShortcut shortcut_;
   Reading reading_ = Reading::kNothing;
   const std::shared_ptr<ObjectSources> sources_ = std::make_shared<ObjectSources>();

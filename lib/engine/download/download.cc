@@ -9,6 +9,7 @@
 #include "engine/cache/evictor.h"
 #include "engine/download/search_state.h"
 #include "engine/network.h"
+#include "engine/on_demand/object_demand.h"
 #include "net/log.h"
 #include "storage/update/update_plan.h"
 
@@ -23,8 +24,6 @@ constexpr std::size_t kPartWindow = 256;
 // A larger manifest would stall all other transfers for over a tenth of a second.
 constexpr std::size_t kMaxDecodedOnLoopBytes = 8 * kMiB;
 constexpr Duration kTargetTimeout = std::chrono::seconds(10);
-// An object that is read on demand comes in aligned blocks, so that few reads cost a request.
-constexpr std::uint64_t kOnDemandBlockBytes = 2 * kMiB;
 // See tick_interval().
 constexpr Duration kQuickTickInterval = std::chrono::milliseconds(5);
 

@@ -2,13 +2,16 @@
 
 #include <algorithm>
 #include <deque>
+#include <set>
 #include <stop_token>
 #include <utility>
 
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
+#include "engine/network.h"
 #include "engine/sync/saved_listing.h"
 #include "engine/sync/url_blob.h"
+#include "node/node.h"
 #include "origin/bucket.h"
 #include "origin/object_checksums.h"
 
@@ -44,13 +47,14 @@ struct PostedReads final : ByteSource {
 
 class MountedListing {
  public:
-  MountedListing(Context& context, Consumer& consumer, Submit submit)
+  MountedListing(Context& context, Consumer& consumer, bool is_resumed, Submit submit)
       : mount_{context, consumer, std::move(submit)},
         on_engine_stop_(context.stop.get_token(),
                         [&] { consumer.fail(context.stopping_error()); }) {
     for (std::uint64_t end = 0; const origin::Object& object : blob_.listing->objects)
       ends_.push_back(end += object.bytes());
     histories_.resize(ends_.size());
+    for (OpenObject::History& history : histories_) history.was_read_before = is_resumed;
 
     const auto reads = std::make_shared<PostedReads>();
     reads->on_read =
@@ -91,7 +95,7 @@ class MountedListing {
 
   void read(const std::shared_ptr<ObjectRead>& read) {
     const auto end = std::ranges::upper_bound(ends_, read->offset);
-    if (end == ends_.end() || read->bytes > *end - read->offset)
+    if (end == ends_.end() || read->bytes == 0 || read->bytes > *end - read->offset)
       return mount_.fail(read, usage_error("read past the end of an object"));
 
     const auto index = static_cast<std::size_t>(end - ends_.begin());
@@ -110,9 +114,21 @@ class MountedListing {
       std::erase_if(open_, [](const auto& each) { return each.second.is_idle(); });
     if (open_.size() == kMaxOpenObjects) return false;
 
+    warn_of_trackers();
     open_.try_emplace(index, mount_, listing_of_one(*blob_.listing, index), histories_[index],
                       [this, index] { open_.erase(index); });
     return true;
+  }
+
+  // Without an agent, the monitor writes to the mount's log itself.
+  void warn_of_trackers() {
+    node::TrackerMonitor* const monitor = mount_.context.network.node().tracker_monitor();
+    if (!mount_.context.is_daemon || monitor == nullptr) return;
+
+    for (const auto& [address, health] : monitor->check().services())
+      if (health.is_down() && failed_trackers_.insert(address).second)
+        mount_.consumer.warn(health.warning() +
+                             "; objects that other hosts have may come from the bucket meanwhile");
   }
 
   void read_queued() {
@@ -131,6 +147,7 @@ class MountedListing {
 
   std::map<std::size_t, OpenObject> open_;
   std::deque<std::shared_ptr<ObjectRead>> queued_;
+  std::set<std::string> failed_trackers_;  // each gets one warning
 
   const std::stop_callback<std::function<void()>> on_engine_stop_;
   net::Timer queue_timer_{mount_.context.loop, [this] { read_queued(); }};
@@ -141,9 +158,10 @@ class MountedListing {
 
 }  // namespace
 
-void mount_listing(Context& context, Consumer& consumer, Submit submit) {
+void mount_listing(Context& context, Consumer& consumer, bool is_resumed, Submit submit) {
   P2P_CHECK(context.cache != nullptr);
-  const auto mounted = std::make_shared<MountedListing>(context, consumer, std::move(submit));
+  const auto mounted =
+      std::make_shared<MountedListing>(context, consumer, is_resumed, std::move(submit));
   consumer.on_close = [mounted, &consumer] { consumer.on_close = nullptr; };
 }
 

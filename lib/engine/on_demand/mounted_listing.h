@@ -13,6 +13,7 @@ inline constexpr std::size_t kMaxOpenObjects = 128;
 
 // Opens a consumer whose URL is resolved, and serves its reads until its handle is destroyed. No
 // read may span two files, and those that are pending at the end get no answer. Needs a cache.
-void mount_listing(Context& context, Consumer& consumer, Submit submit);
+// `is_resumed`: an earlier engine has served this mount.
+void mount_listing(Context& context, Consumer& consumer, bool is_resumed, Submit submit);
 
 }  // namespace p2p::engine

@@ -1,57 +1,70 @@
-// ObjectDemand: decides from a program's reads how much of an object to download, and which reads
+// ObjectDemand: decides from the reads of an object how much of it to download, and which reads
 // wait for its checksum. It has no I/O and no clock.
+//
+// The kernel caches all that it has read, and does not ask for it again. So the decisions depend on
+// all reads since the object's last check, whichever program has made them, and however long ago.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 
 #include "base/units.h"
+#include "content/bitfield.h"
 #include "engine/request.h"
 
 namespace p2p::engine {
 
 // An object up to this size is downloaded and checked before any read returns.
 inline constexpr std::uint64_t kMaxCheckedFirstBytes = 32 * kMiB;
-// A larger one is sampled: only the blocks that are read are downloaded. It is downloaded whole
-// once a program has read more than a header's worth of what precedes the footer.
+// A larger one is sampled: it comes in aligned blocks, so that few reads cost a request.
+inline constexpr std::uint64_t kOnDemandBlockBytes = 2 * kMiB;
 inline constexpr std::uint64_t kHeaderBytes = 2 * kMiB, kFooterBytes = 16 * kMiB;
-// Sampling ends after this long, since other hosts may be waiting for this one to read the origin.
-inline constexpr Duration kMaxSampleTime = std::chrono::seconds(10);
 
 class ObjectDemand {
  public:
-  ObjectDemand(std::uint64_t object_bytes, bool may_sample)
+  // `was_read_before`: the kernel may have cached parts that on_read() will not see. The footer is
+  // then assumed to be among them.
+  ObjectDemand(std::uint64_t object_bytes, bool was_read_before)
       : object_bytes_(object_bytes),
-        demand_(is_checked_first() ? Demand::kNow
-                : may_sample       ? Demand::kOnRead
-                                   : Demand::kBackground) {}
+        touched_(block_at(object_bytes + kOnDemandBlockBytes - 1)),
+        uncached_end_(was_read_before && !is_checked_first() ? block_at(object_bytes - kFooterBytes)
+                                                             : touched_.size()),
+        awaits_check_(is_checked_first()) {}
 
-  // Returns whether the read waits for the checksum. The end of an object that was mostly read
-  // does, so that a program cannot finish with wrong bytes.
-  bool on_read(std::uint64_t offset, std::uint64_t bytes, Time now) {
+  // Returns whether the read, of at least one byte, waits for the checksum. It does if most of the
+  // object was read and the kernel may have all that follows, so that a program cannot finish with
+  // wrong bytes.
+  bool on_read(std::uint64_t offset, std::uint64_t bytes) {
     read_bytes_ += bytes;
-    if (offset + kFooterBytes < object_bytes_) body_bytes_ += bytes;
+    const ChunkIndex last = block_at(offset + bytes - 1);
+    for (ChunkIndex block = block_at(offset); block <= last; ++block) touched_.set(block);
 
-    const bool finishes = offset + bytes == object_bytes_ && read_bytes_ > object_bytes_ / 2;
-    if (is_checked_first() || finishes) {
-      demand_ = Demand::kNow;
-      return true;
-    }
-
-    const bool is_sample = body_bytes_ <= kHeaderBytes && now < sample_until_;
-    if (demand_ == Demand::kOnRead && !is_sample) demand_ = Demand::kBackground;
-    return false;
+    const bool finishes = is_mostly_touched() && read_bytes_ > object_bytes_ / 2 &&
+                          touched_.next_clear(last) >= uncached_end_;
+    awaits_check_ |= finishes;
+    return is_checked_first() || finishes;
   }
-  void on_answered(Time now) { sample_until_ = std::min(sample_until_, now + kMaxSampleTime); }
 
-  Demand demand() const { return demand_; }
+  Demand demand() const {
+    if (awaits_check_) return Demand::kNow;
+    return reads_on() || is_mostly_touched() ? Demand::kBackground : Demand::kOnRead;
+  }
   bool is_checked_first() const { return object_bytes_ <= kMaxCheckedFirstBytes; }
   bool was_read_whole() const { return read_bytes_ >= object_bytes_; }
 
  private:
-  std::uint64_t object_bytes_, read_bytes_ = 0, body_bytes_ = 0;
-  Demand demand_;
-  Time sample_until_ = kNever;
+  static ChunkIndex block_at(std::uint64_t offset) {
+    return static_cast<ChunkIndex>(offset / kOnDemandBlockBytes);
+  }
+  bool is_mostly_touched() const { return touched_.count() > touched_.size() / 2; }
+  // The reads go past the header, and have skipped no block.
+  bool reads_on() const {
+    return read_bytes_ > kHeaderBytes && touched_.next_clear(0) == touched_.count();
+  }
+
+  std::uint64_t object_bytes_, read_bytes_ = 0;
+  Bitfield touched_;  // by block
+  ChunkIndex uncached_end_;
+  bool awaits_check_;
 };
 
 }  // namespace p2p::engine

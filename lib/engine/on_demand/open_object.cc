@@ -15,6 +15,13 @@ namespace {
 constexpr Duration kFirstSpacePause = std::chrono::milliseconds(20);
 constexpr Duration kLongestSpacePause = std::chrono::seconds(2);
 
+OpenObject::Reads& reads_of(OpenObject::History& history, const origin::Object& object) {
+  if (!history.reads)
+    history.reads = std::make_unique<OpenObject::Reads>(
+        OpenObject::Reads{ObjectDemand(object.bytes(), history.was_read_before)});
+  return *history.reads;
+}
+
 }  // namespace
 
 std::string OpenObject::Mount::too_large_text(std::uint64_t bytes) const {
@@ -31,19 +38,31 @@ OpenObject::OpenObject(Mount& mount, origin::Listing listing, History& history,
       url_(listing_.bucket->url().text_for(listing_.request.key)),
       history_(history),
       on_release_(std::move(on_release)),
-      demand_(listing_.objects.front().bytes(), !history.was_too_large) {
+      reads_(reads_of(history, listing_.objects.front())) {
   request();
 }
 
-OpenObject::~OpenObject() { end_request(); }
+OpenObject::~OpenObject() {
+  if (const auto* const requested = std::get_if<Requested>(&state_);
+      requested != nullptr && requested->is_checked) {
+    history_.reads.reset();
+    history_.was_read_before = true;
+  }
+  end_request();
+}
 
 // ---- the request ----
+
+Demand OpenObject::demand() const {
+  const Demand wanted = reads_.demand.demand();
+  return wanted == Demand::kOnRead && history_.was_too_large ? Demand::kBackground : wanted;
+}
 
 void OpenObject::request() {
   const Request& mounted = mount_.consumer.request;
   Request own{.source = UrlSource{url_},
               .trackers = mounted.trackers,
-              .demand = demand_.demand(),
+              .demand = demand(),
               .reads = true,
               .timeout = mounted.timeout,
               .limits = mounted.limits,
@@ -53,7 +72,7 @@ void OpenObject::request() {
                 .on_failed = [this](const Error& why) { on_failed(why); },
                 .on_warning = [this](const std::string& text) { mount_.consumer.warn(text); }};
 
-  ListedObject listed{listing_, demand_.is_checked_first()};
+  ListedObject listed{listing_, reads_.demand.is_checked_first()};
   listed.listing.has_access_by_object = !history_.is_allowed;
 
   net::Loop& loop = mount_.context.loop;
@@ -80,8 +99,13 @@ void OpenObject::on_checked() {
     return request();
   }
 
+  // Another request may have found a mismatch while the object was released, and repaired it.
+  const unsigned mismatches = mount_.context.mismatches.count(requested.consumer->content);
+  if (mismatches > reads_.unchecked_since.value_or(mismatches))
+    return on_failed(corrupt_error("programs have read a download that failed its checksum"));
+
   requested.is_checked = true;
-  has_unchecked_reads_ = false;
+  reads_.unchecked_since.reset();
   forward_reads();
   schedule_release();
 }
@@ -90,10 +114,10 @@ void OpenObject::on_checked() {
 
 void OpenObject::read(const std::shared_ptr<ObjectRead>& read) {
   if (const auto* const why = std::get_if<Error>(&state_)) return mount_.fail(read, *why);
-  pending_[read->number] = {read, demand_.on_read(read->offset, read->bytes, net::Loop::now())};
+  pending_[read->number] = {read, reads_.demand.on_read(read->offset, read->bytes)};
 
   if (const auto* const requested = std::get_if<Requested>(&state_)) {
-    requested->consumer->set_demand(demand_.demand());
+    requested->consumer->set_demand(demand());
     forward_reads();
   }
 }
@@ -116,7 +140,8 @@ void OpenObject::forward_reads() {
   for (auto& [number, each] : pending_) {
     if (each.is_forwarded || (each.awaits_check && !requested.is_checked)) continue;
     each.is_forwarded = true;
-    has_unchecked_reads_ |= !requested.is_checked;
+    if (!requested.is_checked && !reads_.unchecked_since)
+      reads_.unchecked_since = mount_.context.mismatches.count(requested.consumer->content);
 
     const auto report =
         requested.inbox.sender<Status>(std::bind_front(&OpenObject::on_answered, this, number));
@@ -131,7 +156,6 @@ void OpenObject::forward_reads() {
 void OpenObject::on_answered(ByteSource::Read number, const Status& outcome) {
   if (!outcome) return on_failed(outcome.error());
   pending_.erase(number);
-  demand_.on_answered(net::Loop::now());
   schedule_release();
 }
 
@@ -176,7 +200,7 @@ void OpenObject::on_failed(const Error& why) {
   // The kernel would go on serving the wrong bytes from its cache.
   const bool is_mismatch = why.code == ErrorCode::kCorrupt && why.cause != Cause::kSourceChanged &&
                            mount_.context.mismatches.count(content) > 0;
-  if (is_mismatch && has_unchecked_reads_) mount_.consumer.fail(told);
+  if (is_mismatch && reads_.unchecked_since) mount_.consumer.fail(told);
 }
 
 // ---- the release ----
@@ -192,7 +216,7 @@ void OpenObject::schedule_release() {
   if (!is_idle()) return timer_.arm(now + kDownloadIdleTime);
 
   // The kernel has cached all that was read.
-  timer_.arm(demand_.was_read_whole() ? now : now + kObjectIdleTime);
+  timer_.arm(reads_.demand.was_read_whole() ? now : now + kObjectIdleTime);
 }
 
 void OpenObject::on_timer() {

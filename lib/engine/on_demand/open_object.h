@@ -54,10 +54,18 @@ class OpenObject {
     // Says that an object of this size cannot fit into the store, and what to do.
     std::string too_large_text(std::uint64_t bytes) const;
   };
+  // The reads of an object since its last check.
+  struct Reads {
+    ObjectDemand demand;
+    // Set by the first read that precedes the check: the object's mismatches until then.
+    std::optional<unsigned> unchecked_since = std::nullopt;
+  };
   // The facts about an object that outlast its release.
   struct History {
     bool is_allowed = false;  // the origin has let the mount's caller read it
     bool was_too_large = false;
+    bool was_read_before = false;  // before `reads`; see ObjectDemand
+    std::unique_ptr<Reads> reads = nullptr;
   };
 
   // `listing` has only this object. `on_release` must destroy this.
@@ -88,6 +96,7 @@ class OpenObject {
     bool awaits_check = false, is_forwarded = false;
   };
 
+  Demand demand() const;
   void request();
   void end_request();
   void on_checked();
@@ -104,12 +113,11 @@ class OpenObject {
   History& history_;
   const std::function<void()> on_release_;
 
-  ObjectDemand demand_;
+  Reads& reads_;  // in history_
   // An error stays for a moment, since the kernel repeats a failed read at once.
   std::variant<AwaitingSpace, Requested, Error> state_;
   std::map<ByteSource::Read, Pending> pending_;
   std::optional<Time> lacks_space_since_;
-  bool has_unchecked_reads_ = false;
   net::Timer timer_{mount_.context.loop, [this] { on_timer(); }};
 };
 

@@ -20,6 +20,7 @@ from tests.e2e.object_stores.object_store_test import ObjectStore
 from tests.kit import object_stores
 from tests.kit.harness import BINARY, CORRUPT, EXISTS, OK, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, files_in, needs_fuse, wait_mounted
+from tests.kit.ports import reserved_address
 from tests.kit.waiting import DEADLINE, wait_until
 
 PREFIX = "s3://bucket/set/"
@@ -141,6 +142,21 @@ class Reads(Mounts):
         self.assert_reads(host, ["large"])
         self.wait_stored(host, 1)
 
+    def test_a_column_costs_its_blocks_and_most_of_an_object_the_whole(self):
+        self.put("large", os.urandom(LARGE))
+        host = self.mounted(self.caller())
+        with open(host.at / "large", "rb", buffering=0) as file:
+            def read(offset, size):
+                self.assertTrue(os.pread(file.fileno(), size, offset) == self.files["large"][offset:offset + size])
+
+            read(LARGE - BLOCK, BLOCK)
+            read(0, 3 * MIB)
+            wait_until(lambda: not host.listed()[PREFIX + "large"]["in_use"], "the release of the object")
+            self.assertLessEqual(self.s3.sent, 3 * 3 * 2 * MIB)
+            for block in (13, 5, 11, 3, 9, 7):
+                read(block * 2 * MIB, BLOCK)
+        self.wait_stored(host, 1)
+
     def test_eight_processes_read_more_than_fits(self):
         for name in list(self.files):
             with tarfile.open(fileobj=(packed := io.BytesIO()), mode="w") as archive:
@@ -237,6 +253,23 @@ class Failures(Mounts):
         host = self.mounted(self.caller())
         with self.assertRaises(OSError):
             (host.at / "large").read_bytes()
+        self.assert_refused(host.mounting, (CORRUPT, "large.*checksum"))
+
+    def test_a_reader_with_a_cached_footer_waits_for_the_check(self):
+        self.put("large", bytes(range(256)) * (LARGE // 256))
+        self.s3.files["set/large"] = self.files["large"][:MIB] + b"x" + self.files["large"][MIB + 1:]
+        host, respond, checks = self.mounted(self.caller()), self.s3.respond, threading.Event()
+        self.addCleanup(checks.set)
+        self.s3.respond = lambda request: (request.command == "HEAD" and checks.wait(DEADLINE), respond(request))
+        read_some(host.at / "large", LARGE - BLOCK)
+        wait_until(lambda: not host.listed()[PREFIX + "large"]["in_use"], "the release of the object")
+
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            read = pool.submit((host.at / "large").read_bytes)
+            wait_until(lambda: self.s3.sent >= LARGE, "the download")
+            concurrent.futures.wait([read], timeout=1)
+            checks.set()
+            self.assertRaises(OSError, read.result)
         self.assert_refused(host.mounting, (CORRUPT, "large.*checksum"))
 
     def test_the_listing_survives_restarts_of_the_agent(self):
@@ -370,6 +403,43 @@ class Sharing(Mounts):
         for host, offset in zip(hosts, (LARGE - BLOCK, 0)):
             self.assertEqual(read_some(host.at / "large", offset), self.files["large"][offset:offset + BLOCK])
         self.assertLess(self.s3.sent, 5 * MIB)
+
+    def test_a_host_that_samples_an_object_does_not_hold_up_a_fetch(self):
+        self.start_cluster(key=True)
+        self.put("large", os.urandom(LARGE))
+        first, second = self.mounted(self.caller()), self.caller()
+        with open(first.at / "large", "rb", buffering=0) as file:
+            def sample():
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+                os.pread(file.fileno(), BLOCK, LARGE - BLOCK)
+
+            sample()
+            fetch = second.start("fetch", PREFIX + "large", "--store-only")
+            wait_until(lambda: sample() or list(second.folder.glob("**/contents/*/index")), "the fetch")
+        self.assertEqual(fetch.wait(), OK)
+        self.assertNotIn("peers are not delivering", second.agent.error_text())
+        self.assertEqual(list(first.folder.glob("**/contents/*/index")), [])
+
+    def test_an_object_from_a_peer_costs_only_its_access_check(self):
+        self.start_cluster(key=True)
+        self.put("large", os.urandom(LARGE))
+        uniform = ("--uniform-access", PREFIX)
+        self.caller().run("fetch", PREFIX, "--store-only", "--pin")
+        for flags, requests in (((), len(self.files)), (uniform, 1)):
+            host = self.mounted(self.caller(*flags))
+            self.s3.requests.clear()
+            self.assert_reads(host, self.files)
+            self.assertEqual(len(self.s3.requests), requests, self.s3.requests)
+            self.assertEqual(host.mounting.stop(), OK)
+            host.agent.stop()
+
+    def test_a_tracker_that_is_down_gets_one_warning(self):
+        self.tracker_flags = ("--tracker", reserved_address())
+        host = self.caller()
+        wait_until(lambda: "is failing" in host.agent.error_text(), "the agent's warning")
+        self.assert_reads(self.mounted(host), self.files)
+        self.assertEqual(host.mounting.stop(), OK)
+        self.assertEqual(host.mounting.error_text().count(f"tracker {self.tracker_flags[1]} is failing"), 1)
 
     def test_a_refused_caller_gets_nothing_from_the_store_or_a_peer(self):
         self.start_cluster(key=True)
