@@ -202,8 +202,10 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
     if (shared) return shared;
     if (shared.error().code == ErrorCode::kCorrupt || shared.error().cause == Cause::kNotFound)
       net::log_warn(shared.error().message + "; copying the content through the agent instead");
-    else if (!is_auto || shared.error().code != ErrorCode::kUsage)
+    else if (!is_auto || shared.error().code == ErrorCode::kInterrupted)
       return shared;
+    else  // File systems refuse clones with many errors, such as EAGAIN on OpenZFS after a write.
+      net::log_debug(shared.error().message, "; copying instead");
   }
   const Status copied = copy_bytes(job, store, stop);
   if (copied) return CopyMode::kCopy;

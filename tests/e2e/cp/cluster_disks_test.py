@@ -11,7 +11,8 @@ from tests.e2e.cp.cp_test import Copies
 from tests.e2e.folders import update_test
 from tests.e2e.folders.archives import Archives, HostOf
 from tests.e2e.support.random_tree import rsync_differences, snapshot
-from tests.kit.harness import BINARY, OK
+from tests.kit.harness import BINARY, FAILED, OK
+from tests.kit.hosts import Host, Hosts
 
 LIBRARY = pathlib.Path(os.environ.get("P2P_BUILD", pathlib.Path(BINARY).parents[1]), "tests/e2e/libcluster_disk.so")
 DISKS = ("gpfs", "lustre", "beegfs", "cephfs", "xfs")
@@ -118,6 +119,17 @@ class Fetches(update_test.TreeUpdates, Archives):
             for seed in range(update_test.SEEDS):
                 with self.subTest(disk, seed=seed):
                     self.check_tree(1000 * number + seed)
+
+
+class Clones(Hosts):
+    def test_a_failed_clone_falls_back_to_a_copy_only_by_default(self):
+        self.start_cluster()
+        source = self.random_file("weights", 100_000)
+        link, host = self.serve_link(source)[1], Host(self, "host").start_agent(*self.network_flags)
+        host.env |= imitating("zfs", host.env)
+        self.assert_refused(host.start("fetch", link, "-o", "got", "--copy", "clone"), (FAILED, "temporarily unavailable"))
+        host.run("fetch", link, "-o", "got")
+        self.assert_same(source, self.folder / "got")
 
 
 if __name__ == "__main__":

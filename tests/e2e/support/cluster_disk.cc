@@ -2,6 +2,7 @@
 // source and bug reports describe it. Each process counts as a host.
 #include <dirent.h>
 #include <fcntl.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/vfs.h>
@@ -9,6 +10,7 @@
 
 #include <cerrno>
 #include <climits>
+#include <cstdarg>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
@@ -21,8 +23,9 @@ enum Quirk : unsigned {
   kWholeSeconds = 2,
   kNoRenameFlags = 4,
   kOpenFilesStay = 8,
-  kRealms = 16,    // each folder has a quota, which no rename leaves
-  kProjects = 32,  // each folder "model" or "logs" is a project, which no rename or link enters
+  kRealms = 16,      // each folder has a quota, which no rename leaves
+  kProjects = 32,    // each folder "model" or "logs" is a project, which no rename or link enters
+  kBusyClones = 64,  // a file that was just written cannot be cloned yet
 };
 
 struct Disk {
@@ -36,6 +39,7 @@ constexpr Disk kDisks[] = {
     {"beegfs", 0x19830326, kLocalLocks | kWholeSeconds | kNoRenameFlags | kOpenFilesStay},
     {"cephfs", 0xc36400, kNoRenameFlags | kRealms},
     {"xfs", 0x58465342, kProjects},
+    {"zfs", 0x2fc12fc1, kBusyClones},
 };
 
 const Disk& disk() {
@@ -106,6 +110,17 @@ int statfs(const char* path, struct statfs* out) {
 }
 int fstatfs(int fd, struct statfs* out) { return with_type(call(SYS_fstatfs, fd, out), out); }
 int flock(int fd, int how) { return has(kLocalLocks) ? 0 : call(SYS_flock, fd, how); }
+
+int ioctl(int fd, unsigned long request, ...) {
+  va_list rest;
+  va_start(rest, request);
+  void* const argument = va_arg(rest, void*);
+  va_end(rest);
+
+  constexpr auto kClone = _IOW(0x94, 9, int);
+  if (request == kClone && has(kBusyClones)) return fail(EAGAIN);
+  return call(SYS_ioctl, fd, request, argument);
+}
 
 int fstatat(int at, const char* path, struct stat* out, int flags) {
   const int result = call(SYS_newfstatat, at, path, out, flags);
