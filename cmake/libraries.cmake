@@ -9,23 +9,43 @@ if(absl_VERSION VERSION_GREATER_EQUAL 20240722)
   add_compile_options(-Wno-deprecated-declarations)
 endif()
 
-# p2p_library(NAME PKG ARCHIVES...): a target from an archive where there is one, else through pkg-config.
+# p2p_library(NAME PKG ARCHIVES... USES FUNCTIONS... [NEEDS LIBRARIES...]): a target from an archive if there is one
+# and these functions link from it, else through pkg-config. The archive needs those earlier targets or files.
 function(p2p_library name package)
+  cmake_parse_arguments(PARSE_ARGV 2 arg "" "" "USES;NEEDS")
   pkg_check_modules(${package} REQUIRED ${package})
   if(P2P_STATIC)
     # Not by its libdir, which is wrong for Debian's hiredis and zstd.
     list(GET ${package}_LINK_LIBRARIES 0 library)
     get_filename_component(folder ${library} DIRECTORY)
-    find_library(${name}_archive NAMES ${ARGN} PATHS ${${package}_LIBRARY_DIRS} ${folder} NO_DEFAULT_PATH)
+    find_library(${name}_archive NAMES ${arg_UNPARSED_ARGUMENTS} PATHS ${${package}_LIBRARY_DIRS} ${folder} NO_DEFAULT_PATH)
   else()
     unset(${name}_archive CACHE)
   endif()
+
+  set(links OFF)
   if(${name}_archive)
+    # try_compile() cannot use this project's targets.
+    set(files ${${name}_archive})
+    foreach(needed IN LISTS arg_NEEDS)
+      if(TARGET ${needed})
+        list(APPEND files ${${needed}_files})
+      else()
+        list(APPEND files ${needed})
+      endif()
+    endforeach()
+    list(TRANSFORM arg_USES PREPEND -Wl,-u,)
+    p2p_try_static(links ${package} ${arg_USES} ${files} Threads::Threads ${CMAKE_DL_LIBS} rt)
+  endif()
+
+  if(links)
+    set(${name}_files ${files} PARENT_SCOPE)
     # Only as a target does an archive come before those that it needs on the linker's line.
     add_library(${name} STATIC IMPORTED)
     set_target_properties(${name} PROPERTIES IMPORTED_LOCATION ${${name}_archive})
-    target_link_libraries(${name} INTERFACE Threads::Threads ${CMAKE_DL_LIBS} rt)
+    target_link_libraries(${name} INTERFACE Threads::Threads ${CMAKE_DL_LIBS} rt ${arg_NEEDS})
   else()
+    set(${name}_files ${${package}_LINK_LIBRARIES} PARENT_SCOPE)
     add_library(${name} INTERFACE)
     target_link_libraries(${name} INTERFACE ${${package}_LINK_LIBRARIES} Threads::Threads ${CMAKE_DL_LIBS})
   endif()
@@ -44,33 +64,34 @@ function(p2p_headers name)
   endforeach()
 endfunction()
 
-p2p_library(lib_uv libuv libuv.a libuv_a.a)
+p2p_library(lib_uv libuv libuv.a libuv_a.a USES uv_run)
 if(P2P_SANITIZE MATCHES thread)
   add_library(tsan_close STATIC cmake/tsan_close.c)
   # -u: what comes behind it on the line needs it too.
   target_link_libraries(lib_uv INTERFACE -Wl,--wrap=syscall -Wl,-u,__wrap_syscall tsan_close)
 endif()
-p2p_library(lib_hiredis hiredis libhiredis.a)
+p2p_library(lib_hiredis hiredis libhiredis.a USES redisReaderCreate)
 # evhttp alone: its part without TLS, which stands on the core.
-p2p_library(lib_event_core libevent_core libevent_core.a)
-p2p_library(lib_event libevent_extra libevent_extra.a)
-target_link_libraries(lib_event INTERFACE lib_event_core)
-p2p_library(lib_sodium libsodium libsodium.a)
-p2p_library(lib_crypto libcrypto libcrypto.a)
-p2p_library(lib_utf8proc libutf8proc libutf8proc.a)
-p2p_library(lib_zstd libzstd libzstd.a)
-p2p_library(lib_zlib zlib libz.a)
-if(lib_crypto_archive AND "z" IN_LIST libcrypto_STATIC_LIBRARIES) # as on Debian 13
-  target_link_libraries(lib_crypto INTERFACE lib_zlib lib_zstd)
-endif()
-p2p_library(lib_expat expat libexpat.a)
+p2p_library(lib_event_core libevent_core libevent_core.a USES event_base_new)
+p2p_library(lib_event libevent_extra libevent_extra.a USES evhttp_new NEEDS lib_event_core)
+target_link_libraries(lib_event INTERFACE lib_event_core) # also if it is shared
+p2p_library(lib_sodium libsodium libsodium.a USES sodium_init)
+p2p_library(lib_utf8proc libutf8proc libutf8proc.a USES utf8proc_map)
+p2p_library(lib_zstd libzstd libzstd.a USES ZSTD_compress)
+p2p_library(lib_zlib zlib libz.a USES inflate)
+p2p_library(lib_crypto libcrypto libcrypto.a USES EVP_CipherInit_ex NEEDS lib_zlib lib_zstd) # as on Debian 13
+p2p_library(lib_expat expat libexpat.a USES XML_Parse)
 # Only its readers of tar and of four compressions are linked, so it needs none of its other libraries.
-p2p_library(lib_archive libarchive libarchive.a)
-if(lib_archive_archive)
-  p2p_library(lib_lzma liblzma liblzma.a)
-  find_library(BZIP2_LIBRARY NAMES libbz2.a bz2 REQUIRED) # it has no file for pkg-config
-  target_link_libraries(lib_archive INTERFACE lib_zlib lib_zstd lib_lzma ${BZIP2_LIBRARY})
+set(compressions lib_zlib lib_zstd)
+pkg_check_modules(liblzma QUIET liblzma)
+find_library(BZIP2_LIBRARY NAMES libbz2.a bz2) # it has no file for pkg-config
+if(liblzma_FOUND AND BZIP2_LIBRARY) # a shared libarchive needs neither
+  p2p_library(lib_lzma liblzma liblzma.a USES lzma_code)
+  list(APPEND compressions lib_lzma ${BZIP2_LIBRARY})
 endif()
+p2p_library(lib_archive libarchive libarchive.a NEEDS ${compressions}
+            USES archive_read_support_format_tar archive_read_support_filter_gzip archive_read_support_filter_zstd
+                 archive_read_support_filter_xz archive_read_support_filter_bzip2)
 
 # absl and spdlog (with its fmt) come as shared objects by default; both can be had without.
 add_library(lib_absl INTERFACE)

@@ -30,6 +30,7 @@ set(topics
   images/mirror
   images/node_setup
   installation/service
+  installation/static_linking
   installation/version
   labs/busy_lab
   labs/cluster
@@ -65,7 +66,7 @@ set(topics
   troubleshooting/exit_code
   upgrade/old_names
 )
-if(NOT P2P_SANITIZE)
+if(NOT P2P_SANITIZE AND NOT P2P_STATIC_FAILURES)
   list(APPEND topics installation/package installation/portability) # of the binary that is shipped
 endif()
 

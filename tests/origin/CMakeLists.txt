@@ -1,10 +1,4 @@
-p2p_library(lib_ssl libssl libssl.a)
-if(lib_crypto_archive)
-  target_link_libraries(lib_ssl INTERFACE ${lib_crypto_archive}) # must follow it on the link line
-endif()
-if(TARGET lib_zlib)
-  target_link_libraries(lib_ssl INTERFACE ${lib_zlib_archive} ${lib_zstd_archive}) # for that libcrypto
-endif()
+p2p_library(lib_ssl libssl libssl.a USES SSL_new NEEDS lib_crypto)
 p2p_test(origin
   aws_credentials_test.cc
   caller_test.cc

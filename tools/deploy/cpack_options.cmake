@@ -2,6 +2,11 @@
 # and not of the last configuration.
 set(deploy "${CMAKE_CURRENT_LIST_DIR}")
 include("${deploy}/../../cmake/package_version.cmake")
+if(CPACK_P2P_STATIC_FAILURES)
+  message(FATAL_ERROR "A package must run on other hosts, but these libraries could not be linked statically: "
+                      "${CPACK_P2P_STATIC_FAILURES}. Build it on Debian 12, or fix the errors in "
+                      "${CPACK_P2P_BUILD}/CMakeFiles/static_linking/*.log and configure again.")
+endif()
 p2p_package_version(version "${CPACK_PACKAGE_VERSION}" "${CPACK_P2P_BUILD}")
 
 if(CPACK_P2P_OTHER)
