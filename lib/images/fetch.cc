@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "engine/report.h"
+#include "net/log.h"
 
 namespace p2p::images {
 namespace {
@@ -127,12 +128,47 @@ class Job {
         return usage_error(Cause::kNotFound, image_.name, " has no image for ",
                            platform.to_string(), "; choose another --platform");
       P2P_TRY(add(*entry, {platform}));
+      for (const BlobInfo& attestation : index.attestations_of(entry->digest))
+        P2P_TRY(add_attestation(attestation.digest, depth + 1));
     }
 
     for (const BlobInfo& entry : index.blobs)
       if (entry.is_for_hosts() && !digests_.contains(entry.digest))
         image_.other_platforms.push_back(entry.platform.to_string());
     return {};
+  }
+
+  // Only Docker needs an attestation, so an image stays usable without it. It is skipped if the
+  // registry does not have it, or if the image comes from the cluster and no host has it. Any other
+  // failure fails the fetch, since a retry may get the attestation.
+  Status add_attestation(const Sha256& digest, int depth) {
+    const bool used_login = uses_login_;
+    const auto found = find_attestation(digest);
+    if (found) return add_parts(*found, {}, depth);
+
+    const bool is_from_cluster = image_.is_remembered || source_->is_import(order_.image);
+    if (!is_from_cluster && found.error().cause != Cause::kNotFound) return found.error();
+    uses_login_ = used_login;  // a 404 has made ask() try the login
+    net::log_warn("skipping the attestation sha256:", digest.hex(),
+                  ", which Docker 29.1 and later need: ", found.error().message);
+    return {};
+  }
+
+  // Fails unless the attestation's blobs are available too.
+  Result<FoundManifest> find_attestation(const Sha256& digest) {
+    // Many archives lack attestations. The planners know that without a long search.
+    if (const ImageName& image = order_.image; source_->is_import(image)) {
+      const auto listed =
+          source_->parts().waiting->list_imports(image.registry + "/" + image.repository);
+      if (listed && !listed->digests.contains(digest))
+        return usage_error(Cause::kNotFound, "it was not imported with ", image_.name);
+    }
+
+    P2P_ASSIGN(FoundManifest found, ask(&Source::manifest, name_of(digest)));
+    if (found.manifest->is_index) return found;
+    for (const BlobInfo& blob : found.manifest->blobs)
+      if (!blob.is_elsewhere) P2P_TRY(ask(&Source::blob, name_of(blob.digest)));
+    return found;
   }
 
   Result<engine::BlobSource> source_of(const Part& part) {

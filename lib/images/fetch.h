@@ -22,7 +22,8 @@ inline constexpr Duration kBlobRetries = std::chrono::minutes(5);
 
 struct FetchOrder {
   ImageName image;
-  // Selects from an index; empty: all of it. An image without an index is taken as it is.
+  // Selects from an index, each platform with its attestations; empty: all of it. An image without
+  // an index is taken as it is.
   std::vector<Platform> platforms = {Platform::of_this_host()};
   std::shared_ptr<LoginTokens> login = nullptr;  // used once an anonymous request is refused
   bool records_tag_last = false;  // so that a failure leaves the tag with its complete replica

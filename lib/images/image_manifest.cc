@@ -3,6 +3,7 @@
 #include <sys/utsname.h>
 
 #include <algorithm>
+#include <iterator>
 #include <nlohmann/json.hpp>
 #include <optional>
 
@@ -82,6 +83,9 @@ Result<std::optional<BlobInfo>> read_blob(const json& item) {
   }
   const json& urls = json_member(item, "urls");
   blob.is_elsewhere = urls.is_array() && !urls.empty();
+  if (const json& annotations = json_member(item, "annotations");
+      json_text(annotations, "vnd.docker.reference.type") == "attestation-manifest")
+    blob.attests = parse_sha256(json_text(annotations, "vnd.docker.reference.digest"));
   return std::optional(blob);
 }
 
@@ -125,6 +129,13 @@ const BlobInfo* ImageManifest::find(const Platform& platform) const {
       best_fit = fits;
     }
   return best;
+}
+
+std::vector<BlobInfo> ImageManifest::attestations_of(const Sha256& entry) const {
+  std::vector<BlobInfo> found;
+  std::ranges::copy_if(blobs, std::back_inserter(found),
+                       [&](const BlobInfo& blob) { return blob.attests == entry; });
+  return found;
 }
 
 Result<ImageManifest> parse_image_manifest(std::string_view text) {

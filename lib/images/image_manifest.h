@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -39,6 +40,8 @@ struct BlobInfo {
   Platform platform = {};     // of a manifest in an index, where it has one
   bool has_platform = false;  // else it may be for any
   bool is_elsewhere = false;  // it has URLs of its own: runtimes do not ask the registry for it
+  // Set for an attestation in an index: the digest of the manifest that it describes.
+  std::optional<Sha256> attests = std::nullopt;
   // BuildKit gives attestations the platform unknown/unknown.
   bool is_for_hosts() const { return has_platform && platform.os != "unknown"; }
   bool operator==(const BlobInfo&) const = default;
@@ -53,6 +56,8 @@ struct ImageManifest {
 
   // Of an index: that which a host of the platform runs; null where it has none.
   const BlobInfo* find(const Platform& platform) const;
+  // The attestations of an entry of this index. Docker 29.1 and later pull them with that entry.
+  std::vector<BlobInfo> attestations_of(const Sha256& entry) const;
 };
 
 // kMalformed where it is none; kUsage where it is of a format that has no blobs by digest.

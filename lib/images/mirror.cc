@@ -23,6 +23,8 @@ namespace {
 inline constexpr char kRegistryVersionHeader[] = "Docker-Distribution-Api-Version";
 inline constexpr char kRegistryVersion[] = "registry/2.0";
 constexpr char kReferrersType[] = "application/vnd.oci.image.index.v1+json";
+constexpr char kNoReferrers[] =
+    R"({"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]})";
 constexpr std::string_view kReferrersPath = "referrers/";
 constexpr Duration kRecheckTick = std::chrono::seconds(1);
 
@@ -54,6 +56,10 @@ bool is_from_runtime(const http::HttpRequest& request, const Route& route) {
                              [&](const char* runtime) { return agent.starts_with(runtime); });
 }
 
+bool is_from_docker(const http::HttpRequest& request) {
+  return request.header("user-agent").starts_with("docker/");
+}
+
 // skopeo takes challenges only from the response for /v2/, whatever its status.
 bool is_from_skopeo(const http::HttpRequest& request) {
   return request.header("user-agent").starts_with("skopeo/");
@@ -80,8 +86,23 @@ Caller caller_of(const Call& call, const Route& route) {
 // Signatures, attestations and lists of referrers have tags that begin with their image's digest.
 bool is_attachment(const Route& route) { return route.name.tag.starts_with("sha256-"); }
 
+// The digest in a request for referrers, if it is a SHA-256.
+std::optional<Sha256> referrers_subject(const Route& route) {
+  if (!route.rest.starts_with("referrers/sha256:")) return std::nullopt;
+  return parse_sha256(route.rest.substr(kReferrersPath.size()));
+}
+
+// Whether containerd's client, which Docker uses, requests referrers by the API or the fallback
+// tag. If the registry has none, any error of the mirror but 404 fails the whole pull.
+bool is_referrers_lookup(const Route& route) {
+  const bool is_fallback_tag =
+      is_attachment(route) && parse_sha256(route.name.tag.substr(route.name.tag.find('-') + 1));
+  return route.has_ns && (route.rest.starts_with(kReferrersPath) || is_fallback_tag);
+}
+
 // Podman and CRI-O look for signatures only where they got the manifest.
 bool falls_back(const http::HttpRequest& request, const Route& route) {
+  if (is_referrers_lookup(route)) return true;
   return is_from_runtime(request, route) && route.kind != Route::Kind::kOther &&
          (route.has_ns || !is_attachment(route));
 }
@@ -112,8 +133,9 @@ class RegistryCall {
   void answer() {
     if (!registry_ && !is_import_) return refuse(not_listed(route_.name));
     if (is_import_ && route_.kind == Route::Kind::kOther) return send_import_list();
+    if (const auto attestation = pulled_attestation()) return forward_referrers(*attestation);
     // Only a runtime's pull has another way to the registry.
-    if (route_.kind == Route::Kind::kOther) return forward(Wait::kFull);
+    if (route_.kind == Route::Kind::kOther) return forward(falls_back_ ? wait_ : Wait::kFull);
     auto refused = route_.kind == Route::Kind::kBlob ? send_blob() : send_manifest();
     if (!refused) return;
     if (is_absent_import())
@@ -137,8 +159,7 @@ class RegistryCall {
 
   void send_import_list() {
     if (route_.rest == "tags/list") return send_imported_tags();
-    if (route_.rest.starts_with(kReferrersPath))
-      return send_imported_referrers(route_.rest.substr(kReferrersPath.size()));
+    if (route_.rest.starts_with(kReferrersPath)) return send_imported_referrers();
     send_registry_error(call_.reply, 404, "UNSUPPORTED",
                         "imported images have only tags and SHA-256 digests");
   }
@@ -165,8 +186,8 @@ class RegistryCall {
 
   // The referrers are the index that was imported under the specification's fallback tag, if any.
   // The list is also empty while no planner responds, since an error would fail Docker's pull.
-  void send_imported_referrers(const std::string& subject) {
-    const auto digest = subject.starts_with("sha256:") ? parse_sha256(subject) : std::nullopt;
+  void send_imported_referrers() {
+    const auto digest = referrers_subject(route_);
     if (!digest)
       return send_registry_error(call_.reply, 400, "DIGEST_INVALID", "not a SHA-256 digest");
 
@@ -177,12 +198,31 @@ class RegistryCall {
     if (refused != nullptr && refused->reason == Refusal::kIncomplete) return refuse(*refused);
 
     const auto* const found = std::get_if<FoundManifest>(&outcome);
-    call_.reply.send(200, kReferrersType,
-                     found != nullptr && found->manifest->is_index
-                         ? *found->text
-                         : absl::StrCat(R"({"schemaVersion":2,"mediaType":")", kReferrersType,
-                                        R"(","manifests":[]})"),
-                     {{kRegistryVersionHeader, kRegistryVersion}});
+    send_referrers(found != nullptr && found->manifest->is_index ? *found->text : kNoReferrers);
+  }
+
+  void send_referrers(const std::string& index) {
+    call_.reply.send(200, kReferrersType, index, {{kRegistryVersionHeader, kRegistryVersion}});
+  }
+
+  // Set if Docker requests the referrers of an attestation, as it does in a pull from 29.1 on.
+  std::optional<ImageName> pulled_attestation() const {
+    if (!is_from_docker(call_.request)) return std::nullopt;
+    ImageName name = route_.name;
+    name.digest = referrers_subject(route_);
+    return source_.is_attestation(name) ? std::optional(name) : std::nullopt;
+  }
+
+  // Docker's pull fails without a list, so it gets an empty one while the cluster serves the
+  // attestation in the registry's place. No other request does, since that could hide a signature.
+  void forward_referrers(const ImageName& attestation) {
+    UpstreamReply reply = send_upstream(Wait::kUntilDown);
+    if (reply.is_down()) {
+      const auto outcome = source_.manifest(attestation, caller_, Wait::kUntilDown);
+      if (const auto* found = std::get_if<FoundManifest>(&outcome); found && found->is_remembered)
+        return send_referrers(kNoReferrers);
+    }
+    relay(std::move(reply));
   }
 
   std::optional<Refused> send_manifest() {
@@ -212,15 +252,19 @@ class RegistryCall {
     return refused;
   }
 
-  void forward(Wait wait) {
+  void forward(Wait wait) { relay(send_upstream(wait)); }
+
+  UpstreamReply send_upstream(Wait wait) {
     const std::string& repository = route_.name.repository;
     const std::string url = absl::StrCat(registry_->address().api(), repository, "/", route_.rest,
                                          route_.query.empty() ? "" : "?", route_.query);
     const bool is_blob = route_.kind == Route::Kind::kBlob;
     origin::Request request = forwarded_request(call_.request, url);
     request.follows_to_plain_http = is_blob;
-    UpstreamReply reply =
-        registry_->forward(std::move(request), caller_, repository, {wait, is_blob});
+    return registry_->forward(std::move(request), caller_, repository, {wait, is_blob});
+  }
+
+  void relay(UpstreamReply reply) {
     if (!reply.response || reply.status() >= 400) return refuse(std::move(reply).refusal());
     Relay how{urls(), route_.name.digest};
     // The digest of a signed schema 1 manifest leaves out its signatures.
@@ -241,7 +285,8 @@ class RegistryCall {
     net::log_debug("images: cannot serve ", image, ": ", refused.why);
     if (!refused.redirect.empty())
       return call_.reply.text(307, refused.why, {{"Location", refused.redirect}});
-    if (refused.response && relay_refusal(*refused.response)) return;
+    if (refused.response && !is_referrers_lookup(route_) && relay_refusal(*refused.response))
+      return;
     if (refused.reason == Refusal::kNotListed)
       return falls_back_ ? send_registry_error(call_.reply, 404, "NAME_UNKNOWN", refused.why)
                          : send_registry_error(call_.reply, 403, "DENIED", refused.why);

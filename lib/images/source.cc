@@ -159,11 +159,19 @@ std::string Source::image_of(const ImageName& name) const {
   return found ? found->image : name.to_string();
 }
 
+bool Source::is_attestation(const ImageName& name) const {
+  const auto found = known(name);
+  return found && found->is_attestation;
+}
+
 void Source::learn(const ImageName& name, const FoundManifest& found) {
+  const bool was_attestation = is_attestation(name);  // only its index says so
   const std::lock_guard lock(mutex_);
-  known_.put(key_of(name, found.digest), {found.text->size(), found.image, found.is_closed});
+  known_.put(key_of(name, found.digest),
+             {found.text->size(), found.image, found.is_closed, was_attestation});
   for (const BlobInfo& blob : found.manifest->blobs)
-    known_.put(key_of(name, blob.digest), {blob.bytes, found.image, found.is_closed});
+    known_.put(key_of(name, blob.digest),
+               {blob.bytes, found.image, found.is_closed, blob.attests.has_value()});
 }
 
 std::variant<Described, UpstreamReply> Source::describe(Registry& registry, Item item,

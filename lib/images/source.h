@@ -93,12 +93,15 @@ class Source {
 
   // The name by which people know the image that this is a part of.
   std::string image_of(const ImageName& name) const;
+  // Whether an index that was served for this repository lists the digest as an attestation.
+  bool is_attestation(const ImageName& name) const;
 
  private:
   struct Known {
     std::uint64_t bytes = 0;
     std::string image;
     bool is_closed = false;  // named by a private manifest
+    bool is_attestation = false;
   };
 
   // A search of the cluster, on behalf of one request.

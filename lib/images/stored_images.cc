@@ -71,12 +71,29 @@ class ImageGraph {
       for (const BlobInfo& part : list.is_index ? needed_platforms(list) : list.blobs) {
         if (part.is_elsewhere || !seen.insert(part.digest).second) continue;
         if (part.is_for_hosts()) image.platforms.push_back(part.platform.to_string());
+        if (list.is_index) add_missing_attestations(list, part.digest, image);
 
         if (list.is_index && manifest(part.digest) != nullptr)
           pending.push_back(&*manifest(part.digest)->manifest);
         else if (list.is_index || !is_complete(part.digest))
           image.missing.push_back("sha256:" + part.digest.hex());
       }
+    }
+  }
+
+  void add_missing_attestations(const ImageManifest& index, const Sha256& entry,
+                                StoredImage& image) const {
+    const auto add = [&](const Sha256& digest) {
+      image.missing_attestations.push_back("sha256:" + digest.hex());
+    };
+    for (const BlobInfo& attestation : index.attestations_of(entry)) {
+      const ImageBlob* const stored = manifest(attestation.digest);
+      if (stored == nullptr) {
+        add(attestation.digest);
+        continue;
+      }
+      for (const BlobInfo& blob : stored->manifest->blobs)
+        if (!blob.is_elsewhere && !is_complete(blob.digest)) add(blob.digest);
     }
   }
 

@@ -34,9 +34,13 @@ struct StoredImage {
   // These describe the current version. A missing part is its digest, or "the manifest".
   std::string digest = {};
   std::vector<std::string> missing = {}, platforms = {};
+  // The missing parts of those platforms' attestations. Most runtimes never pull them, so an image
+  // is complete without them.
+  std::vector<std::string> missing_attestations = {};
 
   friend void json_fields(auto& f, StoredImage& r) {
     P2P_KEYS(kRequired, name, blobs, roots, digest, missing, platforms);
+    P2P_KEYS(kSparse, missing_attestations);
   }
 };
 

@@ -25,6 +25,7 @@ set(topics
   guarantees/secrets
   guarantees/trust
   images/images_docker
+  images/attestations
   images/images_policy
   images/images_setup
   images/mirror

@@ -2,6 +2,7 @@
 // not start where a flag says what the file says. From version 29 on its images are containerd's,
 // and /etc/docker/certs.d has a hosts.toml for each registry.
 #include <algorithm>
+#include <fstream>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -315,7 +316,38 @@ Result<bool> would_hide_other_mirrors(RuntimeFiles& files, const fs::path& hub_f
   return std::ranges::any_of(mirrors, [&](const nlohmann::json& each) { return each != url; });
 }
 
+// A Go program contains the names of its methods, even if it is stripped. containerd 2.2 added this
+// method together with the capability. dockerd is not run, since it may be below another root.
+ReferrersSupport referrers_support_of(const fs::path& program) {
+  constexpr std::string_view kMethod = "FetchReferrers";
+  constexpr std::streamsize kBlockBytes = 1024 * 1024, kOverlap = kMethod.size();
+  std::ifstream file(program, std::ios::binary);
+  std::string block(kBlockBytes, '\0');
+  if (!file.read(block.data(), 4) || !block.starts_with("\177ELF"))
+    return ReferrersSupport::kUnknown;
+
+  do {
+    file.read(block.data(), kBlockBytes);
+    if (std::string_view(block.data(), file.gcount()).find(kMethod) != std::string_view::npos)
+      return ReferrersSupport::kYes;
+  } while (file && file.seekg(-kOverlap, std::ios::cur));
+  return file.eof() ? ReferrersSupport::kNo : ReferrersSupport::kUnknown;
+}
+
 }  // namespace
+
+// Of several programs any may be the one that runs, so they must agree.
+ReferrersSupport referrers_support_of_docker(const RuntimeFiles& files) {
+  std::optional<ReferrersSupport> agreed;
+  for (const char* folder : kProgramFolders) {
+    const fs::path program = files.shown(fs::path(folder) / "dockerd");
+    if (std::error_code failure; !fs::is_regular_file(program, failure)) continue;
+    const ReferrersSupport support = referrers_support_of(program);
+    if (agreed && *agreed != support) return ReferrersSupport::kUnknown;
+    agreed = support;
+  }
+  return agreed.value_or(ReferrersSupport::kUnknown);
+}
 
 Result<std::string> insecure_setting_of(RuntimeFiles& files, const std::string& registry) {
   // A name may resolve into any private network. Loopback is insecure with a hosts.toml too.

@@ -15,8 +15,11 @@ namespace {
 
 constexpr const char* kServesAll = R"(capabilities = ["pull", "resolve"])";
 constexpr const char* kServesDigests = R"(capabilities = ["pull"])";
-// An empty list has "referrers" where that exists. The parser of containerd up to 2.1, which
-// earlier versions of Docker and nerdctl use for the same file, rejects the word itself.
+// The parser of containerd up to 2.1, which earlier versions of Docker use, rejects "referrers",
+// and then ignores the whole file.
+constexpr const char* kServesReferrers =
+    R"(capabilities = ["pull", "resolve", "referrers"] # for Docker 29.1 and later)";
+// An empty list suits every parser, but includes "push". Imports have no registry to push to.
 constexpr const char* kServesImports = "capabilities = [] # all, including referrers";
 // A table's name must be unique, so the mirror's second entry spells out the default path.
 constexpr const char* kFallbackSuffix = "/v2";
@@ -160,8 +163,9 @@ Result<TomlText> without_our_hosts(TomlText toml, std::string_view suffix) {
 
 // Returns false if an operator has written or edited the mirror's capabilities.
 bool replace_capabilities(RuntimeFiles& files, const fs::path& path, const TomlText& toml,
-                          const std::string& from, const std::string& to) {
-  const TomlSection* const ours = our_host(toml);
+                          const std::string& from, const std::string& to,
+                          std::string_view suffix = "") {
+  const TomlSection* const ours = our_host(toml, suffix);
   const std::size_t number = ours ? toml.line_of({"host", ours->path[1], "capabilities"}) : 0;
   if (number == 0 || toml.line(number - 1) != from) return false;
   files.replace(path, toml.with(number - 1, number, {"  " + to}));
@@ -191,6 +195,8 @@ Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::stri
     files.replace(path, rest.with(0, 0, {}));
     replace_capabilities(files, path, rest, kServesDigests, kServesAll);
   }
+  P2P_ASSIGN(const TomlText offered, read_toml(files, path));  // offer_referrers() decides anew
+  replace_capabilities(files, path, offered, kServesReferrers, kServesAll);
   P2P_ASSIGN(const TomlText toml, read_toml(files, path));
   const std::string url = "http://" + mirror;
   if (toml.at({"host", url}).is_object()) return {};
@@ -220,16 +226,27 @@ Status leave_tags_to_cache(RuntimeFiles& files, const fs::path& path, const std:
                      "http://" + setup.mirror + kFallbackSuffix);
 }
 
-// Docker 29.1 asks for the referrers of an attested image, and an import has no other host for
-// that.
-Status offer_referrers(RuntimeFiles& files, const fs::path& folder, RuntimeNotes& notes) {
-  P2P_ASSIGN(const TomlText toml, read_toml(files, folder / kHostsFile));
-  if (folder.filename() == kImportRegistry)
-    replace_capabilities(files, folder / kHostsFile, toml, kServesAll, kServesImports);
-  else  // all capabilities would draw the pushes to other registries
+// Docker 29.1 and later request the referrers of an attested image. For an import or in an outage,
+// only the mirror can respond.
+Status offer_referrers(RuntimeFiles& files, const fs::path& folder, ReferrersSupport support,
+                       RuntimeNotes& notes) {
+  const fs::path path = folder / kHostsFile;
+  P2P_ASSIGN(const TomlText toml, read_toml(files, path));
+  if (folder.filename() == kImportRegistry) {
+    replace_capabilities(files, path, toml, kServesAll, kServesImports);
+    return {};
+  }
+  if (support == ReferrersSupport::kNo) return {};
+
+  // In doubt, an operator's settings must not be lost to an earlier parser.
+  const std::string_view suffix = our_host(toml, kFallbackSuffix) ? kFallbackSuffix : "";
+  const TomlSection* const ours = our_host(toml, suffix);
+  if (support == ReferrersSupport::kYes || is_generated(files, path, toml))
+    replace_capabilities(files, path, toml, kServesAll, kServesReferrers, suffix);
+  else if (ours != nullptr && !has_capability(toml.at(ours->path), "referrers"))
     notes.lines.push_back(
-        "for attested imports with Docker 29.1 or later, add \"referrers\" to the mirror's "
-        "capabilities in " +
+        "cannot tell the version of dockerd; for Docker 29.1 or later, add \"referrers\" to the "
+        "mirror's capabilities in " +
         toml.shown());
   return {};
 }
@@ -352,6 +369,9 @@ Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
     }
     folders[there.empty() ? roots[0] / registry : there].push_back(registry);
   }
+  const bool is_docker = roots[0] == kDockerHostsRoot;
+  const auto support = is_docker && !folders.empty() ? referrers_support_of_docker(files)
+                                                     : ReferrersSupport::kUnknown;
   for (const auto& [folder, registries] : folders) {
     std::string restriction;
     for (const std::string& registry : registries) {
@@ -368,8 +388,7 @@ Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
       P2P_TRY(add_to_hosts(files, folder, setup.mirror));
       for (const std::string& registry : registries)
         P2P_TRY(leave_tags_to_cache(files, folder / kHostsFile, registry, setup, notes));
-      if (roots[0] == kDockerHostsRoot && std::ranges::count(registries, kImportRegistry) > 0)
-        P2P_TRY(offer_referrers(files, folder, notes));
+      if (is_docker) P2P_TRY(offer_referrers(files, folder, support, notes));
     } else {
       P2P_TRY(take_out_of_folder(files, folder));
       note_skipped(notes, absl::StrJoin(registries, ", "), restriction);

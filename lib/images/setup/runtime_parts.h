@@ -23,6 +23,9 @@ inline constexpr std::string_view kReplacedMark = "# `p2p images setup` replaced
 inline constexpr const char* kK3sConfig = "/var/lib/rancher/k3s/agent/etc/containerd/config.toml";
 inline constexpr const char* kRke2Config = "/var/lib/rancher/rke2/agent/etc/containerd/config.toml";
 
+inline constexpr const char* kProgramFolders[] = {"/usr/bin/", "/usr/local/bin/", "/usr/sbin/",
+                                                  "/usr/local/sbin/"};
+
 Result<RuntimeNotes> set_up_containerd(RuntimeFiles& files, const MirrorSetup& setup);
 Result<RuntimeNotes> take_out_of_containerd(RuntimeFiles& files, const MirrorSetup& setup);
 // What containerd says of itself in config.toml, for runtime_status().
@@ -41,6 +44,10 @@ inline constexpr const char* kDockerConfig = "/etc/docker/daemon.json";
 inline constexpr const char* kDockerHostsRoot = "/etc/docker/certs.d";
 Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup);
 Result<RuntimeNotes> take_out_of_docker(RuntimeFiles& files, const MirrorSetup& setup);
+
+// Whether the host's dockerd knows the capability "referrers" of hosts.toml.
+enum class ReferrersSupport { kYes, kNo, kUnknown };
+ReferrersSupport referrers_support_of_docker(const RuntimeFiles& files);
 
 // Describes an entry of insecure-registries that may apply to the registry, or to any if that is
 // empty. Returns an empty string if there is none.

@@ -42,8 +42,7 @@ std::string trace_of(const Traces& traces, const fs::path& root) {
   std::error_code failure;
   std::vector<std::string> places(traces.sockets.begin(), traces.sockets.end());
   for (const char* program : traces.programs)
-    for (const char* folder : {"usr/bin/", "usr/local/bin/", "usr/sbin/", "usr/local/sbin/"})
-      places.push_back(absl::StrCat(folder, program));
+    for (const char* folder : kProgramFolders) places.push_back(absl::StrCat(folder, program));
   places.insert(places.end(), traces.folders.begin(), traces.folders.end());
   for (const std::string& place : places)
     if (const fs::path path = root / fs::path(place).relative_path(); fs::exists(path, failure))

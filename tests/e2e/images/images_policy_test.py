@@ -137,6 +137,26 @@ class HostsPolicy(Policy):
         self.set_up("--docker", "--registry", "docker.io")
         self.assertEqual(self.files(), {config: '{"registry-mirrors": ["http://127.0.0.1:7949", "https://approved.test"]}'})
 
+    def test_docker_may_request_referrers_unless_it_would_reject_the_file(self):
+        old, unknown = "\x7fELF" + "x" * (2**20 - 5), "#!/bin/sh\n"
+        new = old + "FetchReferrers"  # across two blocks
+        for text in (None, "# ours\n", '[host."https://cache.test"]\n'):
+            self.reset()
+            hosts = self.root / "etc/docker/certs.d/a.test/hosts.toml"
+            if text:
+                self.write(hosts.relative_to(self.root), text)
+            for program, is_offered in ((old, False), (new, True), (old, False), (unknown, not text), (new, True)):
+                with self.subTest(text=text, program=program[-14:]):
+                    self.write("usr/bin/dockerd", program)
+                    said = self.set_up("--docker", "--registry", "a.test")
+                    self.assertEqual("cannot tell the version" in said, program == unknown and not is_offered)
+                    first = hosts.read_text()
+                    self.assertEqual(first.count('["pull", "resolve", "referrers"]'), is_offered)
+                    self.set_up("--docker", "--registry", "a.test")
+                    self.assertEqual(hosts.read_text(), first)
+            self.set_up("--docker", "--undo")
+            self.assertEqual(self.files(), {hosts: text} if text else {})
+
     def test_a_mirror_on_another_host_gets_a_warning(self):
         process = self.run_p2p("images", "setup", "--root", self.root, "--docker", "--mirror", "192.0.2.1:7949", "--dry-run")
         self.assertIn("without TLS", process.error_text())

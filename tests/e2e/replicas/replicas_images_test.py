@@ -60,7 +60,7 @@ class Registry(Upstream):
                 {"Content-Type": media_type, "Docker-Content-Digest": digest}, data)
         return {"mediaType": media_type, "digest": digest, "size": len(data)}
 
-    def push_image(self, repository="app", shared=(), architectures=("amd64", "arm64", "s390x")):
+    def push_image(self, repository="app", shared=(), architectures=("amd64", "arm64", "s390x"), attested=False):
         """Moves the tag v1 to a new index. Returns it, and the layers by architecture."""
         layers, entries = {}, []
         for architecture in architectures:
@@ -69,9 +69,19 @@ class Registry(Upstream):
             manifest = {"schemaVersion": 2, "mediaType": MANIFEST, "config": self.put(repository, "application/vnd.oci.image.config.v1+json", config),
                         "layers": [self.put(repository, "application/vnd.oci.image.layer.v1.tar", layer) for layer in layers[architecture]]}
             entries.append({**self.put(repository, MANIFEST, json.dumps(manifest).encode()), "platform": platform})
+        if attested:
+            entries += [self.attest(repository, entry["digest"]) for entry in entries]
         index = json.dumps({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries}).encode()
         self.put(repository, INDEX, index, "v1")
         return index, layers
+
+    def attest(self, repository, digest):
+        """Returns the entry that buildx adds to an index for the manifest with this digest."""
+        config, statement = (self.put(repository, kind, json.dumps({kind: digest}).encode())
+                             for kind in ("application/vnd.oci.image.config.v1+json", "application/vnd.in-toto+json"))
+        manifest = {"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [statement]}
+        return {**self.put(repository, MANIFEST, json.dumps(manifest).encode()), "platform": {"os": "unknown", "architecture": "unknown"},
+                "annotations": {"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": digest}}
 
     def blob_reads(self):
         return [path.rpartition(":")[2] for method, path, _ in self.requests if method == "GET" and "/blobs/" in path]

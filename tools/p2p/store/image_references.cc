@@ -146,7 +146,7 @@ Result<engine::Changed> ImageReferences::pin() {
   P2P_TRY(assign_unnamed_pins());
 
   P2P_ASSIGN(engine::Changed changed, change(image_.blobs, {true, owner()}));
-  if (image_.missing.empty()) return changed;
+  if (image_.missing.empty() && image_.missing_attestations.empty()) return changed;
 
   const Status fetched = fetch_missing();
   if (!fetched && fetched.error().code == ErrorCode::kInterrupted) return fetched.error();
@@ -156,6 +156,11 @@ Result<engine::Changed> ImageReferences::pin() {
     net::log_warn("only a part of ", image_.name, " is pinned; it lacks ",
                   absl::StrJoin(image_.missing, ", "), ": ",
                   fetched ? std::string("the store has not kept it") : fetched.error().message);
+  else if (!image_.missing_attestations.empty())
+    net::log_warn(image_.name,
+                  " is pinned without its attestation, which Docker 29.1 and later need; it lacks ",
+                  absl::StrJoin(image_.missing_attestations, ", "),
+                  fetched ? "" : ": " + fetched.error().message);
   return changed;
 }
 
