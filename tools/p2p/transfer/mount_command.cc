@@ -73,11 +73,11 @@ class MountRun {
     routes.fallbacks.reconnect = engine::Reconnect::kHandle;
     if (!joins_ || options_.json) handle_ = job_.open(loop_, std::move(routes), events());
     if (joins_) unmount_timer_.arm(net::Loop::now());
-    if (!handle_) join();
     on_interrupt(loop_, [this] {
       if (!was_mounted_) outcome_ = interrupted_error("interrupted");
       end(outcome_);
     });
+    if (!handle_) join();
     loop_.run();
     return outcome_;
   }
