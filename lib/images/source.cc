@@ -276,6 +276,15 @@ Outcome<FoundManifest> Source::read_once(Registry& registry, const std::string& 
       shared->provide(refused_error(reply.why));
       return std::move(reply).refusal();
     }
+    // describe() sends no request for a part of a public image, so an absence may show only here.
+    if (reply.status() == 404) {
+      shared->provide(SharedText());
+      Refused refused = std::move(reply).refusal();
+      return Refused{.reason = refused.reason,
+                     .why = refused.why,
+                     .should_forward = true,
+                     .cause = refused.cause};
+    }
     if (reply.status() == 200) {
       text = read_body(*reply.response, kMaxImageManifestBytes, caller.stop);
       if (const auto stated = reply.response->answer().header("content-type"); !stated.empty())

@@ -4,6 +4,7 @@ import json
 import unittest
 
 from tests.e2e.replicas.replicas_images_test import APP, INDEX, OWN, Images
+from tests.kit.harness import UNREACHABLE
 from tests.kit.upstream import request
 
 DOCKER = {"User-Agent": "docker/29.1.0 go/go1.25"}
@@ -31,6 +32,9 @@ class Attestations(Images):
         response = self.get(host, f"referrers/{self.attestation}", **DOCKER)
         self.assertEqual((response.status, response.headers["Content-Type"], json.loads(response.body).get("manifests")), (200, INDEX, []))
 
+    def fail_attestation(self, status):
+        self.registry.quirk = lambda handler: self.attestation in handler.path and handler.respond(status)
+
     def test_a_replica_has_only_its_platforms_attestation(self):
         self.warm(APP, "--wait", copies=1)
         self.assertEqual(len(self.replica_sizes(self.node)), 7)
@@ -46,6 +50,20 @@ class Attestations(Images):
         self.node.agent.stop()
         self.node.restart_agent()
         self.assert_docker_pulls(self.node)
+
+    def test_an_absent_attestation_is_skipped_but_a_failing_one_is_not(self):
+        self.fail_attestation(503)
+        self.assert_refused(self.node.start("replicate", APP, "--copies", 1), (UNREACHABLE, "cannot read"))
+        self.fail_attestation(404)
+        self.node.run("replicate", APP, "--copies", 1, "--wait")
+        self.assertEqual(len(self.replica_sizes(self.node)), 4)
+        pinned = self.node.run("pin", APP, "--json")
+        self.assertIn("without its attestation", pinned.error_text())
+        self.assertNotIn("missing", pinned.json_lines()[0])
+
+        self.registry.quirk = self.registry.check_token
+        self.node.run("replicate", APP, "--copies", 1, "--wait")
+        self.assertEqual(len(self.replica_sizes(self.node)), 7)
 
     def test_an_outage_hides_no_other_signature(self):
         self.node.run("images", "fetch", APP)
