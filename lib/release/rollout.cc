@@ -217,11 +217,6 @@ void HostRollout::follow_orders() {
   const bool needs_turn = chosen && !is_target(*chosen) && chosen->max_unavailable > 0;
   if (needs_turn && is_starting && !is_preparing() && now_ < switched_at_ + kHostSilence) return;
 
-  // The canary stage of other hosts does not supersede the release whose --before is running.
-  const Release* const prepared = is_preparing() ? orders_.releases().find_same(*target_) : nullptr;
-  const bool is_still_ordered = prepared != nullptr && prepared->state == ReleaseState::kPromoted;
-  if (newest.canary && !is_canary() && is_still_ordered) return pass_gate();
-
   set_target(chosen);
   pass_gate();
 }

@@ -119,8 +119,9 @@ TEST_CASE("a canary stage of other hosts cancels no --before") {
   CHECK(host.is_running_hook());
 
   host.finish_hook();
-  host.run_until([&] { return host.has_run_slow(); });
-  CHECK(host.hook_log().starts_with("start end start end "));
+  host.run_until(
+      [&] { return !host.is_running_hook() && host.report.runs == (is_fallback ? 2 : 1); });
+  CHECK(host.hook_log() == "start end start end ");
 }
 
 TEST_CASE("the same content under a new number keeps its running --before") {
