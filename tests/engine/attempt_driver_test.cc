@@ -123,13 +123,14 @@ TEST_CASE_METHOD(FakeEngine, "a durable handle outlasts an engine's lack of desc
 TEST_CASE_METHOD(FakeEngine, "a durable handle reports failures other than a lost engine") {
   Opened& first = start(Demand::kNow);
   Error why = kLost;
+  ErrorCode expected = ErrorCode::kUnreachable;  // nobody has interrupted it
   SECTION("any failure before it is open") {}
   SECTION("corrupt data, or its own timeout") {
     first.events.on_open();
-    why.code = GENERATE(ErrorCode::kCorrupt, ErrorCode::kUnreachable);
+    expected = why.code = GENERATE(ErrorCode::kCorrupt, ErrorCode::kUnreachable);
   }
   first.events.on_failed(why);
-  CHECK(user.require_failure(loop).code == why.code);
+  CHECK(user.require_failure(loop).code == expected);
   CHECK(opened.size() == 1);
   CHECK(read().error().code == ErrorCode::kInterrupted);
 }

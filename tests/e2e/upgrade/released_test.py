@@ -318,7 +318,9 @@ class Beside:
         with self.by(second):
             seeder, again = self.seed(source)
             self.assertEqual(link, again)
-            seeder.wait_line(seeder.err, lambda line: "hashed 0 B of" in line or "nothing has changed" in line)
+            # Before 0.8, a path had one record for all hosts, so a downgrade hashes once more.
+            if second == NEW:
+                seeder.wait_line(seeder.err, lambda line: "hashed 0 B of" in line or "nothing has changed" in line)
 
     @both_ways
     def test_a_member_keeps_its_identity(self, first, second):
