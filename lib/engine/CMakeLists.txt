@@ -26,14 +26,17 @@ add_library(p2p_engine STATIC
   download/blob_check.cc
   download/chunk_prefetcher.cc
   download/blob_fetch.cc
+  download/blob_supply.cc
+  download/cache_destination.cc
   download/checkpointer.cc
+  download/destination.cc
   download/download.cc
+  download/link_supply.cc
   download/object_check.cc
   download/old_search.cc
   download/origin_reader.cc
   download/progress_meter.cc
   download/repeat_fill.cc
-  download/reservation.cc
   download/search_state.cc
   download/sibling_search.cc
   entry_editor.cc

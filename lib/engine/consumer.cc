@@ -65,7 +65,7 @@ bool Consumer::is_active() const {
   if (state_ == State::kFailed || state_ == State::kClosed) return false;
   if (request.demand == Demand::kManifest) return !is_complete();
   if (has_handle_ || reader_.use_count() > 1) return true;
-  return !is_complete() && !(is_guest() && is_open());
+  return !is_complete() && !(is_passive() && is_open());
 }
 
 bool Consumer::awaits_access() const {

@@ -45,13 +45,14 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   // It keeps the content from being evicted.
   bool is_active() const;
   // It reads what others fetch, as a client of the agent's HTTP server does.
-  bool is_guest() const { return !has_handle_ && request.demand == Demand::kOnRead; }
+  bool is_passive() const { return !has_handle_ && request.demand == Demand::kOnRead; }
   // For a URL; see on_demand/mounted_listing.h.
   bool mounts_listing() const { return request.demand == Demand::kOnRead && !listed; }
   // See BlobSource::access.
   bool awaits_access() const;
   // It reads the unchanged objects of a prefix even after others have changed.
   bool outlasts_changes() const;
+  bool offers_older() const { return is_waiting() && request.older; }
   bool wants_only_copy() const {
     return is_waiting() && request.remote_target && request.remote_target->is_only_copy();
   }

@@ -94,6 +94,14 @@ void Consumers::fail(const Error& why, const Filter& filter) {
   for (const auto& consumer : all(filter)) consumer->fail(consumer->pending_failure.value_or(why));
 }
 
+Duration Consumers::shortest_timeout(const Filter& filter) const {
+  Duration shortest = Duration::max();
+  for (const auto& consumer : all(filter))
+    if (consumer->request.timeout > Duration::zero())
+      shortest = std::min(shortest, consumer->request.timeout);
+  return shortest;
+}
+
 net::BandwidthLimits Consumers::limits(const Filter& filter) const {
   using Limits = net::BandwidthLimits;
   const auto consumers = all(filter);

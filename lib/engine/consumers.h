@@ -40,6 +40,8 @@ class Consumers {
   void fail(const Error& why, const Filter& filter = nullptr);
   std::uint64_t next_number() const { return next_number_; }
   Selection selection(const Filter& filter = nullptr) const;
+  // Duration::max() if none of the requests has one.
+  Duration shortest_timeout(const Filter& filter = nullptr) const;
   // The lowest of each kind; for downloading, the highest of those that wait for files.
   net::BandwidthLimits limits(const Filter& filter = nullptr) const;
 

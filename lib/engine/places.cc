@@ -102,22 +102,23 @@ bool OnlyCopies::accepts_updated_target() const {
   return !entry.is_complete() && !has_all_chunks && !is_examined;
 }
 
-std::shared_ptr<Consumer> OnlyCopies::next_keeper() const {
+std::shared_ptr<Consumer> OnlyCopies::next_recipient() const {
   const auto all = transfer.consumers().all(&Consumer::wants_only_copy);
   return all.empty() || needs_store() || transfer.entry().is_repairing ? nullptr : all.front();
 }
 
 bool OnlyCopies::takes_over(const Consumer& consumer) const {
   const Download* const download = transfer.last_download();
-  if (download == nullptr || download->keeper() || next_keeper().get() != &consumer) return false;
+  if (download == nullptr || download->recipient() || next_recipient().get() != &consumer)
+    return false;
 
   return !transfer.consumers().selection(&Consumer::has_space).whole;
 }
 
 void OnlyCopies::on_part_placed() {
-  const auto keeper = transfer.last_download()->keeper();
-  keeper->complete({});
-  keeper->chunks.reset();  // the next download must not fetch them into the store
+  const auto recipient = transfer.last_download()->recipient();
+  recipient->complete({});
+  recipient->chunks.reset();  // the next download must not fetch them into the store
   steps.unhost();
 
   const bool is_needed = transfer.consumers().any(needs_download);
@@ -131,7 +132,7 @@ void OnlyCopies::leave(const std::string& why) {
   Consumers& consumers = transfer.consumers();
   net::log_info("no longer serving ", record.title(), " from ", record.target()->path, ": ", why);
   const Download* const download = transfer.last_download();
-  const auto keeper = download != nullptr ? download->keeper() : nullptr;
+  const auto recipient = download != nullptr ? download->recipient() : nullptr;
   const bool was_updated = record.has_updated_target();
   const bool is_given_up = was_updated && !needs_store();
   steps.unhost();
@@ -145,8 +146,9 @@ void OnlyCopies::leave(const std::string& why) {
     return needs_download(each);
   };
   // A command that was copying from it starts over, so that the store stays out of it.
-  consumers.fail(corrupt_error(why).on(Side::kStore),
-                 [&](const Consumer& each) { return !needs_data(each) && &each != keeper.get(); });
+  consumers.fail(corrupt_error(why).on(Side::kStore), [&](const Consumer& each) {
+    return !needs_data(each) && &each != recipient.get();
+  });
   for (const auto& consumer : consumers.all(needs_data)) choice.adopt(consumer->request);
 
   const bool is_needed = consumers.any(needs_data);

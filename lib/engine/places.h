@@ -56,10 +56,10 @@ class OnlyCopies : PlaceRules {
   // Whether the entry may be served from a target that a command has just updated.
   bool accepts_updated_target() const;
   // The consumer whose target the next download writes to. Null: the store.
-  std::shared_ptr<Consumer> next_keeper() const;
+  std::shared_ptr<Consumer> next_recipient() const;
   // Whether a download of some chunks into the store must give way to this new consumer's target.
   bool takes_over(const Consumer& consumer) const;
-  // The keeper's target has its files. They are not the whole content, so they are not served.
+  // The recipient's target has its files. They are not the whole content, so they are not served.
   void on_part_placed();
   // Remaining requests download the content again. Without any, the entry is removed,
   // unless it has the chunks of an update.

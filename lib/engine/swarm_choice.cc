@@ -73,7 +73,7 @@ bool SwarmChoice::may_change_swarm() const {
   if (download.is_hopeful() || (consumers.is_readable() && consumers.have().all())) return false;
   return !consumers.any([&](const Consumer& each) {
     const auto* const link = each.request.link();
-    if (link == nullptr) return !each.is_guest();
+    if (link == nullptr) return !each.is_passive();
     return each.has_handle() && each.request.demand == Demand::kNow &&
            download.time_without_source() < kRefusedTimeout &&
            is_same_swarm(record, *link, context_.network);

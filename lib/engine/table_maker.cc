@@ -16,8 +16,7 @@ TableMaker::TableMaker(const Context& context, const Transfer& transfer)
            blob.edition,
            entry.is_complete() ? 0 : entry.started_ms,
            blob.is_public};
-  if (const Download* const download = transfer.last_download(); download && download->blob())
-    ids_ = download->blob()->ids();
+  if (transfer.blob() != nullptr) ids_ = transfer.blob()->ids();
 }
 
 std::vector<Digest> TableMaker::keys() const {

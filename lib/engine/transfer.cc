@@ -28,7 +28,7 @@ using Ending = Download::Outcome::Kind;
 using After = Situation::Event;
 
 bool awaits_result(const Consumer& consumer) {
-  return consumer.is_waiting() && !consumer.is_guest();
+  return consumer.is_waiting() && !consumer.is_passive();
 }
 
 bool expects_full_store(const Consumer& consumer) { return consumer.request.expects_full_store; }
@@ -162,10 +162,10 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
     is_new ? download(true) : look();
   else if (lacks_chunks && (has_new_peers || only_copies_.takes_over(*consumer)))
     restart();
-  else if (stage_.is(Step::kServing) && !consumer->is_guest())
+  else if (stage_.is(Step::kServing) && !consumer->is_passive())
     check_stamps();
   update();
-  if (!consumer->is_guest()) edit_.flush();
+  if (!consumer->is_passive()) edit_.flush();
 }
 
 void Transfer::restore() {
@@ -561,14 +561,15 @@ void Transfer::download(bool is_new) {
   const auto is_mount = [](const Consumer& each) { return each.request.demand != Demand::kNow; };
   const bool trusts = !is_suspect_ && (consumers_.have().size() > 0 || consumers_.any(is_mount));
   const Resume resume = is_new ? Resume::kNothing : trusts ? Resume::kTrust : Resume::kVerify;
-  const auto keeper = only_copies_.next_keeper();
-  edit_.begin_download(keeper != nullptr);
+  const auto recipient = only_copies_.next_recipient();
+  edit_.begin_download(recipient != nullptr);
   stage_.begin(Step::kFetching);
   choice_.on_download();
+  blob_ = *std::move(blob);
   download_ = std::make_unique<Download>(
-      context_, *storage_, edit_, consumers_, keeper, *std::move(blob), resume,
+      context_, *storage_, edit_, consumers_, recipient, blob_.get(), resume,
       context_.cache ? watch_damage() : nullptr, [this](const Download::Outcome& outcome) {
-        if (download_->blob()) context_.counters.origin_bytes += download_->blob()->origin_bytes();
+        if (blob_) context_.counters.origin_bytes += blob_->origin_bytes();
         if (outcome.kind == Ending::kComplete || outcome.kind == Ending::kPart)
           return on_downloaded(outcome.kind == Ending::kPart);
         on_download_failed(outcome);
@@ -620,23 +621,24 @@ void Transfer::on_downloaded(bool is_part) {
   if (context_.is_daemon && is_fetch)
     net::log_info("fetched ", is_part ? "a part of " : "", done.name, " (",
                   entry_.record.content.short_hex(), "): ", summary_of(done));
-  if (download_->is_part_for_keeper()) return only_copies_.on_part_placed();
+  if (download_->takes_only_part()) return only_copies_.on_part_placed();
   if (is_part) {
     stage_.begin(Step::kServingPart);
     return update();
   }
-  if (const BlobFetch* const blob = download_->blob()) unverified_ = blob->warning();
-  if (download_->blob() && context_.cache)
-    blob_attempts_.on_complete(*download_->blob(), edit_, *context_.cache);
+  if (blob_) unverified_ = blob_->warning();
+  if (blob_ && context_.cache) blob_attempts_.on_complete(*blob_, edit_, *context_.cache);
   inherited_verification_ = download_->inherited_verification();
-  edit_.on_downloaded(download_->keeper() ? done.path : "");
+  edit_.on_downloaded(download_->recipient() ? done.path : "");
   seal();
 }
 
 void Transfer::on_download_failed(const Download::Outcome& outcome) {
   list_timer_.expect_more_uses();
   const Error why = storage_->explain(outcome.error);
-  const BlobFetch* const blob = download_->blob();
+  if (blob_ && why.code == ErrorCode::kCorrupt)
+    for (const auto& consumer : consumers_.all())
+      consumer->earlier = consumer->with_earlier(download_->progress());
   const auto recovery = [&](Situation::Event event) {
     Situation now = situation(event, why);
     const bool keeps_partial_data =
@@ -646,10 +648,10 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     now.lacks_chunks = !now.is_readable || !consumers_.have().all();
     return recovery_for(now);
   };
-  if (blob != nullptr && blob->is_mismatch()) {
+  if (blob_ && blob_->is_mismatch()) {
     context_.mismatches.add(entry_.record.content);
     consumers_.close_unchecked_readers(why);  // a mirror's download goes on for the client's retry
-    if (!blob->awaits_check())
+    if (!blob_->awaits_check())
       consumers_.fail(
           why, [](const Consumer& each) { return each.reader() && each.reader()->was_read(); });
 
@@ -657,7 +659,7 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     // Resumed chunks may be the cause, and the wrong ones are discarded by now.
     const bool suspects_resumed_data = outcome.has_resumed && !outcome.keeps_data;
     if (is_still_wanted &&
-        (suspects_resumed_data || blob_attempts_.may_retry(*blob, entry_.record.name, why)))
+        (suspects_resumed_data || blob_attempts_.may_retry(*blob_, entry_.record.name, why)))
       return download(false);
   } else if (recovery(After::kDownloadFailed) == Recovery::kLook) {
     ++repairs_;
@@ -670,8 +672,7 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   const bool is_missing_replica =
       is_only_for_replicas_ && Problem::of(why).kind == Problem::Kind::kNotFetched;
   // The request is repeated with a new listing.
-  const bool is_outdated =
-      why.cause == Cause::kSourceChanged && blob != nullptr && blob->listing().bucket;
+  const bool is_outdated = why.cause == Cause::kSourceChanged && blob_ && blob_->listing().bucket;
   const bool falls_back = is_store_full(with_side(why)) && consumers_.any(expects_full_store);
   const bool is_repeated = is_outdated || falls_back;
   const bool is_fault = outcome.kind != Ending::kDismissed && !is_missing_replica && !is_repeated;
@@ -684,13 +685,13 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   download_->fail_consumers(why);
   const Recovery next = recovery(After::kDownloadEnded);
   if (next == Recovery::kLook) {
-    if (outcome.kind == Ending::kFailed && !download_->keeper() && consumers_.is_readable()) {
+    if (outcome.kind == Ending::kFailed && !download_->recipient() && consumers_.is_readable()) {
       if (why.code == ErrorCode::kDiskFull && evict_chunks()) return;
       consumers_.fail_reads(why);
     }
     return look();
   }
-  if (download_->keeper() && entry_.record.spare_paths.empty() &&
+  if (download_->recipient() && entry_.record.spare_paths.empty() &&
       (download_->has_opened_target() || entry_.partial_bytes == 0))
     edit_.set_transient(true);
   fail(is_fault ? Problem::of(why) : Problem(), why);
@@ -744,10 +745,10 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
     const Error& why = sealed.error();
     const Recovery next = recovery_for(situation(After::kSealFailed, why));
     if (next == Recovery::kLeaveTarget) {
-      if (const auto keeper = download_ ? download_->keeper() : nullptr;
-          keeper && keeper->is_waiting()) {
-        keeper->warn("the agent cannot serve this copy to other hosts: " + why.message);
-        keeper->complete(entry_.record.target()->path);
+      if (const auto recipient = download_ ? download_->recipient() : nullptr;
+          recipient && recipient->is_waiting()) {
+        recipient->warn("the agent cannot serve this copy to other hosts: " + why.message);
+        recipient->complete(entry_.record.target()->path);
       }
       return only_copies_.leave(why.message);
     }
@@ -768,9 +769,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   tell_siblings(context_, entry_.record);
   if (context_.on_sealed) context_.on_sealed(entry_.record);
   if (context_.cache) context_.cache->remove_damaged(edit_);
-  if (context_.cache)
-    context_.cache->index(entry_,
-                          download_ && download_->blob() ? download_->blob()->ids() : nullptr);
+  if (context_.cache) context_.cache->index(entry_, blob_ ? blob_->ids() : nullptr);
   if (is_added && context_.evictor != nullptr) context_.evictor->on_added();
   // A swarm never offers a chunk again that it once found changed.
   if (*sealed && (is_suspect_ || !serves_data(swarm_) || !swarm_->session().swarm().complete())) {
@@ -803,7 +802,7 @@ void Transfer::complete_consumers(std::uint64_t until) {
       if (name != place) path.clear();
     const bool moves = entry_.record.target() != nullptr && only_copies_.needs_store();
     for (const auto& consumer : consumers_.all(is_due)) {
-      if (moves && !(download_ && download_->keeper() == consumer)) continue;
+      if (moves && !(download_ && download_->recipient() == consumer)) continue;
       consumers_.open(*consumer);
       consumer->complete(path);
     }
@@ -955,6 +954,7 @@ void Transfer::unhost() {
   seeded_chunks_.reset();
   if (!download_ && swarm_ != nullptr) context_.network.node().drop(swarm_->id());
   download_.reset();
+  blob_.reset();
   edit_.end_download();
   is_saved_complete_ &= entry_.is_complete();
   swarm_ = nullptr;

@@ -78,6 +78,8 @@ class Transfer final : private Steps {
   node::HostedSwarm* swarm() const { return swarm_; }
   // Null without a download. One that has ended goes on serving.
   const Download* last_download() const { return download_.get(); }
+  // Of that download; null for the content of a link.
+  const BlobFetch* blob() const { return blob_.get(); }
   // That the last download has taken from older versions.
   std::uint64_t older_bytes() const { return older_bytes_; }
   // False if its download in this process could not verify an object.
@@ -165,6 +167,7 @@ class Transfer final : private Steps {
   SeededPaths paths_{{context_, *this, *this, choice_}};
   OnlyCopies only_copies_{{context_, *this, *this, choice_}};
   Stage stage_{[this] { wake(); }};
+  std::unique_ptr<BlobFetch> blob_;
   std::unique_ptr<Download> download_;
   node::HostedSwarm* swarm_ = nullptr;  // owned by the node
   std::stop_source stop_check_;

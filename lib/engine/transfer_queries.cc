@@ -29,7 +29,10 @@ std::optional<FetchSample> sample_of(const Transfer& transfer) {
   if (transfer.step() != Step::kFetching || transfer.swarm() == nullptr ||
       !transfer.consumers().any(wants_data))
     return std::nullopt;
-  return transfer.last_download()->sample();
+
+  FetchSample sample = transfer.last_download()->sample();
+  if (transfer.blob() != nullptr) transfer.blob()->describe(sample);
+  return sample;
 }
 
 Activity activity_of(const Transfer& transfer) {

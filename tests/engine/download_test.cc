@@ -6,6 +6,7 @@
 #include "content/blob.h"
 #include "engine/access.h"
 #include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
 #include "engine/contents.h"
 #include "engine/network.h"
 #include "engine/notes.h"
@@ -17,7 +18,6 @@
 using namespace p2p;
 using namespace p2p::test;
 using engine::Download;
-using engine::OldSearch;
 using engine::test::run_until;
 using Ending = Download::Outcome::Kind;
 
@@ -26,16 +26,45 @@ namespace {
 constexpr std::uint64_t kChunk = kMinChunkBytes;
 constexpr std::size_t kSize = 4'000'000;
 
+// A store beside which an earlier download has left these versions.
+struct StoreWithOlder : DownloadStore {
+  StoreWithOlder(std::unique_ptr<DownloadStore> opened, OpenOldSources versions)
+      : store(std::move(opened)), older(std::move(versions)) {}
+
+  OpenOldSources earlier_version() const override { return older; }
+  const Bitfield& resumed() const override { return store->resumed(); }
+  const Bitfield& zeros() const override { return store->zeros(); }
+  const std::filesystem::path& target() const override { return store->target(); }
+  const MountPoint& mount() const override { return store->mount(); }
+  Status checkpoint(const Bitfield& verified) override { return store->checkpoint(verified); }
+  Status commit() override { return store->commit(); }
+  Status discard() override { return store->discard(); }
+  Status forget(const Bitfield& chunks) override { return store->forget(chunks); }
+  Status write_chunk(ChunkIndex chunk, ByteView bytes) override {
+    return store->write_chunk(chunk, bytes);
+  }
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
+    return store->read(chunk, offset, out);
+  }
+
+  std::unique_ptr<DownloadStore> store;
+  OpenOldSources older;
+};
+
 // Opens its store only once the test says so.
 struct GatedCache : engine::Cache {
   using Cache::Cache;
   engine::OpenStore opener(const engine::CacheEntry& entry, engine::Resume resume) const override {
-    return [open = Cache::opener(entry, resume), wait = gate](auto manifest, auto options) {
+    return [open = Cache::opener(entry, resume), wait = gate, left = older](auto manifest,
+                                                                            auto options) {
       if (wait.valid()) wait.wait();
-      return open(manifest, options);
+      auto store = open(manifest, options);
+      if (store && left) *store = std::make_unique<StoreWithOlder>(std::move(*store), left);
+      return store;
     };
   }
   std::shared_future<void> gate;
+  OpenOldSources older;
 };
 
 // The parts of an engine that one download needs. It keeps serving while the loop runs.
@@ -50,6 +79,7 @@ struct OneDownload {
             entry, [] {}, [this] { loop.post(lifetime.guard([this] { download->update(); })); }),
         request{link} {
     context.check_notes = &check_notes;
+    context.evictor = &evictor;
     REQUIRE(network.start(false).has_value());
     engine::EntryRecord record{.seeders = link.seeders};
     engine::set_access(record, link, network);
@@ -66,8 +96,8 @@ struct OneDownload {
     const auto consumer = std::make_shared<engine::Consumer>(loop, request, std::move(events));
     handle = consumer->make_handle();
     consumers.add(consumer);
-    download.emplace(context, *cache, edit, consumers, nullptr, std::move(blob),
-                     engine::Resume::kVerify, nullptr, [this](const Download::Outcome& ended) {
+    download.emplace(context, *cache, edit, consumers, nullptr, blob.get(), engine::Resume::kVerify,
+                     nullptr, [this](const Download::Outcome& ended) {
                        CHECK_FALSE(outcome.has_value());
                        outcome = ended;
                      });
@@ -86,6 +116,7 @@ struct OneDownload {
   std::shared_ptr<GatedCache> cache;
   engine::Context context;
   engine::Contents contents{context};
+  engine::Evictor evictor{loop, contents, *cache, {}, nullptr};
   engine::Notes notes{context, contents};
   engine::CheckNotes check_notes{context, contents, notes};
   engine::EntryEditor edit;
@@ -118,15 +149,12 @@ OptionalOutcome fetched_beside(const Content& content, const Seeder& seeder,
   const TempFolder folder;
   net::Loop loop;
   OneDownload host(loop, content.link({seeder.where()}), folder / "store");
-  host.start();
-  host.download->search_older(
-      [olders] {
-        std::vector<OldSource> sources;
-        sources.reserve(olders.size());
-        for (const auto& older : olders) sources.push_back({older->layout(), older});
-        return sources;
-      },
-      OldSearch::Need::kOptional);
+  host.cache->older = [olders] {
+    std::vector<OldSource> sources;
+    sources.reserve(olders.size());
+    for (const auto& older : olders) sources.push_back({older->layout(), older});
+    return sources;
+  };
   REQUIRE(host.run() == Ending::kComplete);
   CHECK(read_file(host.data()) == content.bytes);
   return {host.download->progress(), host.download->swarm().session().outline_bytes()};
@@ -232,7 +260,7 @@ TEST_CASE("a resumed blob is checked against its SHA-256, and discarded on a mis
       host.entry);
   CHECK(host.run() == (is_stale ? Ending::kFailed : Ending::kComplete));
   CHECK(host.outcome->has_resumed);
-  CHECK(host.download->blob()->is_mismatch() == is_stale);
+  CHECK(host.blob->is_mismatch() == is_stale);
   CHECK(std::filesystem::exists(host.data()) == !is_stale);
   CHECK_FALSE(std::filesystem::exists(host.data().parent_path() / ".data.p2p-partial"));
 }

@@ -265,6 +265,14 @@ bool BlobFetch::is_resumable() const {
   return config_.resumes && !(mismatch_ && mismatch_->chunks.all()) && !is_outdated;
 }
 
+void BlobFetch::describe(FetchSample& sample) const {
+  sample.is_blob = true;
+  sample.reads_origin = reading();
+  sample.origin_bytes = received_bytes();
+  sample.awaits_reads &= !is_origin_only();
+  if (failure_) sample.origin_failure = failure_->message;
+}
+
 void BlobFetch::stop() {
   std::exchange(stop_access_, std::stop_source()).request_stop();
   fallback_.reset();

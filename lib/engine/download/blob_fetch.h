@@ -10,6 +10,7 @@
 #include "engine/download/blob_check.h"
 #include "engine/download/origin_reader.h"
 #include "engine/download/sibling_search.h"
+#include "engine/fetch_sample.h"
 #include "net/jobs.h"
 #include "node/swarm/swarm_session.h"
 #include "peer/origin_fallback.h"
@@ -104,6 +105,7 @@ class BlobFetch {
   std::uint64_t received_bytes() const { return *received_bytes_; }
   // Why the origin gave nothing when it was last asked.
   const std::optional<Error>& failure() const { return failure_; }
+  void describe(FetchSample& sample) const;
 
  private:
   enum class Reading { kNothing, kUrgent, kRest };

@@ -53,6 +53,8 @@ Checkpointer::Checkpointer(Context& context, std::filesystem::path where, OpenSt
       on_end_(std::move(on_end)) {}
 
 void Checkpointer::share(EntryEditor& edit, SharingJob job, std::function<void()> done) {
+  if (job.sources.empty()) return done();
+
   auto wait = context_.network.wait_until_closed(job.content);
   const auto token =
       std::make_shared<std::shared_ptr<const void>>(context_.network.store_token(job.content));
@@ -100,6 +102,7 @@ void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
   opened->token = context_.network.store_token(entry.record.content);
   options.resume_job.stop = stop_opening_.get_token();
   options.shared = shared_;
+  manifest_ = entry.manifest;
   wanted_ = options.selected;
   state_ = State::kOpening;
   run(
@@ -108,23 +111,24 @@ void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
         wait();
         if (!options.resume_job.stop.stop_requested()) opened->store = open(manifest, options);
       },
-      [this, opened, manifest = entry.manifest, on_open = std::move(on_open)] {
+      [this, opened, on_open = std::move(on_open)] {
         if (!opened->store) return on_end_(opened->store.error());
         store_ = {opened, opened->store->get()};
         where_ = store_->target();
-        if (const Part* const part = store_->part()) wanted_ = part->chunks(*manifest);
+        if (const Part* const part = store_->part()) wanted_ = part->chunks(*manifest_);
         synced_ = Bitfield(store_->resumed().size());
         state_ = State::kOpen;
         on_open();
       });
 }
 
-void Checkpointer::connect(net::ContentIo& io) {
-  io.encoded_manifest = std::move(encoded_manifest_);
-  io.reader = store_;
-  io.writer = store_;
+std::shared_ptr<net::ContentIo> Checkpointer::connect(std::shared_ptr<const ReusePlan> reuse,
+                                                      std::shared_ptr<ChunkProofs> proofs) {
+  net::ContentIo io{manifest_, manifest_->layout(),          store_,
+                    store_,    std::move(encoded_manifest_), std::move(reuse),
+                    proofs};
   if (on_damage_) {
-    const auto hash_of = [manifest = io.manifest, proofs = io.proofs](ChunkIndex chunk) {
+    const auto hash_of = [manifest = manifest_, proofs](ChunkIndex chunk) {
       return proofs ? proofs->find(chunk).value_or(ProvenChunk()).digest
                     : manifest->chunk_hashes[chunk];
     };
@@ -134,7 +138,7 @@ void Checkpointer::connect(net::ContentIo& io) {
     io.writer = verified;
   }
   io.writer = writer_ = std::make_shared<Writer>(io.writer);
-  manifest_ = io.manifest;
+  return std::make_shared<net::ContentIo>(std::move(io));
 }
 
 bool Checkpointer::is_writing() const { return writer_ && writer_->writes > 0; }

@@ -40,7 +40,8 @@ class Checkpointer {
 
   State state() const { return state_; }
   bool is_closed() const { return state_ >= State::kClosing; }
-  // Links the files that other entries of the cache have, and counts them as stored.
+  // Links the files that other entries of the cache have, and counts them as stored. Without
+  // sources, `done` comes within the call.
   void share(EntryEditor& edit, SharingJob job, std::function<void()> done);
   // Null if nothing is shared.
   const std::shared_ptr<const SharedFiles>& shared() const { return shared_; }
@@ -52,8 +53,9 @@ class Checkpointer {
   // The chunks to fetch, from on_open on. Of size 0: all.
   const Bitfield& wanted() const { return wanted_; }
   void set_encoded_manifest(Bytes encoded) { encoded_manifest_ = std::move(encoded); }
-  // Gives `io` the store's reader and writer, and the encoded manifest. Once.
-  void connect(net::ContentIo& io);
+  // The swarm's access to the open store. Once. The arguments may be null; see net::ContentIo.
+  std::shared_ptr<net::ContentIo> connect(std::shared_ptr<const ReusePlan> reuse,
+                                          std::shared_ptr<ChunkProofs> proofs);
   // A thread is writing a chunk right now.
   bool is_writing() const;
   // Offers the chunks that are written from now on to these targets.

@@ -1,21 +1,14 @@
 // Download: fetches what the consumers of one content select. It hosts the swarm, gives priority to
-// their reads, reports their progress and applies their timeouts.
+// their reads, reports their progress and applies their timeouts. A Supply has all that depends on
+// the kind of source, and a Destination all that depends on where the data goes.
 //
 // Its set of chunks is fixed, and no chunk disappears under it. To fetch a larger part, or to evict
 // chunks, the Transfer starts another download, which resumes from the journal. After its end it
 // goes on serving its chunks until it is destroyed.
 #pragma once
 
-#include <functional>
-#include <memory>
-
-#include "engine/download/blob_fetch.h"
-#include "engine/download/checkpointer.h"
-#include "engine/download/old_search.h"
 #include "engine/download/progress_meter.h"
-#include "engine/download/repeat_fill.h"
-#include "engine/download/reservation.h"
-#include "engine/download/stall_detector.h"
+#include "engine/download/supply.h"
 #include "engine/fetch_sample.h"
 #include "node/swarm/hosted_swarm.h"
 
@@ -39,18 +32,14 @@ class Download {
   // Posted, once no job of the download runs any more. It may destroy the download.
   using OnEnd = std::function<void(const Outcome&)>;
 
-  // `blob` is null for the content of a link. `on_damage` may be null; see Checkpointer.
-  // `keeper` is null, or the consumer whose target takes the place of the storage.
+  // `blob` is null for the content of a link, and must outlive this. `on_damage` may be null; see
+  // Checkpointer. `recipient` is null, or the consumer whose target takes the place of the storage.
   Download(Context& context, const Storage& storage, EntryEditor& edit, Consumers& consumers,
-           std::shared_ptr<Consumer> keeper, std::unique_ptr<BlobFetch> blob, Resume resume,
+           std::shared_ptr<Consumer> recipient, BlobFetch* blob, Resume resume,
            Checkpointer::OnDamage on_damage, OnEnd on_end);
   // Drops the swarm. A running commit still puts the content in place.
   ~Download();
 
-  // Reuses the data of older versions. Before the transfer begins.
-  void search_older(OpenOldSources older, OldSearch::Need need);
-  // Set if files were linked unread: when the oldest of them was last hashed.
-  std::optional<std::int64_t> inherited_verification() const;
   // Call it when the consumers have changed.
   void update();
   // Call it when the readers' needs have changed.
@@ -66,66 +55,67 @@ class Download {
   void fail_consumers(const Error& why);
 
   node::HostedSwarm& swarm() const { return *swarm_; }
-  const BlobFetch* blob() const { return blob_.get(); }
-  const std::shared_ptr<Consumer>& keeper() const { return keeper_; }
-  bool has_opened_target() const { return keeper_ && disk_.store(); }
-  // The keeper's target takes only some files, so other consumers wait for the next download.
-  bool is_part_for_keeper() const {
-    return has_opened_target() && disk_.store()->part() != nullptr;
-  }
+  const std::shared_ptr<Consumer>& recipient() const { return destination_->recipient; }
+  bool has_opened_target() const { return recipient() && disk_.store(); }
+  // The recipient's target takes only some files, so other consumers wait for the next download.
+  bool takes_only_part() const { return has_opened_target() && disk_.store()->part() != nullptr; }
+  // Set if files were linked unread: when the oldest of them was last hashed.
+  std::optional<std::int64_t> inherited_verification() const;
   bool is_hopeful() const { return stalls_.is_hopeful(); }
   Duration time_without_source() const { return stalls_.time_without_source(); }
   FetchProgress progress() const;
+  // Without the fields of BlobFetch::describe().
   FetchSample sample() const;
+
+  // ---- for its Supply and its Destination ----
+
+  // False if it is invalid, which ends the download.
+  bool take_manifest(Result<Manifest> decoded, Bytes encoded, bool must_save);
+  // Waits until the destination has admitted the consumers.
+  void open_store(StoreOptions options, std::function<void()> on_open);
+  // `is_trusted` is that of Assurance. `on_started` comes within the call, or never.
+  void start_transfer(const std::shared_ptr<net::ContentIo>& io, Bitfield have,
+                      std::function<bool(ChunkIndex)> is_trusted,
+                      const std::function<void()>& on_started);
+  void end(const Status& status);
+
+  node::SwarmSession& session() const { return swarm_->session(); }
+  Checkpointer& disk() { return disk_; }
+  const Destination& destination() const { return *destination_; }
+  // The consumer whose older versions are searched; may be null.
+  const std::shared_ptr<Consumer>& older_from() const { return older_from_; }
+  // Another download could get chunks that this one lacks.
+  bool lacks_chunks() const;
+  bool keeps_data() const { return disk_.store() && supply_->keeps_data(); }
 
  private:
   node::SessionHandlers session_handlers();
-  void on_manifest(Bytes encoded);
-  void on_decoded(Result<Manifest> decoded, Bytes encoded);
-  void share_files();
-  void hash_held_files();
-  Side disk_side() const { return evictor_ != nullptr ? Side::kStore : Side::kTarget; }
-  void open_store();
   void on_store_open();
-  void add_own_older(const Bitfield& settled);
-  void start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse);
   void on_chunk(ChunkIndex chunk);
-  Duration tick_interval() const;
   void tick();
   StallDetector::Observation observe() const;
   void apply_timeout(Consumer& consumer);
   void report_progress();
   void complete_parts();
-  bool keeps_data() const;
-  void on_access(const Status& checked);
-  void redirect_spoiled_reads();
   void finish();
-  void end(const Status& status);
 
   Context& context_;
   EntryEditor& edit_;
   const CacheEntry& entry_ = edit_.entry();
   Consumers& consumers_;
-  const std::shared_ptr<Consumer> keeper_;
-  Evictor* const evictor_;  // null unless the data goes into a cache
   const OnEnd on_end_;
-  const std::unique_ptr<BlobFetch> blob_;
+  const std::unique_ptr<Destination> destination_;
   Checkpointer disk_;
-  Reservation reservation_;
+  const std::unique_ptr<Supply> supply_;
   StallDetector stalls_;
   ProgressMeter meter_;
   net::Timer tick_timer_;
   node::HostedSwarm* swarm_ = nullptr;  // owned by the node
   Phase phase_ = Phase::kManifest;
-  Bitfield selected_;                     // when the store was opened; of size 0: all chunks
-  std::shared_ptr<OldSearch> older_;      // shared with its jobs
-  std::shared_ptr<Consumer> older_from_;  // whose older versions are searched
-  std::unique_ptr<RepeatFill> repeats_;   // null unless files may be identical
-  std::shared_ptr<Consumer> unchecked_;   // whose access check this download finishes; may be null
+  std::function<void()> open_;  // while open_store() waits
+  std::shared_ptr<Consumer> older_from_;
   // An object has changed before its final check. The chunks stay readable for mounts.
   std::optional<Error> outdated_;
-  const std::uint64_t first_late_consumer_;
-  Time unblocked_at_ = net::Loop::now();
   bool was_cancelled_ = false, has_unfinished_;
   net::Lifetime lifetime_;
 };

@@ -39,16 +39,17 @@ bool is_worth_borrowing(const Manifest& manifest, const auto& pairs) {
 
 // Null if the entry cannot be read now. It stays in use as long as the result.
 std::shared_ptr<ObjectSource> open_entry(net::Loop& loop, Transfer& transfer) {
-  const auto guest = std::make_shared<Consumer>(
+  const auto reading = std::make_shared<Consumer>(
       loop, Request{.source = StoredSource(), .demand = Demand::kOnRead, .reads = true}, Events());
-  transfer.attach(guest);
-  if (!guest->reader()) {
-    guest->fail({});
+  transfer.attach(reading);
+  if (!reading->reader()) {
+    reading->fail({});
     return nullptr;
   }
   return std::make_shared<ObjectSource>(
-      ObjectSource::Kind::kStore, [reader = guest->reader()](std::uint64_t offset, MutableBytes out,
-                                                             const std::stop_token& stop) {
+      ObjectSource::Kind::kStore,
+      [reader = reading->reader()](std::uint64_t offset, MutableBytes out,
+                                   const std::stop_token& stop) {
         return BlockingRead(*reader, offset, out).wait(kTapTimeout, stop).value_or(Error{});
       });
 }
