@@ -29,16 +29,14 @@ Result<engine::Source> source_of(const FetchRequest& fetch) {
     credentials->set(*fetch.aws);
     caller->credentials = credentials;
   }
-  engine::UrlSource url{origin::without_sas(*fetch.url), sha256, caller, fetch.is_retry,
-                        fetch.retry_key};
-  url.mounted = fetch.mounted;
-  return engine::Source(std::move(url));
+  return engine::Source(engine::UrlSource{origin::without_sas(*fetch.url), sha256, caller});
 }
 
 }  // namespace
 
-FetchRequest FetchRequest::of(const engine::Request& request, const std::vector<OlderSize>& older) {
-  FetchRequest fetch{request};
+FetchRequest FetchRequest::of(const engine::Request& request, const engine::AttemptNotes& notes,
+                              const std::vector<OlderSize>& older) {
+  FetchRequest fetch{request, notes};
   if (const auto* const given = request.link()) {
     Link link = *given;
     add_addresses(link.trackers, std::exchange(fetch.options.trackers, {}));
@@ -52,9 +50,6 @@ FetchRequest FetchRequest::of(const engine::Request& request, const std::vector<
     if (!nlohmann::json(caller).empty() || origin::scheme_traits(url->url).lists_files)
       fetch.caller = caller;
     const auto bucket = origin::parse_bucket_url(url->url);
-    fetch.is_retry = url->is_retry;
-    fetch.retry_key = url->retry_key;
-    fetch.mounted = url->mounted;
     fetch.gs_or_az = bucket && bucket->store != origin::Store::kS3;
     // A detached request is written to disk.
     if (!request.detach) fetch.default_login = caller.default_login;

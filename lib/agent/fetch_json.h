@@ -65,23 +65,23 @@ void json_fields(auto& f, OlderSize& r) {
 // The target stays with the command, and so do the older versions, of which `older` has the sizes.
 struct FetchRequest {
   static constexpr const char* kOp = "fetch";
-  static FetchRequest of(const engine::Request& request, const std::vector<OlderSize>& older = {});
+  static FetchRequest of(const engine::Request& request, const engine::AttemptNotes& notes = {},
+                         const std::vector<OlderSize>& older = {});
   // Errors: kUsage, kLimit.
   Result<engine::Request> checked() const;
 
   engine::Request options;  // those that have a key
+  engine::AttemptNotes notes;
   std::optional<std::string> link, url, id;
   std::string sha256, default_login, demand;
   std::optional<origin::Caller> caller;
   std::optional<origin::Credentials> aws;  // of any store; also in further lines
   bool gs_or_az = false;                   // the URL needs an agent that knows these stores
   std::optional<std::vector<OlderSize>> older;
-  bool compare = false, only_copy = false, is_retry = false;
+  bool compare = false, only_copy = false;
   // With `compare`: the list may have weak checksums, which a command of 0.4.0 takes for hashes.
   bool weak_checksums = false;
-  std::uint64_t retry_key = 0;
   std::optional<engine::LocalCopy> local_copy;
-  std::optional<ContentId> mounted;
   std::string output;  // absolute; of an only copy that is compared
   // Released commands take any event that they do not know for the last one.
   bool tell_waiting = false, tell_open = false, tell_queued = false;
@@ -92,19 +92,22 @@ struct FetchRequest {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
              compare, only_copy, tell_waiting, tell_open);
     P2P_KEYS(kHint, tell_queued, tell_times, store_only, weak_checksums);
-    P2P_KEYS(kSparse, is_retry, retry_key, output, local_copy, mounted);
+    P2P_KEYS(kSparse, output, local_copy);
     option_fields(f, r.options);
+    note_fields(f, r.notes);
   }
   static void option_fields(auto& f, engine::Request& r) {
     P2P_KEYS(kOptional, pin, detach);
-    P2P_KEYS(kSparse, trackers, limits, reads, planned_copy);
-    f("has_fallback", r.expects_full_store, Presence::kSparse);
+    P2P_KEYS(kSparse, trackers, limits, reads);
     json_fields(f, r.part);
-    parts_field(f, "present", r.present);
     f("patience", r.timeout, Presence::kOptional);
-    f("chunks", r.chunk_ranges, Presence::kSparse);
-    f("proven", r.proven, Presence::kSparse);
     f("replica", r.is_replica, Presence::kSparse);
+  }
+  static void note_fields(auto& f, engine::AttemptNotes& r) {
+    P2P_KEYS(kSparse, is_retry, retry_key, mounted, proven, planned_copy);
+    f("has_fallback", r.expects_full_store, Presence::kSparse);
+    parts_field(f, "present", r.present);
+    f("chunks", r.chunk_ranges, Presence::kSparse);
   }
 };
 

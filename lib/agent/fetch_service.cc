@@ -64,6 +64,7 @@ class FetchSession : public Session {
     }
     P2P_ASSIGN(const auto fetch, decode_json<FetchRequest>(json));
     P2P_ASSIGN(request_, fetch.checked());
+    notes_ = fetch.notes;
     // On the agent's own socket, a grant stands for the closed link.
     if (auto* const link = request_.link();
         link != nullptr && is_grant(*link, engine_.network().config().cluster_keys))
@@ -91,9 +92,9 @@ class FetchSession : public Session {
     // A released command does not say whether it has a target.
     request_.accepts_only_copy = !fetch.store_only.value_or(!admit_ && !fetch.options.reads);
     if (!request_.detach && request_.accepts_only_copy)
-      request_.remote_target = target_ = std::make_shared<CommandTarget>(
+      notes_.remote_target = target_ = std::make_shared<CommandTarget>(
           fetch.only_copy && request_.demand == engine::Demand::kNow &&
-          request_.chunk_ranges.empty());
+          notes_.chunk_ranges.empty());
     if (fetch.older || compares_)
       send("supply", {token_});
     else
@@ -129,11 +130,14 @@ class FetchSession : public Session {
     if (handle_ || !send_greeting(socket, {})) return;
     if (compares_) {
       request_.url()->is_trusted = may_change_store(socket);
-      request_.url()->compare = [channel = std::make_shared<Fd>(std::move(socket)),
-                                 withheld = withheld_](ObjectList objects,
-                                                       const std::stop_token& stop) {
+      // The request may outlive this session, and must not keep the socket open.
+      comparison_ = std::make_shared<Fd>(std::move(socket));
+      request_.url()->compare = [weak = std::weak_ptr(comparison_), withheld = withheld_](
+                                    ObjectList objects, const std::stop_token& stop) {
+        const auto channel = weak.lock();
         objects.ids = without_weak_checksums(objects.ids, withheld);
-        return request_comparison(*channel, objects, stop);
+        return channel ? request_comparison(*channel, objects, stop)
+                       : interrupted_error("interrupted");
       };
       return on_supplied();
     }
@@ -221,7 +225,7 @@ class FetchSession : public Session {
     events.on_failed = [tell = tell_](const Error& why) { tell(engine::with_side(why)); };
     if (tells_open_)
       events.on_warning = [this](const std::string& text) { send("warning", {.message = text}); };
-    handle_ = engine_.open(request_, std::move(events));
+    handle_ = engine_.attempt(request_, notes_, std::move(events));
   }
 
   static bool is_due(Time& next) {
@@ -239,6 +243,7 @@ class FetchSession : public Session {
   nlohmann::json untrusted_request_;
   const std::string token_ = Secret::random().reveal();
   engine::Request request_;
+  engine::AttemptNotes notes_;
   std::shared_ptr<RelayedCredentials> credentials_;
   net::Inbox inbox_{engine_.loop()};
   bool tells_waiting_ = false, tells_open_ = false, tells_times_ = false, compares_ = false;
@@ -246,6 +251,7 @@ class FetchSession : public Session {
   Time next_progress_, next_waiting_;
   std::vector<OlderSize> older_sizes_;
   std::shared_ptr<ReadClient> older_;
+  std::shared_ptr<Fd> comparison_;
   std::shared_ptr<CommandTarget> target_;
   std::unique_ptr<engine::Handle> handle_;
   std::optional<ReadServer> reads_;

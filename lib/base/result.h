@@ -47,7 +47,7 @@ enum class Cause {
   kCertificate,
   kServerBusy,
   kSourceChanged,
-  kListingOutdated,  // the same, but the engine expects a retry; see UrlSource::retry_key
+  kListingOutdated,  // the same, but the engine expects a retry; see AttemptNotes
 };
 
 // The name in JSON (docs/json.md). It is empty for kUnknown, and an unknown name parses as that.

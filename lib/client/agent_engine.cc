@@ -49,16 +49,17 @@ Result<OpenChannel> open_channel(const Client& client, const char* op, const std
 
 // A netrc file or SSL_CERT_FILE must not break a command that an older agent has served.
 agent::FetchRequest request_for(const Client& client, const engine::Request& request,
+                                const engine::AttemptNotes& notes = {},
                                 const std::vector<agent::OlderSize>& older = {}) {
-  agent::FetchRequest fetch = agent::FetchRequest::of(request, older);
+  agent::FetchRequest fetch = agent::FetchRequest::of(request, notes, older);
   // A command chooses an agent that ignores limits only if it has said so; see choose_agent().
   if (!client.knows("fetch", "limits")) fetch.options.limits = {};
   if (!client.knows("fetch", "compare")) fetch.compare = false;
   if (!client.knows("fetch", "default_login")) fetch.default_login.clear();
-  if (!client.knows("fetch", "has_fallback")) fetch.options.expects_full_store = false;
-  if (!client.knows("fetch", "planned_copy")) fetch.options.planned_copy.reset();
-  if (!client.knows("fetch", "mounted")) fetch.mounted.reset();
-  if (!client.knows("fetch", "proven")) fetch.options.proven.reset();
+  if (!client.knows("fetch", "has_fallback")) fetch.notes.expects_full_store = false;
+  if (!client.knows("fetch", "planned_copy")) fetch.notes.planned_copy.reset();
+  if (!client.knows("fetch", "mounted")) fetch.notes.mounted.reset();
+  if (!client.knows("fetch", "proven")) fetch.notes.proven.reset();
   fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
   if (std::error_code ignored; fetch.only_copy && fetch.compare && client.knows("fetch", "output"))
     fetch.output = std::filesystem::absolute(request.target->output.value_or("."), ignored);
@@ -92,8 +93,7 @@ Status check_version(const Client& client, const engine::Request& request) {
                        "the agent on this host runs an older version of p2p that does not support "
                        "--on-demand for a bucket; restart it with this version");
   fetch.options.trackers.clear();
-  fetch.options.present.clear();  // only a hint
-  fetch.local_copy.reset();       // it serves from its store instead
+  fetch.local_copy.reset();  // it serves from its store instead
   if (request.target) fetch.options.part = {};
   return client.understands(fetch);
 }
@@ -108,8 +108,11 @@ Error with_guessed_side(const Error& failure) {
 // One request on the agent's socket. It leaves the request's target to a TargetWriter.
 class RemoteHandle final : public CachedHandle {
  public:
-  RemoteHandle(net::Loop& loop, Client client, engine::Request request, engine::Events events)
-      : CachedHandle(loop, std::move(request), std::move(events)), client_(std::move(client)) {
+  RemoteHandle(net::Loop& loop, Client client, engine::Request request, engine::AttemptNotes notes,
+               engine::Events events)
+      : CachedHandle(loop, std::move(request), std::move(events)),
+        client_(std::move(client)),
+        notes_(std::move(notes)) {
     check(start());
   }
   ~RemoteHandle() override { close(); }
@@ -150,13 +153,13 @@ class RemoteHandle final : public CachedHandle {
 
  private:
   bool is_repeated(const Error& why) const {
-    if (request_.expects_full_store) return engine::is_store_full(why);
+    if (notes_.expects_full_store) return engine::is_store_full(why);
     return request_.target && request_.target->copy == CopyMode::kNone && engine::is_copy_lost(why);
   }
 
   // A mount that reconnects waits for its login, whichever way the renewal has failed.
   Error without_credentials(Error why) const {
-    if (request_.url()->mounted) why.code = ErrorCode::kRefused;
+    if (notes_.mounted) why.code = ErrorCode::kRefused;
     return why;
   }
 
@@ -191,7 +194,7 @@ class RemoteHandle final : public CachedHandle {
 
   Status send() {
     queue_timer_.arm(kNever);
-    agent::FetchRequest fetch = request_for(client_, request_, older_.sizes);
+    agent::FetchRequest fetch = request_for(client_, request_, notes_, older_.sizes);
     fetch.tell_waiting = fetch.tell_open = true;
     fetch.tell_queued = !client_.is_remote();
     fetch.tell_times = request_.reads && fetch.url.has_value();
@@ -201,9 +204,9 @@ class RemoteHandle final : public CachedHandle {
     const std::size_t limit =
         client_.is_remote() ? agent::kGrantPortLimits.line_bytes : net::kMaxLineBytes;
     if (dump_exact(fetch).size() > limit) {
-      fetch.options.present.clear();
-      fetch.options.chunk_ranges.clear();
-      fetch.options.proven.reset();
+      fetch.notes.present.clear();
+      fetch.notes.chunk_ranges.clear();
+      fetch.notes.proven.reset();
     }
     if (dump_exact(fetch).size() > limit)
       return limit_error(
@@ -360,7 +363,7 @@ class RemoteHandle final : public CachedHandle {
 
   void finish() {
     if (manifest_) progress_.is_folder = manifest_->root == Manifest::Root::kFolder;
-    if (!request_.chunk_ranges.empty()) progress_.part.reset();
+    if (!notes_.chunk_ranges.empty()) progress_.part.reset();
     if (part_ && !part_->all())
       progress_.part = {part_->entries, part_->chosen.size(), part_->bytes};
     progress_.elapsed = net::Loop::now() - began_;
@@ -378,6 +381,7 @@ class RemoteHandle final : public CachedHandle {
   }
 
   const Client client_;
+  const engine::AttemptNotes notes_;
   const Time began_ = net::Loop::now();
   std::unique_ptr<Connection> connection_;
   std::string token_;
@@ -451,13 +455,17 @@ bool AgentEngine::supports(const Client& client, const engine::Request& request)
   return false;
 }
 
-std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engine::Events events) {
+std::unique_ptr<engine::Handle> AgentEngine::attempt(engine::Request request,
+                                                     engine::AttemptNotes notes,
+                                                     engine::Events events) {
   const auto open_remote = [&loop = loop_, client = client_](engine::Request remote,
+                                                             engine::AttemptNotes its_notes,
                                                              engine::Events handlers) {
     if (client.is_remote()) remote.older = nullptr;  // a grant port has no supply channel
-    return std::make_unique<RemoteHandle>(loop, client, std::move(remote), std::move(handlers));
+    return std::make_unique<RemoteHandle>(loop, client, std::move(remote), std::move(its_notes),
+                                          std::move(handlers));
   };
-  if (!request.target) return open_remote(std::move(request), std::move(events));
+  if (!request.target) return open_remote(std::move(request), std::move(notes), std::move(events));
   // The first released agent reports no settings, and does not say whether a content is a folder.
   CopySource source{open_remote, knows_trees(client_), client_.status().settings.has_value(),
                     client_.status().store};
@@ -470,7 +478,8 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
     add_addresses(link.trackers, request.trackers);
     source.serve_target = std::bind_front(serve_target, client_, link);
   }
-  return open_target_writer(loop_, std::move(source), std::move(request), std::move(events));
+  return open_target_writer(loop_, std::move(source), std::move(request), std::move(notes),
+                            std::move(events));
 }
 
 }  // namespace p2p::client

@@ -18,7 +18,8 @@ class AgentEngine : public engine::Engine {
   // False if the agent is of an older version that cannot do this. May block.
   static bool supports(const Client& client, const engine::Request& request);
 
-  std::unique_ptr<engine::Handle> open(engine::Request request, engine::Events events) override;
+  std::unique_ptr<engine::Handle> attempt(engine::Request request, engine::AttemptNotes notes,
+                                          engine::Events events) override;
   // These are defined in store_client.cc.
   std::unique_ptr<engine::SeedHandle> seed(engine::SeedRequest request,
                                            engine::SeedEvents events) override;

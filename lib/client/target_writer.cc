@@ -51,8 +51,11 @@ Status check_url_target(const engine::Target& target,
 
 class TargetWriter final : public engine::ProxyHandle {
  public:
-  TargetWriter(net::Loop& loop, CopySource source, engine::Request request, engine::Events events)
-      : ProxyHandle(loop, std::move(request), std::move(events)), source_(std::move(source)) {
+  TargetWriter(net::Loop& loop, CopySource source, engine::Request request,
+               engine::AttemptNotes notes, engine::Events events)
+      : ProxyHandle(loop, std::move(request), std::move(events)),
+        source_(std::move(source)),
+        notes_(std::move(notes)) {
     go_on(start());
   }
   ~TargetWriter() override { close(); }
@@ -86,38 +89,35 @@ class TargetWriter final : public engine::ProxyHandle {
     if (!step) check(step.error().on(Side::kTarget));
   }
 
-  bool is_only_copy() const { return request_.target->copy == CopyMode::kNone; }
+  bool is_only_copy() const { return target_.copy == CopyMode::kNone; }
 
   Status start() {
     P2P_TRY(check_request(request_));
-    P2P_TRY(check_target(*request_.target, nullptr));
+    P2P_TRY(check_target(target_, nullptr));
     if (is_only_copy() && request_.pin)
       return usage_error("--pin keeps a copy in the store, and cannot be used with --copy none");
     const auto* const link = request_.link();
-    if (request_.compares()) check_after_comparison();
     if (link == nullptr || is_only_copy()) return fetch();
     content_ = link->content;
-    if (!request_.part.empty() && !request_.pin)
-      request_.present = parts_at(*request_.target, content_);
+    if (!request_.part.empty() && !request_.pin) notes_.present = parts_at(target_, content_);
     if (!source_.takes_chunk_ranges) return fetch();
-    if (!request_.target->placement.updates) return may_be_taken() ? request_manifest() : fetch();
+    if (!target_.placement.updates) return may_be_taken() ? request_manifest() : fetch();
     if (!link->known_manifest) return request_manifest();
     P2P_ASSIGN(Manifest known, decode_manifest(*link->known_manifest));
     compare_target(std::make_shared<const Manifest>(std::move(known)));
     return {};
   }
 
-  // The agent checks this for a new copy; see Request::planned_copy.
+  // The agent checks this for a new copy; see AttemptNotes::planned_copy.
   bool checks_space_for_both() const {
-    return request_.expects_full_store && request_.target->placement.updates;
+    return notes_.expects_full_store && target_.placement.updates;
   }
 
   // Fails the request before its download evicts or pins anything.
-  void check_after_comparison() {
-    request_.url()->compare = [compare = request_.url()->compare, source = source_,
-                               target = *request_.target, checks_space = checks_space_for_both()](
-                                  const ObjectList& objects,
-                                  const std::stop_token& stop) -> Result<Bitfield> {
+  void check_after_comparison(engine::UrlSource& url) const {
+    url.compare = [compare = url.compare, source = source_, target = target_,
+                   checks_space = checks_space_for_both()](
+                      const ObjectList& objects, const std::stop_token& stop) -> Result<Bitfield> {
       P2P_ASSIGN(Bitfield held, compare(objects, stop));
       P2P_TRY(check_url_target(target, objects.manifest));
       if (!checks_space) return held;
@@ -134,7 +134,7 @@ class TargetWriter final : public engine::ProxyHandle {
   // A file goes into an existing folder, and a folder does not. The download must not evict other
   // contents before that is known.
   bool may_be_taken() const {
-    const engine::Target& target = *request_.target;
+    const engine::Target& target = target_;
     const bool has_own_name =
         target.output && target.output->has_filename() && target.output->filename() != ".";
     return !target.overwrite && has_own_name && may_exist(*target.output);
@@ -147,21 +147,21 @@ class TargetWriter final : public engine::ProxyHandle {
     engine::Events events;
     events.on_open = [this] {
       const auto manifest = std::exchange(inner_, nullptr)->manifest();
-      if (request_.target->placement.updates) return compare_target(manifest);
+      if (target_.placement.updates) return compare_target(manifest);
       const engine::FetchProgress known = progress_of(*manifest);
-      const Status is_free = check_target(*request_.target, &known);
+      const Status is_free = check_target(target_, &known);
       go_on(is_free ? fetch() : is_free);
     };
     events.on_waiting = events_.on_waiting;
     events.on_failed = [this](const Error& why) { check(why); };
-    inner_ = source_.open(request, std::move(events));
+    inner_ = source_.open(request, {}, std::move(events));
     return {};
   }
 
   void compare_target(const std::shared_ptr<const Manifest>& manifest) {
     run_job(
         loop_,
-        [job = CopyOut{content_, manifest, *request_.target, request_.part}, source = source_,
+        [job = CopyOut{content_, manifest, target_, request_.part}, source = source_,
          checks_space = checks_space_for_both(),
          stop = stop_.get_token()]() -> Result<std::shared_ptr<Store>> {
           if (!Store::is_updated(intended_place(job.target.output, *job.manifest),
@@ -181,7 +181,7 @@ class TargetWriter final : public engine::ProxyHandle {
           if (!store) return go_on(store.error());
           store_ = *std::move(store);
           // The target is missing, so whatever is there after the download has appeared since.
-          if (!store_) request_.target->placement.deletes = false;
+          if (!store_) target_.placement.deletes = false;
           go_on(store_ ? fetch_missing(manifest) : fetch());
         }));
   }
@@ -197,15 +197,15 @@ class TargetWriter final : public engine::ProxyHandle {
       return copy(done);
     }
     for (ChunkIndex first = missing.next_set(0); first < missing.size() && !request_.pin;
-         first = missing.next_set(request_.chunk_ranges.back().second))
-      request_.chunk_ranges.emplace_back(first, missing.next_clear(first));
+         first = missing.next_set(notes_.chunk_ranges.back().second))
+      notes_.chunk_ranges.emplace_back(first, missing.next_clear(first));
     const UpdatePlan* const update = store_->update();
-    if (update != nullptr && request_.pin) request_.proven = update->proven_ranges();
-    if (const auto open =
-            update != nullptr && !request_.older
-                ? update->older_version(bytes_of_chunks(manifest->layout(), missing), request_.pin)
-                : nullptr)
-      request_.older = [open]() -> Result<std::vector<OldSource>> { return open().value_or({}); };
+    if (update != nullptr && request_.pin) notes_.proven = update->proven_ranges();
+    const auto open =
+        update != nullptr && !request_.older
+            ? update->older_version(bytes_of_chunks(manifest->layout(), missing), request_.pin)
+            : nullptr;
+    if (open) older_ = [open]() -> Result<std::vector<OldSource>> { return open().value_or({}); };
     return fetch(manifest);
   }
 
@@ -233,15 +233,19 @@ class TargetWriter final : public engine::ProxyHandle {
       if (!is_writing()) go_on(why);
     };
 
-    const bool has_compared = store_ || (request_.compares() && request_.target->placement.updates);
-    if (request_.expects_full_store && !has_compared)
-      request_.planned_copy = plan_copy(source_.folder, *request_.target);
+    const bool has_compared = store_ || (request_.compares() && target_.placement.updates);
+    if (notes_.expects_full_store && !has_compared)
+      notes_.planned_copy = plan_copy(source_.folder, target_);
     fetched_.reset();
-    inner_ = source_.open(request_, std::move(events));
+    engine::Request request = request_;
+    request.target = target_;
+    if (older_) request.older = older_;
+    if (request.compares()) check_after_comparison(*request.url());
+    inner_ = source_.open(std::move(request), notes_, std::move(events));
     inner_->known_manifest = std::move(known);
     inner_->on_needs_target = [this] {
       if (const ConnectTarget connect = inner_->target_channel(); connect && is_only_copy())
-        run_early(std::bind_front(serve_only_copy, *request_.target, request_.part_of_content(),
+        run_early(std::bind_front(serve_only_copy, target_, request_.part_of_content(),
                                   source_.request_space, connect));
     };
     return {};
@@ -250,15 +254,13 @@ class TargetWriter final : public engine::ProxyHandle {
   Status on_named(const engine::FetchProgress& known) {
     if (phase_ != Phase::kStarting) return {};
     phase_ = Phase::kDownloading;
-    return check_target(*request_.target, &known);
+    return check_target(target_, &known);
   }
 
-  CopyOut copy_job() const {
-    return {content_, manifest_, *request_.target, request_.part_of_content()};
-  }
+  CopyOut copy_job() const { return {content_, manifest_, target_, request_.part_of_content()}; }
 
   void begin_early_copy() {
-    const CopyMode mode = request_.target->copy;
+    const CopyMode mode = target_.copy;
     if (store_ || (mode != CopyMode::kAuto && mode != CopyMode::kCopy) ||
         manifest_->layout().total_bytes < kMinEarlyCopyBytes)
       return;
@@ -295,7 +297,7 @@ class TargetWriter final : public engine::ProxyHandle {
   // Whether the target is about to have a whole content that the store lacks. For `--copy none`,
   // the source of the copy may be an updated target, which the new one then replaces.
   bool offers_target(const CopyOut& job) const {
-    const engine::Target& target = *request_.target;
+    const engine::Target& target = target_;
     if (request_.pin || !request_.part.empty() || !target.placement.skipped.empty()) return false;
     if (is_only_copy()) return job.is_seeded;
 
@@ -306,7 +308,7 @@ class TargetWriter final : public engine::ProxyHandle {
   Status copy(const engine::FetchProgress& fetched) {
     if (early_.is_placed) {
       engine::FetchProgress done = fetched;
-      report_placed(*std::exchange(early_, {}).store, *request_.target, done);
+      report_placed(*std::exchange(early_, {}).store, target_, done);
       return on_copied(done);
     }
     CopyOut job = copy_job();
@@ -335,8 +337,7 @@ class TargetWriter final : public engine::ProxyHandle {
 
   bool is_full_beside_store(const Error& why) const {
     const bool is_full = why.code == ErrorCode::kDiskFull && why.side != Side::kStore;
-    return is_full && request_.expects_full_store &&
-           may_share_disk(source_.folder, *request_.target);
+    return is_full && notes_.expects_full_store && may_share_disk(source_.folder, target_);
   }
 
   Status on_copied(Result<engine::FetchProgress> done) {
@@ -353,9 +354,9 @@ class TargetWriter final : public engine::ProxyHandle {
           done.error().message,
           ". The agent's store has it on the same disk; to keep only one copy, run `p2p rm ",
           content_.short_hex(), "` and pass --copy none");
-    if (done.error().code == ErrorCode::kUsage && !request_.present.empty()) {
+    if (done.error().code == ErrorCode::kUsage && !notes_.present.empty()) {
       // The copy has read outside the selection, so the target lacks files that its record lists.
-      request_.present.clear();
+      notes_.present.clear();
       phase_ = Phase::kDownloading;
       return fetch();
     }
@@ -374,9 +375,12 @@ class TargetWriter final : public engine::ProxyHandle {
   }
 
   const CopySource source_;
+  engine::AttemptNotes notes_;
+  engine::Target target_ = *request_.target;
   const Time began_ = net::Loop::now();
   std::unique_ptr<CachedHandle> inner_;
   std::shared_ptr<Store> store_;  // of an update, until the copy begins
+  OpenOldSources older_;          // the target of that update
   Phase phase_ = Phase::kStarting;
   std::optional<Error> lost_;  // the failure of `inner_`
   net::Timer cut_off_timer_{loop_, [this] { check(agent_gone()); }};
@@ -391,9 +395,11 @@ class TargetWriter final : public engine::ProxyHandle {
 }  // namespace
 
 std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,
-                                                   engine::Request request, engine::Events events) {
+                                                   engine::Request request,
+                                                   engine::AttemptNotes notes,
+                                                   engine::Events events) {
   return std::make_unique<TargetWriter>(loop, std::move(source), std::move(request),
-                                        std::move(events));
+                                        std::move(notes), std::move(events));
 }
 
 Result<std::optional<Part>> selected_part(const Manifest& manifest,

@@ -29,7 +29,9 @@ class CachedHandle : public engine::ProxyHandle {
 
 // The cache that a TargetWriter copies from.
 struct CopySource {
-  std::function<std::unique_ptr<CachedHandle>(engine::Request, engine::Events)> open;
+  std::function<std::unique_ptr<CachedHandle>(engine::Request, engine::AttemptNotes,
+                                              engine::Events)>
+      open;
   bool takes_chunk_ranges = true;
   bool reports_is_folder = true;
   std::filesystem::path folder = {};
@@ -40,7 +42,9 @@ struct CopySource {
 };
 
 std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,
-                                                   engine::Request request, engine::Events events);
+                                                   engine::Request request,
+                                                   engine::AttemptNotes notes,
+                                                   engine::Events events);
 
 // The files that a request selects; nothing without patterns. Warns of patterns that match no file.
 Result<std::optional<Part>> selected_part(const Manifest& manifest, const engine::Request& request);

@@ -7,6 +7,15 @@
 #include "net/log.h"
 
 namespace p2p::engine {
+namespace {
+
+// The consumer drops its larger parts early, so the request must keep no copy.
+std::optional<BlobSource> take_blob(Source& source) {
+  auto* const blob = std::get_if<BlobSource>(&source);
+  return blob != nullptr ? std::optional(std::exchange(*blob, {})) : std::nullopt;
+}
+
+}  // namespace
 
 class Consumer::LocalHandle : public Handle {
  public:
@@ -22,8 +31,8 @@ class Consumer::LocalHandle : public Handle {
   std::shared_ptr<const Manifest> manifest() const override { return consumer_->manifest_; }
   const Part* part() const override { return consumer_->part ? &*consumer_->part : nullptr; }
   std::vector<std::int64_t> object_times() const override {
-    const auto* const blob = std::get_if<BlobSource>(&consumer_->request.source);
-    if (!consumer_->request.reads || blob == nullptr) return {};
+    const auto& blob = consumer_->blob;
+    if (!consumer_->request.reads || !blob) return {};
     if (!blob->listing || !blob->listing->bucket) return {};
 
     std::vector<std::int64_t> times;
@@ -51,7 +60,8 @@ class Consumer::LocalHandle : public Handle {
 };
 
 Consumer::Consumer(net::Loop& loop, Request its_request, Events events)
-    : request(std::move(its_request)),
+    : blob(take_blob(its_request.source)),
+      request(std::move(its_request)),
       since(net::Loop::now()),
       loop_(loop),
       events_(std::move(events)) {}
@@ -63,20 +73,14 @@ std::unique_ptr<Handle> Consumer::make_handle() {
 
 bool Consumer::is_active() const {
   if (state_ == State::kFailed || state_ == State::kClosed) return false;
-  if (request.demand == Demand::kManifest) return !is_complete();
+  if (demand == Demand::kManifest) return !is_complete();
   if (has_handle_ || reader_.use_count() > 1) return true;
   return !is_complete() && !(is_passive() && is_open());
 }
 
-bool Consumer::awaits_access() const {
-  const auto* const blob = std::get_if<BlobSource>(&request.source);
-  return blob != nullptr && blob->access && !blob->access->has_passed();
-}
+bool Consumer::awaits_access() const { return blob && blob->access && !blob->access->has_passed(); }
 
-bool Consumer::outlasts_changes() const {
-  const auto* const blob = std::get_if<BlobSource>(&request.source);
-  return listed || (blob != nullptr && blob->read_directly);
-}
+bool Consumer::outlasts_changes() const { return listed || (blob && blob->read_directly); }
 
 void Consumer::post(std::function<void(const Events&)> deliver) {
   loop_.post([self = shared_from_this(), deliver = std::move(deliver)] {
@@ -88,14 +92,13 @@ void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manife
                     std::function<void()> on_need) {
   swarm_ = swarm;
   manifest_ = std::move(manifest);
-  const auto* const blob = std::get_if<BlobSource>(&request.source);
   // The same bytes may have been cached under another name.
   if (blob && !blob->file_name.empty() && blob->file_name != manifest_->name) {
     auto renamed = std::make_shared<Manifest>(*manifest_);
     renamed->name = blob->file_name;
     manifest_ = std::move(renamed);
   }
-  if (request.reads && request.demand != Demand::kManifest && !object_reads)
+  if (request.reads && demand != Demand::kManifest && !object_reads)
     reader_ = std::make_shared<Reader>(
         Reader::Config{manifest_->layout(), net::Loop::now, std::move(on_need),
                        blob && !has_handle_ ? kMirrorPriorityDelay : Duration::zero(), !has_handle_,
@@ -106,8 +109,8 @@ void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manife
   });
 }
 
-void Consumer::set_demand(Demand demand) {
-  if (!is_waiting() || std::exchange(request.demand, demand) == demand) return;
+void Consumer::set_demand(Demand next) {
+  if (!is_waiting() || std::exchange(demand, next) == next) return;
   if (const auto notify = on_demand_changed) notify();
 }
 
@@ -138,7 +141,7 @@ void Consumer::report(const FetchWait& wait) {
 
 void Consumer::forget_list() {
   manifest_ = nullptr;
-  if (auto* const blob = std::get_if<BlobSource>(&request.source)) blob->folder = nullptr;
+  if (blob) blob->folder = nullptr;
 }
 
 void Consumer::warn(const std::string& text) {
@@ -152,7 +155,7 @@ void Consumer::complete(const std::filesystem::path& path) {
   state_ = State::kComplete;
   // These keep the spool open, and the consumer of an only copy lasts as long as that is served.
   on_source_changed = nullptr;
-  if (auto* const blob = std::get_if<BlobSource>(&request.source)) blob->spooled = nullptr;
+  if (blob) blob->spooled = nullptr;
   if (manifest_ && progress_.name.empty()) {  // nothing was downloaded
     const Layout layout = manifest_->layout();
     progress_.name = manifest_->name;

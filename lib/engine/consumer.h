@@ -31,13 +31,13 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   bool is_complete() const { return state_ == State::kComplete; }
   // It waits for whole files, and not only for reads or the manifest.
   bool wants_files() const {
-    return is_waiting() &&
-           (request.demand == Demand::kNow || request.demand == Demand::kBackground);
+    return is_waiting() && (demand == Demand::kNow || demand == Demand::kBackground);
   }
   // It needs no more space than the cache has reserved.
   bool is_admitted() const {
     return is_complete() || (is_waiting() && (has_space || !wants_files()));
   }
+  bool is_whole() const { return request.part.empty() && notes.chunk_ranges.empty(); }
   bool is_open() const { return swarm_.has_value(); }
   // A replica's handle stays open only to keep the content.
   bool needs_list() const { return !(request.is_replica && is_complete()) || reader_; }
@@ -45,16 +45,16 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   // It keeps the content from being evicted.
   bool is_active() const;
   // It reads what others fetch, as a client of the agent's HTTP server does.
-  bool is_passive() const { return !has_handle_ && request.demand == Demand::kOnRead; }
+  bool is_passive() const { return !has_handle_ && demand == Demand::kOnRead; }
   // For a URL; see on_demand/mounted_listing.h.
-  bool mounts_listing() const { return request.demand == Demand::kOnRead && !listed; }
+  bool mounts_listing() const { return demand == Demand::kOnRead && !listed; }
   // See BlobSource::access.
   bool awaits_access() const;
   // It reads the unchanged objects of a prefix even after others have changed.
   bool outlasts_changes() const;
   bool offers_older() const { return is_waiting() && request.older; }
   bool wants_only_copy() const {
-    return is_waiting() && request.remote_target && request.remote_target->is_only_copy();
+    return is_waiting() && notes.remote_target && notes.remote_target->is_only_copy();
   }
   const std::shared_ptr<Reader>& reader() const { return reader_; }
   const std::shared_ptr<const Manifest>& manifest() const { return manifest_; }
@@ -62,7 +62,7 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   void open(const SwarmId& swarm, std::shared_ptr<const Manifest> manifest,
             std::function<void()> on_need);
   // Has no effect once it is complete or has failed.
-  void set_demand(Demand demand);
+  void set_demand(Demand next);
   void report_checked();
   void report(FetchProgress progress);
   void report(const FetchWait& wait);
@@ -72,7 +72,13 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   void complete(const std::filesystem::path& path);
   void fail(const Error& why);
 
-  Request request;
+  // The request's own, or what its URL is resolved to. Read it here, and not in the request.
+  std::optional<BlobSource> blob;
+  const Request request;
+  AttemptNotes notes;
+  Demand demand = request.demand;       // see set_demand()
+  bool pins = request.pin;              // or it has inherited the pin of an earlier entry
+  bool must_verify = request.verifies;  // until a check begins
   ContentId content;
   FetchProgress earlier;  // of the attempts that have failed
   // Set while it belongs to a transfer, or its URL is resolved.

@@ -29,10 +29,10 @@ Bitfield missing_chunks(const Manifest& manifest, const Part& wanted,
   return missing.chunks(manifest);
 }
 
-Bitfield chunks_in(const Manifest& manifest, const Request& request) {
+Bitfield chunks_in(const Manifest& manifest, const AttemptNotes& notes) {
   Bitfield chunks(manifest.layout().chunk_count());
   ChunkIndex next = 0;
-  for (const auto& [first, end] : request.chunk_ranges)
+  for (const auto& [first, end] : notes.chunk_ranges)
     for (next = std::max(next, first); next < std::min(end, chunks.size()); ++next)
       chunks.set(next);
   return chunks;
@@ -119,7 +119,6 @@ net::BandwidthLimits Consumers::limits(const Filter& filter) const {
 Selection Consumers::selection(const Filter& filter) const {
   Selection selection;
   for (const auto& consumer : all(filter)) {
-    const Request& request = consumer->request;
     // Damage may take chunks from a complete consumer that still reads.
     if (consumer->is_complete() && consumer->reader()) {
       if (consumer->chunks)
@@ -127,12 +126,12 @@ Selection Consumers::selection(const Filter& filter) const {
       else
         selection.on_read = true;
     }
-    if (!consumer->is_waiting() || request.demand == Demand::kManifest) continue;
-    if (request.demand == Demand::kOnRead)
+    if (!consumer->is_waiting() || consumer->demand == Demand::kManifest) continue;
+    if (consumer->demand == Demand::kOnRead)
       selection.on_read = true;
     else if (consumer->chunks)
       unite(selection.chunks, *consumer->chunks);
-    else if (request.is_whole() || consumer->part)
+    else if (consumer->is_whole() || consumer->part)
       selection.whole = true;
   }
   return selection;
@@ -141,13 +140,13 @@ Selection Consumers::selection(const Filter& filter) const {
 void Consumers::apply_manifest(bool selects_chunks) {
   for (const auto& consumer : all(&Consumer::is_waiting)) {
     const Request& request = consumer->request;
-    if (request.demand == Demand::kManifest) {
+    if (consumer->demand == Demand::kManifest) {
       open(*consumer);
       consumer->complete({});
-    } else if (!request.chunk_ranges.empty()) {
+    } else if (!consumer->notes.chunk_ranges.empty()) {
       if (consumer->part) continue;
       consumer->part = whole_part(*entry_.manifest);
-      if (selects_chunks) consumer->chunks = chunks_in(*entry_.manifest, request);
+      if (selects_chunks) consumer->chunks = chunks_in(*entry_.manifest, consumer->notes);
     } else if (!request.part.empty() && request.is_content_selected()) {
       if (!consumer->part) consumer->part = whole_part(*entry_.manifest);
     } else if (!request.part.empty() && !consumer->part) {
@@ -158,7 +157,7 @@ void Consumers::apply_manifest(bool selects_chunks) {
       }
       warn_of_unmatched_patterns(*entry_.manifest, request);
       if (selects_chunks && !part->all())
-        consumer->chunks = missing_chunks(*entry_.manifest, *part, request.present);
+        consumer->chunks = missing_chunks(*entry_.manifest, *part, consumer->notes.present);
       consumer->part = *std::move(part);
     }
   }
@@ -216,7 +215,7 @@ Reader::Need Consumers::need(bool on_demand) {
   for (const auto& consumer : all_) {
     if (!consumer->reader() || !consumer->is_active()) continue;
     // A mount's latency counts. Other readers take the content in order, and want throughput.
-    const bool is_mount = consumer->has_handle() && consumer->request.demand != Demand::kNow;
+    const bool is_mount = consumer->has_handle() && consumer->demand != Demand::kNow;
     Reader::Need need = consumer->reader()->need(on_demand || is_mount);
     sum.is_blocked |= need.is_blocked;
     sum.is_pressing |= need.is_pressing && is_mount;
@@ -242,7 +241,7 @@ std::vector<ChunkIndex> Consumers::evictable() const {
       entry_.record.hole_bytes > 0 ? zero_chunks(*entry_.manifest) : Bitfield(have_.size());
   for (const auto& consumer : all()) {
     if (consumer->reader()) consumer->reader()->mark_awaited(needed);
-    if (consumer->request.demand == Demand::kOnRead) continue;
+    if (consumer->demand == Demand::kOnRead) continue;
     if (!consumer->chunks) return {};
     unite(needed, *consumer->chunks);
   }

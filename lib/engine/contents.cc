@@ -50,11 +50,11 @@ bool is_unfinished_download(const CacheEntry& entry) {
          entry.record.in_store();
 }
 
-// Whether `request` may take the files of `earlier`, whose entry is then removed.
-bool may_take_over(const Transfer& earlier, const Request& request) {
+// Whether `consumer` may take the files of `earlier`, whose entry is then removed.
+bool may_take_over(const Transfer& earlier, const Consumer& consumer) {
   if (!is_unfinished_download(earlier.entry()) || earlier.is_replica()) return false;
 
-  const bool would_lose_pin = !request.pin && earlier.entry().record.is_pinned();
+  const bool would_lose_pin = !consumer.pins && earlier.entry().record.is_pinned();
   return !would_lose_pin && !earlier.consumers().any(&Consumer::wants_files);
 }
 
@@ -264,30 +264,30 @@ void Contents::flush() {
   }
 }
 
-Result<Transfer*> Contents::entry_for(const ContentId& id, Request& request) {
+Result<Transfer*> Contents::entry_for(const ContentId& id, Consumer& consumer) {
   P2P_TRY(reread(id));
   Transfer* const transfer = get(id);
-  if (transfer == nullptr || std::holds_alternative<StoredSource>(request.source)) return transfer;
+  if (transfer == nullptr || std::holds_alternative<StoredSource>(consumer.request.source))
+    return transfer;
   const EntryRecord& record = transfer->entry().record;
-  if (record.is_blob() == std::holds_alternative<BlobSource>(request.source)) return transfer;
+  if (record.is_blob() == consumer.blob.has_value()) return transfer;
   const Error wrong_link{ErrorCode::kUsage,
                          "the link has the id of a file from a web server or a registry; fetch it "
                          "by its URL or name",
                          Cause::kNotFound};
   if (record.is_blob()) return wrong_link;
-  request.pin |= record.is_pinned() && transfer->entry().is_unknown;
+  consumer.pins |= record.is_pinned() && transfer->entry().is_unknown;
   transfer->consumers().fail(wrong_link);
   remove(id);
   return nullptr;
 }
 
-bool Contents::take_over_files(EntryEditor& edit, const Request& request) {
-  const BlobSource& blob = std::get<BlobSource>(request.source);
-  const bool wants_all = request.demand == Demand::kNow || request.demand == Demand::kBackground;
-  if (blob.selection == 0 || !wants_all) return false;
+bool Contents::take_over_files(EntryEditor& edit, const Consumer& consumer) {
+  const BlobSource& blob = *consumer.blob;
+  if (blob.selection == 0 || !consumer.wants_files()) return false;
   const CacheEntry* largest = nullptr;
   for (const auto& [id, transfer] : transfers_) {
-    if (!may_take_over(*transfer, request)) continue;
+    if (!may_take_over(*transfer, consumer)) continue;
     const CacheEntry& other = transfer->entry();
     const bool is_largest = other.partial_bytes > (largest != nullptr ? largest->partial_bytes : 0);
     if (is_largest && is_earlier_listing(other, blob)) largest = &other;

@@ -28,10 +28,10 @@ class Contents {
   Transfer& add(const ContentId& id, std::shared_ptr<Storage> storage, EntryKind kind = {});
   // The entry that can take this request; null if a new one is needed. A link may name the id of a
   // blob, but has no data then. So a blob replaces the entry of such a link, and refuses the link.
-  Result<Transfer*> entry_for(const ContentId& id, Request& request);
+  Result<Transfer*> entry_for(const ContentId& id, Consumer& consumer);
   // A new entry of a folder takes the files of an unfinished one with an earlier listing, and
   // removes that. False if there is none.
-  bool take_over_files(EntryEditor& edit, const Request& request);
+  bool take_over_files(EntryEditor& edit, const Consumer& consumer);
   // Fails its consumers, and removes it from the cache. `done` runs when that is on disk.
   void remove(ContentId id, OnDone done = nullptr);
 

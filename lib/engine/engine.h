@@ -99,7 +99,10 @@ class Engine {
   // All handles must be destroyed first.
   virtual ~Engine() = default;
 
-  virtual std::unique_ptr<Handle> open(Request request, Events events) = 0;
+  std::unique_ptr<Handle> open(Request request, Events events) {
+    return attempt(std::move(request), {}, std::move(events));
+  }
+  virtual std::unique_ptr<Handle> attempt(Request request, AttemptNotes notes, Events events) = 0;
   // Serves paths of this host in place. An agent hashes only the files that have changed since it
   // last seeded them.
   virtual std::unique_ptr<SeedHandle> seed(SeedRequest request, SeedEvents events) = 0;

@@ -85,12 +85,13 @@ std::string subject_of(const Source& source) {
 }
 
 // Null for replicas and mirrors, which have metrics of their own.
-std::function<void(const Error&)> failure_report(Context& context, const Request& request) {
+std::function<void(const Error&)> failure_report(Context& context, const Consumer& consumer) {
+  const Request& request = consumer.request;
   const bool is_held_replica = request.is_replica && request.url() == nullptr;
-  if (is_held_replica || std::holds_alternative<BlobSource>(request.source)) return nullptr;
+  if (is_held_replica || consumer.blob) return nullptr;
 
   return [&context, subject = subject_of(request.source),
-          is_expected = request.expects_full_store](const Error& why) {
+          is_expected = consumer.notes.expects_full_store](const Error& why) {
     const bool is_repeated =
         why.cause == Cause::kListingOutdated || (is_expected && is_store_full(with_side(why)));
     if (is_repeated || why.code == ErrorCode::kInterrupted) return;
@@ -255,10 +256,11 @@ Status LocalEngine::start() {
 
 // ---- requests ----
 
-std::unique_ptr<Handle> LocalEngine::open(Request request, Events events) {
+std::unique_ptr<Handle> LocalEngine::attempt(Request request, AttemptNotes notes, Events events) {
   const auto consumer =
       std::make_shared<Consumer>(context_->loop, std::move(request), std::move(events));
-  if (config_.is_daemon) consumer->report_failure = failure_report(*context_, consumer->request);
+  consumer->notes = std::move(notes);
+  if (config_.is_daemon) consumer->report_failure = failure_report(*context_, *consumer);
   std::unique_ptr<Handle> handle = consumer->make_handle();
   resolve(consumer);
   return handle;
@@ -288,8 +290,8 @@ void LocalEngine::read(Request request, OnReader done) {
 void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   const Request& request = consumer->request;
   if (const Status valid = check_request(request); !valid) return consumer->fail(valid.error());
-  if (const auto* const url = std::get_if<UrlSource>(&request.source)) {
-    const auto on_resolved = [this, consumer, is_resumed = url->mounted.has_value()] {
+  if (request.url() != nullptr) {
+    const auto on_resolved = [this, consumer, is_resumed = consumer->notes.mounted.has_value()] {
       if (!consumer->mounts_listing() || !consumer->is_waiting()) return attach(consumer);
       mount_listing(*context_, *consumer, is_resumed, std::bind_front(&LocalEngine::resolve, this));
     };
@@ -307,7 +309,7 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
         {{record.source()}, *link, record.trackers, std::nullopt, record.name, record.tree()},
         [this, consumer](const Result<Link>&) { attach(consumer); });
   }
-  if (!link->local_copy || !content_of(request)) return attach(consumer);
+  if (!link->local_copy || !content_of(*consumer)) return attach(consumer);
   if (known != nullptr && has_usable_copy(*known, *link, config_.is_daemon))
     return attach(consumer);
   SeedRequest copy{
@@ -326,9 +328,9 @@ void LocalEngine::attach(const std::shared_ptr<Consumer>& consumer) {
   if (const Status attached = try_attach(consumer); !attached) consumer->fail(attached.error());
 }
 
-Result<ContentId> LocalEngine::content_of(const Request& request) const {
-  if (const auto* const blob = std::get_if<BlobSource>(&request.source))
-    return blob_id(blob->digest, blob->blob_kind());
+Result<ContentId> LocalEngine::content_of(const Consumer& consumer) const {
+  if (consumer.blob) return blob_id(consumer.blob->digest, consumer.blob->blob_kind());
+  const Request& request = consumer.request;
   if (const auto* const stored = std::get_if<StoredSource>(&request.source)) {
     P2P_ASSIGN(const ContentId id, contents_->find(stored->text));
     P2P_ASSIGN(const Transfer* const transfer, existing(id));
@@ -346,19 +348,18 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
 }
 
 Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
-  Request& request = consumer->request;
-  if (auto* const url = std::get_if<BlobSource>(&request.source);
-      url != nullptr && !url->has_version() && !stopping())
-    request.pin |= begin_new_version(*contents_, url->digest);
+  const Request& request = consumer->request;
+  std::optional<BlobSource>& blob = consumer->blob;
+  if (blob && !blob->has_version() && !stopping())
+    consumer->pins |= begin_new_version(*contents_, blob->digest);
   P2P_CHECK(!request.target || !context_->cache);
   if (stopping()) return context_->stopping_error();
-  P2P_ASSIGN(const ContentId id, content_of(request));
-  const auto* const blob = std::get_if<BlobSource>(&request.source);
-  if (blob != nullptr)
+  P2P_ASSIGN(const ContentId id, content_of(*consumer));
+  if (blob)
     P2P_TRY(check_blob_size(*blob, consumer->wants_only_copy() ? nullptr : context_->evictor));
   notes_->end_question(id);
   context_->close_tap(id);
-  P2P_ASSIGN(Transfer * transfer, contents_->entry_for(id, request));
+  P2P_ASSIGN(Transfer * transfer, contents_->entry_for(id, *consumer));
   if (transfer != nullptr && request.target) {
     if (transfer->consumers().any())
       return exists_error(Cause::kInUse, transfer->entry().title() + " is in use at another path");
@@ -368,34 +369,32 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   bool is_added = transfer == nullptr;
   if (is_added) {
     if (evictor_)
-      P2P_TRY(evictor_->admit(blob != nullptr));
+      P2P_TRY(evictor_->admit(blob.has_value()));
     else if (contents_->all().size() >= kMaxContents)
       return limit_error("one process can serve at most ", kMaxContents, " contents");
     using Made = Result<std::shared_ptr<Storage>>;
     P2P_ASSIGN(auto storage,
                context_->cache ? Made(context_->cache) : in_place_storage(context_->loop, request));
-    transfer = &contents_->add(
-        id, std::move(storage),
-        blob != nullptr ? StoredBlob{blob->digest, blob->blob_kind()} : EntryKind());
+    transfer = &contents_->add(id, std::move(storage),
+                               blob ? StoredBlob{blob->digest, blob->blob_kind()} : EntryKind());
     transfer->edit().set_transient(true);  // until a request stores data in a cache
-    if (blob != nullptr && context_->cache && !consumer->wants_only_copy())
-      is_added = !contents_->take_over_files(transfer->edit(), request);
+    if (blob && context_->cache && !consumer->wants_only_copy())
+      is_added = !contents_->take_over_files(transfer->edit(), *consumer);
   }
 
   const auto* const link = request.link();
-  const bool will_serve = config_.is_daemon && request.demand != Demand::kManifest;
+  const bool will_serve = config_.is_daemon && consumer->demand != Demand::kManifest;
   if (link != nullptr && will_serve && needs_access_change(transfer->entry(), *link, *network_))
     contents_->change_access(*transfer, *link);
   if (request.detach) return detach(*transfer, consumer);
 
   const auto may_have_old_data = [&] {
     if (!context_->cache) return false;
-    return blob == nullptr || !config_.is_daemon || context_->cache->is_removing(id);
+    return !blob || !config_.is_daemon || context_->cache->is_removing(id);
   };
   transfer->attach(consumer, is_added && !may_have_old_data());
-  const bool is_mount = request.demand == Demand::kBackground && !consumer->listed;
-  if (blob != nullptr && context_->cache && is_mount)
-    save_listing(*context_->cache, id, blob->listing);
+  const bool is_mount = consumer->demand == Demand::kBackground && !consumer->listed;
+  if (blob && context_->cache && is_mount) save_listing(*context_->cache, id, blob->listing);
   return {};
 }
 
@@ -411,6 +410,8 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
     return limit_error("the patterns of detached fetches of one content exceed ",
                        kMaxDetachedPatternBytes, " bytes; pass fewer, or leave out --detach");
   }
+  if (consumer->blob) request.source = *consumer->blob;
+  request.pin = consumer->pins;
   request.timeout = Duration::zero();
   request.reads = false;
   Events events;
@@ -738,7 +739,7 @@ Status LocalEngine::check_removable(const ContentId& id) const {
   if (transfer == nullptr) return existing(id).error();
   const auto uses_data = [](const Consumer& each) {
     return each.is_complete() ||
-           (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
+           (each.reader() && (each.demand != Demand::kNow || each.reader()->was_read()));
   };
   if (report_of(*context_, *transfer).is_replica)
     return usage_error(Cause::kInUse, "this host keeps ", transfer->entry().title(),

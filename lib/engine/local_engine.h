@@ -66,7 +66,7 @@ class LocalEngine : public Engine {
   // kExists if another engine has the cache.
   Status start();
 
-  std::unique_ptr<Handle> open(Request request, Events events) override;
+  std::unique_ptr<Handle> attempt(Request request, AttemptNotes notes, Events events) override;
   // As open(), for users on other threads: the content is held until the reader is released, and
   // a request for all of it goes on to its end even then.
   using OnReader =
@@ -151,7 +151,7 @@ class LocalEngine : public Engine {
   void resolve(const std::shared_ptr<Consumer>& consumer);
   void attach(const std::shared_ptr<Consumer>& consumer);
   Status try_attach(const std::shared_ptr<Consumer>& consumer);
-  Result<ContentId> content_of(const Request& request) const;
+  Result<ContentId> content_of(const Consumer& consumer) const;
   Status detach(Transfer& transfer, const std::shared_ptr<Consumer>& consumer);
   Result<Transfer*> existing(const ContentId& id) const;
   void refuse(OnDone done, Error why);

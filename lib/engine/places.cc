@@ -10,19 +10,18 @@ namespace {
 
 // False for a complete `--copy none`, which must not fill the store.
 bool needs_download(const Consumer& consumer) {
-  const auto& target = consumer.request.remote_target;
+  const auto& target = consumer.notes.remote_target;
   return consumer.is_waiting() || !target || !target->is_only_copy();
 }
 
 bool awaits_data_of_link(const Consumer& consumer) {
   return consumer.is_waiting() && std::holds_alternative<LinkSource>(consumer.request.source) &&
-         consumer.request.demand != Demand::kManifest;
+         consumer.demand != Demand::kManifest;
 }
 
 // A fetch that leaves its chunks in the store, unless the host has an only copy.
 bool fills_store(const Consumer& consumer) {
-  const Request& request = consumer.request;
-  return consumer.is_waiting() && request.demand == Demand::kNow && request.remote_target &&
+  return consumer.is_waiting() && consumer.demand == Demand::kNow && consumer.notes.remote_target &&
          !consumer.wants_only_copy();
 }
 
@@ -83,7 +82,7 @@ bool OnlyCopies::needs_store() const {
   return context.is_kept(transfer.entry().record) || consumers.any([](const Consumer& each) {
     const Request& request = each.request;
     const bool is_store_only = each.has_handle() && each.is_waiting() &&
-                               request.demand == Demand::kNow && !request.accepts_only_copy;
+                               each.demand == Demand::kNow && !request.accepts_only_copy;
     return request.is_replica || request.detach || is_store_only;
   });
 }
@@ -140,7 +139,7 @@ void OnlyCopies::leave(const std::string& why) {
   if (is_given_up) transfer.edit().forget_former_target();
 
   const auto needs_data = [was_updated, moves = needs_store()](const Consumer& each) {
-    if (was_updated && each.request.remote_target) return needs_download(each);
+    if (was_updated && each.notes.remote_target) return needs_download(each);
     // `p2p verify` must report the damage, and not hide it behind a second copy.
     if (std::holds_alternative<StoredSource>(each.request.source) && !moves) return false;
     return needs_download(each);
@@ -149,7 +148,8 @@ void OnlyCopies::leave(const std::string& why) {
   consumers.fail(corrupt_error(why).on(Side::kStore), [&](const Consumer& each) {
     return !needs_data(each) && &each != recipient.get();
   });
-  for (const auto& consumer : consumers.all(needs_data)) choice.adopt(consumer->request);
+  for (const auto& consumer : consumers.all(needs_data))
+    choice.adopt(consumer->request, consumer->blob);
 
   const bool is_needed = consumers.any(needs_data);
   const bool has_part = transfer.entry().partial_bytes > 0;

@@ -46,7 +46,7 @@ class ProxyHandle : public Handle {
   virtual void close() = 0;
 
   net::Loop& loop_;
-  Request request_;
+  const Request request_;
   Events events_;
   ContentId content_;
   std::optional<SwarmId> swarm_;

@@ -1,4 +1,5 @@
-// Request: what a command asks of an engine.
+// Request: what a command asks of an engine. No handle or consumer changes its request.
+// AttemptNotes: what the layers on its way have found out for one attempt at it.
 #pragma once
 
 #include <filesystem>
@@ -58,10 +59,6 @@ struct UrlSource {
   std::string url;
   std::optional<Sha256> sha256 = std::nullopt;
   std::shared_ptr<const origin::Caller> caller = nullptr;  // null: no credentials or settings
-  bool is_retry = false;  // the same request has just failed since an object has changed
-  // A random number of a command that retries for as long as it gets Cause::kListingOutdated. Its
-  // attempts then build on each other. Or 0.
-  std::uint64_t retry_key = 0;
 
   // Returns the objects that the target has already. The content then has only the
   // others, unless the request pins it or the cache has those objects too. Called once, on a worker
@@ -72,8 +69,6 @@ struct UrlSource {
   std::filesystem::path only_copy_at = {};
   // The caller could change the cache's files anyway, so `compare` needs no hash to be believed.
   bool is_trusted = false;
-  // For a mount that reconnects: the content that it shows, whose saved listing is to be used.
-  std::optional<ContentId> mounted = std::nullopt;
 };
 
 // Fills the buffer with the bytes of a blob from this offset on. Blocks.
@@ -183,22 +178,8 @@ struct Request {
   // The handle is complete once the request is on disk. The engine goes on without the handle, also
   // after a restart.
   bool detach = false;
-  // With `part` and a cache: files that the target has already, and that need not be fetched.
-  std::vector<PartPatterns> present = {};
-  // With a cache: only these ascending ranges [first, end) of chunks are fetched, since a target
-  // that is updated has the others.
-  std::vector<std::pair<ChunkIndex, ChunkIndex>> chunk_ranges = {};
-  // With `pin`: what the update of a target has found. A wrong claim shows when a chunk is read.
-  std::optional<ProvenRanges> proven = std::nullopt;
-
-  // With a cache: gets the chunks as they arrive.
-  std::shared_ptr<RemoteTarget> remote_target = nullptr;
   // The caller only copies or checks the data, so the target of a `--copy none` will do for it.
   bool accepts_only_copy = false;
-  // Set by the AttemptDriver if it will skip a full store, which is then no failed fetch.
-  bool expects_full_store = false;
-  // If the content fits on the disk only without this copy, the store counts as full.
-  std::optional<PlannedCopy> planned_copy = std::nullopt;
 
   // Null for other sources.
   LinkSource* link() { return std::get_if<LinkSource>(&source); }
@@ -207,13 +188,36 @@ struct Request {
   const UrlSource* url() const { return std::get_if<UrlSource>(&source); }
   bool compares() const { return url() != nullptr && url()->compare; }
 
-  bool is_whole() const { return part.empty() && chunk_ranges.empty(); }
   // The patterns of a URL select objects at its origin, and the content has only those.
   bool is_content_selected() const {
     return std::holds_alternative<UrlSource>(source) || std::holds_alternative<BlobSource>(source);
   }
   // The patterns that select files within the content.
   PartPatterns part_of_content() const { return is_content_selected() ? PartPatterns() : part; }
+};
+
+struct AttemptNotes {
+  // From the AttemptDriver:
+  bool expects_full_store = false;  // it will skip a full store, which is then no failed fetch
+  bool is_retry = false;            // the same URL has just failed since an object has changed
+  // A random number of a command that retries for as long as it gets Cause::kListingOutdated. Its
+  // attempts then build on each other. Or 0.
+  std::uint64_t retry_key = 0;
+  // For the mount of a URL that reconnects: its content, whose saved listing is to be used.
+  std::optional<ContentId> mounted = std::nullopt;
+
+  // From the TargetWriter, for an engine with a cache:
+  std::vector<PartPatterns> present = {};  // selected files that the target has already
+  // Only these ascending ranges [first, end) of chunks are fetched, since a target that is updated
+  // has the others.
+  std::vector<std::pair<ChunkIndex, ChunkIndex>> chunk_ranges = {};
+  // With `pin`: what the update of a target has found. A wrong claim shows when a chunk is read.
+  std::optional<ProvenRanges> proven = std::nullopt;
+  // If the content fits on the disk only without this copy, the store counts as full.
+  std::optional<PlannedCopy> planned_copy = std::nullopt;
+
+  // From the agent: gets the chunks as they arrive.
+  std::shared_ptr<RemoteTarget> remote_target = nullptr;
 };
 
 inline bool is_store_full(const Error& failure) {

@@ -21,12 +21,12 @@ bool is_swarm_unused(Step step, const Consumers& consumers) {
 
 }  // namespace
 
-bool SwarmChoice::adopt(const Request& request) {
+bool SwarmChoice::adopt(const Request& request, const std::optional<BlobSource>& blob) {
   const CacheEntry& entry = transfer_.entry();
   const Consumers& consumers = transfer_.consumers();
   const Step step = transfer_.step();
   EntryRecord record = entry.record;
-  if (const auto* const blob = std::get_if<BlobSource>(&request.source)) {
+  if (blob) {
     if (transfer_.swarm() == nullptr) set_access(record, *blob, context_.network);
     transfer_.edit().set_access(record);
     // The files of a replica, and those that version 0.2 has stored, have no keys yet.
@@ -74,7 +74,7 @@ bool SwarmChoice::may_change_swarm() const {
   return !consumers.any([&](const Consumer& each) {
     const auto* const link = each.request.link();
     if (link == nullptr) return !each.is_passive();
-    return each.has_handle() && each.request.demand == Demand::kNow &&
+    return each.has_handle() && each.demand == Demand::kNow &&
            download.time_without_source() < kRefusedTimeout &&
            is_same_swarm(record, *link, context_.network);
   });

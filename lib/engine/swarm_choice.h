@@ -13,7 +13,7 @@ class SwarmChoice {
   SwarmChoice(Context& context, Transfer& transfer) : context_(context), transfer_(transfer) {}
 
   // These two return whether the download should start over.
-  bool adopt(const Request& request);
+  bool adopt(const Request& request, const std::optional<BlobSource>& blob = std::nullopt);
   bool follow_requests();
   void on_download() { has_untried_addresses_ = false; }
 

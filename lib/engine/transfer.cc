@@ -31,7 +31,7 @@ bool awaits_result(const Consumer& consumer) {
   return consumer.is_waiting() && !consumer.is_passive();
 }
 
-bool expects_full_store(const Consumer& consumer) { return consumer.request.expects_full_store; }
+bool expects_full_store(const Consumer& consumer) { return consumer.notes.expects_full_store; }
 
 std::function<void()> posting(net::Loop& loop, std::function<void()> task) {
   return [&loop, task = std::move(task)] { loop.post(task); };
@@ -60,7 +60,7 @@ Result<std::shared_ptr<net::ContentIo>> open_part(const Catalog& catalog,
       held.manifest, layout, std::move(verified), nullptr, std::move(held.encoded_manifest)});
 }
 
-std::shared_ptr<Consumer> detached(Context& context, const EntryRecord& record, PartPatterns part) {
+Request own_request(const Context& context, const EntryRecord& record) {
   Request request{StoredSource()};
   if (!record.is_blob()) {
     Link link = context.network.link_of(record);
@@ -70,9 +70,14 @@ std::shared_ptr<Consumer> detached(Context& context, const EntryRecord& record, 
     request.source = std::move(link);
     request.timeout = Duration::zero();
   }
+  request.limits = record.detached_limits;
+  return request;
+}
+
+std::shared_ptr<Consumer> detached(Context& context, const EntryRecord& record, PartPatterns part) {
+  Request request = own_request(context, record);
   request.part = std::move(part);
   request.detach = true;
-  request.limits = record.detached_limits;
   return std::make_shared<Consumer>(context.loop, std::move(request), Events());
 }
 
@@ -132,9 +137,9 @@ Transfer::~Transfer() {
 void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   wake();
   const Request& request = consumer->request;
-  const bool wants_data = request.demand != Demand::kManifest;
+  const bool wants_data = consumer->demand != Demand::kManifest;
   const bool needs_work = wants_data || entry_.manifest_or_sample() == nullptr;
-  const bool has_new_peers = needs_work && choice_.adopt(request);
+  const bool has_new_peers = needs_work && choice_.adopt(request, consumer->blob);
   consumer->on_close = consumer->on_demand_changed = [this] { update(); };
   consumer->on_interrupt = [this, &self = *consumer] {
     if (self.is_waiting() && stage_.is(Step::kFetching)) return download_->interrupt(self);
@@ -154,7 +159,7 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
 
   if (entry_.is_complete() && !unverified_.empty())
     consumer->warn(entry_.record.name + ": " + unverified_);
-  consumer->has_pinned = edit_.on_request(request.pin);
+  consumer->has_pinned = edit_.on_request(consumer->pins);
   if (wants_data && context_.cache && !entry_.record.is_seeded()) edit_.set_transient(false);
   edit_.touch(context_.store_time());
   const bool lacks_chunks = download_ && !(consumers_.is_readable() && consumers_.have().all());
@@ -200,8 +205,7 @@ void Transfer::update() {
   } else if (consumers_.is_readable()) {
     // Readers need not wait for the stamps: a chunk of a changed file is hashed when it is read.
     for (const auto& consumer : consumers_.all())
-      if (!consumer->has_handle() || consumer->request.demand != Demand::kNow)
-        consumers_.open(*consumer);
+      if (!consumer->has_handle() || consumer->demand != Demand::kNow) consumers_.open(*consumer);
   }
   save_intent(edit_, consumers_);
   remove_if_disposable();
@@ -363,11 +367,11 @@ void Transfer::check() {
     return load_list();
   }
   // Most changes are the next update, which must not cost a pass over the target.
-  const auto verifies = [](const Consumer& each) { return each.request.verifies; };
+  const auto verifies = [](const Consumer& each) { return each.must_verify; };
   if (entry_.record.has_updated_target() && !consumers_.any(verifies))
     return only_copies_.leave("its files have changed, or cannot be read");
 
-  for (const auto& consumer : consumers_.all()) consumer->request.verifies = false;
+  for (const auto& consumer : consumers_.all()) consumer->must_verify = false;
   stop_check_ = std::stop_source();
   const HashJob job{.stop = stop_check_.get_token()};
   net::log_info("verifying " + entry_.title());
@@ -470,9 +474,7 @@ void Transfer::on_target_failed(const Error& why) {
 }
 
 void Transfer::check_stamps() {
-  const auto verifies = [](const Consumer& each) {
-    return each.request.verifies && each.is_waiting();
-  };
+  const auto verifies = [](const Consumer& each) { return each.must_verify && each.is_waiting(); };
   if (consumers_.any(verifies) ||
       (!entry_.record.is_seeded() && entry_.problem.kind == Problem::Kind::kDamaged))
     return check();
@@ -558,7 +560,7 @@ void Transfer::download(bool is_new) {
   auto blob = blob_attempts_.next(context_, entry_, consumers_);
   if (!blob) return fail(Problem::of(blob.error()), blob.error());
   // Cache reads are verified anyway, so a mount or a later download need not hash what it resumes.
-  const auto is_mount = [](const Consumer& each) { return each.request.demand != Demand::kNow; };
+  const auto is_mount = [](const Consumer& each) { return each.demand != Demand::kNow; };
   const bool trusts = !is_suspect_ && (consumers_.have().size() > 0 || consumers_.any(is_mount));
   const Resume resume = is_new ? Resume::kNothing : trusts ? Resume::kTrust : Resume::kVerify;
   const auto recipient = only_copies_.next_recipient();
@@ -581,9 +583,9 @@ void Transfer::download(bool is_new) {
 // Only a download knows which chunks are stored. One that selects none ends at once, and serves
 // them.
 void Transfer::serve_part() {
-  const auto consumer = detached(context_, entry_.record, {});
-  consumer->request.detach = false;
-  consumer->request.chunk_ranges = {{0, 0}};
+  const auto consumer =
+      std::make_shared<Consumer>(context_.loop, own_request(context_, entry_.record), Events());
+  consumer->notes.chunk_ranges = {{0, 0}};
   consumers_.add(consumer);
   only_reopens_part_ = true;
   look();
@@ -792,8 +794,7 @@ void Transfer::complete_consumers(std::uint64_t until) {
     is_saved_complete_ |= saved.has_value();
     if (!saved)
       consumers_.fail(saved.error(), [&](const Consumer& each) {
-        return is_due(each) && each.request.demand == Demand::kNow &&
-               (each.request.pin || !is_saved_complete_);
+        return is_due(each) && each.demand == Demand::kNow && (each.pins || !is_saved_complete_);
       });
     std::filesystem::path path =
         download_ ? download_->progress().path : storage_->data_of(entry_.record);

@@ -23,9 +23,7 @@ bool is_in_use(const Transfer& transfer) {
 std::optional<FetchSample> sample_of(const Transfer& transfer) {
   if (transfer.step() == Step::kChecking || transfer.step() == Step::kSealing)
     return FetchSample{.is_local_work = true};
-  const auto wants_data = [](const Consumer& each) {
-    return each.request.demand != Demand::kManifest;
-  };
+  const auto wants_data = [](const Consumer& each) { return each.demand != Demand::kManifest; };
   if (transfer.step() != Step::kFetching || transfer.swarm() == nullptr ||
       !transfer.consumers().any(wants_data))
     return std::nullopt;

@@ -137,7 +137,7 @@ TEST_CASE("a timeout out of range does not overflow") {
 TEST_CASE("the layouts of older versions are passed on and checked") {
   const Request request{.source = some_link(), .older = engine::older_at({"old"})};
   const json sent =
-      FetchRequest::of(request, {{0, kMinChunkBytes}, {kMaxContentBytes, kMaxChunkBytes}});
+      FetchRequest::of(request, {}, {{0, kMinChunkBytes}, {kMaxContentBytes, kMaxChunkBytes}});
   check_keys(sent, own_requests());
   const std::vector<OlderSize> layouts = sent.get<FetchRequest>().older.value();
   REQUIRE(layouts.size() == 2);
@@ -148,5 +148,5 @@ TEST_CASE("the layouts of older versions are passed on and checked") {
                               {1, kMinChunkBytes + 1},
                               {kMaxContentBytes + 1, kMaxChunkBytes},
                               {1, kMinChunkBytes, std::uint64_t{kMaxManifestBytes} + 1}})
-    CHECK(request_of(FetchRequest::of(request, {wrong})).error().code == ErrorCode::kLimit);
+    CHECK(request_of(FetchRequest::of(request, {}, {wrong})).error().code == ErrorCode::kLimit);
 }

@@ -14,9 +14,10 @@ const ContentId kContent{{1, 2, 3}};
 const Error kLost{ErrorCode::kInterrupted, "the agent is stopping", Cause::kUnknown, Side::kAgent};
 const Error kStoreIsFull = limit_error("no space").on(Side::kStore);
 
-// One call of Engine::open(), whose events the test sends.
+// One call of Engine::attempt(), whose events the test sends.
 struct Opened {
   Request request;
+  AttemptNotes notes;
   Events events;
   std::shared_ptr<HeldReads> reads = std::make_shared<HeldReads>();
   bool is_closed = false;
@@ -37,9 +38,9 @@ class FakeHandle : public Handle {
 };
 
 struct FakeEngine : Engine {
-  std::unique_ptr<Handle> open(Request request, Events events) override {
+  std::unique_ptr<Handle> attempt(Request request, AttemptNotes notes, Events events) override {
     return std::make_unique<FakeHandle>(
-        opened.emplace_back(Opened{std::move(request), std::move(events)}));
+        opened.emplace_back(Opened{std::move(request), std::move(notes), std::move(events)}));
   }
   std::unique_ptr<SeedHandle> seed(SeedRequest, SeedEvents) override {
     FAIL("unexpected call");
@@ -188,12 +189,12 @@ TEST_CASE_METHOD(FakeEngine,
        .free_space = [&](const Error&, const auto& done) { done(pins-- > 0); }});
   for (int i = 0; i < 3; ++i) {
     CHECK(driver.route() == Route::kStore);
-    CHECK(opened.back().request.expects_full_store);
+    CHECK(opened.back().notes.expects_full_store);
     fail_attempt(kStoreIsFull);
   }
 
   CHECK(opened.back().request.target->copy == CopyMode::kNone);
-  CHECK_FALSE(opened.back().request.expects_full_store);
+  CHECK_FALSE(opened.back().notes.expects_full_store);
   fail_attempt(kStoreIsFull);
 
   CHECK(driver.route() == Route::kOwnProcess);

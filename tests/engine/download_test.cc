@@ -94,6 +94,7 @@ struct OneDownload {
   }
   void start(engine::Events events = {}) {
     const auto consumer = std::make_shared<engine::Consumer>(loop, request, std::move(events));
+    consumer->notes = attempt;
     handle = consumer->make_handle();
     consumers.add(consumer);
     download.emplace(context, *cache, edit, consumers, nullptr, blob.get(), engine::Resume::kVerify,
@@ -123,6 +124,7 @@ struct OneDownload {
   const engine::CacheEntry& entry = edit.entry();
   engine::Consumers consumers;
   engine::Request request;
+  engine::AttemptNotes attempt;
   std::unique_ptr<engine::BlobFetch> blob;
   std::unique_ptr<engine::Handle> handle;
   std::optional<Download::Outcome> outcome;
@@ -192,7 +194,7 @@ TEST_CASE("selections add up in one partial folder, are served, and commit when 
   for (const ChunkIndex end : {0u, 4u, 8u}) {
     net::Loop loop;
     OneDownload host(loop, content.link({seeder.where()}), content.folder / "store");
-    host.request.chunk_ranges = {{end == 8 ? 3 : 0, end}};
+    host.attempt.chunk_ranges = {{end == 8 ? 3 : 0, end}};
     REQUIRE(host.run() == Ending::kPart);
     CHECK(host.fetched() == (end == 0 ? 0 : 4 * kChunk));
     CHECK_FALSE(std::filesystem::exists(host.data()));
@@ -200,13 +202,13 @@ TEST_CASE("selections add up in one partial folder, are served, and commit when 
 
     OneDownload peer(loop, content.link({host.network.node().transport().local()}),
                      content.folder / "other");
-    peer.request.chunk_ranges = {{0, 8}};
+    peer.attempt.chunk_ranges = {{0, 8}};
     REQUIRE(peer.run() == Ending::kPart);
     CHECK(peer.fetched() == 8 * kChunk);
   }
   net::Loop loop;
   OneDownload host(loop, content.link({seeder.where()}), content.folder / "store");
-  host.request.chunk_ranges = {{8, 16}};
+  host.attempt.chunk_ranges = {{8, 16}};
   REQUIRE(host.run() == Ending::kComplete);
   CHECK(host.fetched() == 8 * kChunk);
   CHECK(read_file(host.data()) == content.bytes);
@@ -217,7 +219,7 @@ TEST_CASE("a selection reuses an older version") {
   const Seeder seeder(content);
   net::Loop loop;
   OneDownload host(loop, content.link({seeder.where()}), content.folder / "store");
-  host.request.chunk_ranges = {{0, 4}};
+  host.attempt.chunk_ranges = {{0, 4}};
   host.offer_older(content);
   REQUIRE(host.run() == Ending::kPart);
   CHECK(host.fetched() < kChunk);

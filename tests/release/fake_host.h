@@ -30,7 +30,8 @@ class FakeEngine : public engine::Engine {
  public:
   explicit FakeEngine(net::Loop& loop) : loop_(loop) {}
 
-  std::unique_ptr<engine::Handle> open(engine::Request request, engine::Events events) override {
+  std::unique_ptr<engine::Handle> attempt(engine::Request request, engine::AttemptNotes,
+                                          engine::Events events) override {
     const auto found = builds.find(request.link()->content);
     const bool is_local = request.link()->local_copy.has_value();
     downloads += request.target.has_value();

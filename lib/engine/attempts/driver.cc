@@ -56,6 +56,13 @@ void AttemptDriver::interrupt() {
 
 // ---- the situation ----
 
+// Once a download is complete, its content stands for the URL, since by the time of a reconnect the
+// server may have another file.
+const UrlSource* AttemptDriver::pending_url() const {
+  const UrlSource* const url = request_.url();
+  return url != nullptr && (url->sha256 || progress_ != Progress::kComplete) ? url : nullptr;
+}
+
 Route AttemptDriver::first_route() const {
   if (!routes_.agent) return Route::kOwnProcess;
   return request_.target && request_.target->copy == CopyMode::kNone ? Route::kOnlyCopy
@@ -67,7 +74,7 @@ Time AttemptDriver::deadline_from(Time start) const {
 }
 
 Relisting AttemptDriver::relisting() const {
-  const UrlSource* const url = request_.url();
+  const UrlSource* const url = pending_url();
   if (url == nullptr || request_.demand != Demand::kNow) return Relisting::kNever;
   if (request_.reads || request_.detach) return Relisting::kNever;
   if (route_ == Route::kOwnProcess) return Relisting::kByEngine;
@@ -80,7 +87,7 @@ Relisting AttemptDriver::relisting() const {
 
 Attempt AttemptDriver::situation() const {
   const Time now = net::Loop::now();
-  const UrlSource* const url = request_.url();
+  const UrlSource* const url = pending_url();
   Attempt attempt{.route = route_,
                   .progress = reads_->was_used() ? std::max(progress_, Progress::kRead) : progress_,
                   .fallbacks = routes_.fallbacks,
@@ -109,16 +116,30 @@ Attempt AttemptDriver::situation() const {
 Request AttemptDriver::next_request() const {
   Request request = request_;
   request.timeout = timeout_;
-  request.expects_full_store = route_ == Route::kStore && routes_.fallbacks.skips_store;
   if (route_ == Route::kSkippedStore) request.target->copy = CopyMode::kNone;
   // The agent needs the command's trackers, which an engine in this process has already.
   if (route_ == Route::kOwnProcess && routes_.agent) request.trackers.clear();
+  if (opened_route_ && is_durable()) request.older = nullptr;
 
-  if (UrlSource* const url = request.url()) {
-    url->is_retry = relistings_ > 0;
-    if (relisting() == Relisting::kByEngine) url->retry_key = retry_key_;
+  // A name in the store may come to mean another content too.
+  const bool is_named = opened_route_ && std::holds_alternative<StoredSource>(request.source);
+  if (is_named || (request.url() != nullptr && pending_url() == nullptr)) {
+    request.part = request.part_of_content();
+    request.source = StoredSource{content_.hex()};
   }
   return request;
+}
+
+AttemptNotes AttemptDriver::next_notes() const {
+  AttemptNotes notes{route_ == Route::kStore && routes_.fallbacks.skips_store};
+  if (pending_url() == nullptr) return notes;
+
+  notes.is_retry = relistings_ > 0;
+  if (relisting() == Relisting::kByEngine) notes.retry_key = retry_key_;
+  const bool is_mount =
+      request_.demand == Demand::kBackground || request_.demand == Demand::kOnRead;
+  if (is_mount && opened_route_) notes.mounted = content_;
+  return notes;
 }
 
 // ---- one attempt ----
@@ -137,7 +158,7 @@ void AttemptDriver::open() {
   events.on_complete = [this](const FetchProgress& done) { on_complete(done); };
   events.on_failed = [this](const Error& why) { on_failed(Error(why)); };
   ++attempts_;
-  inner_ = (*engine)->open(next_request(), std::move(events));
+  inner_ = (*engine)->attempt(next_request(), next_notes(), std::move(events));
 }
 
 void AttemptDriver::on_open() {
@@ -155,13 +176,6 @@ void AttemptDriver::on_open() {
   if (!is_new) return;
 
   describe_as(*inner_);
-  if (auto* const stored = std::get_if<StoredSource>(&request_.source))
-    stored->text = content_.hex();
-  const bool is_mount =
-      request_.demand == Demand::kBackground || request_.demand == Demand::kOnRead;
-  if (request_.url() != nullptr && is_mount) request_.url()->mounted = content_;
-  if (is_durable()) request_.older = nullptr;
-
   progress_ = events_.on_open ? Progress::kInUse : Progress::kOpen;
   if (const auto then = events_.on_open) then();
 }
@@ -171,12 +185,6 @@ void AttemptDriver::on_complete(FetchProgress done) {
   if (std::exchange(progress_, Progress::kComplete) == Progress::kComplete) return;
 
   content_ = inner_->content();
-  // By the time of a reconnect, the server may have another file.
-  if (request_.url() != nullptr && !request_.url()->sha256) {
-    request_.source = StoredSource{content_.hex()};
-    request_.part = {};  // the content has only the selected objects
-  }
-
   if (has_retried()) done.elapsed = net::Loop::now() - began_;
   if (const auto then = events_.on_complete) then(done);
 }

@@ -57,11 +57,13 @@ class AttemptDriver final : public ProxyHandle {
   };
 
   bool is_durable() const { return routes_.fallbacks.reconnect == Reconnect::kHandle; }
+  const UrlSource* pending_url() const;
   Route first_route() const;
   Time deadline_from(Time start) const;
   Relisting relisting() const;
   Attempt situation() const;
   Request next_request() const;
+  AttemptNotes next_notes() const;
 
   void open();
   void on_open();

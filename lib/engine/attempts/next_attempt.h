@@ -26,7 +26,7 @@ enum class Progress {
 enum class Relisting {
   kNever,     // an agent before 0.4.0 would download all objects again
   kByCount,   // an agent of 0.4.0 does not count the attempts of each object
-  kByEngine,  // see UrlSource::retry_key
+  kByEngine,  // see AttemptNotes::retry_key
 };
 
 // When the command's own process may take over from the agent.

@@ -53,8 +53,8 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   std::string name = "blob";
   // The newest request has the freshest credentials, but an unfinished access check needs its own.
   for (const auto& consumer : consumers.all()) {
-    const auto* const blob = std::get_if<BlobSource>(&consumer->request.source);
-    if (blob == nullptr) continue;
+    const auto& blob = consumer->blob;
+    if (!blob) continue;
     if (!blob->file_name.empty()) name = blob->file_name;
     // A replica has a listing without an origin.
     if (!blob->origin.url.empty() || (blob->listing && source.origin.url.empty())) source = *blob;

@@ -86,8 +86,7 @@ class BlobSupply final : public Supply {
 
     // After a failure of the origin, a later request may have a fresh token or another URL.
     const auto brings_origin = [this](const Consumer& each) {
-      const auto* const source = std::get_if<BlobSource>(&each.request.source);
-      if (source == nullptr || source->origin.url.empty()) return false;
+      if (!each.blob || each.blob->origin.url.empty()) return false;
       return !blob_.has_origin() || (is_late(each) && blob_.failure());
     };
     return download.lacks_chunks() && consumers.any(brings_origin);
@@ -163,14 +162,12 @@ class BlobSupply final : public Supply {
   // so the hashes are those of the entries that have the same objects, or of source_of_target().
   SharingJob held_files(SharingJob job) const {
     const auto& recipient = download.destination().recipient;
-    const auto* const source =
-        recipient ? std::get_if<BlobSource>(&recipient->request.source) : nullptr;
-    if (source == nullptr || !source->held) return job;
+    if (!recipient || !recipient->blob || !recipient->blob->held) return job;
 
-    job.ids = source->held;
+    job.ids = recipient->blob->held;
     job.links = false;
     job.sources = context.evictor->sources_for(entry.record, true);
-    if (source->held_files) job.sources.push_back(*source->held_files);
+    if (const auto& files = recipient->blob->held_files) job.sources.push_back(*files);
     return job;
   }
 

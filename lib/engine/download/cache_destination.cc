@@ -85,7 +85,7 @@ class CacheDestination final : public Destination {
     if (reserved) return;
     consumer.has_space = false;
     // A refused request leaves no pin, which would keep a mount from evicting chunks.
-    const auto pins = [](const Consumer& each) { return each.request.pin; };
+    const auto pins = [](const Consumer& each) { return each.pins; };
     if (consumer.has_pinned && consumers.all(pins).size() == 1) {
       edit.unpin(kOperator);
       edit.save();
@@ -99,7 +99,7 @@ class CacheDestination final : public Destination {
 
   // After on_open, a part of the copy may be written already.
   bool fits_with_copy(const Consumer& consumer) const {
-    std::optional<PlannedCopy> copy = consumer.request.planned_copy;
+    std::optional<PlannedCopy> copy = consumer.notes.planned_copy;
     if (!copy || consumer.is_open()) return true;
 
     const Selection admitted = consumers.selection(&Consumer::has_space);

@@ -12,11 +12,11 @@ constexpr Duration kTargetTimeout = std::chrono::seconds(10);
 // downloaded whole, however little of it is read. A repair has a consumer of its own for that.
 bool has_lost_blob(const CacheEntry& entry, const Consumer& consumer) {
   if (!entry.record.is_blob() || entry.is_repairing) return false;
-  return consumer.is_complete() && consumer.request.expects_full_store;
+  return consumer.is_complete() && consumer.notes.expects_full_store;
 }
 
 OpenStore opener_of(const Consumer& recipient) {
-  return [target = recipient.request.remote_target, id = recipient.content,
+  return [target = recipient.notes.remote_target, id = recipient.content,
           part = recipient.request.part_of_content()](const auto& manifest, StoreOptions options) {
     if (!part.empty()) options.part = part;
     return target->open(manifest, id, options);
@@ -41,11 +41,11 @@ class OnlyCopyDestination final : public Destination {
 
     consumers.notify_change();
     context.loop.post(
-        [target = std::exchange(recipient->request.remote_target, nullptr)] { target->revoke(); });
+        [target = std::exchange(recipient->notes.remote_target, nullptr)] { target->revoke(); });
   }
 
   bool needs_restart() const override {
-    return !recipient->is_active() || !recipient->request.remote_target;
+    return !recipient->is_active() || !recipient->notes.remote_target;
   }
 
  private:

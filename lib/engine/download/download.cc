@@ -37,7 +37,7 @@ void fill_blocks(std::vector<ChunkIndex>& chunks, const Layout& layout, Bitfield
 peer::Priority priority_of(const Consumers& consumers, const Reader::Need& need) {
   if (need.is_pressing) return peer::Priority::kBlocked;
   const auto is_foreground = [](const Consumer& each) {
-    return each.is_waiting() && each.request.demand == Demand::kNow && !each.request.detach &&
+    return each.is_waiting() && each.demand == Demand::kNow && !each.request.detach &&
            !each.request.is_background;
   };
   const bool is_awaited = need.is_blocked || !need.chunks.empty() || consumers.any(is_foreground);
@@ -215,8 +215,8 @@ void Download::update() {
   for (const auto& consumer : consumers_.all(&Consumer::is_admitted)) consumers_.open(*consumer);
   std::vector<std::shared_ptr<RemoteTarget>> targets;
   for (const auto& consumer : consumers_.all(&Consumer::is_waiting))
-    if (consumer->request.remote_target && !consumer->wants_only_copy())
-      targets.push_back(consumer->request.remote_target);
+    if (consumer->notes.remote_target && !consumer->wants_only_copy())
+      targets.push_back(consumer->notes.remote_target);
   disk_.set_targets(std::move(targets));
   complete_parts();
   steer();
@@ -303,7 +303,7 @@ void Download::apply_timeout(Consumer& consumer) {
 
   const Duration timeout = consumer.request.timeout;
   const bool may_fail =
-      consumer.is_waiting() && (consumer.request.demand == Demand::kNow || !consumer.is_open());
+      consumer.is_waiting() && (consumer.demand == Demand::kNow || !consumer.is_open());
   if (may_fail) {
     const bool is_resumable = keeps_data() && (context_.cache || consumer.request.target);
     const auto why = stalls_.verdict(timeout, consumer.since, is_resumable);

@@ -14,20 +14,19 @@ constexpr std::size_t kMaxDecodedOnLoopBytes = 8 * kMiB;
 
 // It would give up, or keep a reader waiting, while a ramp tries one peer after another.
 bool is_impatient(const Consumer& consumer) {
-  const Request& request = consumer.request;
-  return request.demand != Demand::kNow ||
-         (request.timeout > Duration::zero() &&
-          request.timeout <= peer::kRampDials * peer::kRampDataWait);
+  const Duration timeout = consumer.request.timeout;
+  return consumer.demand != Demand::kNow ||
+         (timeout > Duration::zero() && timeout <= peer::kRampDials * peer::kRampDataWait);
 }
 
 // Reuse would stall it.
 bool is_mounted(const Consumer& consumer) {
-  return !consumer.is_passive() && consumer.request.demand != Demand::kNow;
+  return !consumer.is_passive() && consumer.demand != Demand::kNow;
 }
 
 // A part takes only what an interrupted fetch has left.
 bool is_no_plain_fetch(const Consumer& consumer) {
-  return is_mounted(consumer) || (!consumer.is_passive() && !consumer.request.is_whole());
+  return is_mounted(consumer) || (!consumer.is_passive() && !consumer.is_whole());
 }
 
 class LinkSupply final : public Supply {
@@ -143,7 +142,7 @@ class LinkSupply final : public Supply {
     job.sources = context.evictor->sources_for(entry.record);
     job.trusts_records = !entry.is_repairing && !entry.has_damaged;
     for (const auto& consumer : consumers.all())
-      if (consumer->request.pin && consumer->request.proven) job.proven = consumer->request.proven;
+      if (consumer->request.pin && consumer->notes.proven) job.proven = consumer->notes.proven;
     return job;
   }
 

@@ -141,7 +141,7 @@ class MountedListing {
   }
 
   OpenObject::Mount mount_;
-  const BlobSource& blob_ = std::get<BlobSource>(mount_.consumer.request.source);
+  const BlobSource& blob_ = *mount_.consumer.blob;
   std::vector<std::uint64_t> ends_;  // of the objects, within the content
   std::vector<OpenObject::History> histories_;
 

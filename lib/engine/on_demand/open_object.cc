@@ -65,8 +65,7 @@ void OpenObject::request() {
               .demand = demand(),
               .reads = true,
               .timeout = mounted.timeout,
-              .limits = mounted.limits,
-              .expects_full_store = true};
+              .limits = mounted.limits};
   Events events{.on_open = [this] { forward_reads(); },
                 .on_complete = [this](const FetchProgress&) { on_checked(); },
                 .on_failed = [this](const Error& why) { on_failed(why); },
@@ -77,6 +76,7 @@ void OpenObject::request() {
 
   net::Loop& loop = mount_.context.loop;
   const auto consumer = std::make_shared<Consumer>(loop, std::move(own), std::move(events));
+  consumer->notes.expects_full_store = true;
   consumer->listed = std::make_shared<const ListedObject>(std::move(listed));
   consumer->on_checked = [this] { on_checked(); };
   state_.emplace<Requested>(loop, consumer);

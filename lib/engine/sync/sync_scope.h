@@ -40,7 +40,7 @@ class SyncScope {
   Contents& contents;
   Consumer& consumer;
   const Request& request;
-  const UrlSource source;
+  const UrlSource& source;
 
  private:
   net::JobThreads& threads_;

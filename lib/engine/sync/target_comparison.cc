@@ -71,7 +71,8 @@ std::optional<std::filesystem::path> place_of_deletions(const SyncScope& scope) 
 // target, which has its only copy of the others.
 bool skips_store_again(const SyncScope& scope, const BlobSource& blob) {
   const Evictor* const evictor = scope.context.evictor;
-  const bool may_skip = scope.request.expects_full_store && scope.request.demand == Demand::kNow;
+  const bool may_skip =
+      scope.consumer.notes.expects_full_store && scope.request.demand == Demand::kNow;
   if (!may_skip || evictor == nullptr || blob.selection == 0) return false;
   const CacheEntry* const same = scope.contents.entry(blob_id(blob.digest, blob.blob_kind()));
   if (same != nullptr && same->is_complete()) return false;

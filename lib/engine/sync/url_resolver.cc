@@ -90,7 +90,7 @@ class UrlResolver::Resolution {
                       &Resolution::on_listed_object);
 
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
-    if (source_.is_retry) resume_attempts();
+    if (consumer_->notes.is_retry) resume_attempts();
 
     lookup_.emplace(scope_, resolver_.notes_, resolver_.allowed_, !attempts_->is_first(),
                     [this](UrlLookup::Outcome outcome) {
@@ -113,7 +113,7 @@ class UrlResolver::Resolution {
 
     // A command repeats its request if the store lacks space, which must not reset the counts.
     earlier->second.forget_spool();
-    if (source_.retry_key == 0) resolver_.outdated_.erase(earlier);
+    if (consumer_->notes.retry_key == 0) resolver_.outdated_.erase(earlier);
   }
 
   void expect_changes() {
@@ -141,7 +141,7 @@ class UrlResolver::Resolution {
 
     const auto listing = std::make_shared<origin::Listing>(std::move(found.listing));
     if (!attempts_->is_first()) return spool_changes(listing);
-    if (source_.mounted && (is_mount() || consumer_->mounts_listing()) && context_.cache)
+    if (consumer_->notes.mounted && (is_mount() || consumer_->mounts_listing()) && context_.cache)
       return restore_listing(listing);
     warn_of_hidden_data(*consumer_, *listing);
     identify(listing, &Resolution::on_whole_blob);
@@ -149,7 +149,7 @@ class UrlResolver::Resolution {
 
   // The new listing only shows that the caller may still list the prefix.
   void restore_listing(const std::shared_ptr<origin::Listing>& listing) {
-    scope_.run([catalog = context_.cache->catalog(), id = *source_.mounted,
+    scope_.run([catalog = context_.cache->catalog(), id = *consumer_->notes.mounted,
                 listing] { return load_listing(*catalog, id, *listing); },
                [this, listing](const Status& loaded) {
                  if (!loaded) net::log_warn(loaded.error().message);
@@ -159,7 +159,9 @@ class UrlResolver::Resolution {
 
   void spool_changes(const std::shared_ptr<origin::Listing>& listing) {
     using enum SyncLedger::Skips;
-    const auto skips = !listing->is_folder ? kNone : source_.retry_key != 0 ? kAny : kChanged;
+    const auto skips = !listing->is_folder               ? kNone
+                       : consumer_->notes.retry_key != 0 ? kAny
+                                                         : kChanged;
     const SpoolOptions options{scope_.spool_folder(), scope_.connections(), scope_.throttle(),
                                scope_.options().stop, scope_.options().timeout};
 
@@ -279,7 +281,7 @@ class UrlResolver::Resolution {
 
   void compare(const BlobSource& blob) {
     ObjectList objects{manifest_of(blob), blob.ids, unmatched_};
-    if (source_.retry_key != 0) objects.missing = attempts_->missing();
+    if (consumer_->notes.retry_key != 0) objects.missing = attempts_->missing();
     if (const auto& damaged = attempts_->damaged(); !damaged.empty())
       objects.ids = ids_where(
           blob.ids, [&](ChunkIndex i) { return !damaged.contains(blob.listing->objects[i].path); });
@@ -368,7 +370,7 @@ class UrlResolver::Resolution {
     if (is_private_download(blob)) return true;
     // Other requests may pass on bytes as they arrive.
     const bool waits_for_end =
-        consumer_->listed ? consumer_->listed->is_checked_first : source_.retry_key != 0;
+        consumer_->listed ? consumer_->listed->is_checked_first : consumer_->notes.retry_key != 0;
     if (!waits_for_end) return false;
 
     const Transfer* const same = stored(blob);
@@ -449,7 +451,7 @@ class UrlResolver::Resolution {
     // In a cache the two have folders of their own.
     if (!context.cache)
       context.network.pass_on_stores(earlier, blob_id(blob->digest, blob->blob_kind()));
-    consumer->request.source = *blob;
+    consumer->blob = *blob;
     done();
   }
 
@@ -460,7 +462,7 @@ class UrlResolver::Resolution {
   const Request& request_ = scope_.request;
   const UrlSource& source_ = scope_.source;
   const std::pair<std::uint64_t, std::uint64_t> key_{selection_of(source_, request_.part),
-                                                     source_.retry_key};
+                                                     consumer_->notes.retry_key};
   std::function<void()> done_;
 
   const std::shared_ptr<SyncAttempts> attempts_ = std::make_shared<SyncAttempts>();
