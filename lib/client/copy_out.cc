@@ -19,28 +19,24 @@
 #include "net/loop.h"
 #include "os/disk_space.h"
 #include "os/mounts.h"
-#include "os/on_threads.h"
 #include "os/private_file.h"
 #include "os/resources.h"
 #include "storage/download/part_record.h"
 #include "storage/download/place.h"
+#include "storage/files/copy_chunks.h"
 #include "storage/files/file_set.h"
 
 namespace p2p::client {
 namespace {
 
-// Enough to hide the hashing behind the writes, which a file system serialises for each file.
-constexpr unsigned kCopyThreads = 3;
 // Each keeps one read in flight, which may cross a network to a grant port.
 constexpr unsigned kRemoteCopyThreads = 8;
-// A thread copies up to this much in a row. In a folder, threads then seldom spin on one file's
-// lock.
-constexpr std::uint64_t kMaxCopyRunBytes = std::uint64_t{16} * 1024 * 1024;
 
 // A copy of up to this share of the memory stays in the page cache for the program that needs it.
 constexpr std::uint64_t kCachedCopyShare = 4;
 
-// Thread-safe.
+// Reads the files at `job.data`, unless that is empty. A chunk that is missing or damaged there is
+// read through the agent, which repairs its entry first. Thread-safe.
 class StoredChunks {
  public:
   explicit StoredChunks(const CopyOut& job) : job_(job) {
@@ -82,38 +78,6 @@ class StoredChunks {
   std::mutex mutex_;
   Result<std::shared_ptr<ByteSource>> agent_{nullptr};  // guarded by mutex_
 };
-
-// Reads the files at `job.data`, unless that is empty. A chunk that is missing or damaged there is
-// read through the agent, which repairs its entry first. Blocks.
-Status copy_chunks(const CopyOut& job, const Bitfield& chunks, ChunkWriter& target,
-                   const std::stop_token& stop) {
-  const Layout layout = job.manifest->layout();
-  StoredChunks source(job);
-  const unsigned threads = job.data.empty() ? kRemoteCopyThreads : kCopyThreads;
-  const std::uint64_t run_chunks =
-      std::clamp<std::uint64_t>(chunks.count() / threads, 1,
-                                std::max<std::uint64_t>(kMaxCopyRunBytes / layout.chunk_bytes, 1));
-  std::vector<std::vector<ChunkIndex>> runs;
-  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1)) {
-    if (runs.empty() || i - runs.back().front() >= run_chunks) runs.emplace_back();
-    runs.back().push_back(i);
-  }
-  std::mutex mutex;  // guards `outcome`
-  Status outcome;
-  for_each_index(threads, runs.size(), [&](std::size_t run) {
-    Bytes block;
-    return std::ranges::all_of(runs[run], [&](ChunkIndex chunk) {
-      if (stop.stop_requested()) return false;
-      block.resize(layout.length_of(chunk));
-      Status copied = source.read(chunk, block);
-      copied = copied ? target.write_chunk(chunk, block) : copied.error().on(Side::kStore);
-      const std::lock_guard lock(mutex);
-      if (outcome) outcome = copied;
-      return outcome.has_value();
-    });
-  });
-  return stop.stop_requested() ? interrupted_error("interrupted") : outcome;
-}
 
 // A copy waits this long for the agent to delete what it has evicted.
 constexpr Duration kEvictionTimeout = std::chrono::minutes(2);
@@ -159,7 +123,16 @@ Status copy_bytes(const CopyOut& job, Store& store, const std::stop_token& stop)
   if (chunks.none()) return {};
   P2P_TRY(wait_for_space(job.request_space, store.target(),
                          bytes_of_chunks(job.manifest->layout(), chunks), stop));
-  return copy_chunks(job, chunks, store, stop);
+
+  StoredChunks source(job);
+  const auto copy = [&](ChunkIndex chunk, MutableBytes bytes) -> Result<bool> {
+    if (const Status read = source.read(chunk, bytes); !read) return read.error().on(Side::kStore);
+    P2P_TRY(store.write_chunk(chunk, bytes));
+    return true;
+  };
+  P2P_TRY(copy_chunks(job.manifest->layout(), chunks, copy, stop,
+                      job.data.empty() ? kRemoteCopyThreads : kCopyThreads));
+  return {};
 }
 
 // Called after linking, so that two concurrent commands cannot both pass.

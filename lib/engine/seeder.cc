@@ -115,7 +115,7 @@ Status copy_into(const Catalog& catalog, EntryRecord record,
   StoreOptions options{.overwrite = true};
   options.resume_job.stop = stop;
   options.salvage = record.source();
-  options.salvage_dereferences = record.tree().dereference;
+  options.salvage_mode = read_mode(record.tree());
   options.salvage_parts = record.parts();
   const EntryRecord seeded = record;
   record.kind = StoredContent();

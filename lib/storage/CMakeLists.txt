@@ -17,6 +17,7 @@ add_library(p2p_storage STATIC
   download/tree_placer.cc
   download/update_placer.cc
   download/volume_placer.cc
+  files/copy_chunks.cc
   files/file_evidence.cc
   files/file_mover.cc
   files/file_set.cc
@@ -36,7 +37,6 @@ add_library(p2p_storage STATIC
   records/seed_state.cc
   records/suspects.cc
   records/url_copy.cc
-  reuse/earlier_download.cc
   reuse/earlier_version.cc
   reuse/file_pairs.cc
   reuse/file_source.cc

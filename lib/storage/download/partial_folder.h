@@ -7,7 +7,7 @@
 //   edition    of a blob from S3, in decimal
 //   data       the file or folder, as far as it has been fetched
 //   journal    storage/download/journal.h; for a blob, storage/download/journal.h
-//   objects    of a folder from an origin; see storage/reuse/earlier_download.h
+//   objects    of a folder from an origin; see storage/reuse/earlier_version.h
 //   earlier    the content, objects, data and journal of the download before this one
 //   data.new   is there from a failed sync on: nobody knows whether the disk has what the journal
 //              does not name, whatever the kernel still shows, and it is fetched anew

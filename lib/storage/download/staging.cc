@@ -17,8 +17,8 @@
 #include "os/disk_space.h"
 #include "storage/download/entry_finisher.h"
 #include "storage/download/target_probe.h"
+#include "storage/files/copy_chunks.h"
 #include "storage/files/sync_set.h"
-#include "storage/reuse/earlier_download.h"
 #include "storage/reuse/shared_files.h"
 
 namespace p2p {
@@ -104,9 +104,8 @@ Status Staging::open(StagingPlan plan) {
   }
   P2P_ASSIGN(bool found, open_data());
   if (found && has_staged_names()) rename_staged(*job_.manifest, *plan_.paths, data_);
-  P2P_ASSIGN(const std::vector<Digest> carried, take_earlier_files());
-  EarlierVersion earlier(partial_, *job_.manifest, *plan_.paths);
-  earlier.take_files();
+  EarlierVersion earlier(partial_, *job_.manifest, plan_.paths);
+  P2P_ASSIGN(const std::vector<Digest> carried, take_over(earlier));
   found |= earlier.has_taken_files() || !carried.empty();
   if (found && job_.options.keeps_links)
     P2P_TRY(files_->keep_shared(absl::StrCat(job_.is_folder() ? "../" : "", PartialFolder::kOld)));
@@ -116,44 +115,51 @@ Status Staging::open(StagingPlan plan) {
   earlier_version_ = EarlierVersion::opener(partial_);
   if (has_staged_names() && resumes_by_hashes())
     save_staged_paths(data_, *job_.manifest, Bitfield(job_.zeros.size(), true) -= plan_.present);
-  return access(job_.options.salvage.c_str(), F_OK) == 0 ? salvage() : Status();
+  return access(job_.options.salvage.c_str(), F_OK) == 0 ? salvage(!found) : Status();
 }
 
-// Returns the hashes of the chunks that those files complete, or nothing.
-Result<std::vector<Digest>> Staging::take_earlier_files() {
+// Returns the hashes of a blob's chunks that the taken files complete, or nothing.
+Result<std::vector<Digest>> Staging::take_over(EarlierVersion& earlier) {
   std::vector<Digest> hashes;
+  if (resumes_by_hashes()) {
+    earlier.take_files();
+    return hashes;
+  }
+
+  const StoreOptions& options = job_.options;
   const bool has_objects =
-      job_.options.ids && job_.options.proofs && job_.is_folder() && job_.zeros.size() > 1;
-  if (auto earlier = has_objects ? earlier_download(partial_) : std::nullopt)
-    P2P_SET(hashes,
-            take_files({job_.content, {}, plan_.paths, job_.options.ids, {*std::move(earlier)}},
-                       partial_, job_.options.resume_job.stop));
-  if (!resumes_by_hashes()) P2P_TRY(partial_.remove_entry(PartialFolder::kEarlier));
-  // The list only saves downloads.
+      options.ids && options.proofs && job_.is_folder() && job_.zeros.size() > 1;
+  if (has_objects) hashes = earlier.take_objects(options.ids, options.resume_job.stop);
+  if (options.resume_job.stop.stop_requested()) return interrupted_error("interrupted");
+  P2P_TRY(partial_.remove_entry(PartialFolder::kEarlier));
   if (has_objects)
-    (void)save_objects(partial_, job_.content, {job_.manifest, job_.options.ids},
-                       plan_.paths != job_.manifest);
+    save_objects(partial_, job_.content, {job_.manifest, options.ids}, has_staged_names());
   return hashes;
 }
 
-Status Staging::salvage() {
-  const auto damaged = FileSet::open(
-      job_.manifest, job_.options.salvage,
-      job_.options.salvage_dereferences ? FileSet::Mode::kFollow : FileSet::Mode::kRead,
-      job_.options.salvage_parts);
-  if (!damaged) return {};
-  const Layout layout = job_.manifest->layout();
-  Bytes bytes;
-  for (ChunkIndex i = resumed_.next_clear(0); i < resumed_.size(); i = resumed_.next_clear(i + 1)) {
-    if (job_.options.resume_job.stop.stop_requested()) return interrupted_error("interrupted");
-    if (const auto& only = job_.options.salvage_only; only && (i >= only->size() || !only->test(i)))
-      continue;
-    bytes.resize(layout.length_of(i));
-    if (!(*damaged)->read(i, 0, bytes) || chunk_digest(bytes) != job_.manifest->chunk_hashes[i])
-      continue;
-    P2P_TRY(files_->write(i, bytes));
-    resumed_.set(i);
+Status Staging::salvage(bool is_empty) {
+  const StoreOptions& options = job_.options;
+  const std::stop_token& stop = options.resume_job.stop;
+  Bitfield wanted(resumed_.size(), !options.salvage_only);
+  if (options.salvage_only && options.salvage_only->size() > 0) wanted = *options.salvage_only;
+
+  const auto goes_on = [&](std::uint64_t) { return !stop.stop_requested(); };
+  if (is_empty && wanted.all() && copy_from(options.salvage, CopyMode::kClone, goes_on)) {
+    resumed_ = wanted;
+    return {};
   }
+
+  const auto source =
+      FileSet::open(job_.manifest, options.salvage, options.salvage_mode, options.salvage_parts);
+  if (!source) return {};
+  const auto copy = [&](ChunkIndex chunk, MutableBytes bytes) -> Result<bool> {
+    if (!(*source)->read(chunk, 0, bytes) || chunk_digest(bytes) != hash_of(chunk)) return false;
+    P2P_TRY(files_->write(chunk, bytes));
+    return true;
+  };
+  P2P_ASSIGN(const Bitfield copied,
+             copy_chunks(job_.manifest->layout(), wanted -= resumed_, copy, stop));
+  resumed_ |= copied;
   return {};
 }
 

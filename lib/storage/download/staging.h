@@ -130,12 +130,12 @@ class Staging final : public ChunkReader {
 
   Status check_names() const;
   Result<bool> open_data();
-  Result<std::vector<Digest>> take_earlier_files();
+  Result<std::vector<Digest>> take_over(EarlierVersion& earlier);
   Status check_space(Bitfield stored) const;
   Status find_resumed(const std::vector<Digest>& carried, const EarlierVersion& earlier);
   Status adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found);
   Status resume_blob(const FileSet::OnDisk& found);
-  Status salvage();
+  Status salvage(bool is_empty);
   bool has_twin_on_disk(ChunkIndex chunk) const;
   Digest hash_of(ChunkIndex chunk) const;
   Status verify_staged(Bitfield chunks, const Error& suspicion);

@@ -36,9 +36,10 @@ struct StoreOptions {
   bool resumes = true;
   // False: open() also hashes the chunks in the journal, which may have been damaged since.
   bool trusts_journal = true;
-  // A damaged copy of the content, which need not exist. open() copies its intact chunks.
+  // A copy of the content, which may be damaged or missing. open() clones it, or else copies its
+  // intact chunks.
   std::filesystem::path salvage = {};
-  bool salvage_dereferences = false;  // it is read through its symlinks
+  FileSet::Mode salvage_mode = FileSet::Mode::kRead;
   FileSet::Parts salvage_parts = {};
   std::optional<Bitfield> salvage_only = std::nullopt;  // these chunks; size 0: none
   // Only what matches; nothing: all of it. A target that has a part of this content already gets
@@ -57,7 +58,7 @@ struct StoreOptions {
   bool keeps_links = false;
   std::shared_ptr<const SharedFiles> shared = nullptr;  // its chunks are not hashed again
   std::uint64_t edition = 0;                            // see PartialFolder::claim_edition()
-  FileIds ids = nullptr;  // of a blob's objects; see storage/reuse/earlier_download.h
+  FileIds ids = nullptr;  // of a blob's objects; see storage/reuse/earlier_version.h
   // Called before the check of space, with the bytes that the target still needs. May block.
   std::function<void(const std::filesystem::path& target, std::uint64_t bytes)> make_space =
       nullptr;

@@ -4,23 +4,29 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <map>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "base/hex_id.h"
+#include "content/checked_record.h"
 #include "content/part.h"
 #include "content/path_rules.h"
 #include "content/repeats.h"
 #include "os/private_file.h"
+#include "storage/download/journal.h"
 #include "storage/download/staged_tree.h"
 #include "storage/files/folders.h"
 #include "storage/files/holes.h"
 #include "storage/files/metadata.h"
+#include "storage/reuse/shared_files.h"
 
 namespace p2p {
 namespace {
 
 constexpr const char* kStagedPaths = ".paths.p2p-staged";
+constexpr RecordKind kObjectsRecord{"object list", {'p', '2', 'p', 'o'}, 1, "another content"};
 
 std::string data_path_of(const Entry& entry) {
   return absl::StrCat(PartialFolder::kData, entry.path.empty() ? "" : "/", entry.path);
@@ -42,13 +48,35 @@ std::optional<Metadata> access_of(const Opened& file) {
   return *std::move(metadata);
 }
 
+// Empty unless its list is intact. The chunks that it lacks have no hashes.
+std::optional<FileSource> objects_in(const std::filesystem::path& folder) {
+  const auto owner = read_whole_file(folder / PartialFolder::kOwner, 2 * ContentId::kSize);
+  const auto content = owner ? id_of_hex<ContentId>(*owner) : std::nullopt;
+  if (!content) return std::nullopt;
+  const auto record = read_whole_file(folder / PartialFolder::kObjects, 2 * kMaxObjectListBytes);
+  const auto body =
+      record ? unwrap_record(kObjectsRecord, content->view(), bytes_of(*record)) : record.error();
+  const auto objects = body && !body->empty() ? decode_object_list(body->subspan(1)) : Error{};
+  if (!objects) return std::nullopt;
+
+  const auto manifest = std::make_shared<Manifest>(
+      body->front() != 0 ? *with_staged_names(*objects->manifest) : *objects->manifest);
+  const ProofJournal journal(try_open_following(AT_FDCWD, folder / PartialFolder::kJournal).fd,
+                             folder, *content);
+  for (ChunkIndex i = 0; i < manifest->chunk_hashes.size(); ++i)
+    manifest->chunk_hashes[i] = journal.read(i).value_or(ProvenChunk()).digest;
+  const auto index = std::make_shared<FileIndex>();
+  for (const FileId& id : *objects->ids) index->push_back({.key = id.key});
+  return FileSource{folder / PartialFolder::kData, manifest, index, true, true, false, true};
+}
+
 }  // namespace
 
 EarlierVersion::EarlierVersion(const PartialFolder& partial, const Manifest& manifest,
-                               const Manifest& staged)
+                               std::shared_ptr<const Manifest> staged)
     : partial_(partial),
       manifest_(manifest),
-      staged_(staged),
+      staged_(std::move(staged)),
       folder_(
           try_open_beneath(partial.fd().get(), PartialFolder::kEarlier, O_RDONLY | O_DIRECTORY, 0)
               .fd) {}
@@ -89,10 +117,30 @@ void EarlierVersion::take_files() {
     const Opened file = try_open_beneath(folder_.get(), data_path_of(entry), O_RDONLY, 0);
     if (file.status.st_nlink != 1 || access_of(file) != fresh) continue;
     if (std::cmp_greater(file.status.st_size, entry.size_bytes)) continue;
-    if (move_beneath(folder_.get(), data_path_of(entry), partial_.fd().get(),
-                     data_path_of(staged_.entries[i])))
-      taken_.push_back(i);
+    if (take(entry, i)) taken_.push_back(i);
   }
+}
+
+std::vector<Digest> EarlierVersion::take_objects(const FileIds& ids,
+                                                 const std::stop_token& stop) const {
+  const auto earlier = objects_in(partial_.path() / PartialFolder::kEarlier);
+  const auto found =
+      earlier ? share_files({{}, {}, staged_, ids, {*earlier}, nullptr, false}, stop) : nullptr;
+  if (!found) return {};
+
+  std::map<Digest, const Entry*> by_key;
+  for (std::size_t i = 0; i < earlier->index->size(); ++i)
+    by_key.try_emplace((*earlier->index)[i].key, &earlier->manifest->entries[i]);
+  // A file that is there already is a link to the same object. The store adopts no chunk of a file
+  // that is missing.
+  for (std::size_t i = 0; i < ids->size(); ++i)
+    if (found->has_exactly(i)) take(*by_key.at((*ids)[i].key), i);
+  return found->hashes;
+}
+
+bool EarlierVersion::take(const Entry& earlier, std::size_t entry) const {
+  return move_beneath(folder_.get(), data_path_of(earlier), partial_.fd().get(),
+                      data_path_of(staged_->entries[entry]));
 }
 
 void EarlierVersion::give_back(const Bitfield& unconfirmed) const {
@@ -104,7 +152,7 @@ void EarlierVersion::give_back(const Bitfield& unconfirmed) const {
     if (parts.empty()) continue;
 
     const Opened from =
-        try_open_beneath(partial_.fd().get(), data_path_of(staged_.entries[i]), O_RDONLY, 0);
+        try_open_beneath(partial_.fd().get(), data_path_of(staged_->entries[i]), O_RDONLY, 0);
     const Opened to = try_open_beneath(folder_.get(), data_path_of(manifest_.entries[i]),
                                        O_RDWR | O_CREAT | O_EXCL, 0666);
     for (const ByteRun& run : parts) {
@@ -128,6 +176,14 @@ OpenOldSources EarlierVersion::opener(const PartialFolder& partial) {
     auto source = OldContents::source_at(path, true);
     return source ? std::vector{*std::move(source)} : std::vector<OldSource>();
   };
+}
+
+void save_objects(const PartialFolder& partial, const ContentId& content, const ObjectList& objects,
+                  bool is_staged) {
+  Bytes body = encode_object_list(objects);
+  body.insert(body.begin(), is_staged ? 1 : 0);
+  (void)replace_small_file(partial.fd(), PartialFolder::kObjects,
+                           wrap_record(kObjectsRecord, content.view(), body), partial.path());
 }
 
 void save_staged_paths(const Fd& data, const Manifest& manifest, const Bitfield& chunks) {

@@ -79,24 +79,6 @@ class FileSharer {
     return shared;
   }
 
-  Result<std::vector<Digest>> take(const PartialFolder& partial) {
-    match_all();
-    std::vector<Digest> hashes = !has_match()
-                                     ? std::vector<Digest>()
-                                     : hash_chunks(std::vector<Digest>(layout_.chunk_count()));
-    if (stop_.stop_requested()) return interrupted_error("interrupted");
-    FolderCursor cursor(partial.fd().get());
-    for (std::size_t i = 0; i < entries_.size(); ++i) {
-      if (!matches_[i].is_usable) continue;
-      const auto [folder, name] = place_of(i, partial, cursor);
-      // A file that is there already is a link to the same object.
-      if (faccessat(folder, name.c_str(), F_OK, 0) != 0 &&
-          renameat(AT_FDCWD, matches_[i].from.path().c_str(), folder, name.c_str()) != 0)
-        clear_hashes(i, hashes);
-    }
-    return hashes;
-  }
-
   // Call it last: a report has the source checked, which then sets all its files aside.
   void report_suspects() const {
     for (const Match& match : matches_)
@@ -353,20 +335,15 @@ class FileSharer {
       hashes[chunk] = {};
   }
 
-  // Makes the file's folder. Returns that, or -1, and its name there.
-  std::pair<int, std::string> place_of(std::size_t entry, const PartialFolder& partial,
-                                       FolderCursor& cursor) const {
-    const std::string path = stored_path(entries_[entry], PartialFolder::kData);
-    if (cursor.open(folder_part(path)) < 0)
-      (void)make_folders_beneath(partial.fd().get(), path, false, {});
-    return {cursor.open(folder_part(path)), name_part(path)};
-  }
-
   // Returns the stamp of the new name.
   std::optional<FileStamp> link(std::size_t entry, const PartialFolder& partial,
                                 FolderCursor& cursor) const {
     const Match& match = matches_[entry];
-    const auto [folder, name] = place_of(entry, partial, cursor);
+    const std::string path = stored_path(entries_[entry], PartialFolder::kData);
+    if (cursor.open(folder_part(path)) < 0)
+      (void)make_folders_beneath(partial.fd().get(), path, false, {});
+    const int folder = cursor.open(folder_part(path));
+    const std::string name = name_part(path);
     const Opened file = match.from.open();
     if (folder < 0 || !file.fd || !stamp_of(file.status).is_same_version(match.stamp)) return {};
     const Opened present = try_open_beneath(folder, name, O_RDONLY, 0);
@@ -478,11 +455,6 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
   }
   if (std::ranges::count(*index, Digest(), &IndexedFile::key) > 0) return nullptr;
   return std::make_shared<FileSource>(FileSource{target, manifest, index, true, true});
-}
-
-Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolder& partial,
-                                       const std::stop_token& stop) {
-  return FileSharer(job, stop).take(partial);
 }
 
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileEvidence>& files) {

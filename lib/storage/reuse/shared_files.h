@@ -56,13 +56,6 @@ std::shared_ptr<const FileSource> source_of_target(const std::filesystem::path& 
                                                    bool are_certain, const std::stop_token& stop,
                                                    std::vector<ChunkIndex>& damaged);
 
-class PartialFolder;
-
-// Moves the files of the job's partial source into the data of `partial`, even incomplete ones.
-// Returns hashes as in SharedFiles, or nothing if there is no such file. Errors: kInterrupted.
-Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolder& partial,
-                                       const std::stop_token& stop);
-
 // The index of a store's entry, without keys. It leaves out the files without evidence.
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileEvidence>& files);
 
