@@ -34,5 +34,5 @@ if(NOT P2P_SANITIZE)
                    36:724bd89:replicated-releases 40:724bd89:replicas 112:724bd89:deployments 144:724bd89:copies
                    456:6581126:releases 168:6581126:dry-runs 196:6581126:deployments 711:6581126:copies 4823:6581126:grants
                    2:e5ca2ea:releases 74:e5ca2ea:dry-runs 5:e5ca2ea:cp 2:e5ca2ea:syncs 5:e5ca2ea:syncs 1248:e5ca2ea:syncs
-                   38:9568d6f:hooks 103:db85a9e:hooks 996:db85a9e:hooks ${others})
+                   771153238:2c84110:cp 38:9568d6f:hooks 103:db85a9e:hooks 996:db85a9e:hooks ${others})
 endif()

@@ -322,6 +322,13 @@ def an_empty_folder_is_no_copy(cp):
 
 
 @correction("2c84110", of=Copy)
+def a_delete_that_removes_nothing_is_not_refused(cp):
+    """Version 0.5.0 refused -T --delete above an existing copy, even if an exclude such as /app protected all of that copy."""
+    is_harmless = cp.has("-T") and cp.deletes and files_in(cp.before, cp.inner) and not cp.surplus()
+    return is_harmless and cp.exits[0] == USAGE and cp.is_carried_out() and cp.is_about_result()
+
+
+@correction("2c84110", of=Copy)
 def an_exclude_of_the_sources_name_does_not_stop_deletion(cp):
     """With /app in the .gitignore of app, 0.5.0 deleted nothing."""
     if not cp.deletes or cp.deleted(cp.old) or not cp.excludes_own_name():

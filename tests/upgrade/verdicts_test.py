@@ -192,6 +192,17 @@ class Refusals(unittest.TestCase):
         self.assertTrue(agrees({}))
         self.assertFalse(agrees({"file hosts/a/job1/run/app/a": "old"}))
 
+    def test_cp_may_delete_above_a_copy_only_if_an_exclude_protects_it(self):
+        def agrees(pattern, is_kept):
+            script = ["setup 2c84110 cp", "write", f"cp job1/app/ a:job1/run -T --update --delete --exclude {pattern}"]
+            source, copy = {"file job1/app": "folder", "file job1/app/a": "new"}, {"file hosts/a/job1/run/app/a": "old"}
+            copied = source | (copy if is_kept else {}) | {"exit": 0, "file hosts/a/job1/run/a": "new"}
+            return not compare(script, records(source | copy, source | copy | {"exit": 2}), records(source | copy, copied))[0]
+
+        self.assertTrue(agrees("/app", is_kept=True))
+        self.assertFalse(agrees("/app", is_kept=False))
+        self.assertFalse(agrees("/logs", is_kept=False))
+
 
 class Patterns(unittest.TestCase):
     def test_gitignore_syntax(self):
