@@ -14,7 +14,7 @@ struct FileId {
   // Files with equal keys have equal bytes. All zeros: nothing identifies the file.
   Digest key;
   // A file with this hash has the right bytes. It may be an ETag, so a mismatch proves nothing. A
-  // CRC or Azure's Content-MD5 is weaker; docs/architecture.md says when it counts.
+  // CRC or Azure's Content-MD5 is weaker; docs/shortcuts.md says when it counts.
   Checksum checksum = {};
   std::int64_t modified = 0;  // Unix time; the checksum does not count for an older file
 
