@@ -43,10 +43,6 @@ class PartialFolder {
   static std::string name_for(const std::string& target_name);
   // Whether `name` is `partial` with a further extension after its NAME, as for another user.
   static bool is_variant_of(std::string_view name, std::string_view partial);
-  // The data of a new target, while it is being fetched.
-  static std::filesystem::path data_beside(const std::filesystem::path& target) {
-    return target.parent_path() / name_for(target.filename()) / kData;
-  }
   // The path of one as that of its target, for people.
   static std::string target_name_of(const std::string& path);
 

@@ -1,15 +1,8 @@
-// The order in which every download reuses data of this host, cheapest first. Each step sees only
-// the chunks that are still missing, and each chunk that is read must match its hash.
+// Reuses older versions that lie elsewhere than a download's own files. It sees only the chunks
+// that are still missing, and each chunk that is read must match its hash.
 //
-//   1. Chunks whose hashes are recorded for files with unchanged stamps. They are not read, and
-//      stay in the target (UpdatePlan) or are linked in the store (share_files()).
-//   2. Chunks of an unfinished download of any version at this target (EarlierVersion).
-//   3. Chunks that hashing the files at the same paths confirms.
-//   4. Segments of the old bytes that were not kept, if the missing bytes are worth the search.
-//   5. The network.
-//
-// Data that is already in its place counts when the store opens. plan_reuse() then does step 3 for
-// the versions that lie elsewhere, and chooses the ranges for step 4 (ReuseSearch).
+// plan_reuse() takes the chunks that hashing the files at the same paths confirms. It then chooses
+// the old bytes in which a ReuseSearch looks for segments, if the missing bytes are worth that.
 #pragma once
 
 #include "storage/reuse/reuse_plan.h"
