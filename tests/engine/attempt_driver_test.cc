@@ -241,3 +241,27 @@ TEST_CASE_METHOD(FakeEngine, "no attempt follows an interrupt") {
   CHECK(user.require_failure(loop).code == ErrorCode::kLimit);
   CHECK(opened.size() == 1);
 }
+
+TEST_CASE_METHOD(FakeEngine, "a URL's mount names its content, and a complete one only that") {
+  const Request request{.source = UrlSource{"s3://lake/set/"},
+                        .part = {{"*.csv"}, {}},
+                        .demand = Demand::kBackground,
+                        .reads = true};
+  user.handle =
+      std::make_unique<AttemptDriver>(loop,
+                                      Routes{.agent = [this] { return Result<Engine*>(this); },
+                                             .fallbacks = {.reconnect = Reconnect::kHandle}},
+                                      request, user.events());
+  CHECK_FALSE(opened.back().notes.mounted);
+  opened.back().events.on_open();
+  fail_attempt(kLost);
+
+  CHECK(reopened().notes.mounted == kContent);
+  CHECK(opened.back().request.part == request.part);
+  opened.back().events.on_open();
+  opened.back().events.on_complete({});
+  fail_attempt(kLost);
+
+  CHECK(std::get<StoredSource>(reopened().request.source).text == kContent.hex());
+  CHECK(opened.back().request.part.empty());
+}

@@ -23,6 +23,7 @@ p2p_test(
   store_hostile_test.cc
   store_part_test.cc
   store_property_test.cc
+  store_salvage_test.cc
   store_test.cc
   suspects_test.cc
   update_test.cc
