@@ -16,7 +16,7 @@ from tests.kit.harness import BINARY, OK
 from tests.kit.hosts import Hosts
 from tests.kit.waiting import DEADLINE, Poll
 
-PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "lib/release/README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "lib/release/rollouts.md", *sorted((ROOT / "docs").glob("*.md"))]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.M | re.S)
 PROMPT = re.compile(r"^([\w-]*)\$ +(.*)\n", re.M)
 REWRITE = bool(os.environ.get("P2P_REWRITE_MANUAL"))
