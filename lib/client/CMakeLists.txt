@@ -1,8 +1,10 @@
 add_library(p2p_client STATIC
   agent_engine.cc
+  blocking_request.cc
   call.cc
   client.cc
   copy_out.cc
+  dry_run.cc
   early_copy.cc
   grant_client.cc
   job.cc

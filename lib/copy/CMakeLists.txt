@@ -30,4 +30,4 @@ add_library(p2p_copy STATIC
   target_turn.cc
   tunnel.cc
 )
-target_link_libraries(p2p_copy PUBLIC p2p_copy_core p2p_engine)
+target_link_libraries(p2p_copy PUBLIC p2p_copy_core p2p_client)

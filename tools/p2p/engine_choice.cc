@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "agent/socket_path.h"
-#include "base/exit_code.h"
 #include "client/agent_engine.h"
 #include "client/store_client.h"
 #include "engine/network.h"
@@ -200,53 +199,23 @@ Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
   return local;
 }
 
-engine::FindEngine OwnEngine::finder(std::vector<HostPort> members, engine::Demand demand) {
-  return [this, members = std::move(members), demand]() -> Result<engine::Engine*> {
-    if (!engine_)
-      P2P_SET(engine_, demand == engine::Demand::kManifest
-                           ? start_observer(loop_, options_, members)
-                           : start_local_engine(loop_, options_, members));
+engine::FindEngine OwnEngine::finder(std::vector<HostPort> members) {
+  return [this, members = std::move(members)]() -> Result<engine::Engine*> {
+    if (!engine_) P2P_SET(engine_, start_local_engine(loop_, options_, members));
     return engine_.get();
   };
 }
 
-Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
-  job.request.demand = engine::Demand::kManifest;
-  FoundManifest found;
-  net::Loop loop;
-  P2P_TRY(run_request(loop, job, options, [&](auto& handle, auto& end) {
-    found = {handle.manifest(), handle.swarm(), handle.content(), handle.route()};
-    end({});
-  }));
-  return found;
-}
-
-Status run_request(net::Loop& loop, const Job& job, const NetworkOptions& options,
-                   const std::function<void(engine::AttemptDriver&, const EndRequest&)>& on_open) {
-  OwnEngine engine(loop, options);
-  std::unique_ptr<engine::AttemptDriver> handle;
-  Status outcome;
-  const EndRequest end = [&](const Status& how) {
-    if (!handle) return;
-    outcome = how;
-    handle.reset();
-    engine.stop({}, [&] { loop.stop(); });
+client::StartEngine engine_starter(const NetworkOptions& options) {
+  return [&options](net::Loop& loop, const Job& job) {
+    return job.request.demand == engine::Demand::kManifest
+               ? start_observer(loop, options, job.members())
+               : start_local_engine(loop, options, job.members());
   };
-  engine::Events events{.on_open = [&] { on_open(*handle, end); }, .on_failed = end};
-  if (job.is_blob && job.request.reads)
-    events.on_complete = [use = std::exchange(events.on_open, nullptr)](const auto&) { use(); };
-  handle = job.open(loop, job.routes(loop, engine.finder(job.members(), job.request.demand)),
-                    std::move(events));
-  on_interrupt(loop, [&] { end(interrupted_error("interrupted")); });
-  loop.run();
-  return outcome;
 }
 
-void on_interrupt(net::Loop& loop, std::function<void()> handler) {
-  loop.on_termination([handler = std::move(handler), seen = std::make_shared<bool>(false)](int) {
-    if (std::exchange(*seen, true)) std::_Exit(kInterrupted);
-    handler();
-  });
+Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
+  return client::fetch_manifest(std::move(job), engine_starter(options));
 }
 
 }  // namespace p2p::cli

@@ -6,8 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "client/job.h"
-#include "engine/local_engine.h"
+#include "client/blocking_request.h"
 #include "tools/p2p/network_options.h"
 
 namespace p2p::cli {
@@ -28,7 +27,9 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
 // Only the last two of those.
 void add_request_options(CommandSpec& command, SourceOptions& options);
 
+using client::FoundManifest;
 using client::Job;
+using client::on_interrupt;
 
 // Resolves the source into `request`, and chooses the engine. Blocks.
 Result<Job> plan_job(const SourceOptions& source, engine::Request request,
@@ -49,9 +50,7 @@ class OwnEngine {
  public:
   OwnEngine(net::Loop& loop, const NetworkOptions& options) : loop_(loop), options_(options) {}
 
-  // For Demand::kManifest it is an observer.
-  engine::FindEngine finder(std::vector<HostPort> members,
-                            engine::Demand demand = engine::Demand::kNow);
+  engine::FindEngine finder(std::vector<HostPort> members);
   void stop(Duration drain, std::function<void()> done) {
     engine_ ? engine_->stop(drain, std::move(done)) : loop_.post(std::move(done));
   }
@@ -62,24 +61,8 @@ class OwnEngine {
   std::unique_ptr<engine::LocalEngine> engine_;
 };
 
-struct FoundManifest {
-  std::shared_ptr<const Manifest> manifest;
-  std::optional<SwarmId> swarm;
-  ContentId content = {};
-  engine::Route route = engine::Route::kStore;
-};
-// Blocks until it is found, or until Ctrl-C.
+// For the blocking requests of lib/client. `options` must outlive the result.
+client::StartEngine engine_starter(const NetworkOptions& options);
 Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options);
-
-// Runs the loop until the job fails, or `on_open` calls `end`. For a blob that is read, `on_open`
-// runs only once it is complete and verified.
-using EndRequest = std::function<void(const Status&)>;
-Status run_request(
-    net::Loop& loop, const Job& job, const NetworkOptions& options,
-    const std::function<void(engine::AttemptDriver&, const EndRequest& end)>& on_open);
-
-// Calls `handler` at the first SIGINT or SIGTERM. The second ends the process at once, whatever
-// hangs: the stores are sound after any death.
-void on_interrupt(net::Loop& loop, std::function<void()> handler);
 
 }  // namespace p2p::cli

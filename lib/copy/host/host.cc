@@ -22,6 +22,7 @@
 #include "net/sockets/encrypted_stream.h"
 #include "net/sockets/plain_tcp.h"
 #include "node/node.h"
+#include "os/resources.h"
 
 namespace p2p::copy {
 namespace {
@@ -145,7 +146,7 @@ class CopyHost {
     network.limits.up = up_limit;
     network.listen = Endpoint{node::default_listen_endpoint().address, port};
     network.expects_changes = true;
-    network.threads = options_.threads;
+    network.threads = pool_sizes().workers;
     engine_ = std::make_unique<engine::LocalEngine>(loop_, engine::EngineConfig{network});
     Status started = engine_->start();
     if (started || port == 0) return started;
@@ -287,7 +288,7 @@ class CopyHost {
       loop_,
       options_.home,
       {std::bind_front(&CopyHost::send, this), std::bind_front(&CopyHost::fail, this),
-       std::bind_front(&CopyHost::use_tunnel, this), options_.plan_update}};
+       std::bind_front(&CopyHost::use_tunnel, this)}};
   IpAddress address_;                                    // for the other hosts
   std::atomic<std::uint64_t> hashed_ = 0, to_hash_ = 0;  // the scan sets them on its threads
   std::uint64_t disk_blocks_ = 0;

@@ -3,15 +3,11 @@
 
 #include <string>
 
-#include "copy/host/target.h"
-
 namespace p2p::copy {
 
 struct HostOptions {
   unsigned version = 0, timeout_seconds = 0;
   std::string home, connection;  // of the login, which sudo does not pass on
-  unsigned threads = 1;
-  PlanUpdate plan_update = nullptr;
 };
 
 // Ends the process when stdin ends or stays silent.

@@ -3,12 +3,15 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/dry_run.h"
 #include "copy/live_source.h"
 #include "copy/location.h"
 #include "copy/round_tracker.h"
 #include "copy/target_turn.h"
 #include "net/jobs.h"
 #include "net/log.h"
+#include "node/node.h"
+#include "os/resources.h"
 #include "storage/update/plan_text.h"
 
 namespace p2p::copy {
@@ -18,6 +21,17 @@ using Action = TargetChoice::Action;
 using Identity = TargetChoice::Identity;
 
 constexpr Duration kTargetRetryPause = std::chrono::milliseconds(300);
+
+// A comparison runs on a worker thread, so it cannot use the host's engine.
+Result<std::unique_ptr<engine::LocalEngine>> start_comparing_engine(net::Loop& loop,
+                                                                    const client::Job& job) {
+  engine::EngineConfig config;
+  if (job.request.demand != engine::Demand::kManifest)
+    config.network = {.listen = node::default_listen_endpoint(), .threads = pool_sizes().workers};
+  auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
+  P2P_TRY(local->start());
+  return local;
+}
 
 }  // namespace
 
@@ -116,9 +130,8 @@ void CopyTarget::compare(const TargetChoice& choice) {
   net::run_job(
       loop_, *choice.target.output, net::Loop::Job::kLong,
       [=, overwrites = job_.overwrite && choice.identity != Identity::kSource,
-       plan_update = handlers_.plan_update,
        request = request_for(choice.target)]() -> Result<std::shared_ptr<UpdatePlan>> {
-        P2P_ASSIGN(auto plan, plan_update(request, may_download));
+        P2P_ASSIGN(auto plan, client::plan_update({request}, start_comparing_engine, may_download));
         UpdateCounts counts = plan->counts();
         if (!overwrites) counts.metadata = 0;
         if (choice.action == Action::kCompare &&

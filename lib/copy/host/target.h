@@ -13,11 +13,6 @@
 
 namespace p2p::copy {
 
-// Plans the update of the request's target, and writes nothing there. If it may download, it
-// fetches the chunks that tell a changed file from its neighbours. Blocks.
-using PlanUpdate = Result<std::shared_ptr<UpdatePlan>> (*)(const engine::Request&,
-                                                           bool may_download);
-
 // Must live until the loop has stopped.
 class CopyTarget {
  public:
@@ -26,7 +21,6 @@ class CopyTarget {
     std::function<void(const Result<Done>&)> on_end;  // once
     // Returns another address of the source, which could not be reached.
     std::function<Result<HostPort>()> find_tunnel;
-    PlanUpdate plan_update;
   };
 
   // `home`: what "~" stands for.

@@ -85,8 +85,8 @@ void CopyTargets::run(Slot& slot, FetchJob job) {
   slot.target = &targets_.emplace_back(
       loop_, *engine_, std::move(job), home_,
       CopyTarget::Handlers{handlers_.send,
-                           std::bind_front(&CopyTargets::on_end, this, std::ref(slot)), find_tunnel,
-                           handlers_.plan_update});
+                           std::bind_front(&CopyTargets::on_end, this, std::ref(slot)),
+                           find_tunnel});
 }
 
 Progress CopyTargets::progress() const {

@@ -16,7 +16,6 @@ class CopyTargets {
     std::function<void(const nlohmann::json&)> send;
     std::function<void(const Error&)> on_failed;
     std::function<Result<HostPort>()> open_tunnel;
-    PlanUpdate plan_update;
   };
 
   CopyTargets(net::Loop& loop, std::string home, Handlers handlers)

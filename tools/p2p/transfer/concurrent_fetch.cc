@@ -1,13 +1,13 @@
 #include "tools/p2p/transfer/concurrent_fetch.h"
 
 #include "absl/strings/str_cat.h"
+#include "client/dry_run.h"
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "origin/caller.h"
 #include "os/state_file.h"
 #include "storage/download/part_record.h"
 #include "storage/download/place.h"
-#include "tools/p2p/transfer/update_preview.h"
 
 namespace p2p::cli {
 namespace {
@@ -34,7 +34,7 @@ Result<std::optional<AlreadyFetched>> compare_result(Job job, const NetworkOptio
   target.placement.updates = true;
   target.placement.deletes = target.overwrite;
   track_objects(job.request);
-  P2P_ASSIGN(const auto plan, plan_update(job, options, job.agent.has_value()));
+  P2P_ASSIGN(const auto plan, plan_update(job, engine_starter(options), job.agent.has_value()));
   const bool is_equal = plan->root() && plan->lines().empty() && plan->notes().empty();
   return is_equal ? std::optional(std::move(result)) : std::nullopt;
 }

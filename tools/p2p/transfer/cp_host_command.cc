@@ -6,8 +6,8 @@
 #include "copy/bootstrap.h"
 #include "copy/host/host.h"
 #include "copy/location.h"
+#include "tools/p2p/commands.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/transfer/update_preview.h"
 
 namespace p2p::cli {
 namespace {
@@ -40,10 +40,6 @@ Result<int> serve_copy(const CopyHostOptions& given) {
   } else {
     take_own_home();
   }
-  options.threads = default_threads();
-  options.plan_update = [](const engine::Request& request, bool may_download) {
-    return plan_update(Job{request}, {}, may_download);
-  };
   copy::run_host(options);
 }
 

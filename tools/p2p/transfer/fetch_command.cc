@@ -159,7 +159,7 @@ class FetchRun {
     if (const auto& target = job_.request.target) {
       line_.wipe();
       warn_of_unrestored(*handle_->manifest(), target->placement.restore);
-      if (target->placement.updates) warn_of_new_subfolder(*target, *handle_->manifest());
+      if (target->placement.updates) client::warn_of_new_subfolder(*target, *handle_->manifest());
       const engine::LinkSource* const link = job_.request.link();
       if (target->placement.updates && link != nullptr && !link->known_manifest)
         keep_manifest(*handle_);

@@ -226,7 +226,7 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
                         .placement = {.updates = true, .deletes = true, .rehashes = true}};
   const bool is_origin = rehash_against_origin(job, options);
   track_objects(job.request);
-  P2P_ASSIGN(const auto plan, plan_update(job, options));
+  P2P_ASSIGN(const auto plan, plan_update(job, engine_starter(options)));
   std::vector<std::string> differences;
   for (const UpdatePlan::Line& line : plan->lines())
     if (line.change != Change::kMetadata)
