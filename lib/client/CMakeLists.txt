@@ -1,6 +1,5 @@
 add_library(p2p_client STATIC
   agent_engine.cc
-  blocking_request.cc
   call.cc
   client.cc
   copy_out.cc
@@ -10,6 +9,7 @@ add_library(p2p_client STATIC
   job.cc
   mount_cache.cc
   query_client.cc
+  seed_run.cc
   shared_disk.cc
   store_client.cc
   target_writer.cc

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "base/exit_code.h"
+
 namespace p2p::client {
 
 Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers handlers,
@@ -43,6 +45,28 @@ void Call::interrupt() {
     if (session_ && session_->on_message(message)) return;
   }
   tell_(interrupted_error("interrupted"));
+}
+
+Result<nlohmann::json> run_call(const Callee& callee, const StartCall& start,
+                                const std::function<void(const nlohmann::json&)>& on_event) {
+  std::optional<Result<nlohmann::json>> result;
+  const auto on_end = [&](const Result<nlohmann::json>& last) {
+    result = last;
+    callee.loop.stop();
+  };
+  const std::unique_ptr<Call> call = start(callee, {on_event, on_end});
+
+  net::Lifetime waiting;  // the signal handler outlives this call
+  on_interrupt(callee.loop, waiting.guard([&] { call->interrupt(); }));
+  while (!result) callee.loop.run();
+  return *std::move(result);
+}
+
+void on_interrupt(net::Loop& loop, std::function<void()> handler) {
+  loop.on_termination([handler = std::move(handler), seen = std::make_shared<bool>(false)](int) {
+    if (std::exchange(*seen, true)) std::_Exit(kInterrupted);
+    handler();
+  });
 }
 
 }  // namespace p2p::client

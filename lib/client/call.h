@@ -55,4 +55,13 @@ class Call {
   std::unique_ptr<Connection> connection_;
 };
 
+using StartCall = std::function<std::unique_ptr<Call>(const Callee&, CallHandlers)>;
+// Runs the callee's loop until the op has ended. Ctrl-C interrupts the op.
+Result<nlohmann::json> run_call(const Callee& callee, const StartCall& start,
+                                const std::function<void(const nlohmann::json&)>& on_event);
+
+// Calls `handler` at the first SIGINT or SIGTERM. The second ends the process at once, whatever
+// hangs: the stores are sound after any death.
+void on_interrupt(net::Loop& loop, std::function<void()> handler);
+
 }  // namespace p2p::client

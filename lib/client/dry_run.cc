@@ -1,11 +1,41 @@
 #include "client/dry_run.h"
 
+#include "client/call.h"
 #include "engine/sync/checksum_comparison.h"
 #include "net/jobs.h"
 #include "net/log.h"
 
 namespace p2p::client {
 namespace {
+
+// Runs the loop until the job fails, or `on_open` calls `end`. For a blob that is read, `on_open`
+// runs only once it is complete and verified.
+Status run_request(
+    net::Loop& loop, const Job& job, const StartEngine& start_engine,
+    const std::function<void(engine::AttemptDriver&, const engine::OnDone&)>& on_open) {
+  std::unique_ptr<engine::LocalEngine> own;
+  const auto find_own = [&]() -> Result<engine::Engine*> {
+    if (!own) P2P_SET(own, start_engine(loop, job));
+    return own.get();
+  };
+
+  std::unique_ptr<engine::AttemptDriver> handle;
+  Status outcome;
+  const engine::OnDone end = [&](const Status& how) {
+    if (!handle) return;
+    outcome = how;
+    handle.reset();
+    own ? own->stop({}, [&] { loop.stop(); }) : loop.post([&] { loop.stop(); });
+  };
+
+  engine::Events events{.on_open = [&] { on_open(*handle, end); }, .on_failed = end};
+  if (job.is_blob && job.request.reads)
+    events.on_complete = [use = std::exchange(events.on_open, nullptr)](const auto&) { use(); };
+  handle = job.open(loop, job.routes(loop, find_own), std::move(events));
+  on_interrupt(loop, [&] { end(interrupted_error("interrupted")); });
+  loop.run();
+  return outcome;
+}
 
 class FetchedChunks : public ChunkReader {
  public:
@@ -51,6 +81,17 @@ Result<std::shared_ptr<const Manifest>> manifest_for_preview(Job& job,
 }
 
 }  // namespace
+
+Result<FoundManifest> fetch_manifest(Job job, const StartEngine& start_engine) {
+  job.request.demand = engine::Demand::kManifest;
+  FoundManifest found;
+  net::Loop loop;
+  P2P_TRY(run_request(loop, job, start_engine, [&](auto& handle, auto& end) {
+    found = {handle.manifest(), handle.swarm(), handle.content(), handle.route()};
+    end({});
+  }));
+  return found;
+}
 
 // Users of rsync write `-o DIR/` or `-o .` for the folder itself.
 void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifest) {

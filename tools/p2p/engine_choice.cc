@@ -5,9 +5,7 @@
 #include "agent/socket_path.h"
 #include "client/agent_engine.h"
 #include "client/store_client.h"
-#include "engine/network.h"
 #include "net/log.h"
-#include "net/state/key_file_watch.h"
 #include "node/observer.h"
 #include "origin/caller.h"
 #include "origin/url.h"
@@ -21,19 +19,6 @@
 
 namespace p2p::cli {
 namespace {
-
-class WatchedEngine : public engine::LocalEngine {
- public:
-  WatchedEngine(net::Loop& loop, engine::EngineConfig config,
-                std::unique_ptr<net::KeyFileWatch> keys)
-      : LocalEngine(loop, std::move(config)), keys_(std::move(keys)) {
-    keys_->set_on_change([this](const Keyring& ring) { network().set_cluster_keys(ring); });
-    keys_->set_on_problem([this](const std::string& why) { network().set_key_file_problem(why); });
-  }
-
- private:
-  const std::unique_ptr<net::KeyFileWatch> keys_;
-};
 
 Status resolve_source(const SourceOptions& source, const NetworkOptions& options, AgentUse use,
                       Job& job) {
@@ -177,8 +162,7 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
 Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
     net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
     engine::EngineConfig config) {
-  auto keys =
-      std::make_unique<net::KeyFileWatch>(loop, options.cluster_key);  // before the file is read
+  auto keys = std::make_unique<net::KeyFileWatch>(loop, options.cluster_key);
   P2P_ASSIGN(config.network, network_config(options, members_of_link));
   auto local = std::make_unique<WatchedEngine>(loop, std::move(config), std::move(keys));
   P2P_TRY(local->start());

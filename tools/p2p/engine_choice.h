@@ -6,7 +6,10 @@
 #include <string>
 #include <vector>
 
-#include "client/blocking_request.h"
+#include "client/call.h"
+#include "client/dry_run.h"
+#include "engine/network.h"
+#include "net/state/key_file_watch.h"
 #include "tools/p2p/network_options.h"
 
 namespace p2p::cli {
@@ -35,7 +38,21 @@ using client::on_interrupt;
 Result<Job> plan_job(const SourceOptions& source, engine::Request request,
                      const NetworkOptions& options, AgentUse use);
 
-// Sets the network of `config`. The engine follows changes of the key file.
+// Follows changes of the key file. `keys` must be made before the file is read.
+class WatchedEngine : public engine::LocalEngine {
+ public:
+  WatchedEngine(net::Loop& loop, engine::EngineConfig config,
+                std::unique_ptr<net::KeyFileWatch> keys)
+      : LocalEngine(loop, std::move(config)), keys_(std::move(keys)) {
+    keys_->set_on_change([this](const Keyring& ring) { network().set_cluster_keys(ring); });
+    keys_->set_on_problem([this](const std::string& why) { network().set_key_file_problem(why); });
+  }
+
+ private:
+  const std::unique_ptr<net::KeyFileWatch> keys_;
+};
+
+// Sets the network of `config`.
 Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
     net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
     engine::EngineConfig config = {});
@@ -61,7 +78,7 @@ class OwnEngine {
   std::unique_ptr<engine::LocalEngine> engine_;
 };
 
-// For the blocking requests of lib/client. `options` must outlive the result.
+// For client/dry_run.h. `options` must outlive the result.
 client::StartEngine engine_starter(const NetworkOptions& options);
 Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options);
 

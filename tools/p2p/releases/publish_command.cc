@@ -27,6 +27,7 @@
 #include "tools/p2p/releases/publish_references.h"
 #include "tools/p2p/releases/publish_run.h"
 #include "tools/p2p/releases/rollout_plan.h"
+#include "tools/p2p/service_text.h"
 #include "tools/p2p/transfer/seed_command.h"
 
 namespace p2p::cli {
@@ -88,7 +89,7 @@ std::uint64_t take_release_number(PublishOptions& options) {
   return number;
 }
 
-// The name that seed() gives the content; empty if a record has no space for it.
+// The name that start_seeding() gives the content; empty if a record has no space for it.
 std::string name_of(const SeedOptions& seed) {
   std::error_code failure;
   std::filesystem::path path = std::filesystem::absolute(seed.paths.front(), failure);
@@ -217,87 +218,94 @@ Status check_target(const PublishOptions& options, const std::optional<client::C
   return {};
 }
 
-Error not_published() {
-  return interrupted_error("interrupted; `p2p releases` shows whether it was published");
-}
-
 Result<int> run_without_seeding(release::Publisher& publisher, PublishPlan plan) {
   net::Loop loop;
-  Result<int> result = not_published();
-  const PublishRun run(loop, publisher, std::move(plan), result);
+  const PublishRun run(loop, publisher, std::move(plan));
   loop.on_termination([&](int) { loop.stop(); });
   loop.run();
-  return result;
+  return run.result();
+}
+
+// Returns once peers can fetch the content, and its replicas exist.
+Result<Seeding> seed_release(const SeedOptions& options, NameReferences& references) {
+  P2P_ASSIGN(Seeding seeding, start_seeding(options));
+  // `link` is set only for a second seeding of the same files.
+  if (!options.tree.archive && options.link.empty()) {
+    P2P_ASSIGN(const auto manifest, seeding.run->manifest());
+    if (manifest) warn_of_timestamp_bytecode(options.paths.front(), *manifest);
+  }
+  if (!options.copies.copies.empty()) P2P_TRY(references.replicate(seeding));
+  return seeding;
+}
+
+// The refusal of a repeated dry run may have the prefix already.
+Error seeding_failure(const PublishOptions& options, const Error& why) {
+  constexpr const char* kPrefix = "nothing was published: ";
+  return wants_replicas(options) ? why.reworded(kPrefix, absl::StripPrefix(why.message, kPrefix))
+                                 : why;
 }
 
 Result<int> seed_and_publish(const PublishOptions& options,
                              const std::optional<client::Client>& agent,
                              release::Publisher& publisher, NameReferences& references,
                              PublishPlan plan) {
-  SeedOptions seeding = options.seed;
-  std::error_code ignored;  // seed() reports an unreadable path
-  const bool has_cuts =
-      seeding.tree.cuts_at_files && std::filesystem::is_directory(seeding.paths.front(), ignored);
-  references.claim(seeding.copies, plan.change, has_cuts);
-  seeding.is_pinned_by_caller = agent && client::knows_owners(*agent);
-  const bool is_piped = seeding.paths.front() == "-";
-  // Keeps seed() from choosing, and logging the reason, a second time.
-  seeding.agent.never |= !agent && !is_piped;
+  SeedOptions how = options.seed;
+  how.is_release = true;
+  const bool is_piped = how.paths.front() == "-";
+  // Keeps start_seeding() from choosing, and logging the reason, a second time.
+  how.agent.never |= !agent && !is_piped;
+  references.claim(how.copies, plan.change);
+  const std::vector<Release>& releases = publisher.releases().releases;
   std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them
-  if (agent && std::ranges::any_of(publisher.releases().releases,
-                                   [](const Release& one) { return one.secret.has_value(); })) {
-    P2P_ASSIGN(held, client::list_pinned_and(
-                         *agent, transformed(publisher.releases().releases, &Release::content)));
-  }
+  if (agent &&
+      std::ranges::any_of(releases, [](const Release& one) { return one.secret.has_value(); }))
+    P2P_SET(held, client::list_pinned_and(*agent, transformed(releases, &Release::content)));
   Release& next = plan.change.release;
   next.has_copies = wants_replicas(options);
-  const Time deadline = plan.wait.deadline(plan.started, next);
-  if (deadline != kNever)
-    seeding.copies.timeout_seconds =
+  if (const Time deadline = plan.wait.deadline(plan.started, next); deadline != kNever)
+    how.copies.timeout_seconds =
         to_seconds(std::max<Duration>(deadline - net::Loop::now(), std::chrono::seconds(1)));
-  if (!seeding.tree.archive)
-    seeding.on_manifest = [&](const Manifest& manifest) {
-      warn_of_timestamp_bytecode(seeding.paths.front(), manifest);
-    };
-  std::optional<Link> listed_link;
-  seeding.on_link = [&](const Link& content) -> Status {
-    const Release* const listed = publisher.releases().find_content(content.content);
-    const bool has_other_secret =
-        listed != nullptr && listed->secret && content.secret && listed->secret != content.secret;
-    const bool can_seed_again = !listed_link && !is_piped;
-    if (has_other_secret && can_seed_again &&
-        std::ranges::count(held, content.content.hex(), &engine::ListedContent::id) == 0) {
-      listed_link = listed->link(publisher.link());
-      return Error{};
-    }
-    next.content = content.content;
-    next.secret = content.secret;
-    next.content_name = name_of(options.seed);
-    // The replicas of an earlier release of these bytes are withdrawn with the last such release.
-    next.has_copies |= listed != nullptr && listed->has_copies;
-    return references.keep_next(content.content, seeding.paths.front());
-  };
-  std::optional<Result<int>> result;
-  seeding.beside = [&](net::Loop& loop) {
-    plan.keeps_seeding = !plan.wait.wait;
-    return std::make_shared<PublishRun>(loop, publisher, plan, result.emplace(not_published()));
-  };
-  Result<int> seeded = seed(seeding);
+
+  auto seeding = seed_release(how, references);
+  if (!seeding) return seeding_failure(options, seeding.error());
+  Link link = seeding->run->seeded().link;
+
   // Hosts serve these bytes under the secret of their earlier release, so this one must share it.
-  if (listed_link) {
+  const Release* listed = publisher.releases().find_content(link.content);
+  const bool has_other_secret =
+      listed != nullptr && listed->secret && link.secret && listed->secret != link.secret;
+  if (has_other_secret && !is_piped &&
+      std::ranges::count(held, link.content.hex(), &engine::ListedContent::id) == 0) {
+    seeding->run.reset();
     if (agent)
-      if (const auto removed = client::remove_content(*agent, listed_link->content.hex());
+      if (const auto removed = client::remove_content(*agent, link.content.hex());
           !removed && removed.error().cause != Cause::kNotFound)
         return removed.error();
-    seeding.link = listed_link->to_string();
-    seeding.on_manifest = nullptr;
-    seeded = seed(seeding);
+    how.link = listed->link(publisher.link()).to_string();
+    seeding = seed_release(how, references);
+    if (!seeding) return seeding_failure(options, seeding.error());
+    link = seeding->run->seeded().link;
+    listed = publisher.releases().find_content(link.content);
   }
-  // The refusal of a repeated dry run may have this prefix already.
-  if (const char* const prefix = "nothing was published: "; !seeded && wants_replicas(options))
-    return seeded.error().reworded(prefix, absl::StripPrefix(seeded.error().message, prefix));
-  if (!seeded) return seeded;
-  return result ? *result : run_without_seeding(publisher, std::move(plan));
+
+  next.content = link.content;
+  next.secret = link.secret;
+  next.content_name = name_of(how);
+  // The replicas of an earlier release of these bytes are withdrawn with the last such release.
+  next.has_copies |= listed != nullptr && listed->has_copies;
+  client::SeedRun& run = *seeding->run;
+  if (const Status kept = references.keep_next(link.content, how.paths.front()); !kept)
+    return run.explain(kept.error());
+  if (run.agent()) warn_of_failing_services(*run.agent(), link);
+
+  if (run.agent() || wants_replicas(options)) {
+    *seeding = {};
+    return run_without_seeding(publisher, std::move(plan));
+  }
+  plan.keeps_seeding = !plan.wait.wait;
+  const PublishRun publishing(run.callee().loop, publisher, std::move(plan));
+  P2P_TRY(serve_peers(*seeding));
+  return publishing.result();
 }
 
 Result<int> publish(const PublishOptions& given) {

@@ -42,36 +42,51 @@ Link NameReferences::link_of(const ContentId& content) const {
   return (listed != nullptr ? *listed : Release{.content = content}).link(link_);
 }
 
-void NameReferences::claim(CopiesOptions& copies, const ListChange& change, bool has_cuts) {
+void NameReferences::claim(CopiesOptions& copies, const ListChange& change) {
   copies.owner = rules_.owner_of(rules_.next_number());
   copies.owner_key = link_.key().swarm().hex();
-  copies.on_replicated = [this](const nlohmann::json& done) {
-    was_requested_ = done.get<agent::ReplicateResult>().was_requested;
-    has_unowned_request_ = has_unowned_request(done);
-  };
-  copies.before_request = std::bind_front(&NameReferences::remember_earlier_request, this);
-  copies.free_space = std::bind_front(&NameReferences::free_space, this, change, has_cuts);
+  change_ = change;
   copies_ = copies;
   rules_.wants_copies = !copies.copies.empty();
 }
 
-// A name has one request for each content, so the next release may overwrite an earlier one's.
-void NameReferences::remember_earlier_request(const ContentId& next) {
-  const Release* const earlier = rules_.before.find_content(next);
-  if (earlier == nullptr || !earlier->has_copies) return;
-  const Requests own = requests().value_or(Requests());
-  if (const auto found = own.find(next); found != own.end() && found->second.is_labeled)
-    replaced_ = found->second;
+Status NameReferences::replicate(const Seeding& seeding) {
+  P2P_ASSIGN(const auto order, order_for_copies(seeding));
+
+  // A name has one request for each content, so the next release may overwrite an earlier one's.
+  const ContentId& next = seeding.run->seeded().link.content;
+  if (const Release* const earlier = rules_.before.find_content(next);
+      earlier != nullptr && earlier->has_copies) {
+    const Requests own = requests().value_or(Requests());
+    if (own.contains(next) && own.at(next).is_labeled) replaced_ = own.at(next);
+  }
+
+  auto [done, bytes] = request_copies(seeding, order);
+  if (!done && done.error().code == ErrorCode::kLimit) {
+    const Status freed = free_space(seeding, bytes, done.error());
+    done = freed ? request_copies(seeding, order).done : freed.error();
+  }
+  seeding.run->stop();
+  P2P_TRY(done);
+
+  was_requested_ = done->get<agent::ReplicateResult>().was_requested;
+  has_unowned_request_ = has_unowned_request(*done);
+  return {};
 }
 
 // Succeeds if it has withdrawn enough for the copies to fit.
 // A replica that its host has also pinned frees no space. The publisher cannot tell which one that
 // is, so on a nearly full store it may refuse a release that would just fit.
-Status NameReferences::free_space(ListChange change, bool has_cuts, const ContentId& next,
-                                  std::uint64_t bytes, const Error& shortage) {
+Status NameReferences::free_space(const Seeding& seeding, std::uint64_t bytes,
+                                  const Error& shortage) {
+  const ContentId& next = seeding.run->seeded().link.content;
+  std::error_code ignored;
+  const bool has_cuts = seeding.options.tree.cuts_at_files &&
+                        std::filesystem::is_directory(seeding.options.paths.front(), ignored);
+
   // The first dry run came before the files were hashed, which may have taken long.
-  change.release.content = next;
-  P2P_ASSIGN(const Published plan, publisher_.dry_run(std::move(change)));
+  change_.release.content = next;
+  P2P_ASSIGN(const Published plan, publisher_.dry_run(change_));
   const auto failure = [&](const Error& why) {
     return why.code == ErrorCode::kInterrupted
                ? why

@@ -8,7 +8,7 @@
 
 #include "release/publisher.h"
 #include "release/reference_rules.h"
-#include "tools/p2p/replicas/replica_call.h"
+#include "tools/p2p/transfer/seed_command.h"
 
 namespace p2p::cli {
 
@@ -19,7 +19,9 @@ class NameReferences {
                  std::optional<client::Client> agent, Duration stall_timeout);
 
   // Makes a request for replicas that of the release which `change` is about to publish.
-  void claim(CopiesOptions& copies, const ListChange& change, bool has_cuts);
+  void claim(CopiesOptions& copies, const ListChange& change);
+  // Sends that request, withdraws older ones if their space is needed, and stops the seeding.
+  Status replicate(const Seeding& seeding);
   // Call it once that release is seeded. Unless it has replicas, the agent keeps the path.
   Status keep_next(const ContentId& content, const std::string& path);
 
@@ -36,9 +38,7 @@ class NameReferences {
   Link link_of(const ContentId& content) const;
   void renumber(const ReleaseList& after) const;
   void update_pins(const ReleaseList& after) const;
-  void remember_earlier_request(const ContentId& next);
-  Status free_space(ListChange change, bool has_cuts, const ContentId& next, std::uint64_t bytes,
-                    const Error& shortage);
+  Status free_space(const Seeding& seeding, std::uint64_t bytes, const Error& shortage);
   Result<bool> give_up(const OwnRequest& request, const ReleaseList& releases);
   bool request_again(const OwnRequest& request) const;
   bool is_lost(const ContentId& content) const;
@@ -53,6 +53,7 @@ class NameReferences {
   const Duration stall_timeout_;
   release::ReferenceRules rules_;
   CopiesOptions copies_;
+  ListChange change_;
   std::vector<OwnRequest> given_up_;    // for space
   std::optional<OwnRequest> replaced_;  // of an earlier release with the bytes of the next
   bool was_requested_ = false;          // the next content, by this name

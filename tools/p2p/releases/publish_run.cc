@@ -34,12 +34,10 @@ void tell_canaries(const CanaryStage& stage) {
 
 }  // namespace
 
-PublishRun::PublishRun(net::Loop& loop, release::Publisher& publisher, PublishPlan plan,
-                       Result<int>& result)
+PublishRun::PublishRun(net::Loop& loop, release::Publisher& publisher, PublishPlan plan)
     : loop_(loop),
       publisher_(publisher),
       plan_(std::move(plan)),
-      result_(result),
       deadline_timer_(loop, [this] { end(display_->finish()); }) {
   job_ = publisher_.start(loop_, plan_.change,
                           [this](const Result<Published>& published) { on_published(published); });

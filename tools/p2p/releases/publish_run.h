@@ -20,8 +20,9 @@ struct PublishPlan {
 
 class PublishRun {
  public:
-  // Sets `result`, which must outlive it, and stops the loop when the command is to end.
-  PublishRun(net::Loop& loop, release::Publisher& publisher, PublishPlan plan, Result<int>& result);
+  // Stops the loop when the command is to end.
+  PublishRun(net::Loop& loop, release::Publisher& publisher, PublishPlan plan);
+  const Result<int>& result() const { return result_; }
 
  private:
   void on_published(const Result<Published>& published);
@@ -34,7 +35,8 @@ class PublishRun {
   net::Loop& loop_;
   release::Publisher& publisher_;
   PublishPlan plan_;
-  Result<int>& result_;
+  Result<int> result_ =
+      interrupted_error("interrupted; `p2p releases` shows whether it was published");
   std::shared_ptr<void> job_;
   std::optional<release::RolloutWatch> watch_;
   std::optional<RolloutDisplay> display_;

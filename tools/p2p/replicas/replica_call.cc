@@ -135,24 +135,16 @@ Status check_can_replicate(const NetworkOptions& options,
   return usage_error("replicas need a tracker or a gossip member; pass --tracker or --join");
 }
 
-Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& options,
+Result<nlohmann::json> run_call(const client::StartCall& start, const NetworkOptions& options,
                                 const std::optional<client::Client>& agent,
                                 const std::vector<HostPort>& members,
                                 const OnReplicaEvent& on_event) {
   net::Loop loop;
   std::unique_ptr<engine::LocalEngine> local;
-  std::unique_ptr<client::Call> call;
-  Result<nlohmann::json> result = Error{};
-  const auto on_end = [&](const Result<nlohmann::json>& last) {
-    result = last;
-    call.reset();
-    local ? local->stop({}, [&] { loop.stop(); }) : loop.stop();
-  };
   if (!agent) P2P_SET(local, start_observer(loop, options, members));
-  call = start({loop, agent, local.get()}, {on_event, on_end});
-  on_interrupt(loop, [&] {
-    if (call) call->interrupt();
-  });
+  auto result = client::run_call({loop, agent, local.get()}, start, on_event);
+  if (!local) return result;
+  local->stop({}, [&] { loop.stop(); });
   loop.run();
   return result;
 }

@@ -20,13 +20,6 @@ struct CopiesOptions {
   std::string copies;  // a number or "all"; empty: not given
   double lifetime_seconds = 0, timeout_seconds = 0;
   std::string owner = {}, owner_key = {};  // see ReplicateOrder
-  std::function<void(const nlohmann::json& done)> on_replicated = nullptr;
-  // These two may block.
-  std::function<void(const ContentId&)> before_request = nullptr;
-  // Called once if the agents have no space for the content. If it succeeds, the command tries
-  // again; otherwise the command fails with its error.
-  std::function<Status(const ContentId&, std::uint64_t bytes, const Error& shortage)> free_space =
-      nullptr;
 };
 // The variables of these flags begin with P2P_ and the command's name, since P2P_COPIES or
 // P2P_TIMEOUT may be meant for something else.
@@ -47,11 +40,9 @@ Status check_can_replicate(const NetworkOptions& options,
 
 using OnReplicaEvent = std::function<void(const nlohmann::json&)>;
 
-using StartCall =
-    std::function<std::unique_ptr<client::Call>(const client::Callee&, client::CallHandlers)>;
 // Blocks until the op is done, or until Ctrl-C. Without an agent, `members` are joined in addition
 // to those of --join.
-Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& options,
+Result<nlohmann::json> run_call(const client::StartCall& start, const NetworkOptions& options,
                                 const std::optional<client::Client>& agent,
                                 const std::vector<HostPort>& members,
                                 const OnReplicaEvent& on_event);

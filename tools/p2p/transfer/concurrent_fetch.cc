@@ -1,7 +1,6 @@
 #include "tools/p2p/transfer/concurrent_fetch.h"
 
 #include "absl/strings/str_cat.h"
-#include "client/dry_run.h"
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "origin/caller.h"

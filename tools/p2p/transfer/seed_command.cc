@@ -8,22 +8,19 @@
 #include "absl/strings/str_join.h"
 #include "agent/socket_path.h"
 #include "base/counted.h"
-#include "base/exit_code.h"
 #include "base/shell_word.h"
 #include "base/units.h"
-#include "client/agent_engine.h"
 #include "client/store_client.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
 #include "engine/kept_hashes.h"
-#include "engine/network.h"
 #include "net/log.h"
-#include "net/state/key_file_watch.h"
 #include "os/key_file.h"
-#include "os/rooted.h"
+#include "os/private_file.h"
+#include "os/state_file.h"
+#include "os/state_folder.h"
 #include "storage/records/seed_state.h"
 #include "storage/scan/scan.h"
-#include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/host_setup.h"
@@ -34,9 +31,8 @@
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/transfer/piped_file.h"
 #include "tools/p2p/transfer/private_archive.h"
-#include "tools/p2p/transfer/store_import.h"
+#include "tools/p2p/transfer/seed_progress.h"
 
 namespace p2p::cli {
 namespace {
@@ -52,13 +48,13 @@ Result<Scan> scan(const SeedOptions& options, const std::optional<ContentId>& ex
   how.expected = expected;
   if (expected) how.on_refused = nullptr;  // the caller goes on after a failure
   using enum engine::KeptHashes;
-  const auto use = options.is_piped ? kIgnore : options.rehash ? kReplace : kUse;
+  const auto use = options.piped ? kIgnore : options.rehash ? kReplace : kUse;
   const auto scan_once = [&](const ScanOptions& each) {
     return engine::scan_with_kept_hashes({options.paths.begin(), options.paths.end()}, each, use);
   };
   P2P_ASSIGN(Scan scanned, scan_with_either_cuts(std::move(how), scan_once));
   // The notes about stdin would describe its temporary file.
-  if (!expected && !options.is_piped)
+  if (!expected && !options.piped)
     for (const std::string& note : scanned.notes) net::log_warn(note);
   return scanned;
 }
@@ -82,6 +78,11 @@ Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
 
 bool wants_copies(const SeedOptions& options) { return !options.copies.copies.empty(); }
 
+// Whether the seeding ends with this process, even if an agent does it.
+bool stays_in_foreground(const SeedOptions& options) {
+  return options.paths.size() > 1 && !demands_agent(options.agent) && !wants_copies(options);
+}
+
 Result<engine::SeedRequest> seed_request(const SeedOptions& options, const ScanOptions& how) {
   engine::SeedRequest request{
       {}, {}, {}, how.chunk_bytes, options.name, options.tree, options.rehash};
@@ -99,6 +100,7 @@ Result<engine::SeedRequest> seed_request(const SeedOptions& options, const ScanO
 Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
                                                           const SeedOptions& options,
                                                           engine::SeedRequest& request) {
+  auto keys = std::make_unique<net::KeyFileWatch>(loop, options.cluster_key);
   engine::EngineConfig config;
   engine::NetworkConfig& network = config.network;
   P2P_ASSIGN(network, network_config(options, request.link.value_or(Link()).members));
@@ -121,7 +123,8 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
     if (network.cluster_keys.empty()) request.link->secret = state->secret;
     if (any_port) network.preferred_port = state->port;
   }
-  auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
+  std::unique_ptr<engine::LocalEngine> local =
+      std::make_unique<WatchedEngine>(loop, std::move(config), std::move(keys));
   P2P_TRY(local->start());
   if (!state) return local;
   if (any_port && state->port == 0) state->port = local->network().local().port;
@@ -131,271 +134,104 @@ Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
   return local;
 }
 
-// One run of the command, on the agent's engine or its own.
-class SeedRun {
- public:
-  // `stays`: the seeding ends with this process, although an agent does it.
-  SeedRun(const SeedOptions& options, std::optional<client::Client> agent, bool stays)
-      : options_(options), callee_{loop_, std::move(agent)}, stays_(stays || !callee_.agent) {}
+Status adapt_to_agent(const client::Client& agent, const SeedOptions& options,
+                      engine::SeedRequest& request) {
+  P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
+  const bool is_pinned_by_caller = options.is_release && client::knows_owners(agent);
+  request.is_transient =
+      stays_in_foreground(options) || wants_copies(options) || is_pinned_by_caller;
+  // Other inodes may hold the same files, as in a container, so this needs a way to go on.
+  if (options.is_release || (joined_folder() && !demands_agent(options.agent)))
+    request.identity = engine::identity_of(request.paths);
+  // The agent may be able to read more than this user, and somebody else may have made the
+  // symlinks.
+  if (options.tree.dereference)
+    P2P_TRY(walk_paths(request.paths, {options.name, true, options.tree, tell}));
+  return {};
+}
 
-  // Returns once peers can fetch the content.
-  Status start() {
-    ProgressLine line;
-    P2P_ASSIGN(const ScanOptions how, scan_options(line, options_.chunk_size));
-    P2P_ASSIGN(engine::SeedRequest request, seed_request(options_, how));
-    const WalkOptions walk{options_.name, true, options_.tree};
-    P2P_TRY(callee_.agent ? use_agent(request) : use_own_engine(request));
-    engine::SeedEvents events{how.job.progress, how.on_refused,
-                              [](const std::string& note) { net::log_warn(note); }};
-    events.on_seeded = [this](const Result<engine::Seeded>& outcome) {
-      // The request for copies reports a later failure itself.
-      if (seeded_ && wants_copies(options_)) return;
-      seeded_ = outcome;
-      loop_.stop();
-    };
-    events.on_fetcher_gone = [this](const node::Fetcher& fetcher, bool complete) {
-      if (shown_) shown_->on_fetcher_gone(fetcher, complete);
-    };
-    handle_ = engine_->seed(request, std::move(events));
-    loop_.on_termination([this](int signal) { on_signal_(signal); });
-    loop_.run();
-    if (seeded_ && callee_.agent && options_.tree.archive)
-      for (const auto& path : request.paths) warn_of_private_archive(*callee_.agent, path);
-    if (seeded_) return {};
-    if (!callee_.agent || seeded_.error().code != ErrorCode::kIo ||
-        !walk_paths(request.paths, walk))
-      return seeded_.error();
-    return io_error(
-        seeded_.error().cause, "this user can read ", absl::StrJoin(options_.paths, ", "),
-        ", but the agent cannot seed it. Give the agent's user read access, or pass --no-agent "
-        "with the cluster's --tracker and --cluster-key. The agent's error: ",
-        seeded_.error().message);
+Result<Seeding> seed_in_place(const SeedOptions& options,
+                              const std::optional<client::Client>& agent) {
+  auto run = std::make_unique<client::SeedRun>(agent);
+  ProgressLine line;
+  P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
+  P2P_ASSIGN(engine::SeedRequest request, seed_request(options, how));
+  std::unique_ptr<engine::LocalEngine> own;
+  if (agent) P2P_TRY(adapt_to_agent(*agent, options, request));
+  if (!agent) P2P_SET(own, start_seeder(run->callee().loop, options, request));
+
+  const Status seeded = run->seed(std::move(own), request,
+                                  {how.job.progress, how.on_refused, net::log_warn<std::string>});
+  if (seeded && agent && options.tree.archive)
+    for (const auto& path : request.paths) warn_of_private_archive(*agent, path);
+  if (seeded) return Seeding{options, std::move(run)};
+
+  const Error& why = seeded.error();
+  if (!agent || why.code != ErrorCode::kIo ||
+      !walk_paths(request.paths, {options.name, true, options.tree}))
+    return why;
+  return io_error(
+      why.cause, "this user can read ", absl::StrJoin(options.paths, ", "),
+      ", but the agent cannot seed it. Give the agent's user read access, or pass --no-agent "
+      "with the cluster's --tracker and --cluster-key. The agent's error: ",
+      why.message);
+}
+
+// Records that `content` is a pinned copy of the paths, and warns of their other versions that the
+// operator still pins. Those pins stay, since their links may be in use. A content's name would not
+// identify the versions, since other paths may have it too.
+Status record_pinned_version(const SeedOptions& options, const client::Client& agent,
+                             const ContentId& content) {
+  Hasher hasher;
+  for (const std::string& path : options.paths) {
+    P2P_ASSIGN(const Digest key, HashCache::key_of(path, 0));
+    hasher.update(key.view());
   }
+  P2P_ASSIGN(const std::filesystem::path folder, make_state_folder("pinned-seeds"));
+  const std::string prefix = folder / (hasher.finish().hex() + ".");
+  P2P_TRY(write_private_file(prefix + content.hex(), "", Replace::kYes));
 
-  // In place of start(), for files that only this process can read.
-  Status start_from_store() {
-    engine::SeedRequest request;
-    if (!options_.link.empty()) P2P_SET(request.link, read_link(options_.link));
-    P2P_ASSIGN(request.trackers, parse_trackers(options_.trackers));
-    P2P_ASSIGN(Scan scanned,
-               request.link ? source_of_link(options_, *request.link) : scan(options_));
-    request.paths.assign(options_.paths.begin(), options_.paths.end());
-    request.scan = std::make_shared<Scan>(std::move(scanned));
-
-    warn_of_private_archive(*callee_.agent, *request.scan->manifest);
-    auto imported = import_into_store(loop_, *callee_.agent, std::move(request));
-    if (!imported)
-      return imported.error().prefixed("cannot copy " + options_.paths.front() +
-                                       " into the agent's store: ");
-    stored_ = *std::move(imported);
-
-    // A release and a request for replicas make their own references.
-    if (!options_.on_link && !wants_copies(options_)) {
-      P2P_TRY(client::set_pinned(*callee_.agent, stored_->content().hex(), {true}));
-      warn_of_earlier_pins();
-    }
-
-    P2P_ASSIGN(const Link link, client::link_of(*callee_.agent, stored_->content().hex()));
-    seeded_ = engine::Seeded{link, true};
-    engine_ = std::make_unique<client::AgentEngine>(loop_, *callee_.agent);
-    loop_.on_termination([this](int signal) { on_signal_(signal); });
-    return {};
+  std::vector<std::string> earlier;
+  P2P_ASSIGN(const auto listed, client::list_pinned_and(agent, {}));
+  for (const engine::ListedContent& each : listed) {
+    if (each.id == content.hex() || !each.pins.contains(engine::kOperator)) continue;
+    P2P_ASSIGN(const bool is_version, path_exists(prefix + each.id));
+    if (is_version) earlier.push_back(each.id.substr(0, content.short_hex().size()));
   }
+  if (earlier.empty()) return {};
 
-  // Prints the link. Returns when the seeding has ended, or the agent or replicas have taken over.
-  Result<int> finish() {
-    const Link link = seeded_->link;
-    if (options_.on_manifest && callee_.agent) P2P_TRY(read_agents_manifest(link));
-    if (!options_.on_link) P2P_TRY(print_link(link));
-    if (wants_copies(options_)) P2P_TRY(replicate(link));
-    if (options_.on_link) P2P_TRY(hand_over(link));
-    if (callee_.agent) warn_of_failing_services(*callee_.agent, link);
-    if (wants_copies(options_)) return kOk;
-    if (stays_) return serve();
-    const std::string paths = absl::StrJoin(options_.paths, ", ");
-    if (!options_.on_link)
-      net::log_info(seeded_->in_store
-                        ? "the agent has " + paths + " in its store" + (stored_ ? "" : " already") +
-                              ", and seeds it from there; it is "
-                              "pinned until `p2p unpin` or `p2p rm`"
-                        : "the agent seeds " + paths + " in place, until `p2p rm`");
-    return kOk;
+  const std::string flag =
+      demands_agent(options.agent) ? "--agent " + shell_word(agent.socket().string()) + " " : "";
+  net::log_warn("the agent's store still pins ", counted(earlier.size(), "earlier version"), " of ",
+                absl::StrJoin(options.paths, ", "),
+                "; if only the new link is needed, run `p2p unpin ", flag,
+                absl::StrJoin(earlier, " "), "`");
+  return {};
+}
+
+// For files that only this process can read.
+Result<Seeding> seed_from_store(const SeedOptions& options, const client::Client& agent) {
+  engine::SeedRequest request{{options.paths.begin(), options.paths.end()}};
+  if (!options.link.empty()) P2P_SET(request.link, read_link(options.link));
+  P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
+  P2P_ASSIGN(Scan scanned, request.link ? source_of_link(options, *request.link) : scan(options));
+  request.scan = std::make_shared<Scan>(std::move(scanned));
+  warn_of_private_archive(agent, *request.scan->manifest);
+
+  auto run = std::make_unique<client::SeedRun>(agent);
+  if (const Status stored = run->seed_from_store(std::move(request)); !stored)
+    return stored.error().prefixed("cannot copy " + options.paths.front() +
+                                   " into the agent's store: ");
+
+  // A release and a request for replicas make their own references.
+  if (!options.is_release && !wants_copies(options)) {
+    const ContentId& content = run->seeded().link.content;
+    P2P_TRY(client::set_pinned(agent, content.hex(), {true}));
+    if (const Status recorded = record_pinned_version(options, agent, content); !recorded)
+      net::log_warn("cannot look for earlier pinned versions: ", recorded.error().message);
   }
-
- private:
-  // The pins stay, since the links of those versions may be in use.
-  void warn_of_earlier_pins() const {
-    const auto earlier = record_pinned_version(*callee_.agent, options_.paths, stored_->content());
-    if (!earlier)
-      return net::log_warn("cannot look for earlier pinned versions: ", earlier.error().message);
-    if (earlier->empty()) return;
-
-    std::string command = "p2p unpin ";
-    if (demands_agent(options_.agent))
-      command += "--agent " + shell_word(callee_.agent->socket().string()) + " ";
-    net::log_warn("the agent's store still pins ", counted(earlier->size(), "earlier version"),
-                  " of ", absl::StrJoin(options_.paths, ", "),
-                  "; if only the new link is needed, run `", command, absl::StrJoin(*earlier, " "),
-                  "`");
-  }
-
-  Status use_agent(engine::SeedRequest& request) {
-    P2P_ASSIGN(request.trackers, parse_trackers(options_.trackers));
-    request.is_transient = stays_ || wants_copies(options_) || options_.is_pinned_by_caller;
-    // Other inodes may hold the same files, as in a container, so this needs a way to go on.
-    if (options_.on_link || (joined_folder() && !demands_agent(options_.agent)))
-      request.identity = engine::identity_of(request.paths);
-    // The agent may be able to read more than this user, and somebody else may have made the
-    // symlinks.
-    if (options_.tree.dereference)
-      P2P_TRY(walk_paths(request.paths, {options_.name, true, options_.tree, tell}));
-    engine_ = std::make_unique<client::AgentEngine>(loop_, *callee_.agent);
-    summary_ = absl::StrJoin(options_.paths, ", ") + " through the agent";
-    return {};
-  }
-
-  Status use_own_engine(engine::SeedRequest& request) {
-    keys_.emplace(loop_, options_.cluster_key);  // before the file is read
-    P2P_ASSIGN(auto local, start_seeder(loop_, options_, request));
-    callee_.local = local.get();
-    engine_ = std::move(local);
-    keys_->set_on_change(
-        [this](const Keyring& ring) { callee_.local->network().set_cluster_keys(ring); });
-    const Manifest& manifest = *request.scan->manifest;
-    if (options_.on_manifest) options_.on_manifest(manifest);
-    summary_ = absl::StrCat(manifest.name, ": ", format_bytes(manifest.layout().total_bytes),
-                            " in ", counted(manifest.layout().chunk_count(), "chunk", "chunks"));
-    return {};
-  }
-
-  // Calls `on_manifest`. Fails only if the command is interrupted or the seeding ends meanwhile.
-  Status read_agents_manifest(const Link& link) {
-    const engine::Request request{.source = link, .demand = engine::Demand::kManifest};
-    if (!client::AgentEngine::supports(*callee_.agent, request)) return {};
-
-    bool is_open = false, is_interrupted = false;
-    engine::Events events;
-    events.on_open = [&] {
-      is_open = true;
-      loop_.stop();
-    };
-    events.on_complete = [this](const engine::FetchProgress&) { loop_.stop(); };
-    events.on_failed = [this](const Error&) { loop_.stop(); };
-    const auto usual_handler = std::exchange(on_signal_, [&](int) {
-      is_interrupted = true;
-      loop_.stop();
-    });
-
-    const auto lookup = engine_->open(request, std::move(events));
-    loop_.run();
-    on_signal_ = usual_handler;
-
-    if (is_interrupted) return interrupted_error("interrupted");
-    if (!seeded_) return seeded_.error();
-    if (is_open) options_.on_manifest(*lookup->manifest());
-    return {};
-  }
-
-  // Seeding is useless if nobody gets the link, unless it was given with --link.
-  Status print_link(const Link& link) const {
-    const std::string line = link_line(link, options_.json);
-    if (stays_ && !options_.link.empty()) {
-      print_or_warn(line);
-      return {};
-    }
-    print(line);
-    return flush_answer();
-  }
-
-  // If the agent has dropped the content meanwhile, the seed's own failure has the reason.
-  Status hand_over(const Link& link) {
-    Status taken = options_.on_link(link);
-    if (!handle_) return taken;
-
-    const bool is_dropped = !taken && taken.error().code == ErrorCode::kUsage &&
-                            taken.error().cause == Cause::kNotFound;
-    if (!is_dropped || !options_.is_pinned_by_caller || wants_copies(options_)) return taken;
-    loop_.run();
-    return seeded_ ? taken : seeded_.error();
-  }
-
-  // Says good-bye to the peers, and then stops the loop. A second call stops it at once.
-  void stop() {
-    if (callee_.local != nullptr && callee_.local->stopping()) return loop_.stop();
-    engine_->stop(Duration::zero(), [this] { loop_.stop(); });
-  }
-
-  Status replicate(const Link& link) {
-    replica::ReplicateOrder order = copies_order(options_.copies);
-    order.is_seed = true;
-    order.stored = {link.content};
-    order.wait = true;
-    P2P_TRY(set_signers(order, options_, callee_.agent));
-    order.trackers = with_tracker_ports(options_.trackers);
-    if (order.trackers.empty() && !callee_.agent)
-      for (const HostPort& tracker : link.trackers) order.trackers.push_back(tracker.to_string());
-    CopiesProgress progress(options_.json);
-    Result<nlohmann::json> result = Error{};
-    std::unique_ptr<client::Call> call;
-    const auto on_end = [&](const Result<nlohmann::json>& last) {
-      result = last;
-      call.reset();
-      loop_.stop();
-    };
-    on_signal_ = [&, seen = false](int) mutable {
-      if (std::exchange(seen, true)) std::_Exit(kInterrupted);
-      if (call) call->interrupt();
-    };
-    std::uint64_t bytes = 0;
-    const auto on_progress = [&](const nlohmann::json& event) {
-      bytes = event.value("bytes", bytes);
-      progress.on_progress(event);
-    };
-    const auto request = [&] {
-      call = replica::start_order(callee_, order, {on_progress, on_end});
-      loop_.run();
-    };
-    if (options_.copies.before_request) options_.copies.before_request(link.content);
-    request();
-    if (!result && result.error().code == ErrorCode::kLimit && options_.copies.free_space) {
-      if (const Status freed = options_.copies.free_space(link.content, bytes, result.error()))
-        request();
-      else
-        result = freed.error();
-    }
-    loop_.post([this] { stop(); });
-    loop_.run();
-    if (!result) return result.error();
-    progress.on_done(*result);
-    if (options_.copies.on_replicated) options_.copies.on_replicated(*result);
-    return {};
-  }
-
-  Result<int> serve() {
-    const std::shared_ptr<void> beside = options_.beside ? options_.beside(loop_) : nullptr;
-    shown_.emplace(loop_, options_.json, *handle_, [this] { stop(); });
-    on_signal_ = [this](int signal) { shown_->on_signal(signal); };
-    shown_->say("seeding " + summary_ + "; stop with Ctrl-C");
-    loop_.run();
-    if (seeded_) return kOk;
-    // The agent was interrupted, not this command.
-    if (seeded_.error().code != ErrorCode::kInterrupted) return seeded_.error();
-    return unreachable_error(Cause::kConnectionLost, seeded_.error().message);
-  }
-
-  const SeedOptions& options_;
-  net::Loop loop_;
-  client::Callee callee_;
-  const bool stays_;
-  std::optional<net::KeyFileWatch> keys_;
-  std::optional<SeedProgress> shown_;
-  std::unique_ptr<engine::Engine> engine_;
-  std::unique_ptr<engine::SeedHandle> handle_;
-  std::unique_ptr<engine::Handle> stored_;  // in place of `handle_`; see start_from_store()
-  Result<engine::Seeded> seeded_ = interrupted_error("interrupted");
-  std::string summary_;
-  std::function<void(int)> on_signal_ = [this](int) { loop_.stop(); };
-};
+  return Seeding{options, std::move(run)};
+}
 
 // P2P_LINK says what to fetch. Where that is what lies at the path, this is one more seeder of it,
 // as with --link.
@@ -414,9 +250,9 @@ void warn_of_bypass(const std::string& reason) {
 
 // Released versions seed several paths in the foreground, with the same link each time, and
 // scripts rely on both. An agent without a cluster key would make a new secret for each run.
-Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options, bool stays) {
+Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options) {
   const std::optional<client::Client> none;
-  if (options.is_piped) {
+  if (options.piped) {
     const std::string why = "an agent cannot seed stdin";
     if (demands_agent(options.agent))
       return usage_error(why + "; pass --no-agent, or put the data in one file or folder");
@@ -426,7 +262,7 @@ Result<std::optional<client::Client>> agent_for_seed(const SeedOptions& options,
   const bool is_optional = options.paths.size() > 1 && !demands_agent(options.agent);
   P2P_ASSIGN(auto agent,
              choose_agent(options, is_optional ? AgentUse::kIfCompatible : AgentUse::kIfRunning));
-  if (!agent || !stays || !agent->status().key_hints().empty()) return agent;
+  if (!agent || !stays_in_foreground(options) || !agent->status().key_hints().empty()) return agent;
   warn_of_bypass("to hand several paths over to it, pass --agent " + agent->socket().string());
   return none;
 }
@@ -451,46 +287,31 @@ bool misses_cluster_key(const SeedOptions& options) {
   return !options.agent.never && !agent_listens(options.agent);
 }
 
-Result<int> seed_what_is_there(const SeedOptions& given) {
-  SeedOptions options = given;
-  if (options.link.empty()) options.link = link_of_environment(options);
-  const bool stays =
-      options.paths.size() > 1 && !demands_agent(options.agent) && !wants_copies(options);
-  P2P_ASSIGN(const auto agent, agent_for_seed(options, stays));
-  if (!agent && misses_cluster_key(options))
-    net::log_warn("this host is in a cluster, but the link will work without the cluster key: " +
-                  agent::no_agent_error().message);
-  if (wants_copies(options))
-    P2P_TRY(check_can_replicate(options, agent, !agent && !options.link.empty()));
-  auto run = std::make_unique<SeedRun>(options, agent, stays);
-  const Status started = run->start();
-  if (started) return run->finish();
-  const Error& why = started.error();
+// After the agent has failed to seed the paths in place.
+Result<Seeding> seed_another_way(SeedOptions options, const client::Client& agent,
+                                 const Error& why) {
+  const bool stays = stays_in_foreground(options);
   const bool may_do_better =
       stays ? why.code != ErrorCode::kInterrupted : why.code == ErrorCode::kIo;
-  if (!agent || !may_do_better ||
+  if (!may_do_better ||
       !walk_paths({options.paths.begin(), options.paths.end()}, {options.name, true, options.tree}))
     return why;
 
   // A release must outlast this process, in replicas or else in the agent's store.
-  const bool needs_store = options.on_link && !wants_copies(options);
-  if (!needs_store && take_cluster_of(*agent, options)) {
+  const bool needs_store = options.is_release && !wants_copies(options);
+  if (!needs_store && take_cluster_of(agent, options)) {
     net::log_info("seeding from this process, since the agent cannot read the files");
-  } else if (options.on_link || (why.cause == Cause::kPermissionDenied && !stays)) {
+  } else if (options.is_release || (why.cause == Cause::kPermissionDenied && !stays)) {
     net::log_info("copying the files into the agent's store, since it cannot read them");
-    run = std::make_unique<SeedRun>(options, agent, stays);
-    if (const Status stored = run->start_from_store(); !stored)
-      return stored.error().cause == Cause::kPermissionDenied ? why : stored.error();
-    return run->finish();
+    auto stored = seed_from_store(options, agent);
+    if (!stored && stored.error().cause == Cause::kPermissionDenied) return why;
+    return stored;
   } else if (stays) {
     warn_of_bypass(why.message);
   } else {
     return why;
   }
-
-  run = std::make_unique<SeedRun>(options, std::nullopt, stays);
-  P2P_TRY(run->start());
-  return run->finish();
+  return seed_in_place(options, std::nullopt);
 }
 
 Result<int> run_seed(const SeedOptions& given) {
@@ -498,7 +319,38 @@ Result<int> run_seed(const SeedOptions& given) {
     for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
   SeedOptions options = given;
   P2P_TRY(prepare_seed(options));
-  return seed(options);
+  P2P_ASSIGN(const Seeding seeding, start_seeding(options));
+  client::SeedRun& run = *seeding.run;
+  const auto& [link, is_in_store] = run.seeded();
+  const bool stays = stays_in_foreground(options) || !run.agent();
+
+  // Seeding is useless if nobody gets the link, unless it was given with --link.
+  if (stays && !seeding.options.link.empty()) {
+    print_or_warn(link_line(link, options.json));
+  } else {
+    print(link_line(link, options.json));
+    P2P_TRY(flush_answer());
+  }
+
+  if (wants_copies(options)) {
+    P2P_ASSIGN(const auto order, order_for_copies(seeding));
+    const CopiesOutcome outcome = request_copies(seeding, order);
+    run.stop();
+    P2P_TRY(outcome.done);
+  }
+  if (run.agent()) warn_of_failing_services(*run.agent(), link);
+  if (wants_copies(options)) return kOk;
+
+  const std::string paths = absl::StrJoin(options.paths, ", ");
+  if (stays)
+    P2P_TRY(serve_peers(seeding));
+  else if (is_in_store)
+    net::log_info("the agent has ", paths, " in its store",
+                  run.handle() != nullptr ? " already" : "",
+                  ", and seeds it from there; it is pinned until `p2p unpin` or `p2p rm`");
+  else
+    net::log_info("the agent seeds ", paths, " in place, until `p2p rm`");
+  return kOk;
 }
 
 }  // namespace
@@ -515,22 +367,72 @@ Status prepare_seed(SeedOptions& options) {
   return {};
 }
 
-Result<int> seed(const SeedOptions& options) {
+Result<Seeding> start_seeding(SeedOptions options) {
   if (options.copies.copies == "0")
     return usage_error(
         "--copies needs at least 1; `p2p replicate LINK --copies 0` withdraws a request");
-  if (std::find(options.paths.begin(), options.paths.end(), "-") == options.paths.end())
-    return seed_what_is_there(options);
-  if (options.paths.size() > 1)
-    return usage_error(
-        "- (stdin) cannot be combined with other paths; seed them separately, or write "
-        "./- for a file of that name");
-  P2P_ASSIGN(const auto piped, PipedFile::read());
-  SeedOptions of_file = options;
-  of_file.paths = {piped->path().string()};
-  of_file.is_piped = true;
-  if (of_file.name.empty()) of_file.name = kPipedName;
-  return seed_what_is_there(of_file);
+  if (std::ranges::count(options.paths, "-") > 0) {
+    if (options.paths.size() > 1)
+      return usage_error(
+          "- (stdin) cannot be combined with other paths; seed them separately, or write "
+          "./- for a file of that name");
+    P2P_ASSIGN(options.piped, PipedFile::read());
+    options.paths = {options.piped->path().string()};
+    if (options.name.empty()) options.name = kPipedName;
+  }
+  if (options.link.empty()) options.link = link_of_environment(options);
+
+  P2P_ASSIGN(const auto agent, agent_for_seed(options));
+  if (!agent && misses_cluster_key(options))
+    net::log_warn("this host is in a cluster, but the link will work without the cluster key: " +
+                  agent::no_agent_error().message);
+  if (wants_copies(options))
+    P2P_TRY(check_can_replicate(options, agent, !agent && !options.link.empty()));
+
+  auto seeding = seed_in_place(options, agent);
+  if (seeding || !agent) return seeding;
+  return seed_another_way(options, *agent, seeding.error());
+}
+
+Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding) {
+  const Link& link = seeding.run->seeded().link;
+  replica::ReplicateOrder order = copies_order(seeding.options.copies);
+  order.is_seed = order.wait = true;
+  order.stored = {link.content};
+  P2P_TRY(set_signers(order, seeding.options, seeding.run->agent()));
+  order.trackers = with_tracker_ports(seeding.options.trackers);
+  if (order.trackers.empty() && !seeding.run->agent())
+    for (const HostPort& tracker : link.trackers) order.trackers.push_back(tracker.to_string());
+  return order;
+}
+
+CopiesOutcome request_copies(const Seeding& seeding, const replica::ReplicateOrder& order) {
+  CopiesOutcome outcome;
+  CopiesProgress progress(seeding.options.json);
+  const auto start = [&](const client::Callee& callee, client::CallHandlers handlers) {
+    return replica::start_order(callee, order, std::move(handlers));
+  };
+  outcome.done = run_call(seeding.run->callee(), start, [&](const nlohmann::json& event) {
+    outcome.bytes = event.value("bytes", outcome.bytes);
+    progress.on_progress(event);
+  });
+  if (outcome.done) progress.on_done(*outcome.done);
+  return outcome;
+}
+
+Status serve_peers(const Seeding& seeding) {
+  client::SeedRun& run = *seeding.run;
+  std::string summary = absl::StrJoin(seeding.options.paths, ", ") + " through the agent";
+  if (!run.agent()) {
+    P2P_ASSIGN(const auto manifest, run.manifest());
+    summary = absl::StrCat(manifest->name, ": ", format_bytes(manifest->layout().total_bytes),
+                           " in ", counted(manifest->layout().chunk_count(), "chunk", "chunks"));
+  }
+
+  SeedProgress shown(run, seeding.options.json);
+  shown.say("seeding " + summary + "; stop with Ctrl-C");
+  return run.serve(std::bind_front(&SeedProgress::on_signal, &shown),
+                   std::bind_front(&SeedProgress::on_fetcher_gone, &shown));
 }
 
 void add_seeding_options(CommandSpec& command, SeedOptions& options) {

@@ -1,16 +1,9 @@
-// What `p2p seed` does, for commands that do more with the link.
+// The steps of `p2p seed`, for commands that do more with the link.
 #pragma once
 
-#include <functional>
-#include <memory>
-#include <string>
-#include <vector>
-
-#include "content/link.h"
-#include "content/manifest.h"
-#include "tools/p2p/network_options.h"
+#include "client/seed_run.h"
 #include "tools/p2p/replicas/replica_call.h"
-#include "tools/p2p/transfer/seed_progress.h"
+#include "tools/p2p/transfer/piped_file.h"
 #include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {
@@ -21,21 +14,33 @@ struct SeedOptions : NetworkOptions {
   TreeFlags tree_flags;
   TreeOptions tree;  // set by prepare_seed()
   bool rehash = false, json = false;
-  bool is_piped = false;  // the path is a file that goes with this command
-  CopiesOptions copies;   // if given, seeding ends once agents have them on disk
-  // Gets the file list before `on_link`, unless the agent fails to send it.
-  std::function<void(const Manifest&)> on_manifest = nullptr;
-  // In place of printing the link: it is called once others can fetch by it, and the copies exist.
-  std::function<Status(const Link&)> on_link = nullptr;
-  bool is_pinned_by_caller = false;  // in `on_link`; the agent's seeding then ends with that pin
-  // After that, where this process goes on seeding: what it returns lives as long.
-  std::function<std::shared_ptr<void>(net::Loop&)> beside = nullptr;
+  std::shared_ptr<PipedFile> piped;  // set by start_seeding() if the path is stdin
+  CopiesOptions copies;              // if given, seeding ends once agents have them on disk
+  bool is_release = false;           // the caller pins the content, which must outlast this process
 };
 
-// Checks the flags, and reads those that name files. Call it once, before seed().
+struct Seeding {
+  SeedOptions options;  // with the cluster and the link that start_seeding() has chosen
+  std::unique_ptr<client::SeedRun> run;
+};
+
+// Checks the flags, and reads those that name files. Call it once, before start_seeding().
 Status prepare_seed(SeedOptions& options);
-// Returns when the seeding has ended, or when an agent or the replicas have taken it over.
-Result<int> seed(const SeedOptions& options);
+// Chooses who seeds: the agent in place, the agent from its store, or this process. Returns once
+// peers can fetch the content.
+Result<Seeding> start_seeding(SeedOptions options);
+
+// For --copies. The caller stops the run after its last request.
+Result<replica::ReplicateOrder> order_for_copies(const Seeding& seeding);
+struct CopiesOutcome {
+  Result<nlohmann::json> done = Error{};
+  std::uint64_t bytes = 0;  // of one replica, if a planner has reported them
+};
+CopiesOutcome request_copies(const Seeding& seeding, const replica::ReplicateOrder& order);
+
+// Shows the uploads until the seeding has ended. Only for a seeding that ends with this process.
+Status serve_peers(const Seeding& seeding);
+
 // The flags that say how this host seeds.
 void add_seeding_options(CommandSpec& command, SeedOptions& options);
 

@@ -64,13 +64,11 @@ std::string line_of(const engine::Uploads& uploads, double rate, std::size_t don
 
 }  // namespace
 
-SeedProgress::SeedProgress(net::Loop& loop, bool as_json, engine::SeedHandle& seeder,
-                           std::function<void()> stop)
+SeedProgress::SeedProgress(client::SeedRun& run, bool as_json)
     : as_json_(as_json),
-      seeder_(seeder),
-      stop_(std::move(stop)),
+      run_(run),
       sent_(net::Loop::now()),
-      timer_(loop, [this] { tick(); }) {
+      timer_(run.callee().loop, [this] { tick(); }) {
   timer_.arm(net::Loop::now() + kLookInterval);
 }
 
@@ -95,7 +93,7 @@ void SeedProgress::on_fetcher_gone(const node::Fetcher& fetcher, bool complete) 
 void SeedProgress::tick() {
   const Time now = net::Loop::now();
   timer_.arm(now + kLookInterval);
-  const engine::Uploads uploads = seeder_.uploads();
+  const engine::Uploads uploads = run_.handle()->uploads();
   if (is_ending_ && uploads.fetchers.empty()) return stop();
   sent_.on_total(uploads.sent_bytes, now);
   if (as_json_) return print_progress(uploads);
@@ -136,7 +134,7 @@ void SeedProgress::log_complete() {
 
 void SeedProgress::on_signal(int number) {
   log_complete();
-  const engine::Uploads uploads = seeder_.uploads();
+  const engine::Uploads uploads = run_.handle()->uploads();
   const std::vector<node::Fetcher>& fetchers = uploads.fetchers;
   const bool asked_before = std::exchange(is_ending_, true);
   if (fetchers.empty() || asked_before) return stop();
@@ -148,13 +146,13 @@ void SeedProgress::on_signal(int number) {
     return stop();
   }
   net::log_info(who, "; seeding stops after that, or press Ctrl-C again to stop now");
-  seeder_.stop_announcing();
+  run_.handle()->stop_announcing();
 }
 
 void SeedProgress::stop() {
   timer_.arm(kNever);
   line_.wipe();
-  stop_();
+  run_.begin_stop();
 }
 
 std::string link_line(const Link& link, bool as_json) {

@@ -3,22 +3,18 @@
 // it, and for a program JSON.
 #pragma once
 
-#include <functional>
 #include <string>
 #include <vector>
 
-#include "content/link.h"
+#include "client/seed_run.h"
 #include "engine/download/rate_history.h"
-#include "engine/seed.h"
 #include "tools/p2p/progress_line.h"
 
 namespace p2p::cli {
 
 class SeedProgress {
  public:
-  // `stop` ends the seeding, and is called again for each further signal.
-  SeedProgress(net::Loop& loop, bool as_json, engine::SeedHandle& seeder,
-               std::function<void()> stop);
+  SeedProgress(client::SeedRun& run, bool as_json);
 
   // To a person at a terminal as it is, else as a line of the log.
   void say(const std::string& text) const;
@@ -33,8 +29,7 @@ class SeedProgress {
   void stop();
 
   bool as_json_;
-  engine::SeedHandle& seeder_;
-  std::function<void()> stop_;
+  client::SeedRun& run_;
   ProgressLine line_;
   engine::RateHistory sent_;
   std::size_t done_ = 0;  // who got all of it here

@@ -1,7 +1,6 @@
 // p2p fetch --update --dry-run: lists what an update would change.
 #pragma once
 
-#include "client/dry_run.h"
 #include "storage/update/plan_text.h"
 #include "tools/p2p/engine_choice.h"
 
