@@ -45,10 +45,6 @@ struct PublishOptions {
   WaitOptions wait;
 };
 
-bool wants_replicas(const PublishOptions& options) {
-  return !options.seed.paths.empty() && !options.seed.copies.copies.empty();
-}
-
 Status check(const PublishOptions& options) {
   P2P_TRY(NameLink::check_name(options.name));
   if (options.key.empty())
@@ -67,7 +63,7 @@ Status check(const PublishOptions& options) {
     warn_of_no_effect("--copies", "without a PATH to seed");
     warn_of_unused_tree_flags("without a PATH to seed");
   }
-  if (!options.wait.wait && !wants_replicas(options))
+  if (!options.wait.wait && !options.seed.wants_copies())
     warn_of_no_effect("--timeout", "without --wait or --copies");
   if (options.promote)
     for (const char* flag : {"--canary", "--note"})
@@ -227,22 +223,23 @@ Result<int> run_without_seeding(release::Publisher& publisher, PublishPlan plan)
 }
 
 // Returns once peers can fetch the content, and its replicas exist.
-Result<Seeding> seed_release(const SeedOptions& options, NameReferences& references) {
+Result<Seeding> seed_release(const SeedOptions& options, const ListChange& change,
+                             NameReferences& references) {
   P2P_ASSIGN(Seeding seeding, start_seeding(options));
   // `link` is set only for a second seeding of the same files.
   if (!options.tree.archive && options.link.empty()) {
     P2P_ASSIGN(const auto manifest, seeding.run->manifest());
     if (manifest) warn_of_timestamp_bytecode(options.paths.front(), *manifest);
   }
-  if (!options.copies.copies.empty()) P2P_TRY(references.replicate(seeding));
+  if (options.wants_copies()) P2P_TRY(references.replicate(seeding, change));
   return seeding;
 }
 
 // The refusal of a repeated dry run may have the prefix already.
-Error seeding_failure(const PublishOptions& options, const Error& why) {
+Error seeding_failure(const SeedOptions& options, const Error& why) {
   constexpr const char* kPrefix = "nothing was published: ";
-  return wants_replicas(options) ? why.reworded(kPrefix, absl::StripPrefix(why.message, kPrefix))
-                                 : why;
+  return options.wants_copies() ? why.reworded(kPrefix, absl::StripPrefix(why.message, kPrefix))
+                                : why;
 }
 
 Result<int> seed_and_publish(const PublishOptions& options,
@@ -254,20 +251,19 @@ Result<int> seed_and_publish(const PublishOptions& options,
   const bool is_piped = how.paths.front() == "-";
   // Keeps start_seeding() from choosing, and logging the reason, a second time.
   how.agent.never |= !agent && !is_piped;
-  references.claim(how.copies, plan.change);
   const std::vector<Release>& releases = publisher.releases().releases;
   std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them
   if (agent &&
       std::ranges::any_of(releases, [](const Release& one) { return one.secret.has_value(); }))
     P2P_SET(held, client::list_pinned_and(*agent, transformed(releases, &Release::content)));
   Release& next = plan.change.release;
-  next.has_copies = wants_replicas(options);
+  next.has_copies = options.seed.wants_copies();
   if (const Time deadline = plan.wait.deadline(plan.started, next); deadline != kNever)
     how.copies.timeout_seconds =
         to_seconds(std::max<Duration>(deadline - net::Loop::now(), std::chrono::seconds(1)));
 
-  auto seeding = seed_release(how, references);
-  if (!seeding) return seeding_failure(options, seeding.error());
+  auto seeding = seed_release(how, plan.change, references);
+  if (!seeding) return seeding_failure(how, seeding.error());
   Link link = seeding->run->seeded().link;
 
   // Hosts serve these bytes under the secret of their earlier release, so this one must share it.
@@ -282,8 +278,8 @@ Result<int> seed_and_publish(const PublishOptions& options,
           !removed && removed.error().cause != Cause::kNotFound)
         return removed.error();
     how.link = listed->link(publisher.link()).to_string();
-    seeding = seed_release(how, references);
-    if (!seeding) return seeding_failure(options, seeding.error());
+    seeding = seed_release(how, plan.change, references);
+    if (!seeding) return seeding_failure(how, seeding.error());
     link = seeding->run->seeded().link;
     listed = publisher.releases().find_content(link.content);
   }
@@ -298,7 +294,7 @@ Result<int> seed_and_publish(const PublishOptions& options,
     return run.explain(kept.error());
   if (run.agent()) warn_of_failing_services(*run.agent(), link);
 
-  if (run.agent() || wants_replicas(options)) {
+  if (run.agent() || options.seed.wants_copies()) {
     *seeding = {};
     return run_without_seeding(publisher, std::move(plan));
   }

@@ -27,7 +27,7 @@ bool has_unowned_request(const agent::ReplicateResult& done) {
 }  // namespace
 
 // Two publishers may use the same name, so the owner has a part of the name's id too.
-NameReferences::NameReferences(release::Publisher& publisher, const NetworkOptions& options,
+NameReferences::NameReferences(release::Publisher& publisher, const SeedOptions& options,
                                std::optional<client::Client> agent, Duration stall_timeout)
     : publisher_(publisher),
       link_(publisher.link()),
@@ -35,23 +35,19 @@ NameReferences::NameReferences(release::Publisher& publisher, const NetworkOptio
       agent_(std::move(agent)),
       stall_timeout_(stall_timeout),
       rules_{publisher.releases(),
-             absl::StrCat("name ", link_.name, " (", link_.key().swarm().short_hex(), ")")} {}
+             absl::StrCat("name ", link_.name, " (", link_.key().swarm().short_hex(), ")")} {
+  rules_.wants_copies = options.wants_copies();
+}
 
 Link NameReferences::link_of(const ContentId& content) const {
   const Release* const listed = rules_.before.find_content(content);
   return (listed != nullptr ? *listed : Release{.content = content}).link(link_);
 }
 
-void NameReferences::claim(CopiesOptions& copies, const ListChange& change) {
-  copies.owner = rules_.owner_of(rules_.next_number());
-  copies.owner_key = link_.key().swarm().hex();
-  change_ = change;
-  copies_ = copies;
-  rules_.wants_copies = !copies.copies.empty();
-}
-
-Status NameReferences::replicate(const Seeding& seeding) {
-  P2P_ASSIGN(const auto order, order_for_copies(seeding));
+Status NameReferences::replicate(const Seeding& seeding, const ListChange& change) {
+  P2P_ASSIGN(replica::ReplicateOrder order, order_for_copies(seeding));
+  order.owner = rules_.owner_of(rules_.next_number());
+  order.owner_key = owner_key_;
 
   // A name has one request for each content, so the next release may overwrite an earlier one's.
   const ContentId& next = seeding.run->seeded().link.content;
@@ -63,7 +59,7 @@ Status NameReferences::replicate(const Seeding& seeding) {
 
   auto [done, bytes] = request_copies(seeding, order);
   if (!done && done.error().code == ErrorCode::kLimit) {
-    const Status freed = free_space(seeding, bytes, done.error());
+    const Status freed = free_space(change, next, bytes, done.error());
     done = freed ? request_copies(seeding, order).done : freed.error();
   }
   seeding.run->stop();
@@ -77,16 +73,15 @@ Status NameReferences::replicate(const Seeding& seeding) {
 // Succeeds if it has withdrawn enough for the copies to fit.
 // A replica that its host has also pinned frees no space. The publisher cannot tell which one that
 // is, so on a nearly full store it may refuse a release that would just fit.
-Status NameReferences::free_space(const Seeding& seeding, std::uint64_t bytes,
+Status NameReferences::free_space(ListChange change, const ContentId& next, std::uint64_t bytes,
                                   const Error& shortage) {
-  const ContentId& next = seeding.run->seeded().link.content;
   std::error_code ignored;
-  const bool has_cuts = seeding.options.tree.cuts_at_files &&
-                        std::filesystem::is_directory(seeding.options.paths.front(), ignored);
+  const bool has_cuts =
+      options_.tree.cuts_at_files && std::filesystem::is_directory(options_.paths.front(), ignored);
 
   // The first dry run came before the files were hashed, which may have taken long.
-  change_.release.content = next;
-  P2P_ASSIGN(const Published plan, publisher_.dry_run(change_));
+  change.release.content = next;
+  P2P_ASSIGN(const Published plan, publisher_.dry_run(std::move(change)));
   const auto failure = [&](const Error& why) {
     return why.code == ErrorCode::kInterrupted
                ? why
@@ -104,12 +99,12 @@ Status NameReferences::free_space(const Seeding& seeding, std::uint64_t bytes,
           plan.releases.find_content(content) == nullptr)
         net::log_warn("another publish of ", link_.name,
                       " takes replica space. If it was killed, run `p2p replicate ",
-                      replica::request_id(content, copies_.owner_key).short_hex(), " --copies 0`");
+                      replica::request_id(content, owner_key_).short_hex(), " --copies 0`");
     std::vector<OwnRequest> spare = rules_.spare_requests(own, plan, next);
     std::erase_if(spare, [&](const OwnRequest& one) { return tried.contains(one.content); });
     const auto ids = transformed(spare, [](const OwnRequest& one) { return one.row.id; });
     const auto chosen = replica::plan_withdrawals(
-        *listing, {next.hex(), bytes, copies_order(copies_).copies, has_cuts}, ids);
+        *listing, {next.hex(), bytes, copies_order(options_.copies).copies, has_cuts}, ids);
     if (!chosen || (chosen->empty() && given_up_.empty())) return shortage;
     std::erase_if(
         spare, [&](const OwnRequest& one) { return std::ranges::count(*chosen, one.row.id) == 0; });
@@ -170,7 +165,7 @@ bool NameReferences::request_again(const OwnRequest& request) const {
                                 .bytes = request.row.bytes,
                                 .name = request.row.name,
                                 .owner = rules_.owner_of(request.release),
-                                .owner_key = copies_.owner_key};
+                                .owner_key = owner_key_};
   auto done = run_order(order, options_, agent_);
   // One copy keeps the release, if something else has taken the space of the others.
   const bool lacks_space = !done && done.error().code == ErrorCode::kLimit;
@@ -238,16 +233,17 @@ void NameReferences::update() const {
       (void)withdraw(link_of(content), request.release, kUnlisted);
 }
 
-// A concurrent publisher may have taken the number that claim() expected.
+// A concurrent publisher may have taken the number that replicate() expected.
 void NameReferences::renumber(const ReleaseList& after) const {
   const Release* const release =
       rules_.next && rules_.wants_copies ? after.find_content(*rules_.next) : nullptr;
   if (release == nullptr || release->number <= rules_.next_number() ||
       (agent_ && !client::knows_owners(*agent_)))
     return;
-  replica::ReplicateOrder order = copies_order(copies_);
-  order.text = replica::request_id(*rules_.next, copies_.owner_key).hex();
+  replica::ReplicateOrder order = copies_order(options_.copies);
+  order.text = replica::request_id(*rules_.next, owner_key_).hex();
   order.owner = rules_.owner_of(release->number);
+  order.owner_key = owner_key_;
   if (const auto done = run_order(order, options_, agent_); !done)
     net::log_warn("`p2p replicas` shows a wrong number for release ", release->number, ": ",
                   done.error().message);
@@ -276,8 +272,7 @@ std::optional<NameReferences::Requests> NameReferences::requests() const {
 Result<bool> NameReferences::withdraw(const Link& link, std::uint64_t number,
                                       const char* why) const {
   const auto done =
-      run_order({.link = link, .owner = rules_.owner, .owner_key = link_.key().swarm().hex()},
-                options_, agent_);
+      run_order({.link = link, .owner = rules_.owner, .owner_key = owner_key_}, options_, agent_);
   if (!done) {
     net::log_warn("cannot withdraw the replicas of release ", number, ": ", done.error().message,
                   "; a later publish tries again");

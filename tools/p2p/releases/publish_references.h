@@ -15,13 +15,12 @@ namespace p2p::cli {
 class NameReferences {
  public:
   // The publisher and the options must outlive this. `stall_timeout`: for a search among peers.
-  NameReferences(release::Publisher& publisher, const NetworkOptions& options,
+  NameReferences(release::Publisher& publisher, const SeedOptions& options,
                  std::optional<client::Client> agent, Duration stall_timeout);
 
-  // Makes a request for replicas that of the release which `change` is about to publish.
-  void claim(CopiesOptions& copies, const ListChange& change);
-  // Sends that request, withdraws older ones if their space is needed, and stops the seeding.
-  Status replicate(const Seeding& seeding);
+  // Requests the replicas of the release that `change` is about to publish, and withdraws older
+  // ones if their space is needed. Then stops the seeding.
+  Status replicate(const Seeding& seeding, const ListChange& change);
   // Call it once that release is seeded. Unless it has replicas, the agent keeps the path.
   Status keep_next(const ContentId& content, const std::string& path);
 
@@ -38,7 +37,8 @@ class NameReferences {
   Link link_of(const ContentId& content) const;
   void renumber(const ReleaseList& after) const;
   void update_pins(const ReleaseList& after) const;
-  Status free_space(const Seeding& seeding, std::uint64_t bytes, const Error& shortage);
+  Status free_space(ListChange change, const ContentId& next, std::uint64_t bytes,
+                    const Error& shortage);
   Result<bool> give_up(const OwnRequest& request, const ReleaseList& releases);
   bool request_again(const OwnRequest& request) const;
   bool is_lost(const ContentId& content) const;
@@ -48,12 +48,11 @@ class NameReferences {
 
   release::Publisher& publisher_;
   const NameLink link_;
-  const NetworkOptions& options_;
+  const std::string owner_key_ = link_.key().swarm().hex();
+  const SeedOptions& options_;
   const std::optional<client::Client> agent_;
   const Duration stall_timeout_;
   release::ReferenceRules rules_;
-  CopiesOptions copies_;
-  ListChange change_;
   std::vector<OwnRequest> given_up_;    // for space
   std::optional<OwnRequest> replaced_;  // of an earlier release with the bytes of the next
   bool was_requested_ = false;          // the next content, by this name

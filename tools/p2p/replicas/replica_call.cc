@@ -106,9 +106,7 @@ replica::ReplicateOrder copies_order(const CopiesOptions& options) {
                         ? replica::kAllHosts
                         : static_cast<std::uint32_t>(std::stoul(options.copies)),
           .lifetime_seconds = options.lifetime_seconds,
-          .timeout_seconds = options.timeout_seconds,
-          .owner = options.owner,
-          .owner_key = options.owner_key};
+          .timeout_seconds = options.timeout_seconds};
 }
 
 void add_planner_options(CommandSpec& command, NetworkOptions& options) {

@@ -19,7 +19,6 @@ inline constexpr std::size_t kRequestIdDigits = 12;
 struct CopiesOptions {
   std::string copies;  // a number or "all"; empty: not given
   double lifetime_seconds = 0, timeout_seconds = 0;
-  std::string owner = {}, owner_key = {};  // see ReplicateOrder
 };
 // The variables of these flags begin with P2P_ and the command's name, since P2P_COPIES or
 // P2P_TIMEOUT may be meant for something else.

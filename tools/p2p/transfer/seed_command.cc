@@ -76,11 +76,9 @@ Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
   return source;
 }
 
-bool wants_copies(const SeedOptions& options) { return !options.copies.copies.empty(); }
-
 // Whether the seeding ends with this process, even if an agent does it.
 bool stays_in_foreground(const SeedOptions& options) {
-  return options.paths.size() > 1 && !demands_agent(options.agent) && !wants_copies(options);
+  return options.paths.size() > 1 && !demands_agent(options.agent) && !options.wants_copies();
 }
 
 Result<engine::SeedRequest> seed_request(const SeedOptions& options, const ScanOptions& how) {
@@ -139,7 +137,7 @@ Status adapt_to_agent(const client::Client& agent, const SeedOptions& options,
   P2P_ASSIGN(request.trackers, parse_trackers(options.trackers));
   const bool is_pinned_by_caller = options.is_release && client::knows_owners(agent);
   request.is_transient =
-      stays_in_foreground(options) || wants_copies(options) || is_pinned_by_caller;
+      stays_in_foreground(options) || options.wants_copies() || is_pinned_by_caller;
   // Other inodes may hold the same files, as in a container, so this needs a way to go on.
   if (options.is_release || (joined_folder() && !demands_agent(options.agent)))
     request.identity = engine::identity_of(request.paths);
@@ -224,7 +222,7 @@ Result<Seeding> seed_from_store(const SeedOptions& options, const client::Client
                                    " into the agent's store: ");
 
   // A release and a request for replicas make their own references.
-  if (!options.is_release && !wants_copies(options)) {
+  if (!options.is_release && !options.wants_copies()) {
     const ContentId& content = run->seeded().link.content;
     P2P_TRY(client::set_pinned(agent, content.hex(), {true}));
     if (const Status recorded = record_pinned_version(options, agent, content); !recorded)
@@ -283,7 +281,7 @@ bool take_cluster_of(const client::Client& agent, SeedOptions& options) {
 // Whether a seed in this process lacks the key of the host's cluster only because no agent runs.
 bool misses_cluster_key(const SeedOptions& options) {
   if (!options.cluster_key.empty() || !options.link.empty()) return false;
-  if (!joined_folder() || wants_copies(options)) return false;
+  if (!joined_folder() || options.wants_copies()) return false;
   return !options.agent.never && !agent_listens(options.agent);
 }
 
@@ -298,7 +296,7 @@ Result<Seeding> seed_another_way(SeedOptions options, const client::Client& agen
     return why;
 
   // A release must outlast this process, in replicas or else in the agent's store.
-  const bool needs_store = options.is_release && !wants_copies(options);
+  const bool needs_store = options.is_release && !options.wants_copies();
   if (!needs_store && take_cluster_of(agent, options)) {
     net::log_info("seeding from this process, since the agent cannot read the files");
   } else if (options.is_release || (why.cause == Cause::kPermissionDenied && !stays)) {
@@ -315,7 +313,7 @@ Result<Seeding> seed_another_way(SeedOptions options, const client::Client& agen
 }
 
 Result<int> run_seed(const SeedOptions& given) {
-  if (!wants_copies(given))
+  if (!given.wants_copies())
     for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
   SeedOptions options = given;
   P2P_TRY(prepare_seed(options));
@@ -332,14 +330,14 @@ Result<int> run_seed(const SeedOptions& given) {
     P2P_TRY(flush_answer());
   }
 
-  if (wants_copies(options)) {
+  if (options.wants_copies()) {
     P2P_ASSIGN(const auto order, order_for_copies(seeding));
     const CopiesOutcome outcome = request_copies(seeding, order);
     run.stop();
     P2P_TRY(outcome.done);
   }
   if (run.agent()) warn_of_failing_services(*run.agent(), link);
-  if (wants_copies(options)) return kOk;
+  if (options.wants_copies()) return kOk;
 
   const std::string paths = absl::StrJoin(options.paths, ", ");
   if (stays)
@@ -386,7 +384,7 @@ Result<Seeding> start_seeding(SeedOptions options) {
   if (!agent && misses_cluster_key(options))
     net::log_warn("this host is in a cluster, but the link will work without the cluster key: " +
                   agent::no_agent_error().message);
-  if (wants_copies(options))
+  if (options.wants_copies())
     P2P_TRY(check_can_replicate(options, agent, !agent && !options.link.empty()));
 
   auto seeding = seed_in_place(options, agent);

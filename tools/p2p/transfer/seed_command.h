@@ -17,6 +17,8 @@ struct SeedOptions : NetworkOptions {
   std::shared_ptr<PipedFile> piped;  // set by start_seeding() if the path is stdin
   CopiesOptions copies;              // if given, seeding ends once agents have them on disk
   bool is_release = false;           // the caller pins the content, which must outlast this process
+
+  bool wants_copies() const { return !paths.empty() && !copies.copies.empty(); }
 };
 
 struct Seeding {
