@@ -84,7 +84,6 @@ add_executable(p2p
   p2p/transfer/private_archive.cc
   p2p/transfer/seed_command.cc
   p2p/transfer/seed_progress.cc
-  p2p/transfer/update_preview.cc
   p2p/transfer/verify_command.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_units.cc
 )

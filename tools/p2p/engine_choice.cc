@@ -5,6 +5,7 @@
 #include "agent/socket_path.h"
 #include "client/agent_engine.h"
 #include "client/store_client.h"
+#include "engine/sync/checksum_comparison.h"
 #include "net/log.h"
 #include "node/observer.h"
 #include "origin/caller.h"
@@ -157,6 +158,21 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
   P2P_ASSIGN(job.request.trackers, parse_trackers(options.trackers));
   check_agent(job, use);
   return job;
+}
+
+bool rehash_against_origin(const Job& job, NetworkOptions& options) {
+  const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
+  const bool has_copies = job.agent || options.trusts_peers || !options.cluster_key.empty();
+  if (!has_copies || url == nullptr || !origin::scheme_traits(url->url).is_object_store ||
+      engine::is_verifiable(*url, job.request.part))
+    return true;
+  if (job.agent)
+    net::log_warn(
+        "could not get a checksum for all objects, so files may be compared only with "
+        "the agent's unverified copy. Pass --no-agent to compare them with the origin");
+  else
+    options = {.limits = options.limits, .origin_connections = options.origin_connections};
+  return !job.agent;
 }
 
 Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(

@@ -27,7 +27,6 @@
 #include "tools/p2p/store/image_references.h"
 #include "tools/p2p/subject.h"
 #include "tools/p2p/transfer/fetch_progress.h"
-#include "tools/p2p/transfer/update_preview.h"
 #include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {
