@@ -14,6 +14,7 @@
 #include "release/deployment.h"
 #include "storage/scan/scan.h"
 #include "tests/support/file_text.h"
+#include "tests/support/run_until.h"
 #include "tests/support/temp_folder.h"
 
 namespace p2p::test {
@@ -112,17 +113,7 @@ class FakeHost {
     return {[this] { return Result<engine::Engine*>(&engine); }};
   }
 
-  // Fails the test after a minute.
-  void run_until(const std::function<bool()>& is_done) {
-    const Time deadline = net::Loop::now() + std::chrono::minutes(1);
-    net::Timer poll(loop, [&] {
-      if (is_done() || net::Loop::now() > deadline) return loop.stop();
-      poll.arm(net::Loop::now() + std::chrono::milliseconds(2));
-    });
-    poll.arm(net::Loop::now());
-    loop.run();
-    REQUIRE(is_done());
-  }
+  void run_until(const std::function<bool()>& is_done) { run_loop_until(loop, is_done); }
 
   // Notes "start" and "end" in hook_log(). In a release with a file `slow`, it waits in between for
   // finish_hook().
