@@ -3,11 +3,13 @@ add_library(p2p_client STATIC
   call.cc
   client.cc
   copy_out.cc
+  dry_run.cc
   early_copy.cc
   grant_client.cc
   job.cc
   mount_cache.cc
   query_client.cc
+  seed_run.cc
   shared_disk.cc
   store_client.cc
   target_writer.cc

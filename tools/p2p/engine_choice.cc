@@ -3,12 +3,10 @@
 #include <utility>
 
 #include "agent/socket_path.h"
-#include "base/exit_code.h"
 #include "client/agent_engine.h"
 #include "client/store_client.h"
-#include "engine/network.h"
+#include "engine/sync/checksum_comparison.h"
 #include "net/log.h"
-#include "net/state/key_file_watch.h"
 #include "node/observer.h"
 #include "origin/caller.h"
 #include "origin/url.h"
@@ -22,19 +20,6 @@
 
 namespace p2p::cli {
 namespace {
-
-class WatchedEngine : public engine::LocalEngine {
- public:
-  WatchedEngine(net::Loop& loop, engine::EngineConfig config,
-                std::unique_ptr<net::KeyFileWatch> keys)
-      : LocalEngine(loop, std::move(config)), keys_(std::move(keys)) {
-    keys_->set_on_change([this](const Keyring& ring) { network().set_cluster_keys(ring); });
-    keys_->set_on_problem([this](const std::string& why) { network().set_key_file_problem(why); });
-  }
-
- private:
-  const std::unique_ptr<net::KeyFileWatch> keys_;
-};
 
 Status resolve_source(const SourceOptions& source, const NetworkOptions& options, AgentUse use,
                       Job& job) {
@@ -175,11 +160,25 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
   return job;
 }
 
+bool rehash_against_origin(const Job& job, NetworkOptions& options) {
+  const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
+  const bool has_copies = job.agent || options.trusts_peers || !options.cluster_key.empty();
+  if (!has_copies || url == nullptr || !origin::scheme_traits(url->url).is_object_store ||
+      engine::is_verifiable(*url, job.request.part))
+    return true;
+  if (job.agent)
+    net::log_warn(
+        "could not get a checksum for all objects, so files may be compared only with "
+        "the agent's unverified copy. Pass --no-agent to compare them with the origin");
+  else
+    options = {.limits = options.limits, .origin_connections = options.origin_connections};
+  return !job.agent;
+}
+
 Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
     net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
     engine::EngineConfig config) {
-  auto keys =
-      std::make_unique<net::KeyFileWatch>(loop, options.cluster_key);  // before the file is read
+  auto keys = std::make_unique<net::KeyFileWatch>(loop, options.cluster_key);
   P2P_ASSIGN(config.network, network_config(options, members_of_link));
   auto local = std::make_unique<WatchedEngine>(loop, std::move(config), std::move(keys));
   P2P_TRY(local->start());
@@ -200,53 +199,23 @@ Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
   return local;
 }
 
-engine::FindEngine OwnEngine::finder(std::vector<HostPort> members, engine::Demand demand) {
-  return [this, members = std::move(members), demand]() -> Result<engine::Engine*> {
-    if (!engine_)
-      P2P_SET(engine_, demand == engine::Demand::kManifest
-                           ? start_observer(loop_, options_, members)
-                           : start_local_engine(loop_, options_, members));
+engine::FindEngine OwnEngine::finder(std::vector<HostPort> members) {
+  return [this, members = std::move(members)]() -> Result<engine::Engine*> {
+    if (!engine_) P2P_SET(engine_, start_local_engine(loop_, options_, members));
     return engine_.get();
   };
 }
 
-Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
-  job.request.demand = engine::Demand::kManifest;
-  FoundManifest found;
-  net::Loop loop;
-  P2P_TRY(run_request(loop, job, options, [&](auto& handle, auto& end) {
-    found = {handle.manifest(), handle.swarm(), handle.content(), handle.route()};
-    end({});
-  }));
-  return found;
-}
-
-Status run_request(net::Loop& loop, const Job& job, const NetworkOptions& options,
-                   const std::function<void(engine::AttemptDriver&, const EndRequest&)>& on_open) {
-  OwnEngine engine(loop, options);
-  std::unique_ptr<engine::AttemptDriver> handle;
-  Status outcome;
-  const EndRequest end = [&](const Status& how) {
-    if (!handle) return;
-    outcome = how;
-    handle.reset();
-    engine.stop({}, [&] { loop.stop(); });
+client::StartEngine engine_starter(const NetworkOptions& options) {
+  return [&options](net::Loop& loop, const Job& job) {
+    return job.request.demand == engine::Demand::kManifest
+               ? start_observer(loop, options, job.members())
+               : start_local_engine(loop, options, job.members());
   };
-  engine::Events events{.on_open = [&] { on_open(*handle, end); }, .on_failed = end};
-  if (job.is_blob && job.request.reads)
-    events.on_complete = [use = std::exchange(events.on_open, nullptr)](const auto&) { use(); };
-  handle = job.open(loop, job.routes(loop, engine.finder(job.members(), job.request.demand)),
-                    std::move(events));
-  on_interrupt(loop, [&] { end(interrupted_error("interrupted")); });
-  loop.run();
-  return outcome;
 }
 
-void on_interrupt(net::Loop& loop, std::function<void()> handler) {
-  loop.on_termination([handler = std::move(handler), seen = std::make_shared<bool>(false)](int) {
-    if (std::exchange(*seen, true)) std::_Exit(kInterrupted);
-    handler();
-  });
+Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
+  return client::fetch_manifest(std::move(job), engine_starter(options));
 }
 
 }  // namespace p2p::cli

@@ -6,8 +6,10 @@
 #include <string>
 #include <vector>
 
-#include "client/job.h"
-#include "engine/local_engine.h"
+#include "client/call.h"
+#include "client/dry_run.h"
+#include "engine/network.h"
+#include "net/state/key_file_watch.h"
 #include "tools/p2p/network_options.h"
 
 namespace p2p::cli {
@@ -28,13 +30,34 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
 // Only the last two of those.
 void add_request_options(CommandSpec& command, SourceOptions& options);
 
+using client::FoundManifest;
 using client::Job;
+using client::on_interrupt;
 
 // Resolves the source into `request`, and chooses the engine. Blocks.
 Result<Job> plan_job(const SourceOptions& source, engine::Request request,
                      const NetworkOptions& options, AgentUse use);
 
-// Sets the network of `config`. The engine follows changes of the key file.
+// For a rehash of a bucket, whose objects may lack checksums: a copy of those is no evidence of the
+// origin's bytes. So this leaves out the peers or, if the job has an agent, warns and returns
+// false. The agent is still used, since only it may have a route to the origin. Blocks.
+bool rehash_against_origin(const Job& job, NetworkOptions& options);
+
+// Follows changes of the key file. `keys` must be made before the file is read.
+class WatchedEngine : public engine::LocalEngine {
+ public:
+  WatchedEngine(net::Loop& loop, engine::EngineConfig config,
+                std::unique_ptr<net::KeyFileWatch> keys)
+      : LocalEngine(loop, std::move(config)), keys_(std::move(keys)) {
+    keys_->set_on_change([this](const Keyring& ring) { network().set_cluster_keys(ring); });
+    keys_->set_on_problem([this](const std::string& why) { network().set_key_file_problem(why); });
+  }
+
+ private:
+  const std::unique_ptr<net::KeyFileWatch> keys_;
+};
+
+// Sets the network of `config`.
 Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
     net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
     engine::EngineConfig config = {});
@@ -49,9 +72,7 @@ class OwnEngine {
  public:
   OwnEngine(net::Loop& loop, const NetworkOptions& options) : loop_(loop), options_(options) {}
 
-  // For Demand::kManifest it is an observer.
-  engine::FindEngine finder(std::vector<HostPort> members,
-                            engine::Demand demand = engine::Demand::kNow);
+  engine::FindEngine finder(std::vector<HostPort> members);
   void stop(Duration drain, std::function<void()> done) {
     engine_ ? engine_->stop(drain, std::move(done)) : loop_.post(std::move(done));
   }
@@ -62,24 +83,8 @@ class OwnEngine {
   std::unique_ptr<engine::LocalEngine> engine_;
 };
 
-struct FoundManifest {
-  std::shared_ptr<const Manifest> manifest;
-  std::optional<SwarmId> swarm;
-  ContentId content = {};
-  engine::Route route = engine::Route::kStore;
-};
-// Blocks until it is found, or until Ctrl-C.
+// For client/dry_run.h. `options` must outlive the result.
+client::StartEngine engine_starter(const NetworkOptions& options);
 Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options);
-
-// Runs the loop until the job fails, or `on_open` calls `end`. For a blob that is read, `on_open`
-// runs only once it is complete and verified.
-using EndRequest = std::function<void(const Status&)>;
-Status run_request(
-    net::Loop& loop, const Job& job, const NetworkOptions& options,
-    const std::function<void(engine::AttemptDriver&, const EndRequest& end)>& on_open);
-
-// Calls `handler` at the first SIGINT or SIGTERM. The second ends the process at once, whatever
-// hangs: the stores are sound after any death.
-void on_interrupt(net::Loop& loop, std::function<void()> handler);
 
 }  // namespace p2p::cli

@@ -27,7 +27,6 @@
 #include "tools/p2p/store/image_references.h"
 #include "tools/p2p/subject.h"
 #include "tools/p2p/transfer/fetch_progress.h"
-#include "tools/p2p/transfer/update_preview.h"
 #include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {
@@ -226,7 +225,7 @@ Result<int> verify_url(Job job, const TreeOptions& tree, VerifyOptions options) 
                         .placement = {.updates = true, .deletes = true, .rehashes = true}};
   const bool is_origin = rehash_against_origin(job, options);
   track_objects(job.request);
-  P2P_ASSIGN(const auto plan, plan_update(job, options));
+  P2P_ASSIGN(const auto plan, plan_update(job, engine_starter(options)));
   std::vector<std::string> differences;
   for (const UpdatePlan::Line& line : plan->lines())
     if (line.change != Change::kMetadata)
