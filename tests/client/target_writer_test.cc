@@ -68,8 +68,10 @@ class Fetch {
  public:
   class Handle : public CachedHandle {
    public:
-    Handle(Fetch& fetch, engine::Request request, engine::Events events)
-        : CachedHandle(fetch.loop, std::move(request), std::move(events)), fetch_(fetch) {
+    Handle(Fetch& fetch, engine::Request request, engine::AttemptNotes notes, engine::Events events)
+        : CachedHandle(fetch.loop, std::move(request), std::move(events)),
+          fetch_(fetch),
+          notes_(std::move(notes)) {
       content_ = fetch.content;
       manifest_ = fetch.manifest;
       fetch.cached = this;
@@ -79,7 +81,7 @@ class Fetch {
     }
 
     bool wants_only_manifest() const { return request_.demand == engine::Demand::kManifest; }
-    ChunkRanges wanted_chunks() const { return request_.chunk_ranges; }
+    ChunkRanges wanted_chunks() const { return notes_.chunk_ranges; }
 
     void open() { emit(events_.on_open); }
     void complete() {
@@ -110,6 +112,7 @@ class Fetch {
     void close() override {}
 
     Fetch& fetch_;
+    const engine::AttemptNotes notes_;
   };
 
   Fetch() {
@@ -123,10 +126,12 @@ class Fetch {
   ~Fetch() { gate->open(); }
 
   void start() {
-    CopySource source{[this](engine::Request request, engine::Events handlers) {
-      ++requests;
-      return std::make_unique<Handle>(*this, std::move(request), std::move(handlers));
-    }};
+    CopySource source{
+        [this](engine::Request request, engine::AttemptNotes notes, engine::Events handlers) {
+          ++requests;
+          return std::make_unique<Handle>(*this, std::move(request), std::move(notes),
+                                          std::move(handlers));
+        }};
     engine::Events handlers;
     handlers.on_open = [this] { events.emplace_back("open"); };
     handlers.on_complete = [this](const auto&) { events.emplace_back("complete"); };
@@ -134,8 +139,9 @@ class Fetch {
       events.emplace_back("failed");
       failure = why;
     };
-    writer = open_target_writer(loop, std::move(source),
-                                {.source = Link{content}, .target = target}, std::move(handlers));
+    writer =
+        open_target_writer(loop, std::move(source), {.source = Link{content}, .target = target}, {},
+                           std::move(handlers));
   }
 
   // Responds to the request for the manifest, and waits for that of the data.

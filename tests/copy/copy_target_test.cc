@@ -40,7 +40,8 @@ class ScriptedEngine : public engine::Engine {
   ScriptedEngine(net::Loop& loop, std::shared_ptr<const Manifest> manifest)
       : loop_(loop), manifest_(std::move(manifest)) {}
 
-  std::unique_ptr<engine::Handle> open(engine::Request request, engine::Events events) override {
+  std::unique_ptr<engine::Handle> attempt(engine::Request request, engine::AttemptNotes,
+                                          engine::Events events) override {
     requests.push_back(request);
     auto download = std::make_unique<Download>(*this, std::move(request), std::move(events));
     latest = download.get();
