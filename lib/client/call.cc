@@ -17,11 +17,16 @@ Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers han
     agent::Started own = service_(request, tell_);
     session_ = std::move(own.session);
     if (!own.status) tell_(own.status.error());
-  } else if (auto started = callee.agent->start(callee.loop, request, tell_, file)) {
-    connection_ = *std::move(started);
-  } else {
-    tell_(started.error());
+    return;
   }
+
+  const auto on_event = [this](const Result<nlohmann::json>& event) {
+    tell_(event || was_interrupted_ ? event : as_lost_agent(event.error()));
+  };
+  if (auto started = callee.agent->start(callee.loop, request, on_event, file))
+    connection_ = *std::move(started);
+  else
+    tell_(started.error());
 }
 
 void Call::deliver(const Result<nlohmann::json>& event) {
@@ -37,6 +42,7 @@ void Call::deliver(const Result<nlohmann::json>& event) {
 }
 
 void Call::interrupt() {
+  was_interrupted_ = true;
   if (on_interrupt_ == OnInterrupt::kForward) {
     const nlohmann::json message = {{"interrupt", true}};
     if (connection_) return connection_->send(message);

@@ -49,6 +49,7 @@ class Call {
   net::Lifetime lifetime_;
   CallHandlers handlers_;
   const OnInterrupt on_interrupt_;
+  bool was_interrupted_ = false;
   const agent::Tell tell_;
   agent::Service service_;
   std::unique_ptr<agent::Session> session_;

@@ -72,6 +72,10 @@ Error agent_gone() {
       .on(Side::kAgent);
 }
 
+Error as_lost_agent(const Error& reported) {
+  return reported.code == ErrorCode::kInterrupted ? agent_gone() : reported;
+}
+
 Error agent_hangs() {
   return unreachable_error(Cause::kTimeout,
                            "the agent is not responding; check whether it is suspended or its disk "
@@ -235,7 +239,7 @@ Result<nlohmann::json> Client::ask(const nlohmann::json& request, const OnInteri
   P2P_ASSIGN(connection, start(loop, request, [&](const Result<nlohmann::json>& event) {
                if (event && agent::name_of_event(*event) != "done")
                  return on_event ? on_event(*event, *connection) : void();
-               last = event;
+               last = event ? event : as_lost_agent(event.error());
                loop.stop();
              }));
   net::Timer timeout(loop, [&] {

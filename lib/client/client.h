@@ -57,6 +57,9 @@ class Connection {
 
 Error agent_hangs();
 Error agent_gone();
+// For an error that the agent reports although the command was not interrupted. kInterrupted then
+// means that the agent is stopping, and its exit code would say that a person has cancelled.
+Error as_lost_agent(const Error& reported);
 
 inline constexpr std::string_view kGrantPortScheme = "tcp://";
 

@@ -403,6 +403,33 @@ class Store(Agents):
         self.fail("it did not come to be")
 
 
+class Stopping(Agents):
+    """The agent reports its stop as an interruption, which is none of the command."""
+
+    def test_a_seed_exits_as_unreachable(self):
+        agent = self.agent("seeder", "--up-limit", "100kB/s")
+        fetch = self.start("fetch", self.seeded(self.random_file("file", 2_000_000)), "-o", "copy", "--json")
+        fetch.wait_line(fetch.out, lambda line: json.loads(line).get("bytes_verified", 0) > 0)
+        agent.process.terminate()  # it goes on serving that fetch for a while
+        agent.wait_line(agent.err, lambda line: "stopping" in line)
+        seed = self.ask("seeder", "seed", self.random_file("other", 1000))
+        self.assertEqual(seed.wait(), UNREACHABLE, seed.error_text())
+
+    def test_a_repair_exits_as_unreachable(self):
+        agent = self.agent("host")
+        seeder, link = self.seed(self.random_file("file", 70_001))
+        self.assertEqual(self.fetch_by("host", link, "--store-only").wait(), OK)
+        seeder.stop()
+        data, = (path for path in (self.folder / "host.store").rglob("*") if path.stat().st_size == 70_001)
+        data.chmod(0o600)
+        data.write_bytes(os.urandom(70_001))
+
+        verify = self.start("verify", "file", "--agent", "host.sock")
+        wait_until(lambda: self.contents("host")["file"]["state"] != "complete", "the repair", verify)
+        agent.stop()
+        self.assertEqual(verify.wait(), UNREACHABLE, verify.error_text())
+
+
 class OlderVersions(Agents):
     def setUp(self):
         super().setUp()

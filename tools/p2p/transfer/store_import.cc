@@ -33,7 +33,9 @@ Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop,
 
   auto handle =
       client::AgentEngine(loop, agent)
-          .open({link}, {.on_complete = [end](const auto&) { end({}); }, .on_failed = end});
+          .open({link},
+                {.on_complete = [end](const auto&) { end({}); },
+                 .on_failed = [end](const Error& why) { end(client::as_lost_agent(why)); }});
   on_interrupt(loop, [end] { end(interrupted_error("interrupted")); });
   loop.run();
 
