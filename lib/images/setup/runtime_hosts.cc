@@ -227,16 +227,18 @@ Status leave_tags_to_cache(RuntimeFiles& files, const fs::path& path, const std:
 }
 
 // Docker 29.1 and later request the referrers of an attested image. For an import or in an outage,
-// only the mirror can respond.
-Status offer_referrers(RuntimeFiles& files, const fs::path& folder, ReferrersSupport support,
-                       RuntimeNotes& notes) {
+// only the mirror can respond. But containerd's client fails with the error of any host that it has
+// asked unless another one sends a list, so the pull then needs the agent if the registry has no
+// referrers API. `is_wanted` says whether this host accepts that.
+Status offer_referrers(RuntimeFiles& files, const fs::path& folder, bool is_wanted,
+                       ReferrersSupport support, RuntimeNotes& notes) {
   const fs::path path = folder / kHostsFile;
   P2P_ASSIGN(const TomlText toml, read_toml(files, path));
   if (folder.filename() == kImportRegistry) {
     replace_capabilities(files, path, toml, kServesAll, kServesImports);
     return {};
   }
-  if (support == ReferrersSupport::kNo) return {};
+  if (!is_wanted || support == ReferrersSupport::kNo) return {};
 
   // In doubt, an operator's settings must not be lost to an earlier parser.
   const std::string_view suffix = our_host(toml, kFallbackSuffix) ? kFallbackSuffix : "";
@@ -385,10 +387,14 @@ Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
       if (!restriction.empty()) break;
     }
     if (restriction.empty()) {
+      // The capability stays, since the agent may just be down during this run.
+      P2P_ASSIGN(const std::optional<std::string> before, files.read(folder / kHostsFile));
+      const bool wants_referrers =
+          setup.has_replica_space || absl::StrContains(before.value_or(""), kServesReferrers);
       P2P_TRY(add_to_hosts(files, folder, setup.mirror));
       for (const std::string& registry : registries)
         P2P_TRY(leave_tags_to_cache(files, folder / kHostsFile, registry, setup, notes));
-      if (is_docker) P2P_TRY(offer_referrers(files, folder, support, notes));
+      if (is_docker) P2P_TRY(offer_referrers(files, folder, wants_referrers, support, notes));
     } else {
       P2P_TRY(take_out_of_folder(files, folder));
       note_skipped(notes, absl::StrJoin(registries, ", "), restriction);

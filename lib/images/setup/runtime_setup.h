@@ -33,7 +33,8 @@ struct MirrorSetup {
   // config.toml is never changed.
   std::filesystem::path containerd_config = {}, containerd_hosts = {};
   std::vector<std::string> patterns = {};  // "*.pkg.dev"; they are not among `registries`
-  bool reads_roots_home = true;  // for the policy of its Podman; only a status may go without
+  bool reads_roots_home = true;    // for the policy of its Podman; only a status may go without
+  bool has_replica_space = false;  // the host's agent is known to keep replicas
 };
 // Takes what --images and --registry of the agent take: HOST, HOST=URL or a pattern.
 Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,

@@ -4,6 +4,7 @@ import shutil
 import unittest
 
 from tests.e2e.images.images_setup_test import NAME, Setup, needs
+from tests.kit.harness import OK
 from tests.kit.ports import reserved_address
 
 MAIN = "etc/containers/registries.conf"
@@ -137,7 +138,42 @@ class HostsPolicy(Policy):
         self.set_up("--docker", "--registry", "docker.io")
         self.assertEqual(self.files(), {config: '{"registry-mirrors": ["http://127.0.0.1:7949", "https://approved.test"]}'})
 
+    def start_agent(self, *flags):
+        self.env.pop("P2P_NO_AGENT", None)
+        self.env["P2P_AGENT"] = str(self.folder / "agent.sock")
+        agent = self.start("agent", "--store", self.folder / "store", "--socket", self.env["P2P_AGENT"], "--listen", reserved_address(),
+                           "--tracker", reserved_address(), "--cluster-key", self.cluster_key(), *flags)
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        return agent
+
+    def cluster_key(self):
+        if not (key := self.folder / "key").exists():
+            self.assertEqual(self.run_p2p("keygen", "-o", key).wait(), OK)
+        return key
+
+    def test_only_a_host_with_replicas_makes_docker_request_referrers_from_the_mirror(self):
+        """With that capability, Docker cannot pull from a registry without the referrers API while the agent is down."""
+        self.write("usr/bin/dockerd", "\x7fELFFetchReferrers")
+        hosts = self.root / "etc/docker/certs.d/a.test/hosts.toml"
+
+        def is_offered():
+            self.set_up("--docker", "--registry", "a.test")
+            return "referrers" in hosts.read_text()
+
+        self.assertFalse(is_offered())
+        for flags in ((), ("--replica-space", "1MiB")):
+            agent = self.start_agent(*flags)
+            self.assertEqual(is_offered(), bool(flags))
+            agent.stop()
+        self.assertTrue(is_offered())
+
+        self.set_up("--docker", "--undo")
+        self.assertFalse(is_offered())
+        hosts.write_text(hosts.read_text().replace('"resolve"]', '"resolve", "referrers"]'))
+        self.assertTrue(is_offered())
+
     def test_docker_may_request_referrers_unless_it_would_reject_the_file(self):
+        self.start_agent("--replica-space", "1MiB")
         old, unknown = "\x7fELF" + "x" * (2**20 - 5), "#!/bin/sh\n"
         new = old + "FetchReferrers"  # across two blocks
         for text in (None, "# ours\n", '[host."https://cache.test"]\n'):

@@ -107,7 +107,6 @@ class Recipes(Imports):
             self.publisher.run("images", "setup", "--root", root, "--registry", "p2p.invalid,ghcr.io")
             found = {(path.parts[-4], path.parts[-2]): tomllib.loads(path.read_text())["host"]["http://127.0.0.1:7949"]["capabilities"]
                      for path in root.rglob("hosts.toml")}
-            self.assertEqual(found.pop(("docker", "ghcr.io")), ["pull", "resolve", "referrers"])
-            self.assertEqual((found.pop(("docker", "p2p.invalid")), list(found.values())), ([], [["pull", "resolve"]] * 2))
+            self.assertEqual((found.pop(("docker", "p2p.invalid")), list(found.values())), ([], [["pull", "resolve"]] * 3))
         self.publisher.run("images", "setup", "--root", root, "--undo")
         self.assertEqual([name for name in files_in(root) if name not in before and "docker" in str(name)], [])

@@ -8,9 +8,13 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "agent/replica_responses.h"
+#include "agent/requests.h"
+#include "agent/socket_path.h"
 #include "base/endpoint.h"
 #include "base/exit_code.h"
 #include "base/redact.h"
+#include "client/client.h"
 #include "images/name.h"
 #include "images/setup/runtime_setup.h"
 #include "net/log.h"
@@ -18,6 +22,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/parser/variables.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -40,6 +45,16 @@ struct SetupOutcome {
   std::vector<RuntimeFiles::Change> changes;
   std::vector<std::string> backups, commands;
 };
+
+bool agent_has_replica_space() {
+  const std::string named = variable("P2P_AGENT");
+  const auto socket = named.empty() ? agent::find_socket() : std::filesystem::path(named);
+  if (!socket) return false;
+  const auto running = client::Client::at(*socket);
+  if (!running) return false;
+  const auto status = running->ask_for<agent::HolderStatus>(agent::HolderStatusRequest());
+  return status && status->space_bytes > 0;
+}
 
 Result<MirrorSetup> mirror_setup_of(const SetupOptions& options) {
   std::vector<std::string> registries = options.registries;
@@ -78,8 +93,11 @@ Result<std::vector<Runtime>> chosen_runtimes(const SetupOptions& options) {
   return runtimes;
 }
 
-Result<SetupOutcome> change_runtimes(const SetupOptions& options, const MirrorSetup& setup) {
+Result<SetupOutcome> change_runtimes(const SetupOptions& options, MirrorSetup setup) {
   P2P_ASSIGN(const std::vector<Runtime> runtimes, chosen_runtimes(options));
+  if (!options.undo && std::ranges::count(runtimes, Runtime::kDocker) > 0)
+    setup.has_replica_space = agent_has_replica_space();
+
   // Concurrent runs take turns. Without the lock, the second one fails and changes nothing.
   const Fd root(open(options.root.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   constexpr std::chrono::milliseconds kLockTimeout{5000}, kLockRetry{50};
