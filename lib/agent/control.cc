@@ -1,7 +1,5 @@
 #include "agent/control.h"
 
-#include <sys/socket.h>
-
 #include <nlohmann/json.hpp>
 
 #include "agent/read_channel.h"
@@ -11,7 +9,6 @@
 #include "base/redact.h"
 #include "net/jobs.h"
 #include "net/sockets/line_client.h"
-#include "os/descriptor_passing.h"
 
 namespace p2p::agent {
 namespace {
@@ -22,15 +19,6 @@ Status read_request(const std::function<Status()>& body) {
   } catch (const nlohmann::json::exception& problem) {
     return malformed_error("invalid request for this version of p2p: ", problem.what());
   }
-}
-
-// Blocks. Empty on failure.
-Fd receive_file(const Fd& socket) {
-  net::set_timeout(socket, SO_RCVTIMEO, kResponseTimeout);
-  Fd file;
-  std::array<std::uint8_t, 1> byte{};
-  if (!send_greeting(socket, {}) || !receive_with_descriptor(socket, byte, file, 0)) return {};
-  return file;
 }
 
 }  // namespace

@@ -82,7 +82,8 @@ struct FetchRequest {
   std::uint64_t retry_key = 0;
   std::optional<engine::LocalCopy> local_copy;
   std::optional<ContentId> mounted;
-  std::string output;  // absolute; of an only copy that is compared
+  bool served = false;  // the command sends UrlSource::served on the supply channel
+  std::string output;   // absolute; of an only copy that is compared
   // Released commands take any event that they do not know for the last one.
   bool tell_waiting = false, tell_open = false, tell_queued = false;
   bool tell_times = false;         // see Handle::object_times()
@@ -92,7 +93,7 @@ struct FetchRequest {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
              compare, only_copy, tell_waiting, tell_open);
     P2P_KEYS(kHint, tell_queued, tell_times, store_only, weak_checksums);
-    P2P_KEYS(kSparse, is_retry, retry_key, output, local_copy, mounted);
+    P2P_KEYS(kSparse, is_retry, retry_key, output, local_copy, mounted, served);
     option_fields(f, r.options);
   }
   static void option_fields(auto& f, engine::Request& r) {

@@ -18,8 +18,10 @@
 #include "content/pasted_link.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
+#include "engine/on_demand/served_chunks.h"
 #include "engine/sync/checksum_comparison.h"
 #include "net/inbox.h"
+#include "net/jobs.h"
 #include "net/log.h"
 #include "os/rooted.h"
 
@@ -94,7 +96,8 @@ class FetchSession : public Session {
       request_.remote_target = target_ = std::make_shared<CommandTarget>(
           fetch.only_copy && request_.demand == engine::Demand::kNow &&
           request_.chunk_ranges.empty());
-    if (fetch.older || compares_)
+    takes_served_ = is_url && fetch.served;
+    if (fetch.older || compares_ || takes_served_)
       send("supply", {token_});
     else
       on_supplied();
@@ -126,6 +129,7 @@ class FetchSession : public Session {
   }
 
   void on_supply_channel(Fd socket) {
+    if (takes_served_) return receive_served(std::move(socket));
     if (handle_ || !send_greeting(socket, {})) return;
     if (compares_) {
       request_.url()->is_trusted = may_change_store(socket);
@@ -176,6 +180,22 @@ class FetchSession : public Session {
                   request_.part.empty() ? "" : "a part of ", handle_->manifest()->name, " (",
                   handle_->content().short_hex(), ") for ", untrusted_request_.value("client", ""),
                   untrusted_request_.contains("encrypted") ? "" : ", without encryption");
+  }
+
+  void receive_served(Fd socket) {
+    const auto on_file = [this](Fd file) {
+      if (handle_) return;
+      if (!engine::is_served_file(file))
+        return tell_(unreachable_error(Cause::kConnectionLost,
+                                       "the agent did not receive the mount's record of its reads")
+                         .on(Side::kAgent));
+      request_.url()->served = std::make_shared<const Fd>(std::move(file));
+      on_supplied();
+    };
+    net::run_job(
+        engine_.loop(),
+        [channel = std::make_shared<Fd>(std::move(socket))] { return receive_file(*channel); },
+        lifetime_.guard(on_file));
   }
 
   void on_supplied() { target_ && target_->is_only_copy() ? send("target", {token_}) : open(); }
@@ -242,6 +262,7 @@ class FetchSession : public Session {
   std::shared_ptr<RelayedCredentials> credentials_;
   net::Inbox inbox_{engine_.loop()};
   bool tells_waiting_ = false, tells_open_ = false, tells_times_ = false, compares_ = false;
+  bool takes_served_ = false;
   WeakChecksum withheld_ = WeakChecksum::kNone;  // from the command's comparison
   Time next_progress_, next_waiting_;
   std::vector<OlderSize> older_sizes_;
@@ -250,6 +271,7 @@ class FetchSession : public Session {
   std::unique_ptr<engine::Handle> handle_;
   std::optional<ReadServer> reads_;
   net::Timer admission_timer_{engine_.loop(), [this] { admit_again(); }};
+  net::Lifetime lifetime_;
 };
 
 // Blocks.

@@ -10,8 +10,10 @@
 #include <system_error>
 #include <thread>
 
+#include "agent/requests.h"
 #include "base/exit_code.h"
 #include "net/sockets/line_client.h"
+#include "os/descriptor_passing.h"
 #include "os/resources.h"
 
 namespace p2p::agent {
@@ -122,6 +124,14 @@ Result<Bytes> receive_greeting(const Fd& socket, std::size_t max_bytes) {
     if (!net::receive_all(socket, MutableBytes(greeting).last(step))) return channel_ended();
   }
   return greeting;
+}
+
+Fd receive_file(const Fd& socket) {
+  net::set_timeout(socket, SO_RCVTIMEO, kResponseTimeout);
+  Fd file;
+  std::array<std::uint8_t, 1> byte{};
+  if (!send_greeting(socket, {}) || !receive_with_descriptor(socket, byte, file, 0)) return {};
+  return file;
 }
 
 Result<Bitfield> request_comparison(const Fd& socket, const ObjectList& objects,

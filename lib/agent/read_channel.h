@@ -29,6 +29,9 @@ inline constexpr std::size_t kMaxPendingReads = 4096;
 bool send_greeting(const Fd& socket, ByteView greeting);
 Result<Bytes> receive_greeting(const Fd& socket, std::size_t max_bytes);
 
+// Sends an empty greeting, and then receives one byte with a descriptor. Blocks; empty on failure.
+Fd receive_file(const Fd& socket);
+
 // The agent's and the command's end of Request::compare. Both block.
 Result<Bitfield> request_comparison(const Fd& socket, const ObjectList& objects,
                                     const std::stop_token& stop);

@@ -1,6 +1,7 @@
 #include "client/agent_engine.h"
 
 #include <sys/mman.h>
+#include <sys/socket.h>
 
 #include <algorithm>
 #include <functional>
@@ -20,6 +21,7 @@
 #include "net/log.h"
 #include "net/sockets/line_server.h"
 #include "origin/url.h"
+#include "os/descriptor_passing.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
 
@@ -58,6 +60,7 @@ agent::FetchRequest request_for(const Client& client, const engine::Request& req
   if (!client.knows("fetch", "has_fallback")) fetch.options.expects_full_store = false;
   if (!client.knows("fetch", "planned_copy")) fetch.options.planned_copy.reset();
   if (!client.knows("fetch", "mounted")) fetch.mounted.reset();
+  fetch.served = fetch.url && request.url()->served && client.knows("fetch", "served");
   if (!client.knows("fetch", "proven")) fetch.options.proven.reset();
   fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
   if (std::error_code ignored; fetch.only_copy && fetch.compare && client.knows("fetch", "output"))
@@ -277,6 +280,11 @@ class RemoteHandle final : public CachedHandle {
   }
 
   Status on_supply_channel(OpenChannel channel) {
+    if (const auto* const url = request_.url(); url != nullptr && url->served) {
+      const bool is_sent =
+          send_with_descriptor(channel.socket, bytes_of("f"), *url->served, MSG_NOSIGNAL);
+      return is_sent ? Status() : agent_gone();
+    }
     if (request_.compares()) {
       // The socket stays open until an error is reported, or the agent's error would come first.
       const auto socket = std::make_shared<Fd>(std::move(channel.socket));

@@ -47,6 +47,7 @@ add_library(p2p_engine STATIC
   notes.cc
   on_demand/mounted_listing.cc
   on_demand/open_object.cc
+  on_demand/served_chunks.cc
   places.cc
   read_ahead.cc
   reader.cc

@@ -289,9 +289,9 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   const Request& request = consumer->request;
   if (const Status valid = check_request(request); !valid) return consumer->fail(valid.error());
   if (const auto* const url = std::get_if<UrlSource>(&request.source)) {
-    const auto on_resolved = [this, consumer, is_resumed = url->mounted.has_value()] {
+    const auto on_resolved = [this, consumer, served = url->served] {
       if (!consumer->mounts_listing() || !consumer->is_waiting()) return attach(consumer);
-      mount_listing(*context_, *consumer, is_resumed, std::bind_front(&LocalEngine::resolve, this));
+      mount_listing(*context_, *consumer, served, std::bind_front(&LocalEngine::resolve, this));
     };
     const auto list = [this, consumer, on_resolved] { urls_->resolve(consumer, on_resolved); };
     // The target may be an only copy that was renamed, whose entry must go first.

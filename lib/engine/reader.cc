@@ -234,6 +234,11 @@ bool Reader::is_trusted(std::uint64_t offset, std::uint64_t bytes) const {
   return true;
 }
 
+std::optional<Digest> Reader::digest_of(ChunkIndex chunk) const {
+  const std::lock_guard lock(mutex_);
+  return assurance_.digest_of ? assurance_.digest_of(chunk) : std::nullopt;
+}
+
 bool Reader::had_mismatch() const {
   const std::lock_guard lock(mutex_);
   return assurance_.mismatches > 0;

@@ -9,6 +9,7 @@
 #include <optional>
 #include <vector>
 
+#include "base/id.h"
 #include "content/byte_source.h"
 #include "content/chunk_reader.h"
 #include "engine/read_ahead.h"
@@ -30,6 +31,8 @@ struct Assurance {
   std::function<bool(ChunkIndex)> is_trusted = nullptr;
   // Earlier downloads of the blob that failed the check. Clients may have wrong parts of it.
   unsigned mismatches = 0;
+  // The digest of a stored chunk. Thread-safe; may be null.
+  std::function<std::optional<Digest>(ChunkIndex)> digest_of = nullptr;
 };
 
 // Thread-safe. Create it by make_shared, since the jobs of its worker thread share the ownership.
@@ -73,6 +76,8 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   // last byte waits for the check.
   bool is_trusted(std::uint64_t offset, std::uint64_t bytes) const;
   bool had_mismatch() const;
+  // Known for the stored chunks of a blob, also before its check.
+  std::optional<Digest> digest_of(ChunkIndex chunk) const;
 
   // ---- for the transfer ----
 

@@ -74,6 +74,7 @@ struct UrlSource {
   bool is_trusted = false;
   // For a mount that reconnects: the content that it shows, whose saved listing is to be used.
   std::optional<ContentId> mounted = std::nullopt;
+  std::shared_ptr<const Fd> served = nullptr;  // of an on-demand mount; see ServedChunks
 };
 
 // Fills the buffer with the bytes of a blob from this offset on. Blocks.

@@ -834,8 +834,10 @@ void Transfer::serve(std::shared_ptr<const FileSet> files, Bytes encoded_manifes
   seeded_files_ = is_cached ? nullptr : files;
   const auto verified =
       is_cached ? std::make_shared<VerifiedChunks>(std::move(config)) : seeded_chunks_->verified();
-  consumers_.resume(verified, Bitfield(layout.chunk_count(), true),
-                    {is_cached, nullptr, context_.mismatches.count(entry_.record.content)});
+  consumers_.resume(
+      verified, Bitfield(layout.chunk_count(), true),
+      {is_cached, nullptr, context_.mismatches.count(entry_.record.content),
+       [manifest = entry_.manifest](ChunkIndex i) { return manifest->chunk_hashes[i]; }});
   std::shared_ptr<const ChunkReader> uploaded = verified;
   if (seeded_chunks_) uploaded = seeded_chunks_;
   net::ContentIo io{

@@ -19,14 +19,14 @@ std::uint64_t read_until_held(ObjectDemand& object, std::uint64_t offset, std::u
 }  // namespace
 
 TEST_CASE("every read of a small object waits for its checksum") {
-  ObjectDemand object(kMaxCheckedFirstBytes, false);
+  ObjectDemand object(kMaxCheckedFirstBytes);
   CHECK(object.demand() == Demand::kNow);
   CHECK(object.on_read(0, 1));
-  CHECK(ObjectDemand(kMaxCheckedFirstBytes + 1, false).demand() == Demand::kOnRead);
+  CHECK(ObjectDemand(kMaxCheckedFirstBytes + 1).demand() == Demand::kOnRead);
 }
 
 TEST_CASE("a large object is downloaded whole while a program reads on from its start") {
-  ObjectDemand object(kSize, false);
+  ObjectDemand object(kSize);
   CHECK_FALSE(object.on_read(0, kHeaderBytes));
   CHECK(object.demand() == Demand::kOnRead);
   CHECK_FALSE(object.on_read(kHeaderBytes, 1));
@@ -36,7 +36,7 @@ TEST_CASE("a large object is downloaded whole while a program reads on from its 
 }
 
 TEST_CASE("a large object is sampled until most of its blocks are touched") {
-  ObjectDemand object(kSize, false);
+  ObjectDemand object(kSize);
   for (std::uint64_t end = kSize; end > 0; end -= 2 * kBlock) {
     CHECK_FALSE(object.on_read(end - 1, 1));
     CHECK(object.demand() == Demand::kOnRead);
@@ -46,7 +46,7 @@ TEST_CASE("a large object is sampled until most of its blocks are touched") {
 }
 
 TEST_CASE("the last read that the kernel needs of a large object waits for its checksum") {
-  ObjectDemand object(kSize, false);
+  ObjectDemand object(kSize);
   SECTION("in order") { CHECK(read_until_held(object, 0, kSize) == kSize - kBlock); }
   SECTION("after its footer") {
     CHECK(read_until_held(object, kSize - 20 * kBlock, kSize) == kSize);
@@ -56,9 +56,10 @@ TEST_CASE("the last read that the kernel needs of a large object waits for its c
     CHECK(read_until_held(object, kSize / 2, kSize) == kSize);
     CHECK(object.on_read(kSize / 2 - kBlock, kBlock));
   }
-  SECTION("after reads that it has not seen") {
-    object = ObjectDemand(kSize, true);
-    CHECK(read_until_held(object, 0, kSize) == kSize - kFooterBytes - kBlock);
+  SECTION("after the reads of an earlier request") {
+    object.touch(kBlock, kSize - kBlock);
+    object.count_earlier_reads(kSize - kBlock);
+    CHECK(object.on_read(0, kBlock));
   }
   CHECK(object.demand() == Demand::kNow);
 }

@@ -370,6 +370,11 @@ void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> re
                                  [this](const Error& why) { end(why); });
   Assurance assurance{context_.cache != nullptr, nullptr,
                       context_.mismatches.count(entry_.record.content)};
+  if (blob_)
+    assurance.digest_of = [proofs = io->proofs](ChunkIndex chunk) {
+      const auto proven = proofs->find(chunk);
+      return proven ? std::optional(proven->digest) : std::nullopt;
+    };
   if (blob_ && blob_->awaits_check())
     assurance.is_trusted = [proofs = io->proofs, trusts_peers = accepts_claims(
                                                      context_.network.config())](ChunkIndex chunk) {

@@ -47,14 +47,15 @@ struct PostedReads final : ByteSource {
 
 class MountedListing {
  public:
-  MountedListing(Context& context, Consumer& consumer, bool is_resumed, Submit submit)
+  MountedListing(Context& context, Consumer& consumer, std::shared_ptr<const Fd> served,
+                 Submit submit)
       : mount_{context, consumer, std::move(submit)},
+        served_(std::move(served)),
         on_engine_stop_(context.stop.get_token(),
                         [&] { consumer.fail(context.stopping_error()); }) {
     for (std::uint64_t end = 0; const origin::Object& object : blob_.listing->objects)
       ends_.push_back(end += object.bytes());
     histories_.resize(ends_.size());
-    for (OpenObject::History& history : histories_) history.was_read_before = is_resumed;
 
     const auto reads = std::make_shared<PostedReads>();
     reads->on_read =
@@ -115,7 +116,9 @@ class MountedListing {
     if (open_.size() == kMaxOpenObjects) return false;
 
     warn_of_trackers();
+    const std::uint64_t bytes = blob_.listing->objects[index].bytes();
     open_.try_emplace(index, mount_, listing_of_one(*blob_.listing, index), histories_[index],
+                      ServedChunks(served_, index, ends_[index] - bytes, bytes),
                       [this, index] { open_.erase(index); });
     return true;
   }
@@ -141,6 +144,7 @@ class MountedListing {
   }
 
   OpenObject::Mount mount_;
+  const std::shared_ptr<const Fd> served_;
   const BlobSource& blob_ = std::get<BlobSource>(mount_.consumer.request.source);
   std::vector<std::uint64_t> ends_;  // of the objects, within the content
   std::vector<OpenObject::History> histories_;
@@ -158,10 +162,14 @@ class MountedListing {
 
 }  // namespace
 
-void mount_listing(Context& context, Consumer& consumer, bool is_resumed, Submit submit) {
+void mount_listing(Context& context, Consumer& consumer, std::shared_ptr<const Fd> served,
+                   Submit submit) {
   P2P_CHECK(context.cache != nullptr);
+  auto file = served ? std::move(served) : create_served_file();
+  if (!file) return consumer.fail(file.error());
+
   const auto mounted =
-      std::make_shared<MountedListing>(context, consumer, is_resumed, std::move(submit));
+      std::make_shared<MountedListing>(context, consumer, *std::move(file), std::move(submit));
   consumer.on_close = [mounted, &consumer] { consumer.on_close = nullptr; };
 }
 

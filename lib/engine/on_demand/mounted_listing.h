@@ -13,7 +13,8 @@ inline constexpr std::size_t kMaxOpenObjects = 128;
 
 // Opens a consumer whose URL is resolved, and serves its reads until its handle is destroyed. No
 // read may span two files, and those that are pending at the end get no answer. Needs a cache.
-// `is_resumed`: an earlier engine has served this mount.
-void mount_listing(Context& context, Consumer& consumer, bool is_resumed, Submit submit);
+// `served` is the mount's file for ServedChunks. If it is null, the record ends with this engine.
+void mount_listing(Context& context, Consumer& consumer, std::shared_ptr<const Fd> served,
+                   Submit submit);
 
 }  // namespace p2p::engine

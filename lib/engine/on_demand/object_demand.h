@@ -2,7 +2,7 @@
 // wait for its checksum. It has no I/O and no clock.
 //
 // The kernel caches all that it has read, and does not ask for it again. So the decisions depend on
-// all reads since the object's last check, whichever program has made them, and however long ago.
+// all unchecked reads, whichever program has made them, and however long ago; see ServedChunks.
 #pragma once
 
 #include <cstdint>
@@ -17,29 +17,32 @@ namespace p2p::engine {
 inline constexpr std::uint64_t kMaxCheckedFirstBytes = 32 * kMiB;
 // A larger one is sampled: it comes in aligned blocks, so that few reads cost a request.
 inline constexpr std::uint64_t kOnDemandBlockBytes = 2 * kMiB;
-inline constexpr std::uint64_t kHeaderBytes = 2 * kMiB, kFooterBytes = 16 * kMiB;
+inline constexpr std::uint64_t kHeaderBytes = 2 * kMiB;
 
 class ObjectDemand {
  public:
-  // `was_read_before`: the kernel may have cached parts that on_read() will not see. The footer is
-  // then assumed to be among them.
-  ObjectDemand(std::uint64_t object_bytes, bool was_read_before)
+  explicit ObjectDemand(std::uint64_t object_bytes)
       : object_bytes_(object_bytes),
         touched_(block_at(object_bytes + kOnDemandBlockBytes - 1)),
-        uncached_end_(was_read_before && !is_checked_first() ? block_at(object_bytes - kFooterBytes)
-                                                             : touched_.size()),
         awaits_check_(is_checked_first()) {}
+
+  // These two restore the reads of earlier requests.
+  void count_earlier_reads(std::uint64_t bytes) { read_bytes_ += bytes; }
+  void touch(std::uint64_t offset, std::uint64_t bytes) {
+    for (ChunkIndex block = block_at(offset); block <= block_at(offset + bytes - 1); ++block)
+      touched_.set(block);
+  }
 
   // Returns whether the read, of at least one byte, waits for the checksum. It does if most of the
   // object was read and the kernel may have all that follows, so that a program cannot finish with
   // wrong bytes.
   bool on_read(std::uint64_t offset, std::uint64_t bytes) {
     read_bytes_ += bytes;
-    const ChunkIndex last = block_at(offset + bytes - 1);
-    for (ChunkIndex block = block_at(offset); block <= last; ++block) touched_.set(block);
+    touch(offset, bytes);
 
+    const ChunkIndex last = block_at(offset + bytes - 1);
     const bool finishes = is_mostly_touched() && read_bytes_ > object_bytes_ / 2 &&
-                          touched_.next_clear(last) >= uncached_end_;
+                          touched_.next_clear(last) >= touched_.size();
     awaits_check_ |= finishes;
     return is_checked_first() || finishes;
   }
@@ -63,7 +66,6 @@ class ObjectDemand {
 
   std::uint64_t object_bytes_, read_bytes_ = 0;
   Bitfield touched_;  // by block
-  ChunkIndex uncached_end_;
   bool awaits_check_;
 };
 

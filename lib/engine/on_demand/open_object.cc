@@ -15,11 +15,8 @@ namespace {
 constexpr Duration kFirstSpacePause = std::chrono::milliseconds(20);
 constexpr Duration kLongestSpacePause = std::chrono::seconds(2);
 
-OpenObject::Reads& reads_of(OpenObject::History& history, const origin::Object& object) {
-  if (!history.reads)
-    history.reads = std::make_unique<OpenObject::Reads>(
-        OpenObject::Reads{ObjectDemand(object.bytes(), history.was_read_before)});
-  return *history.reads;
+ServedChunks::DigestOf digests_of(const Reader& reader) {
+  return std::bind_front(&Reader::digest_of, &reader);
 }
 
 }  // namespace
@@ -31,30 +28,24 @@ std::string OpenObject::Mount::too_large_text(std::uint64_t bytes) const {
                       "free disk space, or mount with --cache on a larger disk");
 }
 
-OpenObject::OpenObject(Mount& mount, origin::Listing listing, History& history,
+OpenObject::OpenObject(Mount& mount, origin::Listing listing, History& history, ServedChunks served,
                        std::function<void()> on_release)
     : mount_(mount),
       listing_(std::move(listing)),
       url_(listing_.bucket->url().text_for(listing_.request.key)),
       history_(history),
       on_release_(std::move(on_release)),
-      reads_(reads_of(history, listing_.objects.front())) {
+      served_(std::move(served)),
+      demand_(served_.demand()) {
   request();
 }
 
-OpenObject::~OpenObject() {
-  if (const auto* const requested = std::get_if<Requested>(&state_);
-      requested != nullptr && requested->is_checked) {
-    history_.reads.reset();
-    history_.was_read_before = true;
-  }
-  end_request();
-}
+OpenObject::~OpenObject() { end_request(); }
 
 // ---- the request ----
 
 Demand OpenObject::demand() const {
-  const Demand wanted = reads_.demand.demand();
+  const Demand wanted = demand_.demand();
   return wanted == Demand::kOnRead && history_.was_too_large ? Demand::kBackground : wanted;
 }
 
@@ -72,7 +63,7 @@ void OpenObject::request() {
                 .on_failed = [this](const Error& why) { on_failed(why); },
                 .on_warning = [this](const std::string& text) { mount_.consumer.warn(text); }};
 
-  ListedObject listed{listing_, reads_.demand.is_checked_first()};
+  ListedObject listed{listing_, demand_.is_checked_first()};
   listed.listing.has_access_by_object = !history_.is_allowed;
 
   net::Loop& loop = mount_.context.loop;
@@ -99,13 +90,13 @@ void OpenObject::on_checked() {
     return request();
   }
 
-  // Another request may have found a mismatch while the object was released, and repaired it.
-  const unsigned mismatches = mount_.context.mismatches.count(requested.consumer->content);
-  if (mismatches > reads_.unchecked_since.value_or(mismatches))
-    return on_failed(corrupt_error("programs have read a download that failed its checksum"));
+  // Without a reader, on_complete follows.
+  const auto& reader = requested.consumer->reader();
+  if (!reader) return;
+  if (const Status same = served_.on_checked(digests_of(*reader)); !same)
+    return on_record_failed(same.error());
 
   requested.is_checked = true;
-  reads_.unchecked_since.reset();
   forward_reads();
   schedule_release();
 }
@@ -114,7 +105,7 @@ void OpenObject::on_checked() {
 
 void OpenObject::read(const std::shared_ptr<ObjectRead>& read) {
   if (const auto* const why = std::get_if<Error>(&state_)) return mount_.fail(read, *why);
-  pending_[read->number] = {read, reads_.demand.on_read(read->offset, read->bytes)};
+  pending_[read->number] = {read, demand_.on_read(read->offset, read->bytes)};
 
   if (const auto* const requested = std::get_if<Requested>(&state_)) {
     requested->consumer->set_demand(demand());
@@ -140,16 +131,21 @@ void OpenObject::forward_reads() {
   for (auto& [number, each] : pending_) {
     if (each.is_forwarded || (each.awaits_check && !requested.is_checked)) continue;
     each.is_forwarded = true;
-    if (!requested.is_checked && !reads_.unchecked_since)
-      reads_.unchecked_since = mount_.context.mismatches.count(requested.consumer->content);
 
     const auto report =
         requested.inbox.sender<Status>(std::bind_front(&OpenObject::on_answered, this, number));
-    reader->read_in_background(number, each.read->offset, each.read->bytes,
-                               [read = each.read, report](const Result<ByteView>& got) {
-                                 if (got) read->answer(got);
-                                 report(got ? Status() : got.error());
-                               });
+    const auto report_record =
+        requested.inbox.sender<Error>(std::bind_front(&OpenObject::on_record_failed, this));
+    // Only the reader itself calls this, so the reference in `digests` is valid.
+    const auto on_read = [read = each.read, served = served_, digests = digests_of(*reader), report,
+                          report_record](const Result<ByteView>& got) {
+      if (!got) return report(got.error());
+      if (const Status same = served.on_read(read->offset, read->bytes, digests); !same)
+        return report_record(same.error());
+      read->answer(got);
+      report(Status());
+    };
+    reader->read_in_background(number, each.read->offset, each.read->bytes, on_read);
   }
 }
 
@@ -160,6 +156,12 @@ void OpenObject::on_answered(ByteSource::Read number, const Status& outcome) {
 }
 
 // ---- failures ----
+
+// If two copies differ, the kernel may have cached the wrong one.
+void OpenObject::on_record_failed(const Error& why) {
+  on_failed(why);
+  if (why.code == ErrorCode::kCorrupt) mount_.consumer.fail(why.prefixed(url_ + ": "));
+}
 
 // The objects that fill the store become evictable as their readers move on.
 bool OpenObject::may_wait_for_space() {
@@ -200,7 +202,7 @@ void OpenObject::on_failed(const Error& why) {
   // The kernel would go on serving the wrong bytes from its cache.
   const bool is_mismatch = why.code == ErrorCode::kCorrupt && why.cause != Cause::kSourceChanged &&
                            mount_.context.mismatches.count(content) > 0;
-  if (is_mismatch && reads_.unchecked_since) mount_.consumer.fail(told);
+  if (is_mismatch && served_.has_unchecked_reads()) mount_.consumer.fail(told);
 }
 
 // ---- the release ----
@@ -216,7 +218,7 @@ void OpenObject::schedule_release() {
   if (!is_idle()) return timer_.arm(now + kDownloadIdleTime);
 
   // The kernel has cached all that was read.
-  timer_.arm(reads_.demand.was_read_whole() ? now : now + kObjectIdleTime);
+  timer_.arm(demand_.was_read_whole() ? now : now + kObjectIdleTime);
 }
 
 void OpenObject::on_timer() {

@@ -11,6 +11,7 @@
 #include "engine/consumer.h"
 #include "engine/context.h"
 #include "engine/on_demand/object_demand.h"
+#include "engine/on_demand/served_chunks.h"
 #include "net/inbox.h"
 #include "net/jobs.h"
 #include "origin/listing.h"
@@ -54,22 +55,14 @@ class OpenObject {
     // Says that an object of this size cannot fit into the store, and what to do.
     std::string too_large_text(std::uint64_t bytes) const;
   };
-  // The reads of an object since its last check.
-  struct Reads {
-    ObjectDemand demand;
-    // Set by the first read that precedes the check: the object's mismatches until then.
-    std::optional<unsigned> unchecked_since = std::nullopt;
-  };
   // The facts about an object that outlast its release.
   struct History {
     bool is_allowed = false;  // the origin has let the mount's caller read it
     bool was_too_large = false;
-    bool was_read_before = false;  // before `reads`; see ObjectDemand
-    std::unique_ptr<Reads> reads = nullptr;
   };
 
   // `listing` has only this object. `on_release` must destroy this.
-  OpenObject(Mount& mount, origin::Listing listing, History& history,
+  OpenObject(Mount& mount, origin::Listing listing, History& history, ServedChunks served,
              std::function<void()> on_release);
   OpenObject(const OpenObject&) = delete;
   ~OpenObject();
@@ -102,6 +95,7 @@ class OpenObject {
   void on_checked();
   void forward_reads();
   void on_answered(ByteSource::Read number, const Status& outcome);
+  void on_record_failed(const Error& why);
   bool may_wait_for_space();
   void on_failed(const Error& why);
   void schedule_release();
@@ -113,7 +107,8 @@ class OpenObject {
   History& history_;
   const std::function<void()> on_release_;
 
-  Reads& reads_;  // in history_
+  const ServedChunks served_;
+  ObjectDemand demand_;
   // An error stays for a moment, since the kernel repeats a failed read at once.
   std::variant<AwaitingSpace, Requested, Error> state_;
   std::map<ByteSource::Read, Pending> pending_;

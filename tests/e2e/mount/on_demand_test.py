@@ -272,6 +272,72 @@ class Failures(Mounts):
             self.assertRaises(OSError, read.result)
         self.assert_refused(host.mounting, (CORRUPT, "large.*checksum"))
 
+    def send_large(self, wrong_at=None):
+        """The object's ETag stays that of its right bytes."""
+        if "large" not in self.files:
+            self.put("large", bytes(range(256)) * (LARGE // 256))
+        right = self.files["large"]
+        self.s3.files["set/large"] = right if wrong_at is None else right[:wrong_at] + b"x" + right[wrong_at + 1:]
+
+    @staticmethod
+    def evict_large(host):
+        wait_until(lambda: not host.listed()[PREFIX + "large"]["in_use"], "the release of the object")
+        host.run("rm", PREFIX + "large")
+
+    def test_a_wrong_block_is_noticed_after_its_eviction(self):
+        for restarts in (False, True):
+            with self.subTest(restarts=restarts):
+                self.send_large(wrong_at=LARGE - 1)
+                host = self.mounted(self.caller())
+                read_some(host.at / "large", LARGE - BLOCK)
+                self.evict_large(host)
+                self.send_large()
+                if restarts:
+                    host.agent.stop(signal.SIGKILL)
+                    host.restart_agent()
+                self.assertRaises(OSError, (host.at / "large").read_bytes)
+                self.assert_refused(host.mounting, (CORRUPT, "large.*differ"))
+
+    def test_a_reader_waits_for_the_check_after_a_restart_of_the_agent(self):
+        self.send_large(wrong_at=MIB)
+        host, respond, checks = self.mounted(self.caller()), self.s3.respond, threading.Event()
+        self.addCleanup(checks.set)
+        self.s3.respond = lambda request: (request.command == "HEAD" and checks.wait(DEADLINE), respond(request))
+        with open(host.at / "large", "rb") as file, concurrent.futures.ThreadPoolExecutor(1) as pool:
+            file.read(24 * MIB)
+            host.agent.stop(signal.SIGKILL)
+            host.restart_agent()
+            rest = pool.submit(file.read)
+            concurrent.futures.wait([rest], timeout=3)
+            checks.set()
+            self.assertRaises(OSError, rest.result)
+        self.assert_refused(host.mounting, (CORRUPT, "large.*checksum"))
+
+    def test_a_checked_object_is_downloaded_again_only_with_the_same_bytes(self):
+        self.send_large()
+        host = self.mounted(self.caller())
+        self.assert_reads(host, ["large"])
+
+        def evict_start(wrong_at):
+            self.evict_large(host)
+            self.send_large(wrong_at)
+            with open(host.at / "large", "rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 2 * MIB, os.POSIX_FADV_DONTNEED)
+
+        evict_start(wrong_at=None)
+        self.assert_reads(host, ["large"])
+        self.assertLess(self.s3.sent, 1.5 * LARGE)
+        evict_start(wrong_at=MIB)
+        self.assertRaises(OSError, (host.at / "large").read_bytes)
+        self.assert_refused(host.mounting, (CORRUPT, "large.*differ"))
+
+    def test_a_refused_request_for_a_checksum_gets_a_warning(self):
+        self.send_large()
+        host, respond = self.mounted(self.caller()), self.s3.respond
+        self.s3.respond = lambda request: request.reply(403) if request.command == "HEAD" else respond(request)
+        self.assert_reads(host, ["large"])
+        host.mounting.wait_line(host.mounting.err, lambda line: "cannot verify the checksum" in line)
+
     def test_the_listing_survives_restarts_of_the_agent(self):
         host, listed = self.mounted(self.caller()), dict(self.files)
         for name, how in (("0", signal.SIGKILL), ("1", signal.SIGTERM)):

@@ -7,6 +7,7 @@
 #include "client/mount_cache.h"
 #include "client/store_client.h"
 #include "engine/attempts/driver.h"
+#include "engine/on_demand/served_chunks.h"
 #include "mount/mount_point.h"
 #include "mount/tree.h"
 #include "mount/tree_mount.h"
@@ -251,6 +252,8 @@ Result<int> mount_link(const MountCommandOptions& options) {
   if (const auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
     job.is_blob = url->sha256 || !origin::scheme_traits(url->url).is_object_store;
   if (job.is_blob) job.request.demand = engine::Demand::kNow;
+  if (job.request.url() != nullptr && job.request.demand == engine::Demand::kOnRead)
+    P2P_SET(job.request.url()->served, engine::create_served_file());
 
   mount::MountOptions how{.allow_others = options.allow_others};
   if (options.same_owner) how.restore = Restore::kAll;
