@@ -4,6 +4,7 @@ import base64
 import collections
 import email.utils
 import json
+import platform
 import time
 import urllib.parse
 
@@ -99,6 +100,18 @@ class Origin:
             self.resources[f"/v2/{image}/blobs/{digest(blob)}"] = Resource(blob, {"Docker-Content-Digest": digest(blob)})
         config, layers = descriptor("config.v1+json", CONFIG), [descriptor("layer.v1.tar", layer, size)]
         self.manifests[image][self.put_manifest(image, "manifest.v1+json", config=config, layers=layers)] = layer
+
+    def put_attested_image(self, image, layer, statement):
+        """Returns the digests of the image's manifest and of its attestation."""
+        def entry(data, **fields):
+            self.put_image(image, data)
+            return descriptor("manifest.v1+json", self.resources[f"/v2/{image}/manifests/latest"].body) | fields
+
+        own = entry(layer, platform={"os": "linux", "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]})
+        attestation = entry(statement, platform={"os": "unknown", "architecture": "unknown"},
+                            annotations={"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": own["digest"]})
+        self.put_manifest(image, "index.v1+json", manifests=[own, attestation])
+        return own["digest"], attestation["digest"]
 
     def put_model(self, model, data, size=None):
         etag, commit = f'"{sha256(data)}"', sha256(data)[:40]

@@ -1,4 +1,4 @@
-"""Private images while their registry is down, and layers that an HTTPS registry redirects to plain HTTP."""
+"""Private and attested images while their registry is down, and layers that an HTTPS registry redirects to plain HTTP."""
 
 import contextlib
 import json
@@ -102,3 +102,29 @@ def pin_image(world, host, command, event):
     # The config has a second entry if a private image has brought it too. The three blobs differ in size.
     check(len({row["bytes"] for row in kept}) == 3, KEPT, "a pinned image loses a blob with another image", kept)
     host.succeed("unpin", f"r.test/{first}")
+
+
+@step(0.5, host=HOSTS, outage=("down", "busy"), event=("none", "SIGTERM", "SIGKILL"))
+def pull_attested_image(world, host, outage, event):
+    """Sends the requests that Docker 29.1 and later add to a pull."""
+    require(host.tested and world.model.is_calm() and world.model.must_download(host) and world.model.has_room(host))
+    origin, image = world.origin, f"attested-{world.new_path(world.folder).name}"
+    own, attestation = origin.put_attested_image(image, noise(image), statement := noise(f"{image} statement"))
+    with unittest.mock.patch.object(origin, "fault", None):
+        host.succeed("images", "fetch", f"r.test/{image}")
+        host.succeed("pin", f"r.test/{image}")
+        origin.fault = outage
+        if event != "none":
+            restart(world, host.name, event)
+
+        for path in (f"{image}/manifests/latest", f"{image}/manifests/{attestation}", f"{image}/blobs/{digest(statement)}"):
+            read(host, path, origin.resources[f"/v2/{path}"].body, True, "a pinned image or its attestation is missing in an outage")
+
+        def referrers(subject, client, timeout):
+            return mirror_get(host, f"/v2/{image}/referrers/{subject}?ns=r.test", timeout, {"User-Agent": client})
+
+        host.retry(lambda timeout: referrers(attestation, "docker/29.1.0", timeout) is not None, True,
+                   "Docker gets no referrers of an attestation in an outage")
+        for subject, client in ((own, "docker/29.1.0"), (attestation, "cosign/v3")):
+            check(referrers(subject, client, 2) is None, BYTES, "an outage makes a signature look absent", client)
+    host.succeed("unpin", f"r.test/{image}")
