@@ -82,7 +82,8 @@ struct FetchRequest {
   // With `compare`: the list may have weak checksums, which a command of 0.4.0 takes for hashes.
   bool weak_checksums = false;
   std::optional<engine::LocalCopy> local_copy;
-  std::string output;  // absolute; of an only copy that is compared
+  bool served = false;  // the command sends UrlSource::served on the supply channel
+  std::string output;   // absolute; of an only copy that is compared
   // Released commands take any event that they do not know for the last one.
   bool tell_waiting = false, tell_open = false, tell_queued = false;
   bool tell_times = false;         // see Handle::object_times()
@@ -92,7 +93,7 @@ struct FetchRequest {
     P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
              compare, only_copy, tell_waiting, tell_open);
     P2P_KEYS(kHint, tell_queued, tell_times, store_only, weak_checksums);
-    P2P_KEYS(kSparse, output, local_copy);
+    P2P_KEYS(kSparse, output, local_copy, served);
     option_fields(f, r.options);
     note_fields(f, r.notes);
   }

@@ -22,9 +22,9 @@ Result<std::unique_ptr<engine::Handle>> fetch_into_store(net::Loop& loop, const 
     loop.stop();
   });
 
-  auto handle =
-      AgentEngine(loop, agent)
-          .open({link}, {.on_complete = [end](const auto&) { end({}); }, .on_failed = end});
+  const engine::Events events{.on_complete = [end](const auto&) { end({}); },
+                              .on_failed = [end](const Error& why) { end(as_lost_agent(why)); }};
+  auto handle = AgentEngine(loop, agent).open({link}, events);
   on_interrupt(loop, [end] { end(interrupted_error("interrupted")); });
   loop.run();
 

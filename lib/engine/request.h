@@ -69,6 +69,7 @@ struct UrlSource {
   std::filesystem::path only_copy_at = {};
   // The caller could change the cache's files anyway, so `compare` needs no hash to be believed.
   bool is_trusted = false;
+  std::shared_ptr<const Fd> served = nullptr;  // of an on-demand mount; see ServedChunks
 };
 
 // Fills the buffer with the bytes of a blob from this offset on. Blocks.

@@ -176,20 +176,28 @@ class BlobSupply final : public Supply {
     const auto io = disk_.connect(
         shared && is_for_cache_ ? shared->plan(*entry.manifest, disk_.store()) : nullptr,
         blob_.proofs());
-    const auto is_trusted = [proofs = io->proofs, trusts_peers = accepts_claims(
-                                                      context.network.config())](ChunkIndex chunk) {
-      return trusts_peers || proofs->find(chunk).value_or(ProvenChunk()).is_own;
-    };
     const auto on_access = [this](const Status& checked) {
       if (checked) return download.steer();
       if (unchecked_ && unchecked_->is_waiting()) download.give_up(*unchecked_, checked.error());
     };
-    download.start_transfer(io, disk_.store()->resumed(),
-                            blob_.awaits_check() ? std::function(is_trusted) : nullptr, [&] {
-                              blob_.start(
-                                  download.session(), *io, shared,
-                                  {[this](const Error& why) { download.end(why); }, on_access});
-                            });
+    download.start_transfer(io, disk_.store()->resumed(), assurance(), [&] {
+      const auto on_store_failed = [this](const Error& why) { download.end(why); };
+      blob_.start(download.session(), *io, shared, {on_store_failed, on_access});
+    });
+  }
+
+  Assurance assurance() const {
+    Assurance known{.digest_of = [proofs = blob_.proofs()](ChunkIndex chunk) {
+      const auto proven = proofs->find(chunk);
+      return proven ? std::optional(proven->digest) : std::nullopt;
+    }};
+    if (!blob_.awaits_check()) return known;
+
+    const bool trusts_peers = accepts_claims(context.network.config());
+    known.is_trusted = [proofs = blob_.proofs(), trusts_peers](ChunkIndex chunk) {
+      return trusts_peers || proofs->find(chunk).value_or(ProvenChunk()).is_own;
+    };
+    return known;
   }
 
   // See Reader::Config::read_directly.

@@ -168,13 +168,12 @@ void Download::on_store_open() {
 }
 
 void Download::start_transfer(const std::shared_ptr<net::ContentIo>& io, Bitfield have,
-                              std::function<bool(ChunkIndex)> is_trusted,
-                              const std::function<void()>& on_started) {
+                              Assurance assurance, const std::function<void()>& on_started) {
   meter_.on_transfer(bytes_of_chunks(io->layout, Bitfield(have) -= disk_.store()->resumed()),
                      net::Loop::now());
-  consumers_.resume(io->reader, have,
-                    {context_.cache != nullptr, std::move(is_trusted),
-                     context_.mismatches.count(entry_.record.content)});
+  assurance.is_repaired = context_.cache != nullptr;
+  assurance.mismatches = context_.mismatches.count(entry_.record.content);
+  consumers_.resume(io->reader, have, std::move(assurance));
   destination_->on_transfer();
   update();
   consumers_.notify_change();

@@ -73,9 +73,8 @@ class Download {
   bool take_manifest(Result<Manifest> decoded, Bytes encoded, bool must_save);
   // Waits until the destination has admitted the consumers.
   void open_store(StoreOptions options, std::function<void()> on_open);
-  // `is_trusted` is that of Assurance. `on_started` comes within the call, or never.
-  void start_transfer(const std::shared_ptr<net::ContentIo>& io, Bitfield have,
-                      std::function<bool(ChunkIndex)> is_trusted,
+  // `assurance` needs only what the supply knows. `on_started` comes within the call, or never.
+  void start_transfer(const std::shared_ptr<net::ContentIo>& io, Bitfield have, Assurance assurance,
                       const std::function<void()>& on_started);
   void end(const Status& status);
 

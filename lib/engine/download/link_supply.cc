@@ -186,7 +186,7 @@ class LinkSupply final : public Supply {
 
     const auto io = disk_.connect(std::move(found.plan), nullptr);
     repeats_ = RepeatFill::begin(download.session(), io, have, disk_.wanted(), disk_, fail_);
-    download.start_transfer(io, have, nullptr, [this] { tick(net::Loop::now()); });
+    download.start_transfer(io, have, {}, [this] { tick(net::Loop::now()); });
   }
 
   Checkpointer& disk_ = download.disk();
