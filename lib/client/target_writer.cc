@@ -104,7 +104,7 @@ class TargetWriter final : public engine::ProxyHandle {
     if (!target_.placement.updates) return may_be_taken() ? request_manifest() : fetch();
     if (!link->known_manifest) return request_manifest();
     P2P_ASSIGN(Manifest known, decode_manifest(*link->known_manifest));
-    compare_target(std::make_shared<const Manifest>(std::move(known)));
+    open_update(std::make_shared<const Manifest>(std::move(known)));
     return {};
   }
 
@@ -147,7 +147,7 @@ class TargetWriter final : public engine::ProxyHandle {
     engine::Events events;
     events.on_open = [this] {
       const auto manifest = std::exchange(inner_, nullptr)->manifest();
-      if (target_.placement.updates) return compare_target(manifest);
+      if (target_.placement.updates) return open_update(manifest);
       const engine::FetchProgress known = progress_of(*manifest);
       const Status is_free = check_target(target_, &known);
       go_on(is_free ? fetch() : is_free);
@@ -158,7 +158,7 @@ class TargetWriter final : public engine::ProxyHandle {
     return {};
   }
 
-  void compare_target(const std::shared_ptr<const Manifest>& manifest) {
+  void open_update(const std::shared_ptr<const Manifest>& manifest) {
     run_job(
         loop_,
         [job = CopyOut{content_, manifest, target_, request_.part}, source = source_,

@@ -230,7 +230,7 @@ void Follower::act(const CancelInstall& action) {
 bool Follower::defer(const RolloutAction& action, bool starts_grace_period) {
   if (!draining_ && !(deployment_ && deployment_->abandon_after_before())) return false;
   const bool is_first = !draining_;
-  if (is_first) draining_.emplace();
+  if (is_first) draining_ = Draining();
   draining_->next = action;
 
   const std::string hook = "the --before command of release " + deployment_->release().short_hex();

@@ -52,7 +52,8 @@ std::uint64_t linked_bytes(const Manifest& manifest, const HardLinks& links,
   std::uint64_t bytes = 0;
   for (const auto& [name, first] : links) {
     const std::uint64_t from = starts[name], to = starts[name + 1];
-    for (auto [i, end] = layout.chunks_touching(from, to); from < to && i < end; ++i)
+    if (from == to) continue;
+    for (auto [i, end] = layout.chunks_touching(from, to); i < end; ++i)
       if (chunks.test(i))
         bytes += std::min(to, layout.end_of(i)) - std::max(from, layout.offset_of(i));
   }

@@ -73,7 +73,7 @@ PlaceRecords::PlaceRecords(HashCache cache, const Digest& path_key, const Place&
 std::vector<HashCache::Listed> PlaceRecords::candidates(HashCache::Kind kind) const {
   std::vector<HashCache::Listed> all =
       cache_.list(key_.view().first(kPlaceBytes + kHostBytes), kind);
-  std::ranges::stable_partition(all, [&](const auto& each) { return each.key == key_; });
+  std::stable_partition(all.begin(), all.end(), [&](const auto& each) { return each.key == key_; });
   if (!all.empty() && all.front().key == key_) return all;
 
   // A container may have come back with another host name.

@@ -72,6 +72,7 @@ OTHER_ROWS = ("models of the Helm chart",  # kubernetes_test.Volumes
               "the versions of a path",  # user_paths_test
               "a hook's changes", "the state of `--before`",  # applications_test
               "listing of a mounted",  # attempts_test.Mounts
+              "chunks that an on-demand mount",  # on_demand_test
               "the path of a store",  # init_test.Recovery
               "the service's access",  # service_store_test
               "signature of", "a turn of `cp`", "a user's key",
