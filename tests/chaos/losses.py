@@ -61,9 +61,15 @@ class Losses:
     @staticmethod
     def _check_none_ended(before, read, rule, process):
         """`read` returns each reference with its strength, or None if it cannot tell."""
+        def strength_of(reference, now):
+            # A holder of a replica copies its seeded path into the store, and pins that in place of the seed.
+            content, owner = reference
+            is_seed = str(owner).startswith("seed of ")
+            return now.get(reference, now.get((content, "operator"), 0) if is_seed else 0)
+
         def ended():
             now = read(DEADLINE)
-            return [] if now is None else [reference for reference, strength in before.items() if now.get(reference, 0) < strength]
+            return [] if now is None else [reference for reference, strength in before.items() if strength_of(reference, now) < strength]
 
         # A second planner may hear of a restored request a moment later.
         if before and not eventually(lambda: not ended()):
