@@ -56,6 +56,32 @@ Error Error::on(Side where) const {
   return {code, message, cause, side == Side::kUnknown ? where : side};
 }
 
+Status::Result(const Error& error) : failed_(true), error_(error) {}
+Status::Result(Error&& error) noexcept : failed_(true), error_(std::move(error)) {}
+
+Status::Result(const Result& other) : failed_(other.failed_) {
+  if (failed_) new (&error_) Error(other.error_);
+}
+
+Status::Result(Result&& other) noexcept : failed_(other.failed_) {
+  if (failed_) new (&error_) Error(std::move(other.error_));
+}
+
+Status& Status::operator=(Result other) noexcept {
+  if (failed_) clear();
+  failed_ = other.failed_;
+  if (failed_) new (&error_) Error(std::move(other.error_));
+  return *this;
+}
+
+const Error& Status::error() const& { return P2P_CHECK(failed_), error_; }
+Error&& Status::error() && { return P2P_CHECK(failed_), std::move(error_); }
+
+void Status::clear() noexcept {
+  error_.~Error();
+  failed_ = false;
+}
+
 Cause cause_of_errno(int number) {
   switch (number) {
     case ENOENT:

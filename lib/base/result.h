@@ -3,10 +3,11 @@
 // the command.
 #pragma once
 
+#include <new>
 #include <string>
 #include <string_view>
+#include <type_traits>
 #include <utility>
-#include <variant>
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
@@ -103,49 +104,86 @@ Error interrupted_error(const auto&... parts) {
 Error io_error(const auto&... parts) { return make_error(ErrorCode::kIo, parts...); }
 
 template <typename T>
-class [[nodiscard]] Result {
- public:
-  Result(T value) : state_(std::in_place_index<0>, std::move(value)) {}
-  Result(Error error) : state_(std::in_place_index<1>, std::move(error)) {}
+class Result;
 
-  bool has_value() const { return state_.index() == 0; }
-  explicit operator bool() const { return has_value(); }
-
-  T& value() & { return check(), std::get<0>(state_); }
-  const T& value() const& { return check(), std::get<0>(state_); }
-  T&& value() && { return check(), std::get<0>(std::move(state_)); }
-  T value_or(T other) && { return has_value() ? *std::move(*this) : std::move(other); }
-  T& operator*() & { return value(); }
-  const T& operator*() const& { return value(); }
-  T&& operator*() && { return std::move(*this).value(); }
-  T* operator->() { return &value(); }
-  const T* operator->() const { return &value(); }
-
-  const Error& error() const& { return P2P_CHECK(!has_value()), std::get<1>(state_); }
-  Error&& error() && { return P2P_CHECK(!has_value()), std::get<1>(std::move(state_)); }
-
- private:
-  void check() const { P2P_CHECK(has_value()); }
-  std::variant<T, Error> state_;
-};
-
+// Only success is handled inline. Thousands of callers would each compile the code for an Error.
 template <>
 class [[nodiscard]] Result<void> {
  public:
-  Result() = default;
-  Result(Error error) : failed_(true), error_(std::move(error)) {}
+  Result() {}
+  Result(const Error& error);
+  Result(Error&& error) noexcept;
+  Result(const Result& other);
+  // A failure stays one after it was moved from.
+  Result(Result&& other) noexcept;
+  Result& operator=(Result other) noexcept;
+  ~Result() {
+    if (failed_) clear();
+  }
 
   bool has_value() const { return !failed_; }
   explicit operator bool() const { return has_value(); }
-  const Error& error() const& { return P2P_CHECK(failed_), error_; }
-  Error&& error() && { return P2P_CHECK(failed_), std::move(error_); }
+  const Error& error() const&;
+  Error&& error() &&;
 
  private:
+  void clear() noexcept;
+
   bool failed_ = false;
-  Error error_;
+  union {
+    Error error_;  // exists while failed_
+  };
 };
 
 using Status = Result<void>;
+
+// Not a std::variant, because an instance of that for each T is slow to compile.
+template <typename T>
+class [[nodiscard]] Result {
+ public:
+  Result(T value) : value_(std::move(value)) {}
+  Result(const Error& error) : status_(error) {}
+  Result(Error&& error) : status_(std::move(error)) {}
+  Result(const Result& other) requires std::is_copy_constructible_v<T> : status_(other.status_) {
+    if (has_value()) new (&value_) T(other.value_);
+  }
+  Result(Result&& other) noexcept : status_(std::move(other.status_)) {
+    if (has_value()) new (&value_) T(std::move(other.value_));
+  }
+  Result& operator=(Result other) noexcept {
+    if (has_value()) value_.~T();
+    status_ = std::move(other.status_);
+    if (has_value()) new (&value_) T(std::move(other.value_));
+    return *this;
+  }
+  ~Result() {
+    if (has_value()) value_.~T();
+  }
+
+  bool has_value() const { return status_.has_value(); }
+  explicit operator bool() const { return has_value(); }
+
+  T& value() & { return check(), value_; }
+  const T& value() const& { return check(), value_; }
+  T&& value() && { return check(), std::move(value_); }
+  T value_or(T other) && { return has_value() ? std::move(value_) : std::move(other); }
+  T& operator*() & { return check(), value_; }
+  const T& operator*() const& { return check(), value_; }
+  T&& operator*() && { return check(), std::move(value_); }
+  T* operator->() { return check(), &value_; }
+  const T* operator->() const { return check(), &value_; }
+
+  const Error& error() const& { return status_.error(); }
+  Error&& error() && { return std::move(status_).error(); }
+
+ private:
+  void check() const { P2P_CHECK(has_value()); }
+
+  Status status_;
+  union {
+    T value_;  // exists while status_ is a success
+  };
+};
 
 }  // namespace p2p
 

@@ -8,6 +8,7 @@ p2p_test(
   random_test.cc
   rate_limiter_test.cc
   redact_test.cc
+  result_test.cc
   token_bucket_test.cc
   units_test.cc
   zone_test.cc)
