@@ -76,6 +76,12 @@ function(p2p_test room)
   p2p_discover_tests(${room})
 endfunction()
 
+# `./dev test` may run these before the unit tests are known. They come first, so that their numbers do not change.
+add_subdirectory(e2e)
+add_subdirectory(chaos)
+add_subdirectory(differential)
+add_subdirectory(upgrade)
+
 add_subdirectory(support)
 add_subdirectory(base)
 add_subdirectory(crypto)
@@ -106,10 +112,6 @@ add_subdirectory(fuzz)
 add_subdirectory(rules)
 add_subdirectory(protocol)
 add_subdirectory(released)
-add_subdirectory(e2e)
-add_subdirectory(chaos)
-add_subdirectory(differential)
-add_subdirectory(upgrade)
 p2p_common_headers(base_tests crypto_tests os_tests content_tests storage_tests release_tests replica_tests
                    tracker_tests gossip_tests peer_tests net_tests http_tests
                    redis_tests origin_tests mount_tests node_tests engine_tests agent_tests client_tests images_tests tools_tests sim_tests

@@ -185,6 +185,9 @@ add_library(cluster_disk MODULE support/cluster_disk.cc)
 add_library(loop_watch MODULE support/loop_watch.cc)
 # They are preloaded into the shell of a --then command too, which has no sanitizer runtime.
 set_target_properties(slow_disk cluster_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
+# `./dev test` builds these first, and starts the tests that need nothing else.
+add_custom_target(end_to_end_programs)
+add_dependencies(end_to_end_programs p2p slow_disk cluster_disk loop_watch)
 
 # These start a browser, which times out beside the chaos test; see tests/chaos/CMakeLists.txt.
 set_tests_properties("e2e: page" "e2e: names_elsewhere" "e2e: orders Visibility" PROPERTIES RESOURCE_LOCK autogroups)

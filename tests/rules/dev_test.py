@@ -89,6 +89,36 @@ class Selection(Scratch):
             self.assertNotIn("--test-dir", self.dev("test", *arguments.split(), code=1))
 
 
+class FirstRun(Scratch):
+    def steps(self, *arguments, code=0):
+        return re.findall(r"^(?:cmake --build|ctest --test-dir) \S+ --parallel \d+(?: --output\S+ \S+)? ?(.*)", self.dev(*arguments, code=code), re.M)
+
+    def test_two_runs_share_all_tests(self):
+        first, *together, last = self.steps("test")
+        self.assertEqual(first, "--target end_to_end_programs")
+        self.assertCountEqual(together, ["", last.replace(" -E ", " -R ")])
+
+    def test_a_failure_of_the_first_run_is_kept(self):
+        failed = self.write("build/release/Testing/Temporary/LastTestsFailed.log", "")
+        self.write("bin/ctest", f'#!/bin/sh\ncase "$*" in *" -R "*) echo 1:early >{failed}; exit 8 ;; esac\n')
+        self.dev("test", code=8)
+        self.assertEqual(failed.read_text(), "1:early\n")
+
+    def test_a_unit_test_that_does_not_compile_fails_the_command(self):
+        self.write("bin/cmake", '#!/bin/sh\ncase "$*" in --build*--target* | -S*) ;; *) echo no such member; exit 1 ;; esac\n')
+        self.dev("test", code=1)
+        self.assertIn("no such member", self.shown)
+
+    def test_a_failed_installation_fails_the_command(self):
+        self.write("bin/sudo", '#!/bin/sh\ncase "$*" in *podman*) exit 100 ;; tee*) cat >/dev/null ;; esac\n')
+        self.assertEqual(self.steps("test", code=1), ["--target end_to_end_programs"])
+
+    def test_later_runs_and_selections_are_not_split(self):
+        self.assertEqual(self.steps("test", "-R", "x")[1:], ["", "-R x"])
+        self.write("build/release/bin/base_tests", "")
+        self.assertEqual(self.steps("test")[1:], ["", "-LE ^extended$"])
+
+
 class Lint(Scratch):
     def commit(self):
         for command in ("init -q", "add -A . :!build :!calls", "-c user.name=test -c user.email=test@test commit -q --allow-empty -m test"):
