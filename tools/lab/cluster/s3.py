@@ -7,6 +7,7 @@ CPU time is that of the clients and their agents.
   many         the same with 4,000 objects of 64 KiB
   far-one, far-shards, far-many
                those three as from a cloud: TLS with the system's CA bundle, 30 ms, and 700 Mbit/s for each connection
+  far-crc      far-one, but the AWS CLI has uploaded the object, so it has a CRC that p2p verifies
   requests     3 hosts with agents, 500 objects of 16 KiB, also as from a cloud
   uniform      the same with --uniform-access
   capped       one host, 1 GiB, 700 Mbit/s for each connection, which is about what S3 gives
@@ -15,7 +16,7 @@ CPU time is that of the clients and their agents.
   cluster      8 hosts with agents, a prefix of 20 shards; every link has 100 Mbit/s, the server's too
   memory       an agent with 32 ranges in flight
 
-Needs root, and minio and s5cmd, which it installs from conda-forge if micromamba is there.
+Needs root, and the programs minio, s5cmd, and aws for far-crc, which it installs from conda-forge if micromamba is there.
 Exit code 1: a fetch failed, timed out or gave wrong bytes. 77: the lab cannot run here.
 """
 
@@ -44,6 +45,7 @@ FEW_HOSTS = Load(objects=500, mib=7.8125, hosts=3, uses_agents=True)
 ROWS: dict[str, Load] = {
     **UNLIMITED,
     **{f"far-{row}": far(load) for row, load in UNLIMITED.items()},
+    "far-crc": dataclasses.replace(far(UNLIMITED["one"]), has_crc=True),
     "requests": far(FEW_HOSTS),
     "uniform": far(FEW_HOSTS, flags=("--uniform-access", f"s3://{BUCKET}/")),
     "capped": Load(objects=1, mib=1024, connection_mbit=700),
@@ -109,14 +111,15 @@ def load_of(row: str, options: argparse.Namespace) -> Load:
 
 
 def run(options: argparse.Namespace) -> int:
-    tools = find_tools(options.tools)
+    rows = options.rows or list(ROWS)
+    tools = find_tools(options.tools, {"aws": "awscli"} if any(ROWS[row].has_crc for row in rows) else {})
     table = Comparison(COLUMNS, options.rounds, options.json, None)
-    for row in options.rows or ROWS:
+    for row in rows:
         load = load_of(row, options)
         with S3Testbed(load, tools, options.folder, options.keep_logs / row if options.keep_logs else None) as bed:
             bed.start_server()
             trials: dict[str, Trial] = {THIS: functools.partial(run_p2p, bed, options.binary)}
-            if row.removeprefix("far-") in UNLIMITED:
+            if row in UNLIMITED or row.startswith("far-"):
                 trials["this, agent"] = functools.partial(run_p2p, bed, options.binary, is_only_copy=True)
             if options.beside and row != "uniform":
                 trials["earlier"] = functools.partial(run_p2p, bed, options.beside)

@@ -42,6 +42,7 @@ class Load:
     connection_mbit: float = 0  # 0: no cap
     delay_ms: float = 0  # needs a cap
     has_tls: bool = False
+    has_crc: bool = False  # uploaded by the AWS CLI, which adds a checksum
     uses_agents: bool = False
     flags: tuple[str, ...] = ()  # of the process that reads the origin
 
@@ -55,7 +56,7 @@ class Load:
 
     def __str__(self) -> str:
         cap = f", {self.connection_mbit:g} Mbit/s for each connection" if self.connection_mbit else ""
-        cap += f", {self.delay_ms:g} ms" * bool(self.delay_ms) + ", TLS" * self.has_tls
+        cap += f", {self.delay_ms:g} ms" * bool(self.delay_ms) + ", TLS" * self.has_tls + ", with a CRC" * self.has_crc
         return f"{self.hosts} host(s), {self.objects} object(s), {self.mib:g} MiB, links of {self.mbit:g} Mbit/s{cap}"
 
 
@@ -110,9 +111,7 @@ class S3Testbed(Testbed):
         for name in self.names:
             write_random(self.sources / name, self.load.object_bytes)
         self.wait_until("minio", lambda: self._get("/minio/health/cluster") is not None)
-        local = {"S3_ENDPOINT_URL": f"{self.scheme}://127.0.0.1:{MINIO_PORT}"}
-        for words in (["mb", f"s3://{BUCKET}"], ["cp", f"{self.sources}/", f"s3://{BUCKET}/data/"]):
-            self.output_of(Command(SERVER, [self.tools["s5cmd"], "--log", "error", "--numworkers", 16, *words], local))
+        self._upload_sources()
         if self.load.connection_mbit:
             self.start("relay", SERVER, sys.executable, "-B", pathlib.Path(__file__).with_name("pacing_relay.py"), RELAY_PORT, MINIO_PORT,
                        int(self.load.connection_mbit * 1e6 / 8), self.load.delay_ms / 1000)
@@ -180,6 +179,22 @@ class S3Testbed(Testbed):
         for host in self.hosts:
             self._verify(self.copy_on(host))
         return figures
+
+    def _upload_sources(self) -> None:
+        def on_server(tool: str, *words: object) -> str:
+            local = dict.fromkeys(["S3_ENDPOINT_URL", "AWS_ENDPOINT_URL"], f"{self.scheme}://127.0.0.1:{MINIO_PORT}")
+            return self.output_of(Command(SERVER, [self.tools[tool], *words], local))
+
+        on_server("s5cmd", "mb", f"s3://{BUCKET}")
+        if not self.load.has_crc:
+            on_server("s5cmd", "--log", "error", "--numworkers", 16, "cp", f"{self.sources}/", f"s3://{BUCKET}/data/")
+            return
+
+        trust = ["--ca-bundle", self.certificates / "public.crt"] if self.load.has_tls else []
+        on_server("aws", *trust, "s3", "cp", "--only-show-errors", "--recursive", self.sources, f"s3://{BUCKET}/data/")
+        head = on_server("aws", *trust, "s3api", "head-object", "--bucket", BUCKET, "--key", f"data/{self.names[0]}", "--checksum-mode", "ENABLED")
+        if '"ChecksumCRC' not in head:
+            raise Failed("the objects have no CRC; this row needs a newer AWS CLI or MinIO")
 
     def _verify(self, copy: pathlib.Path) -> None:
         if len(self.names) == 1:
