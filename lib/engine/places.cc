@@ -19,10 +19,10 @@ bool awaits_data_of_link(const Consumer& consumer) {
          consumer.demand != Demand::kManifest;
 }
 
-// A fetch that leaves its chunks in the store, unless the host has an only copy.
+// A fetch or a mount that leaves its chunks in the store, unless the host has an only copy.
 bool fills_store(const Consumer& consumer) {
-  return consumer.is_waiting() && consumer.demand == Demand::kNow && consumer.notes.remote_target &&
-         !consumer.wants_only_copy();
+  const bool is_fetch = consumer.notes.remote_target && !consumer.wants_only_copy();
+  return consumer.wants_files() && (is_fetch || consumer.demand == Demand::kBackground);
 }
 
 }  // namespace

@@ -6,6 +6,7 @@ import shutil
 import signal
 import unittest
 
+from tests.kit import fuse
 from tests.kit.harness import CORRUPT, OK, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts, files_in, http_get
 from tests.kit.waiting import wait_until
@@ -153,6 +154,27 @@ class Served(Updates):
         self.host.run("fetch", self.link, "-o", second := self.host.folder / "second")
         self.assert_copy(second)
         self.assert_serves()
+
+
+class Mounted(Updates):
+    def setUp(self):
+        if missing := fuse.what_is_missing():
+            self.skipTest(missing)
+        super().setUp()
+        self.updated_host()
+
+    def mount_and_remove_target(self, *flags):
+        mount = self.host.mount(self.link, at := self.folder / "mounted", *flags)
+        mount.wait_line(mount.err, lambda line: "download complete" in line)
+        shutil.rmtree(self.host.got)
+        return at
+
+    def test_a_complete_mount_outlasts_the_target(self):
+        self.assert_copy(self.mount_and_remove_target())
+        self.assert_serves()
+
+    def test_so_does_the_mount_of_a_selection(self):
+        self.assert_files(self.source, self.mount_and_remove_target("--only", "a.bin"), ["a.bin"])
 
 
 class NotServed(Updates):
