@@ -36,6 +36,7 @@ class Job {
     image_.is_remembered = found.is_remembered;
     P2P_TRY(add_parts(found, order_.platforms, 0));
     P2P_TRY(read_parts());
+    for (const Attestation& each : std::exchange(attestations_, {})) P2P_TRY(fetch_or_skip(each));
     // The tag may have moved meanwhile. If this fails, the holders still record it.
     if (std::exchange(order_.records_tag_last, false)) (void)ask(&Source::manifest, order_.image);
     image_.bytes = progress_.bytes;
@@ -47,6 +48,11 @@ class Job {
   struct Part {
     Sha256 digest;
     std::optional<FoundManifest> manifest = std::nullopt;
+  };
+
+  struct Attestation {
+    Sha256 digest;
+    int depth;
   };
 
   ImageName name_of(const Sha256& digest) const {
@@ -129,7 +135,7 @@ class Job {
                            platform.to_string(), "; choose another --platform");
       P2P_TRY(add(*entry, {platform}));
       for (const BlobInfo& attestation : index.attestations_of(entry->digest))
-        P2P_TRY(add_attestation(attestation.digest, depth + 1));
+        attestations_.push_back({attestation.digest, depth + 1});
     }
 
     for (const BlobInfo& entry : index.blobs)
@@ -141,21 +147,26 @@ class Job {
   // Only Docker needs an attestation, so an image stays usable without it. It is skipped if the
   // registry does not have it, or if the image comes from the cluster and no host has it. Any other
   // failure fails the fetch, since a retry may get the attestation.
-  Status add_attestation(const Sha256& digest, int depth) {
+  Status fetch_or_skip(const Attestation& attestation) {
     const bool used_login = uses_login_;
-    const auto found = find_attestation(digest);
-    if (found) return add_parts(*found, {}, depth);
+    const std::size_t earlier_parts = parts_.size();
+    const ImageProgress earlier_progress = progress_;
+    const Status fetched = fetch_attestation(attestation.digest, attestation.depth);
+    if (fetched || stop_.stop_requested()) return fetched;
 
     const bool is_from_cluster = image_.is_remembered || source_->is_import(order_.image);
-    if (!is_from_cluster && found.error().cause != Cause::kNotFound) return found.error();
+    if (!is_from_cluster && fetched.error().cause != Cause::kNotFound) return fetched;
     uses_login_ = used_login;  // a 404 has made ask() try the login
-    net::log_warn("skipping the attestation sha256:", digest.hex(),
-                  ", which Docker 29.1 and later need: ", found.error().message);
+    progress_ = earlier_progress;
+    for (; parts_.size() > earlier_parts; parts_.pop_back()) digests_.erase(parts_.back().digest);
+    image_.contents.resize(earlier_parts);
+    image_.readers.resize(earlier_parts);
+    net::log_warn("skipping the attestation sha256:", attestation.digest.hex(),
+                  ", which Docker 29.1 and later need: ", fetched.error().message);
     return {};
   }
 
-  // Fails unless the attestation's blobs are available too.
-  Result<FoundManifest> find_attestation(const Sha256& digest) {
+  Status fetch_attestation(const Sha256& digest, int depth) {
     // Many archives lack attestations. The planners know that without a long search.
     if (const ImageName& image = order_.image; source_->is_import(image)) {
       const auto listed =
@@ -164,11 +175,9 @@ class Job {
         return usage_error(Cause::kNotFound, "it was not imported with ", image_.name);
     }
 
-    P2P_ASSIGN(FoundManifest found, ask(&Source::manifest, name_of(digest)));
-    if (found.manifest->is_index) return found;
-    for (const BlobInfo& blob : found.manifest->blobs)
-      if (!blob.is_elsewhere) P2P_TRY(ask(&Source::blob, name_of(blob.digest)));
-    return found;
+    P2P_ASSIGN(const FoundManifest found, ask(&Source::manifest, name_of(digest)));
+    P2P_TRY(add_parts(found, {}, depth));
+    return read_parts();
   }
 
   Result<engine::BlobSource> source_of(const Part& part) {
@@ -191,10 +200,11 @@ class Job {
     return {};
   }
 
-  // Kept to the end, so that none leaves the store before all are there.
+  // Reads those that have no reader yet. The readers are kept to the end, so that no part leaves
+  // the store before all are there.
   Status read_parts() {
-    std::size_t next = 0;
-    for (std::size_t read = 0; read < parts_.size(); ++read) {
+    std::size_t next = image_.readers.size();
+    for (std::size_t read = next; read < parts_.size(); ++read) {
       while (next < parts_.size() && next < read + kBlobsAtOnce) {
         if (stop_.stop_requested()) return interrupted_error("interrupted");
         P2P_TRY(open(parts_[next++]));
@@ -247,6 +257,7 @@ class Job {
   bool uses_login_ = false;
   std::vector<Part> parts_;
   std::set<Sha256> digests_;  // of parts_
+  std::vector<Attestation> attestations_;
   std::size_t manifest_bytes_ = 0;
   FetchedImage image_;
   ImageProgress progress_;

@@ -65,6 +65,14 @@ class Attestations(Images):
         self.node.run("replicate", APP, "--copies", 1, "--wait")
         self.assertEqual(len(self.replica_sizes(self.node)), 7)
 
+    def test_an_attestation_without_its_layer_is_skipped(self):
+        layer = json.loads(self.get(self.node, f"manifests/{self.attestation}").body)["layers"][0]["digest"]
+        self.registry.quirk = lambda handler: layer in handler.path and handler.respond(404)
+        self.node.run("images", "fetch", APP)
+        self.node.run("replicate", APP, "--copies", 1, "--wait")
+        self.assertEqual(len(self.replica_sizes(self.node)), 4)
+        self.assertIn("skipping the attestation", self.node.agent.error_text())
+
     def test_an_outage_hides_no_other_signature(self):
         self.node.run("images", "fetch", APP)
         signatures = json.dumps({"manifests": [{"artifactType": "signature"}]}).encode()
