@@ -306,6 +306,10 @@ Status Deployment::on_verified(const ReleaseChanges& changes) {
 
   if (changes.rewritten)
     net::log_warn(modified, changes.rewritten->string(), "; the changes are kept");
+  if (changes.linked_to_output && !options_.command.empty() && folder_.current() != id_)
+    net::log_warn(changes.linked_to_output->string(),
+                  " is a symlink to a file that --then writes; if the hook also reads it, check "
+                  "that file afterwards");
   if (goal_ == Goal::kRollBack) return prepare();
   return folder_.current() == id_ ? keep_current({}) : on_staged();
 }

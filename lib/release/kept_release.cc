@@ -23,9 +23,13 @@ Judgement judge_kept_release(const ReleaseChanges& changes, const ReleaseUse& us
   // symlink. Scripts for version 0.6.0 rely on a refusal.
   const bool needs_input = use.has_then && !follows && !use.was_prepared;
   const auto& removed = changes.removed;
-  if (use.action != Action::kRollback)
-    return removed ? Judgement{needs_input ? kNeedNewCopy : kPreferNewCopy, removed->path}
-                   : Judgement{};
+  if (use.action != Action::kRollback) {
+    if (removed) return {needs_input ? kNeedNewCopy : kPreferNewCopy, removed->path};
+    // `sed ... .env >out; ln -sf out .env` would empty its own output.
+    if (use.has_then && changes.linked_to_output)
+      return {kPreferNewCopy, *changes.linked_to_output};
+    return {};
+  }
 
   if (!needs_input) return {};
   if (removed && !removed->are_all_empty) return {kNeedNewCopy, removed->path};

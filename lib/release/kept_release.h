@@ -9,7 +9,7 @@
 namespace p2p::release {
 
 // Where a release differs from the published one. Each path is the first such file. A file that has
-// become a symlink to a file is no difference.
+// become a symlink to a file is no difference, apart from `linked_to_output`.
 struct ReleaseChanges {
   // Files that no hook has removed. The other fields are then unknown.
   struct Missing {
@@ -26,6 +26,8 @@ struct ReleaseChanges {
   std::optional<Removed> removed = {};
   std::optional<std::filesystem::path> rewritten = {};  // not by a hook
   std::optional<std::filesystem::path> edited_by_hook = {};
+  // It has become a symlink to a file that --then writes, perhaps from this very file.
+  std::optional<std::filesystem::path> linked_to_output = {};
   // The manifest's entries that are empty, like log/.keep, and that a hook has removed or replaced.
   std::vector<std::size_t> empty_files = {};
 };

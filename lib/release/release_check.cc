@@ -45,6 +45,19 @@ bool is_linked_file(Looker& release, const fs::path& root, const std::string& pa
   return status && S_ISLNK(status->st_mode) && !fs::is_directory(root / path, ignored);
 }
 
+// Whether the latest --then has changed the file behind this symlink, and then made the symlink.
+bool links_to_output(const ReleasesFolder& folder, const std::string& path) {
+  const fs::path current = folder.path() / "current";
+  struct stat switched {
+  }, link{}, target{};
+  if (lstat(current.c_str(), &switched) != 0 || lstat((current / path).c_str(), &link) != 0 ||
+      !S_ISLNK(link.st_mode) || stat((current / path).c_str(), &target) != 0)
+    return false;
+
+  const std::int64_t changed = stamp_of(target).ctime_ns;
+  return stamp_of(switched).ctime_ns <= changed && changed <= stamp_of(link).ctime_ns;
+}
+
 // A hook that has changed only a file's metadata, as by chown, has not edited it. Only the stamp
 // can tell for a file that shares a chunk with a linked one.
 Result<std::optional<fs::path>> find_edit(const InstalledFiles& installed, const Bitfield& linked) {
@@ -70,7 +83,7 @@ Result<std::optional<fs::path>> find_edit(const InstalledFiles& installed, const
   return bad < intact.size() ? std::optional(installed.reader->path_of(bad)) : std::nullopt;
 }
 
-Result<ReleaseChanges> find_accepted_changes(const fs::path& root,
+Result<ReleaseChanges> find_accepted_changes(const ReleasesFolder& folder, const fs::path& root,
                                              const InstalledFiles& installed) {
   const Manifest& manifest = *installed.manifest;
   const Fd opened = open_folder(root);
@@ -86,6 +99,8 @@ Result<ReleaseChanges> find_accepted_changes(const fs::path& root,
     if (is_restorable) changes.empty_files.push_back(file.entry);
     if (is_linked_file(release, root, entry.path)) {
       file.mark_chunks(linked);
+      if (!changes.linked_to_output && links_to_output(folder, entry.path))
+        changes.linked_to_output = root / entry.path;
       continue;
     }
     if (!changes.removed) changes.removed = {root / entry.path};
@@ -222,7 +237,7 @@ Result<ReleaseChanges> check_release(const ReleasesFolder& folder, const Content
   P2P_ASSIGN(const InstalledFiles installed,
              InstalledFiles::compare(root, *manifest, record ? *record : std::nullopt));
   if (auto missing = find_missing(root, installed)) return ReleaseChanges{std::move(missing)};
-  P2P_ASSIGN(ReleaseChanges changes, find_accepted_changes(root, installed));
+  P2P_ASSIGN(ReleaseChanges changes, find_accepted_changes(folder, root, installed));
 
   Manifest expected = **manifest;
   Bitfield checked(expected.layout().chunk_count(), true);

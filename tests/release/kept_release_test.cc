@@ -15,6 +15,7 @@ TEST_CASE("the verdict on a kept release") {
   const ReleaseChanges partly_emptied{.removed = {{"a", false}}, .empty_files = {1}};
   const ReleaseChanges empty_file_linked{.empty_files = {0}};
   const ReleaseChanges rewritten{.rewritten = "a"}, edited{.edited_by_hook = "a"};
+  const ReleaseChanges linked_to_output{.linked_to_output = "a"};
 
   struct Row {
     const ReleaseChanges& changes;
@@ -54,6 +55,13 @@ TEST_CASE("the verdict on a kept release") {
       {empty_file_linked, kRollback, "t", kRestoreEmptyFiles},
       {empty_file_linked, kRelease, "t", kUse},
       {empty_file_linked, kFollow, "t", kUse},
+
+      {linked_to_output, kRelease, "t", kPreferNewCopy},
+      {linked_to_output, kFollow, "t", kPreferNewCopy},
+      {linked_to_output, kRelease, "", kUse},
+      {linked_to_output, kRelease, "tb", kUse},
+      {linked_to_output, kRelease, "ts", kUse},
+      {linked_to_output, kRollback, "t", kUse},
 
       {rewritten, kRollback, "t", kUse},
       {rewritten, kRelease, "t", kUse},

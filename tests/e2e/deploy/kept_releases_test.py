@@ -99,6 +99,28 @@ class LinkedFile(Kept):
 
         self.assert_returns(self.follow_two(), roll_back)
 
+    def render_settings(self):
+        """Uses a hook that reads the published file. Returns the file that it writes."""
+        rendered = self.folder / "rendered"
+        self.hook = ("--then", f"cd {self.current}/config && cat ../version .env >{rendered} && ln -sf {rendered} .env")
+        return rendered
+
+    def test_a_hook_that_writes_the_links_target_gets_the_published_file(self):
+        rendered = self.render_settings()
+        self.two_releases(*self.hook)
+        self.change("release", self.links[1], *self.hook)
+        self.assertEqual(rendered.read_text(), "".join((self.build(1) / name).read_text() for name in ("version", "config/.env")))
+
+    def test_a_rollback_warns_of_such_a_hook(self):
+        self.render_settings()
+        self.install()
+        self.assertIn("a file that --then writes", self.roll_back("--then", "true"))
+
+    def test_an_edit_of_the_links_target_changes_nothing(self):
+        first = self.install()
+        (self.folder / "secret").write_text("production")
+        self.assert_returns(first, lambda: self.change("release", first.name, *self.hook))
+
 
 @for_releases(since="9568d6f")
 class LinkedFileOf9568d6f(LinkedFile, Versions):
