@@ -192,6 +192,7 @@ class Job {
 
   Status open(const Part& part) {
     P2P_ASSIGN(engine::BlobSource blob, source_of(part));
+    if (!order_.stored_name.empty()) blob.name = order_.stored_name;
     image_.contents.push_back(blob_id(blob.digest, blob.blob_kind()));
     auto reader = source_->parts().waiting->open(std::move(blob), net::Loop::now() + kBlobRetries,
                                                  nullptr, stop_);

@@ -27,6 +27,7 @@ struct FetchOrder {
   std::vector<Platform> platforms = {Platform::of_this_host()};
   std::shared_ptr<LoginTokens> login = nullptr;  // used once an anonymous request is refused
   bool records_tag_last = false;  // so that a failure leaves the tag with its complete replica
+  std::string stored_name = {};   // of its blobs; empty: as the Source names them
 };
 
 struct FetchedImage {

@@ -122,6 +122,12 @@ agent::Started ImageService::fetch_for_mirror(const agent::ImageRequest& request
   P2P_ASSIGN(auto order, fetch_order_of(request));
   if (const auto listed = source->registry(order.image.registry))
     order.login = login_tokens_of(request, listed->address(), order.image, engine_);
+  // `pin TAG` completes an image as TAG@DIGEST, which must not rename it.
+  if (order.image.digest && !order.image.tag.empty()) {
+    const auto tags = blobs_.digests_by_name();
+    const auto tag = tags.find(image_name_of(order.image.to_string()));
+    if (tag != tags.end() && tag->second == order.image.digest) order.stored_name = tag->first;
+  }
   const auto on_done = [tell](const Result<FetchedImage>& fetched) {
     if (!fetched) return tell(fetched.error());
     tell(nlohmann::json(PulledImage{fetched->name, "sha256:" + fetched->digest.hex(),

@@ -51,6 +51,14 @@ class Attestations(Images):
         self.node.restart_agent()
         self.assert_docker_pulls(self.node)
 
+    def test_such_a_pin_keeps_the_images_name_and_gives_no_warning(self):
+        self.pull(self.node, self.image)
+        self.node.agent.stop()
+        self.node.restart_agent()
+        self.assertNotIn("warning", self.node.run("pin", APP).error_text())
+        rows = self.node.run("list", "--json").json_lines()
+        self.assertEqual([(row["name"], row["state"], row["pinned"]) for row in rows], [(APP, "complete", True)] * 7)
+
     def test_an_absent_attestation_is_skipped_but_a_failing_one_is_not(self):
         self.fail_attestation(503)
         self.assert_refused(self.node.start("replicate", APP, "--copies", 1), (UNREACHABLE, "cannot read"))

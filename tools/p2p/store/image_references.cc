@@ -1,6 +1,7 @@
 #include "tools/p2p/store/image_references.h"
 
 #include <algorithm>
+#include <thread>
 
 #include "absl/strings/str_join.h"
 #include "base/counted.h"
@@ -15,6 +16,9 @@ namespace {
 
 using engine::ListedContent;
 using images::StoredImage;
+
+constexpr Duration kSyncPoll = std::chrono::milliseconds(100);
+constexpr int kMaxSyncPolls = 300;
 
 bool has_operators_pin(const ListedContent& blob) {
   return blob.pins.contains(engine::kOperator) || blob.pins.contains(engine::kLegacyOwner);
@@ -139,6 +143,16 @@ Status ImageReferences::fetch_missing() const {
   P2P_TRY(images::fetch_image(
       agent_, {name.to_string(), image_.platforms, images::find_login(name, kNever)},
       [](const nlohmann::json&) {}));
+
+  // The fetch ends with the last byte, and the store marks a blob as complete only after a sync.
+  const auto is_syncing = [&](const ListedContent& blob) {
+    return (blob.activity == "fetching" || blob.activity == "checking") &&
+           blob.state != "complete" && images::image_name_of(blob.name) == image_.name;
+  };
+  for (int i = 0; i < kMaxSyncPolls; ++i, std::this_thread::sleep_for(kSyncPoll)) {
+    P2P_ASSIGN(const auto listed, client::list_contents(agent_));
+    if (std::ranges::none_of(listed, is_syncing)) break;
+  }
   return {};
 }
 
