@@ -306,10 +306,15 @@ Status Deployment::on_verified(const ReleaseChanges& changes) {
 
   if (changes.rewritten)
     net::log_warn(modified, changes.rewritten->string(), "; the changes are kept");
-  if (changes.linked_to_output && !options_.command.empty() && folder_.current() != id_)
-    net::log_warn(changes.linked_to_output->string(),
-                  " is a symlink to a file that --then writes; if the hook also reads it, check "
-                  "that file afterwards");
+  if (changes.linked && !options_.command.empty() && folder_.current() != id_) {
+    const std::string link = changes.linked->path.string();
+    if (changes.linked->is_to_output)
+      net::log_warn(link,
+                    " is a symlink to a file that --then writes; if the hook also reads it, check "
+                    "that file afterwards");
+    else if (to_restore_.empty())
+      net::log_info("--then runs again, and finds a symlink in place of the published ", link);
+  }
   if (goal_ == Goal::kRollBack) return prepare();
   return folder_.current() == id_ ? keep_current({}) : on_staged();
 }

@@ -26,8 +26,8 @@ Judgement judge_kept_release(const ReleaseChanges& changes, const ReleaseUse& us
   if (use.action != Action::kRollback) {
     if (removed) return {needs_input ? kNeedNewCopy : kPreferNewCopy, removed->path};
     // `sed ... .env >out; ln -sf out .env` would empty its own output.
-    if (use.has_then && changes.linked_to_output)
-      return {kPreferNewCopy, *changes.linked_to_output};
+    if (use.has_then && changes.linked && changes.linked->is_to_output)
+      return {kPreferNewCopy, changes.linked->path};
     return {};
   }
 

@@ -8,8 +8,7 @@
 
 namespace p2p::release {
 
-// Where a release differs from the published one. Each path is the first such file. A file that has
-// become a symlink to a file is no difference, apart from `linked_to_output`.
+// Where a release differs from the published one. Each path is one such file.
 struct ReleaseChanges {
   // Files that no hook has removed. The other fields are then unknown.
   struct Missing {
@@ -21,13 +20,17 @@ struct ReleaseChanges {
     std::filesystem::path path;
     bool are_all_empty = true;  // and so among `empty_files`
   };
+  // Files that have become symlinks to files.
+  struct Linked {
+    std::filesystem::path path;
+    bool is_to_output = false;  // --then writes the link's target, perhaps from this very file
+  };
 
   std::optional<Missing> missing = {};
   std::optional<Removed> removed = {};
   std::optional<std::filesystem::path> rewritten = {};  // not by a hook
   std::optional<std::filesystem::path> edited_by_hook = {};
-  // It has become a symlink to a file that --then writes, perhaps from this very file.
-  std::optional<std::filesystem::path> linked_to_output = {};
+  std::optional<Linked> linked = {};
   // The manifest's entries that are empty, like log/.keep, and that a hook has removed or replaced.
   std::vector<std::size_t> empty_files = {};
 };

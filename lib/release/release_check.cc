@@ -99,8 +99,8 @@ Result<ReleaseChanges> find_accepted_changes(const ReleasesFolder& folder, const
     if (is_restorable) changes.empty_files.push_back(file.entry);
     if (is_linked_file(release, root, entry.path)) {
       file.mark_chunks(linked);
-      if (!changes.linked_to_output && links_to_output(folder, entry.path))
-        changes.linked_to_output = root / entry.path;
+      const bool is_to_output = links_to_output(folder, entry.path);
+      if (!changes.linked || is_to_output) changes.linked = {root / entry.path, is_to_output};
       continue;
     }
     if (!changes.removed) changes.removed = {root / entry.path};

@@ -15,7 +15,7 @@ TEST_CASE("the verdict on a kept release") {
   const ReleaseChanges partly_emptied{.removed = {{"a", false}}, .empty_files = {1}};
   const ReleaseChanges empty_file_linked{.empty_files = {0}};
   const ReleaseChanges rewritten{.rewritten = "a"}, edited{.edited_by_hook = "a"};
-  const ReleaseChanges linked_to_output{.linked_to_output = "a"};
+  const ReleaseChanges linked{.linked = {{"a"}}}, linked_to_output{.linked = {{"a", true}}};
 
   struct Row {
     const ReleaseChanges& changes;
@@ -56,6 +56,8 @@ TEST_CASE("the verdict on a kept release") {
       {empty_file_linked, kRelease, "t", kUse},
       {empty_file_linked, kFollow, "t", kUse},
 
+      {linked, kRelease, "t", kUse},
+      {linked, kFollow, "t", kUse},
       {linked_to_output, kRelease, "t", kPreferNewCopy},
       {linked_to_output, kFollow, "t", kPreferNewCopy},
       {linked_to_output, kRelease, "", kUse},

@@ -78,7 +78,8 @@ class LinkedFile(Kept):
 
     def assert_returns(self, first, change):
         (first / "own").touch()
-        self.assertNotRegex(change(), "(?i)fetch(ed|ing)|corrupt|modified|putting back")
+        self.assertNotRegex(said := change(), "(?i)fetch(ed|ing)|corrupt|modified|putting back")
+        self.assertIn("finds a symlink", said)
         self.assertEqual((self.current.resolve(), (first / "own").exists()), (first, True))
         self.assertEqual(((first / "config/.env").read_text(), self.ran()), ("production", ["1", "2", "1"]))
 
