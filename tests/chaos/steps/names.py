@@ -124,7 +124,10 @@ def publish_bad_and_roll_back(world):
 def follow(world, host, via, careful):
     require(world.model.name_link and host.tested and host not in world.followers and not host.full and host.agent.up)
     world.followers[host] = Follower(host, via, careful == "yes" and not host.released)
-    world.followers[host].start()
+    (follower := world.followers[host]).start()
+    # It refuses to start if the next step fills the disk first.
+    if not host.released:
+        eventually(lambda: (follower.current.parent / ".host-key").exists() or follower.process.code is not None)
 
 
 @step(1, host=HOSTS, by=("SIGKILL", "SIGTERM"))
