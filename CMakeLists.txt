@@ -32,9 +32,9 @@ option(P2P_WERROR "treat warnings as errors" ${is_ci_compiler})
 add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wall> $<$<COMPILE_LANGUAGE:CXX>:-Wextra>
                     $<$<COMPILE_LANGUAGE:CXX>:-Wshadow> $<$<COMPILE_LANGUAGE:CXX>:-Wno-missing-field-initializers>)
 # With memory to spare, g++ saves time by collecting garbage only above 2 GiB. The code is the same.
-cmake_host_system_information(RESULT machine QUERY TOTAL_PHYSICAL_MEMORY NUMBER_OF_LOGICAL_CORES)
-string(REPLACE ";" "/" mib_per_core "${machine}")
-math(EXPR mib_per_core "${mib_per_core}")
+cmake_host_system_information(RESULT memory_mib QUERY TOTAL_PHYSICAL_MEMORY)
+cmake_host_system_information(RESULT cores QUERY NUMBER_OF_LOGICAL_CORES)
+math(EXPR mib_per_core "${memory_mib} / ${cores}")
 if(mib_per_core GREATER 3500)
   add_compile_options($<$<COMPILE_LANG_AND_ID:CXX,GNU>:--param=ggc-min-heapsize=2097152>)
 endif()

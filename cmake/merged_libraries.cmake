@@ -3,10 +3,7 @@
 option(P2P_MERGE "compile several libraries as one translation unit; only the program can be linked then" OFF)
 
 # There are four such units, and the compiler takes over 4 GiB for each.
-cmake_host_system_information(RESULT memory_mib QUERY TOTAL_PHYSICAL_MEMORY)
-cmake_host_system_information(RESULT cores QUERY NUMBER_OF_LOGICAL_CORES)
-math(EXPR needed_mib "${cores} * 5500")
-if(P2P_MERGE AND memory_mib LESS needed_mib AND memory_mib LESS 22000)
+if(P2P_MERGE AND mib_per_core LESS 5500 AND memory_mib LESS 22000)
   message(STATUS "Compiling the libraries one by one, which needs less memory")
   set(P2P_MERGE OFF)
 endif()
