@@ -201,8 +201,8 @@ class Job {
     return {};
   }
 
-  // Reads those that have no reader yet. The readers are kept to the end, so that no part leaves
-  // the store before all are there.
+  // Reads the parts that have no reader yet. The readers are kept to the end, so that no part
+  // leaves the store before all are there.
   Status read_parts() {
     std::size_t next = image_.readers.size();
     for (std::size_t read = next; read < parts_.size(); ++read) {

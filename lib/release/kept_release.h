@@ -8,7 +8,7 @@
 
 namespace p2p::release {
 
-// Where a release differs from the published one. Each path is one such file.
+// Describes how a release differs from the published one. Each path names one affected file.
 struct ReleaseChanges {
   // Files that no hook has removed. The other fields are then unknown.
   struct Missing {

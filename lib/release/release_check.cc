@@ -45,11 +45,10 @@ bool is_linked_file(Looker& release, const fs::path& root, const std::string& pa
   return status && S_ISLNK(status->st_mode) && !fs::is_directory(root / path, ignored);
 }
 
-// Whether the latest --then has changed the file behind this symlink, and then made the symlink.
+// Returns whether the latest --then has changed the symlink's target, and then made the symlink.
 bool links_to_output(const ReleasesFolder& folder, const std::string& path) {
   const fs::path current = folder.path() / "current";
-  struct stat switched {
-  }, link{}, target{};
+  struct stat switched = {}, link = {}, target = {};
   if (lstat(current.c_str(), &switched) != 0 || lstat((current / path).c_str(), &link) != 0 ||
       !S_ISLNK(link.st_mode) || stat((current / path).c_str(), &target) != 0)
     return false;
