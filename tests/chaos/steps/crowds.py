@@ -14,9 +14,10 @@ from tests.kit.harness import OK, UNREACHABLE
 
 CROWD = 25
 SLOTS = 18  # PeerBookConfig::max_neighbours
-STALL_TIMEOUT = 4
-# The first fetches keep their slots for two stall timeouts.
-SIZE, SLOW_RATE = 8 * CHUNK, f"{CHUNK}B/s"
+# A loaded machine can take five seconds to answer a crowd's handshakes. Only the latecomers need a timeout that is
+# shorter than their wait, which lasts until the source replaces a neighbour (kSettled, 10 s).
+STALL_TIMEOUT, LATECOMERS_STALL_TIMEOUT = 20, 8
+SIZE, SLOW_RATE = 12 * CHUNK, f"{CHUNK}B/s"
 # A host dials from 127.0.0.1, so peers do not find a listener on another address.
 LISTEN = {"closed": "127.0.0.2:0", "open": "127.0.0.1:0"}
 
@@ -33,18 +34,18 @@ def fetch_in_crowd(world, host, ports, fault, service):
     write_tree(folder / "source", tree)
     link = host.succeed("seed", folder / "source").out.decode().strip()
     # Sanitized processes can keep each other from running for longer than the usual timeout.
-    timeout = STALL_TIMEOUT * (5 if client.binary["sanitized"] else 1)
+    latecomers_timeout = STALL_TIMEOUT if client.binary["sanitized"] else LATECOMERS_STALL_TIMEOUT
     fetches = {}  # by target
 
-    def start(count, *flags):
+    def start(count, timeout, *flags):
         for target in [world.new_path(folder) for _ in range(count)]:
             fetches[target] = client.start("fetch", link, "-o", target, "--no-agent", "--listen", LISTEN[ports], *world.key_flags,
                                            "--stall-timeout", timeout, "--json", *flags)
 
     try:
-        start(SLOTS, "--down-limit", SLOW_RATE)
+        start(SLOTS, STALL_TIMEOUT, "--down-limit", SLOW_RATE)
         eventually(lambda: all(b'"progress"' in process.out or process.code is not None for process in fetches.values()))
-        start(CROWD - SLOTS)
+        start(CROWD - SLOTS, latecomers_timeout)
         if fault != "none":
             FAULTS[fault](world, service)
             model.note_step()

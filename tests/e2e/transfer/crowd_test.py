@@ -17,8 +17,9 @@ from tests.kit.waiting import DEADLINE, wait_until
 
 CROWD = 25
 SLOTS = 18  # PeerBookConfig::max_neighbours
-STALL_TIMEOUT = 6
-# The seeder sends one copy a second, so the closed hosts in its slots need three stall timeouts.
+# Below kSettled, after which a waiting host may get a slot, and well above a loaded machine's time for 25 handshakes.
+STALL_TIMEOUT = 9
+# The seeder sends one copy a second, so the closed hosts in its slots need two stall timeouts.
 SIZE, RATE = MIB, "1MiB/s"
 # One copy takes 16 s. Hosts that can reach each other need no more than that.
 SLOW_RATE = "64KiB/s"
