@@ -276,7 +276,7 @@ void Announcer::announce(OwnerLink& link, Event event) {
   link.announced_at = now_;
   if (!std::exchange(link.awaiting, true)) link.awaited_since = now_;
   link.told_complete = complete_;
-  if (is_finished()) link.awaits_result = false;
+  link.awaits_result = !is_finished();
   Announce message;
   message.swarm = config_.swarm;
   message.event = event;

@@ -78,6 +78,18 @@ TEST_CASE("an announcer without owners does nothing") {
   CHECK(f.announcer.next_timeout() == kNever);
 }
 
+TEST_CASE("a finished part is announced at once, also if it is the first progress") {
+  Fixture f;
+  f.connect();
+  f.answer();
+  REQUIRE(f.announces().size() == 1);
+
+  for (int i = 0; i < 2; ++i) f.announcer.set_progress(kFullPermille, false, f.now);
+  const auto sent = f.announces();
+  REQUIRE(sent.size() == 1);
+  CHECK(is_finished_part(sent[0].have_permille, sent[0].complete));
+}
+
 TEST_CASE("the first announce of a connection says started and what the peer is") {
   Fixture f;
   f.announcer.set_wanted(12, f.now);
