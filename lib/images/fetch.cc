@@ -145,8 +145,8 @@ class Job {
   }
 
   // Only Docker needs an attestation, so an image stays usable without it. It is skipped if the
-  // registry does not have it, or if the image comes from the cluster and no host has it. Any other
-  // failure fails the fetch, since a retry may get the attestation.
+  // registry does not have it. An image from the cluster skips it after any failure, since outages
+  // are what its copies are for. Otherwise the fetch fails, and a retry may get the attestation.
   Status fetch_or_skip(const Attestation& attestation) {
     const bool used_login = uses_login_;
     const std::size_t earlier_parts = parts_.size();
