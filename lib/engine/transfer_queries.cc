@@ -36,7 +36,8 @@ std::optional<FetchSample> sample_of(const Transfer& transfer) {
 Activity activity_of(const Transfer& transfer) {
   if (transfer.step() == Step::kChecking) return Activity::kChecking;
   if (transfer.step() == Step::kFetching || transfer.step() == Step::kSealing)
-    return transfer.swarm() != nullptr ? Activity::kFetching : Activity::kChecking;
+    return transfer.swarm() != nullptr && !transfer.only_reopens_part() ? Activity::kFetching
+                                                                        : Activity::kChecking;
   return transfer.swarm() != nullptr ? Activity::kServing : Activity::kIdle;
 }
 

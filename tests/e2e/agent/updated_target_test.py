@@ -7,7 +7,7 @@ import signal
 import unittest
 
 from tests.kit import fuse
-from tests.kit.harness import CORRUPT, OK, flip_bytes
+from tests.kit.harness import CORRUPT, LIMIT, OK, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts, files_in, http_get
 from tests.kit.waiting import wait_until
 
@@ -161,9 +161,9 @@ class Mounted(Updates):
         if missing := fuse.what_is_missing():
             self.skipTest(missing)
         super().setUp()
-        self.updated_host()
 
     def mount_and_remove_target(self, *flags):
+        self.updated_host()
         mount = self.host.mount(self.link, at := self.folder / "mounted", *flags)
         mount.wait_line(mount.err, lambda line: "download complete" in line)
         shutil.rmtree(self.host.got)
@@ -175,6 +175,13 @@ class Mounted(Updates):
 
     def test_so_does_the_mount_of_a_selection(self):
         self.assert_files(self.source, self.mount_and_remove_target("--only", "a.bin"), ["a.bin"])
+
+    def test_a_store_without_space_for_the_mount_leaves_the_target_served(self):
+        self.updated_host("--max-size", "1MiB")
+        mount = self.host.start_mount(self.link, self.folder / "mounted")
+        self.assertEqual(mount.wait(), LIMIT)
+        self.assertIn("--on-demand", mount.error_text())
+        self.assert_serves()
 
 
 class NotServed(Updates):
@@ -218,9 +225,13 @@ class NotServed(Updates):
     def test_a_pin_keeps_the_changes(self):
         old = self.updated_host()
         self.assertEqual(self.entry()["state"], "complete")
-        self.host.run("pin", self.id)
+        self.assertRegex(self.host.run("pin", self.id).error_text(), "only a part of model is pinned; .* --store-only --pin")
         self.assertEqual((self.entry()["state"], self.entry()["pinned"]), ("partial", True))
         self.assert_serves_changes(old)
+
+        self.seed()
+        self.host.run("fetch", self.link, "--store-only", "--pin")
+        self.assertEqual(self.host.run("pin", self.id).error_text(), "")
 
     def test_other_flags_keep_their_effect(self):
         self.host.start_agent(*self.network_flags)

@@ -215,11 +215,21 @@ Result<engine::Changed> unpin_removed_releases(const client::Client& agent,
   return changed;
 }
 
+// A pin fetches nothing, and an updated copy that was listed as complete is not in the store.
+Result<engine::Changed> pin_content(const client::Client& agent, const std::string& content) {
+  P2P_ASSIGN(const engine::Changed changed, client::set_pinned(agent, content, {true}));
+
+  for (const engine::ListedContent& pinned : client::list_pinned_and(agent, {}).value_or({}))
+    if (pinned.id == changed.id && pinned.state == "partial" && pinned.activity != "fetching")
+      net::log_warn("only a part of ", pinned.name,
+                    " is pinned; to keep all of it, fetch it with --store-only --pin");
+  return changed;
+}
+
 Result<int> pin_contents(const StoreFlags& options) {
   return for_each(options, [&](const client::Client& agent, const std::string& content) -> Status {
     P2P_ASSIGN(auto image, ImageReferences::find(agent, content));
-    P2P_ASSIGN(const engine::Changed changed,
-               image ? image->pin() : client::set_pinned(agent, content, {true}));
+    P2P_ASSIGN(const engine::Changed changed, image ? image->pin() : pin_content(agent, content));
 
     nlohmann::json json = {{"pinned", true}};
     if (image && !image->missing().empty()) json["missing"] = image->missing();
