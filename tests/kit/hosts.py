@@ -145,7 +145,7 @@ class Hosts(EndToEnd):
         try:
             method()
         except (AssertionError, LookupError, OSError, ValueError) as error:
-            logs = [f"$ {' '.join(each.process.args)}\n{each.error_text()[-2000:]}" for each in self.processes if each.error_text()]
+            logs = [f"$ {' '.join(map(str, each.process.args))}\n{each.error_text()[-2000:]}" for each in self.processes if each.error_text()]
             raise AssertionError("\n\n".join([str(error), *logs])) from error
 
     @property

@@ -1,6 +1,8 @@
 """An agent works, stops and starts while the file system of some seeded paths hangs, as a dead network mount does."""
 
+import contextlib
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -9,6 +11,24 @@ import unittest
 from tests.kit.harness import OK
 from tests.kit.hosts import MIB, Host, Hosts, needs_fuse
 from tests.kit.waiting import wait_until
+
+
+def of_threads(process, name):
+    texts = []
+    for path in pathlib.Path(f"/proc/{process.pid}/task").glob(f"*/{name}"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            texts.append(path.read_text())
+    return texts
+
+
+def freeze_between_requests(server, client):
+    """Returns whether that has worked. Not even SIGKILL ends the wait for a request that a FUSE server has already read."""
+    server.send_signal(signal.SIGSTOP)
+    wait_until(lambda: all("State:\tT" in status for status in of_threads(server, "status")), "the server has stopped")
+    if "request_wait_answer" not in of_threads(client, "wchan"):
+        return True
+    server.send_signal(signal.SIGCONT)
+    return False
 
 
 @needs_fuse
@@ -30,7 +50,7 @@ class DeadMount(Hosts):
         self.start_cluster(key=True)
         host, other = Host(self, "host").start_agent(*self.network_flags, binary=inside), Host(self, "other")
         links = [host.run("seed", view / name, binary=inside).first_line() for name in names]
-        server.send_signal(signal.SIGSTOP)
+        wait_until(lambda: freeze_between_requests(server, host.agent.process), "the mount hangs")
         for number, link in enumerate(links):  # more than the agent has threads
             other.start("fetch", link, "-o", other.folder / str(number), *self.network_flags)
 
