@@ -191,6 +191,8 @@ add_dependencies(end_to_end_programs p2p slow_disk cluster_disk loop_watch)
 
 # These start a browser, which times out beside the chaos test; see tests/chaos/CMakeLists.txt.
 set_tests_properties("e2e: page" "e2e: names_elsewhere" "e2e: orders Visibility" PROPERTIES RESOURCE_LOCK autogroups)
+# Beside the chaos test, Redis may not build a reply of 320 MB within kRedisTimeout.
+set_tests_properties("e2e: store" PROPERTIES RESOURCE_LOCK autogroups)
 
 # These compute most of the time: in Chromium, in Ansible, or to upload and hash the binary.
 set_tests_properties("e2e: page" "e2e: service_store Service" "e2e: cp Targets" "e2e: cp Permissions" PROPERTIES PROCESSORS ${P2P_CORE})
