@@ -178,7 +178,8 @@ add_e2e_classes(transfer/crowd Closed ClosedAgents KilledSeeder FrozenSeeder Few
 add_e2e_classes(transfer/matrix Path Stdout Store Detached Mount Http Follow Options)
 add_e2e_classes(transfer/real_sizes SystemCalls Connections Beside2c84110)
 add_e2e_classes(troubleshooting/doctor Healthy Broken Sources Bottlenecks Firewall Beside1cb07e5 Beside95243c0)
-add_e2e_classes(upgrade/released Beside1cb07e5+ Agents1cb07e5+ Names95243c0+ Stored Stored95243c0+)
+add_e2e_classes(upgrade/released Beside1cb07e5+ Agents1cb07e5+ Names95243c0+)
+add_e2e_classes(upgrade/stored Stored Stored95243c0+)
 
 add_library(slow_disk MODULE support/slow_disk.cc)
 add_library(cluster_disk MODULE support/cluster_disk.cc)
