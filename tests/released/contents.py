@@ -15,11 +15,18 @@ HUB = "http://hub.test"
 IMAGES = "r.test/app:v1", "r.test/app:stable"
 # From db85a9e on. A saved listing belongs to its endpoint's URL, so that mock is reached as a proxy too.
 S3_ENDPOINT, PREFIX = "http://s3.test", "s3://bucket/set/"
+# Two versions of a folder. The second keeps one file, changes one, drops one, and adds one.
+DATASETS = "dataset-1", "dataset-2"
 
 
 def text(size):
     """No two chunks are alike, and yet it takes little room once it is packed."""
     return b"".join(b"line %06d\n" % number for number in range(size // 12 + 1))[:size]
+
+
+def pages(label: str, size: int) -> bytes:
+    """Each 4 KiB differs from all others, also of another label, and yet packs into a few bytes."""
+    return b"".join(f"{label} {number}\n".encode().ljust(4096, b".") for number in range(size // 4096 + 1))[:size]
 
 
 class Bucket(S3):
@@ -51,3 +58,8 @@ def make(folder):
         (folder / name).mkdir()
         (folder / name / "version").write_text(name)
         (folder / name / "notes.txt").write_bytes(text(70_000))
+    for name, labels in zip(DATASETS, ({"a-kept": "kept", "b-changed": "old", "dropped": "dropped"},
+                                       {"a-kept": "kept", "b-changed": "new", "deep/added": "added"})):
+        for file, label in labels.items():
+            (folder / name / file).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name / file).write_bytes(pages(label, 600_000))

@@ -67,7 +67,9 @@ class Maker(Hosts):
         if is_since(COMMIT, "db85a9e"):
             self.keep_file_cuts()
             self.keep_listing()
-        for path in self.kept.glob("*/first-path"):
+        if is_since(COMMIT, "3e1a047"):
+            self.keep_updated_copy()
+        for path in (*self.kept.glob("*/first-path"), *self.kept.glob("update-store/contents/*/holding")):
             path.write_text(path.read_text().replace(str(self.kept), "/srv"))
         for path in files_in(self.kept):
             self.assertFalse(self.folder.name.encode() in path.read_bytes(), f"{path} contains a path of this machine")
@@ -341,6 +343,21 @@ class Maker(Hosts):
         host.start_agent().mount(contents.PREFIX, self.folder / "mounted-bucket", "--on-demand").stop()
         host.agent.stop()
         shutil.copytree(host.store / "listings", self.kept / "listings")
+
+    def keep_updated_copy(self):
+        """A store whose agent serves the target of an update, that target, and the user's hash record of it."""
+        host, copy = Host(self, "updater"), self.kept / "updated"
+        host.store, host.env["XDG_STATE_HOME"] = self.kept / "update-store", str(self.kept / "update-state")
+        shutil.copytree(self.sources / contents.DATASETS[0], copy)
+        time.sleep(2.5)  # the hashes of younger files are not kept
+
+        seeder, link = self.seed(self.sources / contents.DATASETS[1], "--chunk-size", "64KiB", "--no-agent")
+        host.start_agent().run("fetch", link, "-o", copy, "--update", "--delete")
+        wait_until(lambda: any("updated_copy" in path.read_text() for path in host.store.rglob("holding")), "the agent serves the copy")
+        host.agent.stop()
+        seeder.stop()
+        with open(self.kept / "links", "a") as file:
+            print(contents.DATASETS[1], link, file=file)
 
     def keep_copy_frames(self):
         """The frames that `cp` sends to a remote source. Those for a receiver have the source's real path."""

@@ -1,5 +1,5 @@
 // Each kind of file that a released version keeps on disk is read whole by this one. README.md says
-// where they come from; tests/e2e/upgrade/released_test.py runs programs on them.
+// where they come from; the tests in tests/e2e/upgrade run programs on them.
 #include <algorithm>
 #include <catch2/catch.hpp>
 #include <filesystem>
