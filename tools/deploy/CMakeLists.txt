@@ -7,6 +7,7 @@ install(CODE "set(P2P_DEPLOY \"${CMAKE_CURRENT_SOURCE_DIR}\")")
 install(CODE "set(P2P_BUILD \"${CMAKE_BINARY_DIR}\")\nset(P2P_VERSION ${PROJECT_VERSION})")
 install(SCRIPT install_generated.cmake)
 install(SCRIPT install_services.cmake)
+install(FILES ${PROJECT_SOURCE_DIR}/CHANGELOG.md DESTINATION share/doc/p2p)
 install(PROGRAMS deploy.sh follow.sh install.sh release.sh DESTINATION share/p2p/deploy)
 install(DIRECTORY ansible helm kubernetes DESTINATION share/p2p/deploy)
 
