@@ -27,7 +27,6 @@
 set -euo pipefail
 
 HERE=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")
-HOST_TOO_OLD=10 # exit code of release.sh
 
 die() {
   # A message may quote a link, a key or a URL with a password.
@@ -63,20 +62,18 @@ show_stderr() {
     LC_ALL=C grep -a --line-buffered '' >&2 || true
 }
 
-# one_host BUNDLE WORK WORD... HOST: the bundle goes there, its script runs as root, and what it told comes back. Link and key travel
+# one_host WORK WORD... HOST: the bundle goes there, its script runs as root, and what it told comes back. Link and key travel
 # within the bundle, so that no list of processes shows them.
 one_host() {
-  local bundle=$1 work=$2 host=${*: -1} words=("${@:3:$#-3}") ssh status=0 shown='^p2p [0-9:.]* warning: '
+  local work=$1 host=${*: -1} words=("${@:2:$#-2}") ssh status=0 shown='^p2p [0-9:.]* warning: '
   if has_hook "${words[@]}"; then shown=; fi # hooks write to p2p's stderr
   read -ra ssh <<<"${P2P_SSH:-ssh -o BatchMode=yes -o ConnectTimeout=10}"
   # What is single-quoted is for the host to expand.
   # shellcheck disable=SC2016
   "${ssh[@]}" "$host" 'root=; [ "$(id -u)" = 0 ] || root="sudo -n"
     d=$(mktemp -d) && tar -C "$d" --no-same-owner --no-same-permissions -xf - && $root sh "$d/script.sh"'"$(quoted "${words[@]}")"' <"$d/stdin"
-    e=$?; rm -f "${d:?}"/*; rmdir "$d"; exit $e' <"$work/$bundle.tar" >"$work/told/$host" 2>"$work/said/$host" || status=$?
-  if ((status == HOST_TOO_OLD)) && [[ $bundle == bundle && -e $work/with-p2p.tar ]]; then
-    one_host with-p2p "${@:2}"
-  elif ((status == 0)) && [[ -s $work/told/$host ]]; then
+    e=$?; rm -f "${d:?}"/*; rmdir "$d"; exit $e' <"$work/bundle.tar" >"$work/told/$host" 2>"$work/said/$host" || status=$?
+  if ((status == 0)) && [[ -s $work/told/$host ]]; then
     show_stderr "$host" "$work/said/$host" "$shown"
     sed "s/^/$host: /" "$work/told/$host" # a line, so that lines of several hosts do not mix
     tail -n 1 "$work/told/$host" | sed -E 's/([0-9a-f]{12})[0-9a-f]{52}/\1/' >"$work/done/$host"
@@ -122,11 +119,6 @@ link_of() {
 bundle() {
   cp "$HERE/$1" "$WORK/bundle/script.sh"
   printf '%s\n' "${2:-}" >"$WORK/bundle/stdin"
-  # A second bundle, for hosts whose p2p lacks `deploy` or one of its flags, also holds this machine's binary.
-  local program
-  [[ $1 == release.sh ]] && program=$(command -v p2p) || return 0
-  ln -s "$(readlink -f "$program")" "$WORK/script.sh.p2p"
-  tar -chf "$WORK/with-p2p.tar" -C "$WORK/bundle" script.sh stdin -C .. script.sh.p2p
 }
 
 # add_package FILE: the format is taken from the first bytes, since the file may have any name.
@@ -201,7 +193,7 @@ PARALLEL=${P2P_PARALLEL:-50}
 
 if [[ ${1:-} == internal-one-host ]]; then
   shift
-  one_host bundle "$@"
+  one_host "$@"
   exit
 fi
 

@@ -39,20 +39,19 @@ case $NAME in
   "$LINK" | '' | .* | *[!A-Za-z0-9_.-]*) die 2 "this is not the link of a name, which 'p2p publish' prints" ;;
 esac
 
-# Rejects a truncated link before it replaces a good one. No tracker has to respond. p2p 0.1.0 lacks --stall-timeout.
+p2p=$(command -v p2p) || die 1 "p2p is not installed"
+case $("$p2p" --version) in
+  'p2p 0.'[1-7].*) die 1 "$p2p is older than p2p 0.8.0; upgrade every host to 0.8.0 first, with the scripts of 0.8.0, and then to this version" ;;
+esac
+
+# Rejects a truncated link before it replaces a good one. No tracker has to respond.
 status=0
-said=$(printf '%s\n' "$LINK" | p2p releases - --patience 1 2>&1 >/dev/null) || status=$?
+said=$(printf '%s\n' "$LINK" | p2p releases - --stall-timeout 1 2>&1 >/dev/null) || status=$?
 [ "$status" != 3 ] || die 2 "$said"
 
 words=$(quoted "$FOLDER")
 has_key=
 while [ $# -gt 0 ]; do
-  flag=${1%%=*}
-  case $flag in
-    --shared | --before) # checked before a working service is replaced
-      p2p follow --help | grep -q -e "$flag" || die 1 "p2p is too old for $flag: upgrade p2p on this host first"
-      ;;
-  esac
   [ "$1" != --cluster-key ] || has_key=yes
   [ "$1" = -- ] || words="$words$(quoted "$1")"
   shift

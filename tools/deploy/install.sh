@@ -53,10 +53,9 @@ put() {
   [ "$1" = cluster.key ] || restart=yes
 }
 
-# set_up_store: opens the service's sandbox for a configured store, or closes it again. Before 0.6.0, p2p has no set-store.
+# set_up_store: opens the service's sandbox for a configured store, or closes it again.
 set_up_store() {
   grep -q '^[^#]*store' agent.toml || [ -e /etc/systemd/system/p2p-agent.service.d/p2p-store.conf ] || return 0
-  p2p --help | grep -q set-store || return 0
   result=$(p2p set-store --json) || die "cannot set the service up for its store (see above)"
   case $result in *'"changed":true'*) changed=yes restart=yes ;; esac
 }
@@ -89,6 +88,10 @@ set_up_images() {
   grep -q 'nothing to change' images.log || changed=yes
 }
 
+# A host that skipped 0.8.0 would be cut off from the hosts that are not upgraded yet.
+case $(p2p --version 2>/dev/null) in
+  'p2p 0.'[1-7].*) die "$(command -v p2p) is older than p2p 0.8.0; upgrade every host to 0.8.0 first, with the scripts of 0.8.0, and then to this version" ;;
+esac
 [ "$(id -u)" = 0 ] || die "run this script as root"
 if [ -e p2p.deb ] && command -v apt-get >/dev/null; then
   install_deb

@@ -12,7 +12,7 @@
 #   LINK, if the host has kept that release. The flags are those of `p2p deploy`.
 #
 # The last line of stdout is "released ID", "rolled back to ID", "unchanged ID" or, for status, "current ID". Exit codes are those
-# of `p2p fetch`, and 10 if the host's p2p is too old. deploy.sh then sends its own binary along, as SCRIPT.p2p.
+# of `p2p fetch`.
 set -eu
 
 die() {
@@ -21,22 +21,9 @@ die() {
 }
 usage() { die 2 "$1; usage: release.sh FOLDER release LINK [--keep N] [--then COMMAND] [-- FETCH-FLAG...] | rollback BAD | status"; }
 
-can_deploy() {
-  version=$("$1" --version 2>/dev/null) || return 1
-  case " $version" in *' 0.1.0'*) return 1 ;; esac
-  [ -z "$new_flag" ] || "$1" deploy --help | grep -q -e "$new_flag"
-}
-
 is_short_id() {
   case $1 in *[!0-9a-f]*) return 1 ;; esac
   [ ${#1} -ge 8 ] && [ ${#1} -lt 64 ]
-}
-
-# Expands the short id in $link if it matches exactly one release, because p2p before 0.6.0 takes only full ids.
-expand_kept_id() {
-  set -- "$folder/releases/$link"*
-  id=${1##*/}
-  if [ $# = 1 ] && [ -e "$1" ] && [ ${#id} = 64 ]; then link=$id; fi
 }
 
 # Expands the short id in $link. p2p rejects a short id that this host does not know, but for a rollback that only means "unchanged".
@@ -52,7 +39,7 @@ expand_bad_id() {
 }
 
 [ $# -ge 2 ] || usage "a folder and an action are required"
-folder=$1 action=$2 link='' keep=3 command='' before='' new_flag=''
+folder=$1 action=$2 link='' keep=3 command='' before=''
 shift 2
 case $folder in
   /*) ;;
@@ -73,14 +60,8 @@ while [ "$unread" -gt 0 ] && [ "$1" != -- ]; do
   case $1 in
     --keep) keep=${2:-} ;;
     --then) command=${2:-} ;;
-    --before)
-      before=${2:-}
-      [ -z "$before" ] || new_flag=$1
-      ;;
-    --shared)
-      new_flag=$1
-      [ "$action" = serve ] || set -- "$@" "--shared=${2:-}"
-      ;;
+    --before) before=${2:-} ;;
+    --shared) [ "$action" = serve ] || set -- "$@" "--shared=${2:-}" ;;
     *) usage "only --keep, --shared, --before and --then may come before --" ;; # $1 may be a secret
   esac
   [ "$unread" -ge 2 ] || usage "$1 needs a value"
@@ -101,19 +82,10 @@ case $keep in
 esac
 
 p2p=$(command -v p2p) || die 1 "p2p is not installed"
-if ! can_deploy "$p2p"; then
-  problem='this script needs p2p 0.2.0 or later'
-  [ -z "$new_flag" ] || problem="p2p is too old for $new_flag"
-  p2p=$0.p2p # trusted only if it has the same owner as this script
-  { [ "$(stat -c %u "$p2p" 2>&1)" = "$(stat -c %u "$0")" ] && can_deploy "$p2p"; } ||
-    die 10 "$problem: upgrade p2p on this host first"
-fi
-if is_short_id "$link"; then
-  case $action in
-    release) expand_kept_id ;;
-    rollback) expand_bad_id ;;
-  esac
-fi
+case $("$p2p" --version) in
+  'p2p 0.'[1-7].*) die 1 "$p2p is older than p2p 0.8.0; upgrade every host to 0.8.0 first, with the scripts of 0.8.0, and then to this version" ;;
+esac
+if [ "$action" = rollback ] && is_short_id "$link"; then expand_bad_id; fi
 
 case $action in
   status) exec "$p2p" deploy "$folder" status ;;

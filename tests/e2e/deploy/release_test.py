@@ -175,7 +175,7 @@ class OnAHost(Releases):
         _, link, _ = self.version(1)
         self.release("release", link)
         gone = "p2p://" + "A" * 43 + "/s=127.0.0.1:1#" + "A" * 43
-        told = self.release("release", gone, "--", "--patience", "0.1", code=UNREACHABLE)
+        told = self.release("release", gone, "--", "--stall-timeout", "0.1", code=UNREACHABLE)
         self.assertIn("could not be fetched", told)
         self.assertEqual(self.current(), "1")
 
@@ -305,7 +305,7 @@ class WithAnAgent(Releases):
     def test_what_could_not_be_fetched_is_not_pinned(self):
         self.version(1)
         gone = "p2p://" + "A" * 43 + "/s=127.0.0.1:1#" + "A" * 43
-        self.release("release", gone, "--", "--patience", "0.1", code=UNREACHABLE)
+        self.release("release", gone, "--", "--stall-timeout", "0.1", code=UNREACHABLE)
         self.assertEqual(self.pinned(), set())
 
     def test_a_path_that_is_deployed_is_seeded_by_the_agent_which_goes_on(self):
@@ -358,19 +358,6 @@ class OnManyHosts(Releases):
         self.assertRegex(told, r"(?m)^unchanged [0-9a-f]{12}: 2 of 3$")
         self.assertEqual(self.current(), "0")
         self.assertRegex(self.deploy("status", self.app), r"(?m)^current [0-9a-f]{12}: 3 of 3$")
-
-    def test_hosts_with_an_old_p2p_get_this_one_for_the_run(self):
-        _, link, _ = self.version(1)
-        old = self.folder / "old/p2p"
-        old.parent.mkdir()
-        old.write_text('#!/bin/sh\n[ "$1" = --version ] && echo p2p 0.1.0\n')
-        old.chmod(0o755)
-        path = f"{old.parent}:{self.folder}/programs:/usr/bin:/bin"
-        self.env |= {"P2P_PARALLEL": "1", "P2P_SSH": f"env PATH={path} ssh-here"}
-        self.deploy("release", self.app, link)
-        self.assertEqual(self.current(), "1")
-        self.env["PATH"] = path
-        self.assertIn("upgrade p2p on this host first", self.deploy("status", self.app, code=1))
 
     def test_a_host_that_cannot_be_reached_is_named_and_the_others_are_done(self):
         self.env |= {"DOWN": "web-2", "P2P_PARALLEL": "1"}

@@ -1,4 +1,4 @@
-"""The deploy scripts and Ansible: the flags that they pass on, short ids, and the output of hooks."""
+"""The deploy scripts and Ansible: the flags that they pass on, short ids, the output of hooks, and hosts that are too old."""
 
 import json
 import shutil
@@ -14,6 +14,8 @@ SHARED = ["log/", "it's a *"]
 FLAGS = ["--shared", SHARED[0], "--shared", SHARED[1], "--before", BEFORE]
 JOINED = [f"--before={BEFORE}", *(f"--shared={path}" for path in SHARED)]
 NAME = "p2p://app@key"
+UPGRADE_STEP = "is older than p2p 0.8.0; upgrade every host to 0.8.0 first"
+HOST_FAILED = 2  # exit code of ansible-playbook
 HOOK_TEXT = "{{ 6 * 7 }} {% if %} $(echo shell) & %s User#find_by_email_address"
 
 
@@ -33,9 +35,9 @@ class MockPrograms(Releases):
         path.write_text(f"#!/bin/sh\n{text}\n")
         path.chmod(0o755)
 
-    def mock_p2p(self, place, flags="--shared --before"):
-        """Its help lists `flags`, and it records the arguments of other calls."""
-        self.program(f"{place}/p2p", f'case "$*" in --version | *--help) echo "{flags}"; exit ;; esac\n'
+    def mock_p2p(self, place, version="0.8.0"):
+        """It records the arguments of all calls but --version."""
+        self.program(f"{place}/p2p", f'if [ "$1" = --version ]; then echo "p2p {version}"; exit; fi\n'
                                      f'printf "%s\\0" "$@" >>{self.folder}/{place}/arguments; read -r link; echo released')
 
     def hooks(self, link):
@@ -74,14 +76,6 @@ class Scripts(MockPrograms):
         for unknown in ("0123456789ab", "0123" * 16):
             self.deploy("release", unknown, code=FAILED)
         self.assertEqual(self.current(), "0")
-
-    def test_a_short_id_is_expanded_for_an_older_p2p_unless_it_is_ambiguous(self):
-        self.program("programs/p2p", '[ "$1" = --version ] || cat')
-        for identity in ("a" * 64, "a" * 8 + "b" * 56):
-            (self.app / "releases" / identity).mkdir(parents=True)
-        self.assertEqual(self.release("release", "a" * 9), "a" * 64)
-        for unexpanded in ("a" * 8, "c" * 63):
-            self.assertEqual(self.release("release", unexpanded), unexpanded)
 
     def test_an_existing_path_takes_precedence_over_an_id(self):
         _, link, identity = self.version(0)
@@ -122,21 +116,28 @@ class Scripts(MockPrograms):
         subprocess.run(["sh", self.folder / "etc/p2p/follow/app"], env=self.env, check=True, capture_output=True)
         self.assertEqual(self.arguments("programs")[-len(FLAGS):], FLAGS)
 
-    def test_an_older_host_uses_the_temporary_binary_only_for_the_flags(self):
-        self.mock_p2p("programs")
-        self.mock_p2p("remote", flags="--then")
-        self.deploy("release", "p2p://id")
-        self.deploy("release", "p2p://id", *FLAGS)
-        plain = ["deploy", str(self.app), "release", "-", "--keep", "3"]
-        self.assertEqual(self.arguments("remote"), plain)
-        self.assertEqual(self.arguments("programs"), plain + JOINED)
-
-    def test_an_older_p2p_is_reported_before_anything_changes(self):
-        self.mock_p2p("programs", flags="--then")
-        for action in ("release", "follow"):
-            for flag in ("--shared", "--before"):
-                self.assertIn(f"too old for {flag}", self.deploy(action, NAME, flag, "x", code=FAILED))
+    def test_a_host_before_0_8_0_is_refused_before_anything_changes(self):
+        for version in ("0.1.0", "0.7.0 (db85a9e)"):
+            self.mock_p2p("remote", version)
+            for arguments in (("release", NAME), ("rollback", NAME), ("status",), ("follow", NAME)):
+                with self.subTest(version=version, action=arguments[0]):
+                    self.assertIn(f"{self.folder}/remote/p2p {UPGRADE_STEP}", self.deploy(*arguments, code=FAILED))
+        self.assertFalse((self.folder / "remote/arguments").exists())
         self.assertFalse((self.folder / "etc").exists())
+
+    def test_a_package_replaces_only_0_8_0_or_later(self):
+        installed = self.folder / "installed"
+        (self.folder / "p2p.deb").write_text("!<arch>\n")
+        for name, text in (("id", "echo 0"), ("dpkg-deb", "echo 1"), ("dpkg-query", "exit 1"), ("apt-get", f"touch {installed}")):
+            self.program(f"remote/{name}", text)
+
+        for version, is_accepted in (("0.7.0", False), ("0.8.0", True), ("0.10.0", True)):
+            with self.subTest(version):
+                installed.unlink(missing_ok=True)
+                self.mock_p2p("remote", version)
+                done = self.script("deploy.sh", "hosts", "install", "--package", "p2p.deb")
+                self.assertEqual((done.returncode, installed.exists()), (OK if is_accepted else FAILED, is_accepted), done.stderr)
+                self.assertEqual(UPGRADE_STEP in done.stderr, not is_accepted)
 
 
 @unittest.skipUnless(shutil.which("ansible-playbook"), "ansible-playbook is not installed")
@@ -148,7 +149,7 @@ class Playbooks(MockPrograms):
             path.write_text(path.read_text().replace("/usr/local/lib", str(self.folder)))
         self.installed = self.folder / "p2p-release.sh"
 
-    def play(self, *arguments, hosts=None, **variables):
+    def play(self, *arguments, hosts=None, code=OK, **variables):
         variables = {"ansible_connection": "local", "ansible_become": False, "ansible_python_interpreter": "{{ ansible_playbook_python }}",
                      "ansible_remote_tmp": str(self.folder), "ansible_pipelining": True, "p2p_folder": str(self.app)} | variables
         (self.playbooks / "hosts.json").write_text(json.dumps({"p2p_hosts": {"hosts": hosts or {"web-1": {}}, "vars": variables}}))
@@ -156,7 +157,7 @@ class Playbooks(MockPrograms):
         done = subprocess.run(["ansible-playbook", "-i", "hosts.json", "--forks", "1", *arguments], cwd=self.playbooks,
                               env=self.env | {"ANSIBLE_HOME": str(self.folder)}, input="", capture_output=True, text=True,
                               timeout=LONG_DEADLINE)
-        self.assertEqual(done.returncode, OK, done.stdout + done.stderr)
+        self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
     def test_the_playbooks_install_their_script(self):
@@ -172,12 +173,23 @@ class Playbooks(MockPrograms):
         self.assertEqual(self.current(), "0")
         self.assertNotIn("changed: ", self.play("release.yml", "rollback.yml", p2p_link=old, p2p_bad=new))
 
-    def test_only_a_host_at_0_1_0_keeps_its_script(self):
-        self.program("programs/p2p", "echo p2p 0.1.0")
-        self.program(self.installed.name, "read -r link; echo unchanged")
-        for flags in ([], ["--check"]):
-            self.assertIn("changed=0", self.play("release.yml", *flags, p2p_link="x"))
+    def test_a_host_before_0_8_0_is_refused_before_anything_changes(self):
+        self.mock_p2p("programs", "0.7.0 (db85a9e)")
+        for playbook in ("release.yml", "rollback.yml", "follow.yml", "cluster.yml", "model.yml"):
+            with self.subTest(playbook):
+                # In a dry run, a playbook that lacked the check could not change this machine.
+                said = self.play(playbook, "--check", code=HOST_FAILED, p2p_link="x", p2p_bad="x", p2p_name_link="x")
+                self.assertIn(UPGRADE_STEP, said)
+                self.assertNotIn("changed: ", said)
 
+    def test_the_version_check_passes_a_host_without_p2p(self):
+        (self.playbooks / "check.yml").write_text(json.dumps([{
+            "hosts": "p2p_hosts", "gather_facts": False, "environment": {"PATH": str(self.folder / "empty")},
+            "tasks": [{"import_tasks": "roles/p2p/tasks/version.yml"}, {"assert": {"that": "p2p_version.rc != 0"}}]}]))
+        self.play("check.yml")
+
+    def test_the_script_of_an_earlier_version_is_replaced(self):
+        self.program(self.installed.name, "read -r link; echo unchanged")
         self.mock_p2p("programs")
         self.play("release.yml", p2p_link="x")
         self.assertEqual(self.installed.read_text(), (DEPLOY / "release.sh").read_text())

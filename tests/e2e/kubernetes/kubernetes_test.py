@@ -643,8 +643,13 @@ class Chart(Rendering):
             missing = "tracker.persistence.size" if tracker else "tracker.persistence"
             self.assertEqual(self.render(values, f"--set=agent.drain=null,{missing}=null"), self.render(values))
 
+    def test_images_from_0_8_0_on_are_accepted(self):
+        for name in ("a.example/p2p:0.8.0", "a.example/p2p:0.10.0"):
+            self.assertIn(f'image: "{name}"', self.helm({"image": name}).stdout)
+
     def test_bad_values_are_refused_by_name(self):
-        for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.3.0"}, "needs an image of version"),
+        for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.1.0"}, "older than p2p 0.8.0"),
+                                 ({"image": f"a.example/p2p:v0.7.0@sha256:{'0' * 64}"}, "older than p2p 0.8.0"),
                                  ({"models": [{"name": "m", "secret": "s", "namespaces": [f"{n:063}" for n in range(2000)]}]}, "too many"),
                                  ({"priorityClass": {"name": "system-p2p"}}, "reserved"),
                                  ({"servePrivate": ["a.example"]}, "add it to registries"), ({"startupTaintTimeoutSeconds": -1}, "startupTaint"),
@@ -876,8 +881,8 @@ class Volumes(Rendering):
 
 
 class Image(EndToEnd):
-    def test_it_has_what_the_mirror_mounts_and_the_released_chart_need(self):
-        self.assertLessEqual({"ca-certificates", "libcurl4", "fuse3", "curl", "jq", "util-linux"}, set(image.packages()))
+    def test_it_has_what_the_mirror_mounts_and_the_chart_need(self):
+        self.assertLessEqual({"ca-certificates", "libcurl4", "fuse3", "util-linux"}, set(image.packages()))
         self.assertRegex(image.CONTAINERFILE.read_text(), r"apt-get install .* \$PACKAGES")
 
     @needs("skopeo")

@@ -13,6 +13,8 @@
     p2p_keep: 3
     p2p_follow_flags: [] # such as ["--check", "curl -fsS localhost:8080/health", "--rollback-on-failure"]
   tasks:
+    - name: Check the installed version
+      ansible.builtin.import_tasks: roles/p2p/tasks/version.yml
     - name: Copy the script
       ansible.builtin.copy:
         src: "{{ playbook_dir }}/../follow.sh"

@@ -19,7 +19,7 @@
         Type=notify
         StandardInput=file:/etc/p2p/model.link
         CacheDirectory=p2p-mounts
-        ExecStart=/usr/bin/p2p mount - {{ model_folder }} --allow-others --cache /var/cache/p2p-mounts --patience 5m
+        ExecStart=/usr/bin/p2p mount - {{ model_folder }} --allow-others --cache /var/cache/p2p-mounts --stall-timeout 5m
         Restart=on-failure
       model-server: |
         [Unit]
@@ -34,6 +34,8 @@
         [Install]
         WantedBy=multi-user.target
   tasks:
+    - name: Check the installed version
+      ansible.builtin.import_tasks: roles/p2p/tasks/version.yml
     - name: Install FUSE
       ansible.builtin.package:
         name: "{{ ['fuse3'] if ansible_facts.pkg_mgr == 'apt' else ['fuse3', 'fuse3-libs'] }}"

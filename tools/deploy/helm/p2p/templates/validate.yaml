@@ -76,8 +76,8 @@
 {{- fail "startupTaint needs mirror.enabled and containerd.setup, since it is removed once the node pulls through the mirror" }}
 {{- end }}
 
-{{- with regexFind ":v?0[.][123][.]0(@|$)" .Values.image }}
-{{- fail (printf "this chart needs an image of version %s or later; also --set image=REGISTRY/p2p:TAG" $.Chart.AppVersion) }}
+{{- if regexMatch ":v?0[.][1-7][.]0(@|$)" .Values.image }}
+{{- fail "the image is older than p2p 0.8.0; upgrade the cluster to the chart and image of 0.8.0 first, and then to this version with --set image=REGISTRY/p2p:TAG" }}
 {{- end }}
 
 {{- if and .Values.priorityClass.create (hasPrefix "system-" (toString .Values.priorityClass.name)) }}

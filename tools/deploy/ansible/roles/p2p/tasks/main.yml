@@ -1,5 +1,8 @@
 # Installs p2p and runs one of its services.
 
+- name: Check the installed version
+  ansible.builtin.import_tasks: version.yml
+
 - name: Copy the package
   ansible.builtin.copy:
     src: "{{ p2p_package }}"
@@ -55,9 +58,7 @@
   changed_when: >-
     '"changed":true' in p2p_set_store.stdout
   notify: Restart p2p
-  when:
-    - p2p_service == "agent" and not ansible_check_mode
-    - p2p_version.stdout | regex_search('[0-9]+[.][0-9.]+') is version('0.6.0', '>=')
+  when: p2p_service == "agent" and not ansible_check_mode
 
 - name: Restart the service if anything changed
   ansible.builtin.meta: flush_handlers

@@ -1,5 +1,8 @@
 # Seeds p2p_path through this host's agent, and records the link.
 
+- name: Check the installed version
+  ansible.builtin.import_tasks: version.yml
+
 - name: Check that the agent is running
   ansible.builtin.command: p2p status
   changed_when: false

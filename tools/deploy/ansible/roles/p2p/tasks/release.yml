@@ -1,5 +1,8 @@
 # Makes p2p_link, or the release that was just seeded, current in p2p_folder.
 
+- name: Check the installed version
+  ansible.builtin.import_tasks: version.yml
+
 - name: Install the release script
   ansible.builtin.import_tasks: script.yml
 

@@ -1,5 +1,8 @@
 # Rolls p2p_folder back to its previous release if p2p_bad is current.
 
+- name: Check the installed version
+  ansible.builtin.import_tasks: version.yml
+
 - name: Install the release script
   ansible.builtin.import_tasks: script.yml
 
