@@ -1,6 +1,6 @@
 p2p_python_test("upgrade: scripts and verdicts" verdicts_test.py LABELS upgrade)
-p2p_python_test("upgrade: the released charts" charts_test.py)
-set_tests_properties("upgrade: the released charts" PROPERTIES LABELS "upgrade;slow;extended" TIMEOUT 900 PROCESSORS ${P2P_CORE})
+p2p_python_test("upgrade: the released chart" charts_test.py)
+set_tests_properties("upgrade: the released chart" PROPERTIES LABELS "upgrade;slow;extended" TIMEOUT 900 PROCESSORS ${P2P_CORE})
 
 # The host's agent runs under libfaketime, which cannot be loaded before a sanitizer's runtime.
 if(NOT P2P_SANITIZE)
@@ -11,28 +11,12 @@ if(NOT P2P_SANITIZE)
                          PROCESSORS ${P2P_CORE} COST 100)
   endfunction()
 
-  # Each release since 0.5.0 gets the same scripts. `./dev test` runs the first five of them, on the newest release.
-  p2p_releases_since(commits 2c84110)
-  set(newest "")
-  set(others "")
-  foreach(commit IN LISTS commits)
-    set(first 2:${commit}:releases 6:${commit}:replicas 46:${commit}:copies 56:${commit}:grants 185:${commit}:deployments)
-    if(commit STREQUAL P2P_LAST_RELEASE)
-      set(newest ${first})
-    else()
-      list(APPEND others ${first})
-    endif()
-    list(APPEND others 369:${commit}:replicated-releases 101:${commit}:cp 100:${commit}:syncs)
-  endforeach()
-
-  # Together these cover each commit and theme, the regressions of 0.3.0 and 0.4.0, and those of 0.5.0 in copies and syncs.
-  # Choose a theme's seeds again after changing how its steps are drawn.
-  add_upgrade_test("from the oldest and the newest releases" ""
-                   31:1cb07e5:max-size 49:1cb07e5:reserve 9:e5ca2ea:cp 0:e5ca2ea:syncs 408:9568d6f:hooks ${newest})
-  add_upgrade_test("from the other releases" extended
-                   55:95243c0:releases 1:95243c0:copies 3:95243c0:reserve
-                   36:724bd89:replicated-releases 40:724bd89:replicas 112:724bd89:deployments 144:724bd89:copies
-                   456:6581126:releases 168:6581126:dry-runs 196:6581126:deployments 711:6581126:copies 4823:6581126:grants
-                   2:e5ca2ea:releases 74:e5ca2ea:dry-runs 5:e5ca2ea:cp 2:e5ca2ea:syncs 5:e5ca2ea:syncs 1248:e5ca2ea:syncs
-                   771153238:2c84110:cp 38:9568d6f:hooks 103:db85a9e:hooks 996:db85a9e:hooks ${others})
+  # These seeds have the most kinds of steps after the upgrade. Choose a theme's seeds again after changing how its steps are drawn.
+  add_upgrade_test("a script of each theme" ""
+                   96:max-size 97:reserve 21:copies 13:dry-runs 2:grants 6:deployments 9:hooks 30:replicas 6:releases
+                   2:replicated-releases 96:cp 9:syncs)
+  add_upgrade_test("more scripts" extended
+                   0:max-size 3:max-size 77:reserve 15:reserve 25:copies 3:copies 6:dry-runs 0:dry-runs 44:grants 6:grants
+                   13:deployments 61:deployments 2:hooks 10:hooks 86:replicas 0:replicas 12:releases 0:releases 0:replicated-releases
+                   3:replicated-releases 27:cp 4:cp 22:syncs 172:syncs)
 endif()

@@ -1,4 +1,4 @@
-"""The released Helm charts that have models, beside the new one, on a real control plane without nodes."""
+"""An upgrade of the last release's Helm chart to the new one, on a real control plane without nodes."""
 
 import contextlib
 import json
@@ -7,13 +7,14 @@ import shutil
 import unittest
 
 from tests.kit.checkout import ROOT
-from tests.kit.releases import commits
+from tests.kit.releases import LAST_RELEASE
 from tools.lab.cluster import network
 from tools.lab.cluster.kube_control import CHART, CONTROL, CONTROL_PROGRAMS, ControlPlane, extract_chart
 from tools.lab.cluster.testbed import Command, Failed
 
 PATH = os.pathsep.join([str(ROOT / "build/lab/kubernetes/bin"), os.environ["PATH"]])
-VERSION_0_3, VERSION_0_4 = "6581126", "e5ca2ea"
+# The volumes and claims of this chart stay in the Helm release through every upgrade.
+VERSION_0_3 = "6581126"
 AFFINITY = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "gpu", "operator": "Exists"}]}]}}
 PLACEMENTS = ({}, {"tolerations": [{"key": "gpu", "operator": "Exists"}]}, {"nodeAffinity": AFFINITY, "nodeSelector": {"pool": "a"}})
 
@@ -27,7 +28,7 @@ class Charts(unittest.TestCase):
             network.check_possible()
             cls.plane = cls.enterClassContext(ControlPlane(PATH, (), ROOT / "build/lab/kubernetes-logs/charts"))
             cls.charts = {}
-            for commit in commits(since=VERSION_0_3):
+            for commit in (VERSION_0_3, LAST_RELEASE):
                 (cls.plane.folder / commit).mkdir()
                 cls.charts[commit] = extract_chart(commit, cls.plane.folder / commit)
         except network.CannotRun as reason:
@@ -42,12 +43,15 @@ class Charts(unittest.TestCase):
         self.helm("upgrade", ROOT / CHART, "--reuse-values", "--set=image=registry.example/p2p:new", *flags)
 
     @contextlib.contextmanager
-    def installed(self, chart, agent, namespaces=("default",)):
+    def installed(self, commit, agent, namespaces=("default",)):
+        """A release of the last chart, which was first installed from that of `commit`. Yields its revision."""
         values = {"image": "registry.example/p2p:old", "agent": agent, "tracker": {"count": 1, "persistence": {"enabled": True}},
                   "models": [{"name": "llama", "source": "hf://org/model@v1", "namespaces": namespaces}]}
-        self.helm("install", chart, "--create-namespace", f"--values={self.plane.write_json('values.json', values)}")
+        self.helm("install", self.charts[commit], "--create-namespace", f"--values={self.plane.write_json('values.json', values)}")
         try:
-            yield
+            if commit != LAST_RELEASE:
+                self.helm("upgrade", self.charts[LAST_RELEASE], "--reuse-values")
+            yield 1 if commit == LAST_RELEASE else 2
         finally:
             self.helm("uninstall", "--no-hooks")
             self.plane.wait_for("the model's volume to go", lambda: "llama" not in str(self.volumes()))
@@ -71,33 +75,32 @@ class Charts(unittest.TestCase):
             plane.kill("p2p")
 
     def test_unchanged_values_keep_all_volumes_through_upgrades_and_a_rollback(self):
-        for commit, chart in self.charts.items():
+        for commit in self.charts:
             for agent in PLACEMENTS:
-                with self.subTest(commit=commit, agent=agent), self.installed(chart, agent):
-                    if commit != VERSION_0_3:
-                        self.run_controller()
+                with self.subTest(commit=commit, agent=agent), self.installed(commit, agent) as revision:
+                    self.run_controller()
                     before = self.volumes()
                     self.assertEqual(set(before), {"llama", "p2p-model-llama.default", "p2p-tracker"})
                     self.upgrade()
                     self.run_controller()
                     self.upgrade()
                     self.assertEqual(self.volumes(), before)
-                    self.helm("rollback", 1)
+                    self.helm("rollback", revision)
                     self.assertEqual(self.volumes(), before)
 
     def test_a_kept_volume_is_replaced_once_the_placement_changes(self):
-        with self.installed(self.charts[VERSION_0_3], PLACEMENTS[1]):
+        with self.installed(VERSION_0_3, PLACEMENTS[1]):
             self.upgrade()
             self.upgrade(f"--set-json=agent.nodeAffinity={json.dumps(AFFINITY)}")
             self.run_controller()
             self.assertIn("gpu", str(self.plane.get("persistentvolume/p2p-model-llama.default")["spec"]["nodeAffinity"]))
 
-    def test_an_upgrade_ends_the_rights_in_other_namespaces_and_a_later_one_gets_its_claim(self):
+    def test_a_later_namespace_gets_its_claim_and_others_grant_no_rights(self):
         def may_patch(namespace):
             return self.plane.run_on(CONTROL, "kubectl", "auth", "can-i", "patch", "persistentvolumeclaims/llama", f"--namespace={namespace}",
                                      "--as=system:serviceaccount:p2p:p2p-controller").returncode == 0
 
-        with self.installed(self.charts[VERSION_0_4], {}, ("default", "later")):
+        with self.installed(LAST_RELEASE, {}, ("default", "later")):
             self.upgrade()
             self.run_controller('namespaces "later" not found')
             self.plane.kubectl("create", "namespace", "later")
@@ -122,7 +125,7 @@ class Charts(unittest.TestCase):
         self.check_another_claim("--set-json=models=[]", "--set=agent.nodeSelector.pool=b")
 
     def check_another_claim(self, change, earlier=None):
-        with self.installed(self.charts[VERSION_0_3], {}):
+        with self.installed(VERSION_0_3, {}):
             self.plane.wait_for("the binding", lambda: self.plane.get("pvc/llama")["status"]["phase"] == "Bound")
             if earlier:
                 self.upgrade(earlier)
@@ -139,7 +142,7 @@ class Charts(unittest.TestCase):
             self.plane.kubectl("delete", "pvc/llama")
 
     def test_private_images_are_refused_without_a_cluster_key(self):
-        with self.installed(self.charts[VERSION_0_4], {}):
+        with self.installed(LAST_RELEASE, {}):
             self.upgrade("--set=servePrivate={ghcr.io}")
             self.plane.kubectl("--namespace=p2p", "create", "secret", "generic", "empty")
             with self.assertRaisesRegex(Failed, "servePrivate needs a cluster key"):

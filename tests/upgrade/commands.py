@@ -1,11 +1,10 @@
-"""What a `cp` or a sync was asked to do and what it did, for corrections.py. This follows the manual, and reads no message."""
+"""What a step was asked to do and what it did, for corrections.py. This follows the manual, and reads no message."""
 
 import fnmatch
 import posixpath
 import shlex
 
 from tests.kit.harness import EXISTS, LIMIT, OK
-from tests.upgrade.jobs import job_of
 
 # The kinds of facts that are about a path.
 ON_DISK = ("file", "mode", "group", "time")
@@ -18,11 +17,6 @@ def below(record, start):
 
 def files_in(record, folder):
     return {path: state for path, state in below(record, f"file {folder}/").items() if state != "folder"}
-
-
-def size_of(state):
-    """The state of a short file is its text."""
-    return int(state.split()[0]) if " bytes, CRC " in state else len(state.encode())
 
 
 def is_within(path, folder):
@@ -42,25 +36,35 @@ def matches(pattern, path):
     return from_here(["**"] * (not is_anchored) + pattern.strip("/").split("/"), path.split("/"))
 
 
-def has_old_agent(difference):
-    return not any(line.startswith("upgrade") and "agents" in line for line in difference.lines)
+class Step:
+    """The last step of a Difference. `exits` has the exit codes of the released and the upgraded run; `kind` and `path` split the fact."""
 
-
-class Command:
-    """The last step of a Difference. A subclass sets `target`, `wanted` (the source's files) and `patterns` (its excludes)."""
+    @staticmethod
+    def fits(line):
+        return True
 
     def __init__(self, difference):
         self.difference, self.words = difference, shlex.split(difference.lines[-1])
         self.before, self.old, self.new = difference.new_steps[-2], difference.old_steps[-1], difference.new_steps[-1]
         self.exits = self.old["facts"].get("exit"), self.new["facts"].get("exit")
         self.kind, _, self.path = difference.fact.partition(" ")
-        self.is_dry, self.deletes = self.has("--dry-run"), self.has("--delete", "--overwrite")
 
     def has(self, *flags):
         return any(flag in self.words for flag in flags)
 
     def values(self, *flags):
         return [value for flag, value in zip(self.words, self.words[1:]) if flag in flags]
+
+    def is_about_output(self):
+        return self.kind in ("exit", "key", "value", "plan", "downloads")
+
+
+class Command(Step):
+    """A step that writes a folder. A subclass sets `target`, `wanted` (the source's files) and `patterns` (its excludes)."""
+
+    def __init__(self, difference):
+        super().__init__(difference)
+        self.is_dry, self.deletes = self.has("--dry-run"), self.has("--delete", "--overwrite")
 
     def is_excluded(self, path):
         matching = [pattern for pattern in self.patterns if matches(pattern.removeprefix("!"), path)]
@@ -102,9 +106,6 @@ class Command:
             return {path for path in files_in(self.before, self.target) if run["facts"].get(f"plan {path}") == "delete"}
         return files_in(self.before, self.target).keys() - files_in(run, self.target).keys()
 
-    def is_about_output(self):
-        return self.kind in ("exit", "key", "value", "plan", "downloads")
-
     def is_about_new_parent(self):
         return is_within(posixpath.dirname(self.target), self.path) and self.difference.fact not in self.before["facts"]
 
@@ -113,17 +114,6 @@ class Command:
         if self.kind not in ON_DISK:
             return self.is_about_output()
         return not self.is_dry and (is_within(self.path, self.target) or self.is_about_new_parent())
-
-    def is_about(self, files):
-        """Whether the fact is about one of these files of the target, or about a folder that only one run has for them."""
-        if self.kind != "plan" and self.kind not in ON_DISK:
-            return False
-        path = self.path if self.kind == "plan" else posixpath.relpath(self.path, self.target)
-        return None in (self.difference.old, self.difference.new) and any(is_within(file, path) for file in files)
-
-    def is_count_of(self, change):
-        """A dry run that finds no change prints no such event."""
-        return self.difference.fact.endswith(f".updated.{change}") or self.difference.fact.startswith("key change.")
 
 
 class Copy(Command):
@@ -145,31 +135,12 @@ class Copy(Command):
         host = self.path.split("/")[1] if self.path.startswith("hosts/") else "a"
         remote_path = next(word for word in self.words if ":" in word).partition(":")[2]
         self.destination = f"hosts/{host}/{remote_path.rstrip('/')}"
-        self.inner = f"{self.destination}/{self.name}"
+        inner = f"{self.destination}/{self.name}"
         goes_inside = not self.has("-T") and (self.is_folder or remote_path.endswith("/"))
-        self.target = self.inner if goes_inside else self.destination
-        self.has_same_name = posixpath.basename(self.destination) == self.name
+        self.target = inner if goes_inside else self.destination
 
         lines = [line for file in self.values("--exclude-from") for line in self.before["facts"].get(f"file {file}", "").splitlines()]
         self.patterns = [line for line in lines if line and not line.startswith("#")] + self.values("--exclude", "--except")
-
-    def held_by(self, folder):
-        """The source's paths that the folder had before the command."""
-        paths = {path for path, state in below(self.before, f"file {self.source}/").items() if not self.is_excluded(path + "/" * (state == "folder"))}
-        files_and_empty_folders = paths - set(map(posixpath.dirname, paths))
-        return files_and_empty_folders & below(self.before, f"file {folder}/").keys()
-
-    def would_matter(self, pattern):
-        """Whether the pattern matches a file that the command copies or deletes."""
-        return any(matches(pattern, path) for path in self.selected().keys() | self.surplus())
-
-    def excludes_own_name(self):
-        return any(matches(pattern, f"{self.name}/") for pattern in self.patterns)
-
-    def starting_with_name(self):
-        """The rest of each pattern like /NAME/logs."""
-        bodies = (pattern.removeprefix("/") for pattern in self.patterns)
-        return [body.removeprefix(self.name) for body in bodies if body.rstrip("/").startswith(f"{self.name}/")]
 
     def rsync_protects(self, path):
         """rsync matches a/b at any depth, and its paths begin with the source's name. A match of that name alone does not count."""
@@ -181,35 +152,6 @@ class Copy(Command):
 
     def surplus(self):
         return {path for path in super().surplus() if not self.rsync_protects(path)}
-
-    def is_below_the_copy(self):
-        """Whether the destination itself is the copy, so that the target is one folder too deep."""
-        outer, inner = len(self.held_by(self.destination)), len(self.held_by(self.inner))
-        if self.has("-T") or not self.is_folder:
-            return False
-
-        updates_as_rsync = self.has_slash and self.has("--update", "--overwrite")
-        if not self.has_same_name:
-            return updates_as_rsync and outer > inner and 2 * outer >= len(self.held_by(self.source))
-        is_only_copy = files_in(self.before, self.destination) and f"file {self.inner}" not in self.before["facts"]
-        return outer > inner or (updates_as_rsync and is_only_copy)
-
-    def deletes_own_package(self):
-        """Whether the target is the copy's folder NAME/NAME, as a Python project has it, and would lose files of the source."""
-        is_fuller = len(self.held_by(self.inner)) > len(self.held_by(self.destination))
-        return self.deletes and self.target == self.inner and not is_fuller and any(f"{self.name}/{path}" in self.wanted for path in self.surplus())
-
-    def is_above_the_copy(self):
-        """Whether the copy is inside the target, and the command would delete its files or its neighbours."""
-        outer, inner, doomed = len(self.held_by(self.destination)), len(self.held_by(self.inner)), super().surplus()
-        if not self.has("-T") or not self.deletes or not doomed:
-            return False
-        return inner > outer or (outer == 0 and any(is_within(path, self.name) for path in doomed))
-
-    def sends_excluded_file(self):
-        if not self.is_folder:
-            return any(matches(pattern, self.name) for pattern in self.values("--exclude"))
-        return any(matches(rest, path) for rest in self.starting_with_name() for path in self.held_by(self.source))
 
 
 class CopyOfTwo(Copy):
@@ -243,45 +185,3 @@ class Sync(Command):
         self.scheme, _, _, self.object_kind = self.words[1].replace(":", "").split("/")[:4]
         self.target, = self.values("-o")
         self.wanted, self.patterns = below(self.new, "object "), self.values("--except")
-
-    def is_equal(self, path):
-        return self.before["facts"].get(f"file {self.target}/{path}") == self.wanted.get(path)
-
-    def was_not_compared(self, path):
-        """Whether the released dry run has called a file of the right size replaced."""
-        found = self.before["facts"].get(f"file {self.target}/{path}", "")
-        return self.old["facts"].get(f"plan {path}") == "replace" and size_of(found) == size_of(self.wanted[path])
-
-    def recorded_version(self, path):
-        """The version of the object that p2p has last synced to this file, or None if the file or the record has been touched since."""
-        for line, record in reversed(list(zip(self.difference.lines, self.difference.new_steps))[:-1]):
-            if line == "forget" or f"{self.target}/{path}" in shlex.split(line):
-                return None
-            is_sync = self.fits(line) and job_of(line) == self.target and "--dry-run" not in line
-            if is_sync and record["facts"]["exit"] == OK:
-                return record["facts"].get(f"version {path}")
-        return None
-
-    def record_shows_other_version(self, path):
-        return self.recorded_version(path) not in (None, self.new["facts"].get(f"version {path}"))
-
-    def has_only_weak_evidence(self, path):
-        """Whether only a CRC or Azure's Content-MD5 tells, and no record and mtime vouch for the file. 0.4.0's agent lists no MD5 of Google."""
-        is_older = f"download {self.words[1]} {self.target} older" in self.difference.lines
-        if self.scheme == "az":
-            return is_older and self.object_kind == "plain"
-
-        asks_old_agent = not self.has("--no-agent") and has_old_agent(self.difference)
-        has_only_a_crc = self.scheme == "gs" and (self.object_kind == "composite" or asks_old_agent)
-        return has_only_a_crc and (is_older or self.recorded_version(path) != self.new["facts"].get(f"version {path}"))
-
-    def changes_plan(self, is_right):
-        """Whether the fact follows from the differences of two dry runs, for each of which is_right(path, old, new) holds."""
-        old, new = below(self.old, "plan "), below(self.new, "plan ")
-        changed = [path for path in old | new if old.get(path) != new.get(path)]
-        if self.exits != (OK, OK) or not changed or not all(is_right(path, old.get(path), new.get(path)) for path in changed):
-            return False
-
-        counts = [int(self.new["facts"].get(f"value done.updated.{key}", 0)) for key in ("replaced", "unverified")]
-        is_counted = counts == [list(new.values()).count(change) for change in ("replace", "unverified")]
-        return is_counted and (self.kind == "plan" or self.is_count_of("replaced") or self.is_count_of("unverified"))

@@ -41,9 +41,8 @@ def job_of(text):
 class Job:
     """A subclass has prepare(), run(), and a method for each of its weighted CHANGES. Each yields steps as lists of words."""
 
-    def __init__(self, rng, job, has):
-        """`has` tells whether the script's version is at least a given commit."""
-        self.rng, self.job, self.has = rng, job, has
+    def __init__(self, rng, job):
+        self.rng, self.job = rng, job
 
     def chance(self, probability):
         return self.rng.random() < probability
@@ -132,7 +131,7 @@ class Copy(Job):
             yield ["cp", self.any_file(), self.remote(self.rng.choice(("opt/", "opt/renamed"))), *mode[:1], *self.flags]
         if self.chance(0.1):
             yield from self.add_checkpoint()
-        if self.has("2c84110") and self.chance(0.1):
+        if self.chance(0.1):
             yield ["cp", self.source + self.slash(), f"{self.source}/.gitignore", self.remote("several"), *mode[:2], *self.flags]
 
     def add_checkpoint(self):

@@ -18,7 +18,6 @@ import sys
 import zlib
 
 from tests.kit.harness import UNREACHABLE, Process
-from tests.kit.releases import is_since
 from tests.kit.waiting import DEADLINE, eventually
 from tests.upgrade import sources
 from tests.upgrade.clouds import Clouds
@@ -79,9 +78,9 @@ def ask(agent, op, **keys):
 
 @functools.cache
 def variables_of(binary, command):
-    """Those that its help lists. A command that this version lacks has none."""
-    runs = (subprocess.run([binary, command, flag], env={}, capture_output=True, text=True) for flag in ("--help-all", "--help"))
-    return next((set(re.findall(r"P2P_\w+", done.stdout)) for done in runs if done.returncode == 0), set())
+    """Those that its help lists."""
+    done = subprocess.run([binary, command, "--help-all"], env={}, capture_output=True, text=True, check=True)
+    return set(re.findall(r"P2P_\w+", done.stdout))
 
 
 def ignored_variables(binary, command):
@@ -102,7 +101,7 @@ def tmpfs(path, size):
 
 class Cluster:
     def __init__(self, job):
-        _, self.commit, self.theme = job["script"][0].split()
+        _, self.theme = job["script"][0].split()
         self.job = job
         self.binaries = dict.fromkeys(("tracker", "agents", "commands"), job["released"])
         self.daemons, self.links, self.names = {}, {}, {}
@@ -111,8 +110,7 @@ class Cluster:
         self.seen, self.log, self.printed, self.clock = {}, [], [], 0
         self.clouds = Clouds(HOME, WORK) if self.theme in ("dry-runs", "syncs") else None
         self.has_replicas = "--replica-space" in LIMITS[self.theme]
-        # With an agent, 0.1.0 publishes and follows only in a cluster without a key.
-        self.key = () if (self.commit, self.theme) == ("95243c0", "releases") else ("--cluster-key", HOME / "cluster.key")
+        self.key = ("--cluster-key", HOME / "cluster.key")
 
     def environment(self, host):
         return {"PATH": os.environ["PATH"], "HOME": str(HOME / host), "XDG_STATE_HOME": str(HOME / host / "state")}
@@ -229,9 +227,6 @@ class Cluster:
         if "agents" in parts:
             self.start_agents("build", "host")
             self.start_follower()
-        # Commands of 0.1.0 say that nothing has been published until the follower has brought the name back to the tracker.
-        if self.commit == "95243c0" and self.binaries["commands"] == self.job["released"] and "follower" in self.daemons:
-            wait_for(lambda: '"number"' in self.run("releases", self.name_link, "--json").stdout, "the tracker has the name again")
 
     def do_restart(self):
         self.stop("follower", "host")
@@ -280,8 +275,7 @@ class Cluster:
                 self.require("rm", entry["id"], host="host")
 
     def do_publish(self, *words):
-        flags = ("--json",) if is_since(self.commit, "724bd89") else ("--tracker", TRACKER)
-        done = self.command("publish", "app", *words, "--key", "../publisher.key", *flags, host="build")
+        done = self.command("publish", "app", *words, "--key", "../publisher.key", "--json", host="build")
         if link := re.search(r'p2p://[^"\s]+', done.stdout):  # also if --wait has timed out
             self.name_link = link[0]
             self.release += 1
@@ -412,15 +406,14 @@ class Cluster:
         return functools.partial(self.command, name)
 
     def step(self, line):
-        """Returns the facts that are compared, and notes for rules and reports."""
+        """Returns the facts that are compared, and the messages for reports."""
         before, self.seen, self.log, self.printed = self.seen, {}, [], []
         name, *words = shlex.split(line)
         self.tick()
         try:
             self.action(name)(*words)
             self.settle(name)
-            # The build host of 0.1.0 seeds releases in place, and pins none.
-            for agent in ("host", "build") if "releases" in self.theme and is_since(self.commit, "724bd89") else ("host",):
+            for agent in ("host", "build") if "releases" in self.theme else ("host",):
                 self.seen |= {f"{agent} {content}": state for content, state in self.store(agent).items()}
             self.record_printed(name)
             self.record_files(WORK)
@@ -429,7 +422,7 @@ class Cluster:
         except (Stuck, AssertionError, OSError, subprocess.TimeoutExpired) as error:
             self.seen = {"stuck": str(error)[:200]}
             self.log += [f"{name}: {line}" for name, daemon in self.daemons.items() for line in daemon.err[-6:] if line]
-        return {"facts": self.seen, "log": self.log[-30:], "free_bytes": shutil.disk_usage(DISK).free}
+        return {"facts": self.seen, "log": self.log[-30:]}
 
     def do_setup(self, *_):
         self.require("keygen", "-o", HOME / "cluster.key")

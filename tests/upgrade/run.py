@@ -1,5 +1,5 @@
 #!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../env.sh" /usr/bin/python3 -B "$0" "$@"'
-"""Runs random scripts twice, on a released binary and with an upgrade in between, and compares the results. See docs/testing.md."""
+"""Runs random scripts twice, on the last release and with an upgrade in between, and compares the results. See docs/testing.md."""
 
 import argparse
 import collections
@@ -21,15 +21,17 @@ from tests.chaos.machine import NAMESPACES, why_not
 from tests.chaos.shrink import shrink
 from tests.kit.checkout import python_command
 from tests.kit.released_binaries import NoBinary, released_binary
-from tests.kit.releases import COMMITS, is_since
+from tests.kit.releases import LAST_RELEASE
 from tests.upgrade import scripts
+from tests.upgrade.breaks import missing_steps
+from tests.upgrade.corrections import CORRECTIONS
 from tests.upgrade.verdicts import check_limit, compare
 
 HERE = pathlib.Path(__file__).resolve().parent
 JOBS_PER_CORE = 8  # scripts with names and replicas mostly wait
 SKIPPED = 77
 MAX_DETAILS = 12
-SETUPS = {f"setup {commit} {name}" for commit in COMMITS for name, theme in scripts.THEMES.items() if is_since(commit, theme.first)}
+SETUPS = {f"setup {name}" for name in scripts.THEMES}
 # A change to one of these outdates the results in --cache.
 RECORDER = ("player.py", "sources.py", "edits.py", "clouds.py", "../kit/object_stores.py", "../kit/cloud_stores.py")
 
@@ -47,7 +49,7 @@ def positive(text):
 def script_of(text):
     lines = [line.strip() for line in text.replace("\n", ";").split(";") if line.strip()]
     if not lines or lines[0] not in SETUPS:
-        raise argparse.ArgumentTypeError("a script starts with 'setup COMMIT THEME'")
+        raise argparse.ArgumentTypeError("a script starts with 'setup THEME'")
     return lines
 
 
@@ -55,19 +57,18 @@ def seed_of(text):
     """Returns the script's name and its lines."""
     seed, *setup = text.split(":")
     if setup and " ".join(["setup", *setup]) not in SETUPS:
-        raise argparse.ArgumentTypeError("write SEED, or SEED:COMMIT:THEME with a theme that the commit has")
+        raise argparse.ArgumentTypeError(f"write SEED, or SEED:THEME with one of {', '.join(scripts.THEMES)}")
     return f"seed {text}", scripts.draw(int(seed), *setup)
 
 
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--binary", required=True, help="the p2p to upgrade to; 'same' restarts each released binary, which tests this test")
+    parser.add_argument("--binary", required=True, help="the p2p to upgrade to; 'same' restarts the released binary, which tests this test")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--seed", type=int, help="the first seed; further scripts count up from it (default: a random one)")
-    mode.add_argument("--seeds", type=seed_of, nargs="+", metavar="SEED[:COMMIT:THEME]", help="run exactly these")
+    mode.add_argument("--seeds", type=seed_of, nargs="+", metavar="SEED[:THEME]", help="run exactly these")
     mode.add_argument("--replay", type=script_of, metavar="SCRIPT", help="run a script that a failure printed")
     parser.add_argument("--scripts", type=positive, default=100, help="how many to run (default: 100)")
-    parser.add_argument("--released", nargs="+", choices=COMMITS, default=COMMITS, help="skip the seeds of other commits")
     parser.add_argument("--themes", nargs="+", choices=scripts.THEMES, default=scripts.THEMES, help="skip the seeds of other themes")
     parser.add_argument("--jobs", type=positive, default=JOBS_PER_CORE * len(os.sched_getaffinity(0)), help="runs at once")
     parser.add_argument("--cache", type=pathlib.Path, metavar="FOLDER", help="keep the results of the released runs here, and reuse them")
@@ -87,12 +88,9 @@ def chosen_scripts(options):
     if options.seeds:
         return dict(options.seeds)
     chosen, seed = {}, random.randrange(10 ** 9) if options.seed is None else options.seed
-    if not any(is_since(commit, scripts.THEMES[theme].first) for commit in options.released for theme in options.themes):
-        sys.exit("these commits have none of these themes")
     while len(chosen) < options.scripts:
         script = scripts.draw(seed)
-        _, commit, theme = script[0].split()
-        if commit in options.released and theme in options.themes:
+        if script[0].split()[1] in options.themes:
             chosen[f"seed {seed}"] = script
         seed += 1
     return chosen
@@ -101,7 +99,7 @@ def chosen_scripts(options):
 class Players:
     """Processes of player.py, each in its own namespaces. A player takes one run after another, since starting it costs as much as ten steps."""
 
-    def __init__(self, options, commits):
+    def __init__(self, options):
         self._options, self._idle, self._all = options, queue.SimpleQueue(), []
         self._prefix = ["unshare", *(["--map-root-user"] if os.geteuid() else []), *NAMESPACES]
         if obstacle := why_not(*self._prefix, "mount", "-t", "tmpfs", "none", "/run"):
@@ -109,11 +107,11 @@ class Players:
         self._faketime = next(map(str, pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")), None)
         if not self._faketime:
             raise CannotRun("there is no libfaketime")
-        self._released = {commit: str(released_binary(commit)) for commit in commits}
-        self._recorder = b"".join((HERE / name).read_bytes() for name in RECORDER)
+        self._released = str(released_binary(LAST_RELEASE))
+        self._recorder = LAST_RELEASE.encode() + b"".join((HERE / name).read_bytes() for name in RECORDER)
 
     def _play(self, script, tested):
-        released = self._released[script[0].split()[1]]
+        released = self._released
         try:
             player = self._idle.get_nowait()
         except queue.Empty:
@@ -184,7 +182,7 @@ def print_failure(options, name, script, failure, runs):
 def print_shortened(pool, players, options, script, failure):
     def first_failing(candidates):
         for candidate in ([script[0], *lines] for lines in candidates):
-            found, _ = compare(candidate, *next(both_runs(pool, players, [candidate])))
+            found, _ = compare(candidate, *next(both_runs(pool, players, [candidate])), CORRECTIONS)
             if found and found.kind == failure.kind:
                 return candidate[1:found.step + 1]
         return None
@@ -199,9 +197,9 @@ def test(pool, players, options, chosen):
     for (name, script), runs in zip(chosen.items(), both_runs(pool, players, chosen.values())):
         if options.trace:
             print_trace(script, *runs)
-        failure, corrections = compare(script, *runs)
+        failure, corrections = compare(script, *runs, CORRECTIONS)
         failure = failure or (not options.replay and check_limit(script, runs[0]))
-        corrections = [each.covers.__name__ + " (compared only up to it)" * each.final for each in corrections]
+        corrections = [each.name + " (compared only up to it)" * each.final for each in corrections]
         corrected.update(corrections)
         if failure:
             print_failure(options, name, script, failure, runs)
@@ -220,11 +218,14 @@ def test(pool, players, options, chosen):
 
 def main():
     options = parse_options()
+    if problems := missing_steps(CORRECTIONS):
+        sys.exit("\n".join(problems))
+
     sys.stdout.reconfigure(line_buffering=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     chosen, started, code = chosen_scripts(options), time.monotonic(), None
     try:
-        players = Players(options, {script[0].split()[1] for script in chosen.values()})
+        players = Players(options)
     except (CannotRun, NoBinary) as reason:
         print(f"SKIPPED: {reason}")
         return SKIPPED

@@ -1,4 +1,4 @@
-"""Draws a script from a seed. A script is a list of lines: `setup COMMIT THEME`, then steps.
+"""Draws a script from a seed. A script is a list of lines: `setup THEME`, then steps.
 
 A step is a p2p command on the host, or one of the actions in player.py, edits.py and clouds.py.
 In a command, @NAME is the link of a content, %NAME its id, $WEB the web server, $APP the link of the published name, and $grantN a grant.
@@ -7,11 +7,8 @@ In a command, @NAME is the link of a content, %NAME its id, $WEB the web server,
 import collections
 import random
 
-from tests.kit.releases import COMMITS, is_since
 from tests.upgrade import jobs
 
-# How often each of the first releases is drawn, and each later one.
-FIRST_WEIGHTS, LATER_WEIGHT = (1, 2, 3, 3), 6
 # Contents that fit under --max-size and the disk reserve, replicas that fit the replica space, and releases that a name lists.
 CAPACITY, REPLICAS, LISTED = 4, 3, 8
 # The order in which the parts of the cluster are upgraded. The follower is restarted with the agents.
@@ -23,20 +20,12 @@ CLEARED_FILE = "logs/build.log"
 class Author:
     """Each method that a theme names yields the lines of one operation, or none if the operation makes no sense now."""
 
-    def __init__(self, rng, commit, theme):
-        self.rng, self.commit, self.theme = rng, commit, theme
+    def __init__(self, rng, theme):
+        self.rng, self.theme = rng, theme
         self.count, self.used, self.pinned, self.targets, self.replicated = 0, [], [], [], []
         self.deployed = {"app": [], "shop": []}
         self.published = 0
         self.grants, self.revocable, self.revoked, self.clones = [], [], [], {}
-        # The disk reserve evicts contents that 0.1.0 kept, so only the latest is known to be in both stores.
-        self.stores_differ = theme == "reserve" and not self.has("724bd89")
-
-    def has(self, first):
-        return is_since(self.commit, first)
-
-    def json(self, first="1cb07e5"):
-        return " --json" * self.has(first)
 
     def maybe(self, chance, text):
         return text if self.rng.random() < chance else ""
@@ -51,11 +40,10 @@ class Author:
 
     def recent(self):
         """Now and then a content that has been evicted."""
-        return self.used[-1] if self.stores_differ else self.rng.choice(self.used[-CAPACITY - 1:])
+        return self.rng.choice(self.used[-CAPACITY - 1:])
 
     def refer(self, name):
-        """The first release takes only ids."""
-        return name if self.has("95243c0") and self.rng.random() < 0.7 else f"%{name}"
+        return name if self.rng.random() < 0.7 else f"%{name}"
 
     def may_pin(self):
         """Pins that ate into the disk reserve would leave evictions to the agent's timer."""
@@ -80,26 +68,26 @@ class Author:
     def pin(self):
         if self.used and self.may_pin():
             self.pinned.append(self.recent())
-            yield f"pin {self.refer(self.pinned[-1])}{self.json('724bd89')}"
+            yield f"pin {self.refer(self.pinned[-1])} --json"
 
     def unpin(self):
         if self.pinned:
             name = self.rng.choice(self.pinned)
             self.pinned = [each for each in self.pinned if each != name]
-            yield f"unpin {self.refer(name)}{self.json('724bd89')}"
+            yield f"unpin {self.refer(name)} --json"
 
     def rm(self):
         if self.used:
             name = self.recent()
-            self.used = [each for each in self.used if each != name] if not self.stores_differ else []
+            self.used = [each for each in self.used if each != name]
             self.pinned = [each for each in self.pinned if each != name]
-            yield f"rm {self.refer(name)}{self.json('724bd89')}"
+            yield f"rm {self.refer(name)} --json"
 
     def gc(self):
-        yield f"gc{self.json('724bd89')}"
+        yield "gc --json"
 
     def seed(self):
-        yield f"seed sources/{self.use(self.new())}{self.json('95243c0')}"
+        yield f"seed sources/{self.use(self.new())} --json"
 
     def look(self):
         yield self.rng.choice(("list --json", "status --json"))
@@ -121,14 +109,11 @@ class Author:
         yield f"fetch @{self.new()} -o {self.new_target()} --no-agent --cluster-key ../cluster.key --json"
 
     def part(self):
-        if self.has("95243c0"):
-            selection = self.rng.choice(("--only '*.txt'", "--only bin/ --only LICENSE", "--except '*.log'", "--except data.bin"))
-            # With a cluster key, 0.1.0 fetches a part only in its own process.
-            source = f"@{self.use(self.new())}" if self.has("724bd89") else f"@{self.new()} --no-agent --cluster-key ../cluster.key"
-            yield f"fetch {source} -o part{self.count} {selection} --json"
+        selection = self.rng.choice(("--only '*.txt'", "--only bin/ --only LICENSE", "--except '*.log'", "--except data.bin"))
+        yield f"fetch @{self.use(self.new())} -o part{self.count} {selection} --json"
 
     def update(self):
-        if self.has("724bd89") and self.targets:
+        if self.targets:
             target = self.rng.choice(self.targets)
             if self.rng.random() < 0.7:
                 yield f"litter {target} {' '.join(self.rng.sample(('junk.tmp', '.env', 'logs/old.log', 'bin/old'), 2))}"
@@ -136,25 +121,21 @@ class Author:
             yield f"fetch @{self.use(self.new())} -o {target} --update{flags} --json"
 
     def comma(self):
-        """Versions differ in whether they refuse this, so it leaves the store alone and its target is not used again."""
-        if self.has("724bd89") and self.targets:
+        """A pattern with a comma may be refused, so this leaves the store alone and its target is not used again."""
+        if self.targets:
             target = self.targets.pop(self.rng.randrange(len(self.targets)))
             yield f"litter {target} junk.tmp .env{self.maybe(0.2, ' notes.txt,v')}"
             pattern = self.rng.choice(("'*,v'", "'*,v'", "logs,.env"))
             yield f"fetch @{self.new()} -o {target} --update --delete --except {pattern} --no-agent --cluster-key ../cluster.key --json"
 
     def url(self):
-        if self.has("95243c0"):
-            name = self.new("file")
-            yield f"fetch $WEB/public/{name} {self.rng.choice(('--store-only', '--store-only --pin', f'-o {name}', f'-o {name} --no-agent'))} --json"
+        name = self.new("file")
+        yield f"fetch $WEB/public/{name} {self.rng.choice(('--store-only', '--store-only --pin', f'-o {name}', f'-o {name} --no-agent'))} --json"
 
     def login(self):
-        if self.has("724bd89"):
-            name, entry = self.new("file"), self.rng.choice(("machine", "default", "default", "other"))
-            # Version 0.3.0 refuses this one, after which the stores would differ.
-            alone = " --no-agent" if (self.commit, entry) == ("6581126", "default") else self.maybe(0.5, " --no-agent")
-            yield f"netrc {entry}"
-            yield f"fetch $WEB/private/{name} -o {name}{alone} --json"
+        name, entry = self.new("file"), self.rng.choice(("machine", "default", "default", "other"))
+        yield f"netrc {entry}"
+        yield f"fetch $WEB/private/{name} -o {name}{self.maybe(0.5, ' --no-agent')} --json"
 
     # Dry runs
 
@@ -172,7 +153,7 @@ class Author:
             self.clones[name] = self.rng.choice(("equal", "equal", "longer", "altered"))
             yield f"clone {name} {self.clones[name]}"
         name, kind = self.rng.choice(sorted(self.clones)), self.rng.choice(("plain", "encrypted", "encrypted"))
-        # Since 0.4.0, only --rehash downloads an object whose ETag is no MD5, and so finds a change that keeps the size.
+        # Only --rehash downloads an object whose ETag is no MD5, and so finds a change that keeps the size.
         rehash = self.maybe(1 if (kind, self.clones[name]) == ("encrypted", "altered") else 0.25, " --rehash")
         yield f"fetch s3://bucket/{kind}/{name}/ -o {name} --update --dry-run{rehash} --no-agent --json"
 
@@ -185,7 +166,7 @@ class Author:
 
     def grant(self, source=None):
         if self.used:
-            is_revocable = self.has("6581126") and (source is not None or self.rng.random() < 0.8)
+            is_revocable = source is not None or self.rng.random() < 0.8
             name, line = self.issue(source or f"@{self.recent()}", is_revocable)
             self.grants.append(name)
             self.revocable += [name] * is_revocable
@@ -213,8 +194,7 @@ class Author:
     def release(self):
         folder = "shop" if self.rng.random() < 0.15 else "app"
         self.deployed[folder].append(self.new())
-        if self.has("6581126"):  # before that, the operator and a deployment had one pin between them
-            self.use(self.deployed[folder][-1])
+        self.use(self.deployed[folder][-1])
         keep = self.rng.choice(("", "", " --keep 2")) if folder == "app" else " --keep 1"
         yield f"deploy {folder} release @{self.deployed[folder][-1]}{keep} --json"
 
@@ -278,13 +258,12 @@ class Author:
             yield "releases"
 
     def silence(self):
-        if self.published and self.has("724bd89"):
-            # Version 0.2.0 waits for a killed follower until its report expires.
-            yield from self.publish("silence " + self.rng.choice(("SIGTERM", "SIGSTOP", *["SIGKILL"] * self.has("6581126"))))
+        if self.published:
+            yield from self.publish("silence " + self.rng.choice(("SIGTERM", "SIGSTOP", "SIGKILL")))
 
     def back(self):
         if self.published > 1:
-            yield "publish --back"
+            yield "publish --rollback"
 
     def latest(self):
         if self.published:
@@ -296,26 +275,26 @@ class Author:
 
 
 # `fills` operations `fill` reach the limit. The others have weights; those of `freeing` come only after that.
-Theme = collections.namedtuple("Theme", "first weight fill fills others freeing")
+Theme = collections.namedtuple("Theme", "weight fill fills others freeing")
 # These themes have no limit to reach.
-JobTheme = collections.namedtuple("JobTheme", "first weight job")
+JobTheme = collections.namedtuple("JobTheme", "weight job")
 STORE = {"again": 3, "pin": 2, "unpin": 2, "seed": 1, "look": 2, "restart": 1}, {"rm": 2, "gc": 1}
 THEMES = {
-    "max-size": Theme("1cb07e5", 3, "store", CAPACITY + 1, *STORE),
-    "reserve": Theme("1cb07e5", 3, "store", CAPACITY + 2, *STORE),
-    "copies": Theme("1cb07e5", 3, "copy", CAPACITY + 1,
+    "max-size": Theme(3, "store", CAPACITY + 1, *STORE),
+    "reserve": Theme(3, "store", CAPACITY + 2, *STORE),
+    "copies": Theme(3, "copy", CAPACITY + 1,
                     {"update": 4, "comma": 3, "login": 3, "url": 2, "part": 2, "overwrite": 1, "alone": 1, "restart": 1}, {}),
-    "dry-runs": Theme("724bd89", 1.5, "copy", CAPACITY + 1, {"drift": 5, "preview": 2, "update": 1}, {}),
-    "grants": Theme("724bd89", 1.5, "store", CAPACITY + 1, {"grant": 2, "renew": 4, "revoke": 2, "redeem": 3, "restart": 1}, {}),
-    "deployments": Theme("724bd89", 4, "release", CAPACITY + 1, {"redeploy": 2, "rollback": 2, "status": 1, "look": 1, "restart": 1},
+    "dry-runs": Theme(1.5, "copy", CAPACITY + 1, {"drift": 5, "preview": 2, "update": 1}, {}),
+    "grants": Theme(1.5, "store", CAPACITY + 1, {"grant": 2, "renew": 4, "revoke": 2, "redeem": 3, "restart": 1}, {}),
+    "deployments": Theme(4, "release", CAPACITY + 1, {"redeploy": 2, "rollback": 2, "status": 1, "look": 1, "restart": 1},
                          {"retire": 4, "gc": 1, "store": 1, "pin": 1, "unpin": 1}),
-    "hooks": Theme("9568d6f", 2, "linked_release", CAPACITY + 1, {"linked_return": 4, "clear_cache": 1, "status": 1}, {}),
-    "replicas": Theme("724bd89", 2, "replicate", REPLICAS + 1, {"replicas": 2, "pin": 1, "unpin": 1, "gc": 2, "restart": 1},
+    "hooks": Theme(2, "linked_release", CAPACITY + 1, {"linked_return": 4, "clear_cache": 1, "status": 1}, {}),
+    "replicas": Theme(2, "replicate", REPLICAS + 1, {"replicas": 2, "pin": 1, "unpin": 1, "gc": 2, "restart": 1},
                       {"withdraw": 10, "rm": 1}),
-    "releases": Theme("95243c0", 1, "publish", LISTED + 1, {"back": 3, "silence": 3, "latest": 1, "releases": 1, "gc": 1, "restart": 1}, {}),
-    "replicated-releases": Theme("724bd89", 0.5, "publish", LISTED + 1, {"releases": 1, "replicas": 1, "gc": 1, "restart": 1}, {}),
-    "cp": JobTheme("e5ca2ea", 10, jobs.Copy),
-    "syncs": JobTheme("e5ca2ea", 7, jobs.Sync),
+    "releases": Theme(1, "publish", LISTED + 1, {"back": 3, "silence": 3, "latest": 1, "releases": 1, "gc": 1, "restart": 1}, {}),
+    "replicated-releases": Theme(0.5, "publish", LISTED + 1, {"releases": 1, "replicas": 1, "gc": 1, "restart": 1}, {}),
+    "cp": JobTheme(10, jobs.Copy),
+    "syncs": JobTheme(7, jobs.Sync),
 }
 OTHERS_PER_HALF = 4
 JOBS_PER_SCRIPT = 5
@@ -325,17 +304,17 @@ def has_jobs(name):
     return isinstance(THEMES[name], JobTheme)
 
 
-def draw_jobs(rng, commit, name):
+def draw_jobs(rng, name):
     """The jobs take turns at random, so the upgrade finds each at another point."""
-    pending = [THEMES[name].job(rng, f"job{number + 1}", lambda first: is_since(commit, first)).lines() for number in range(JOBS_PER_SCRIPT)]
+    pending = [THEMES[name].job(rng, f"job{number + 1}").lines() for number in range(JOBS_PER_SCRIPT)]
     turns = [lines for lines in pending for _ in lines]
     rng.shuffle(turns)
     return [lines.pop(0) for lines in turns]
 
 
-def draw_halves(rng, commit, name):
+def draw_halves(rng, name):
     """The first half of a script reaches its theme's limit. The second does as much again."""
-    author, theme = Author(rng, commit, name), THEMES[name]
+    author, theme = Author(rng, name), THEMES[name]
 
     def others(weights, count):
         return rng.choices(list(weights), list(weights.values()), k=count)
@@ -352,21 +331,17 @@ def draw_halves(rng, commit, name):
     return steps + rest
 
 
-def draw(seed, commit=None, name=None):
-    """With a given commit and theme, a seed keeps its script when others are added."""
+def draw(seed, name=None):
+    """With a given theme, a seed keeps its script when other themes are added."""
     rng = random.Random(seed)
-    drawn = rng.choices(COMMITS, FIRST_WEIGHTS + (LATER_WEIGHT,) * (len(COMMITS) - len(FIRST_WEIGHTS)))[0]
-    commit = commit or drawn
-    themes = [name] if name else [each for each, theme in THEMES.items() if is_since(commit, theme.first)]
+    themes = [name] if name else list(THEMES)
     name = rng.choices(themes, [THEMES[each].weight for each in themes])[0]
 
-    steps = (draw_jobs if has_jobs(name) else draw_halves)(rng, commit, name)
+    steps = (draw_jobs if has_jobs(name) else draw_halves)(rng, name)
     stages = rng.choice(UPGRADES)
     # Any step may come first after the upgrade. Most often there is much old state, and much still to do.
     latest = len(steps) * 2 // 3 if has_jobs(name) else len(steps)
     places = sorted(int(rng.triangular(1, latest)) for _ in stages)
     for place, parts in reversed(list(zip(places, stages))):
-        # A restarted tracker of 0.1.0 has lost the name, unless a follower brings it back.
-        place += commit == "95243c0" and steps[place:place + 1] != [] and steps[place].startswith("follow")
         steps.insert(place, f"upgrade {parts}")
-    return [f"setup {commit} {name}", *["export"] * (rng.random() < 0.5), *steps]
+    return [f"setup {name}", *["export"] * (rng.random() < 0.5), *steps]

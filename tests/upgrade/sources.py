@@ -8,7 +8,6 @@ from tests.kit.http_mock import MockHandler, MockServer
 # Large enough that the few pages of an entry's metadata, which differ by version, decide no eviction.
 BYTES = 256 * 1024
 # Less the default reserve of 20 %, the disk holds four contents and a half, with their metadata.
-# Without a reserve it holds one more and a half: 0.1.0 fails in arbitrary places if a content fills it to the last page.
 DISK_BYTES = 1560 * 1024
 WEIGHTS_BYTES = 80 * 1024  # more than a chunk
 WEB = ("127.0.0.1", 8000)

@@ -4,12 +4,11 @@ import collections
 
 from tests.kit.harness import DISK_FULL, LIMIT, OK
 from tests.upgrade.commands import ON_DISK
-from tests.upgrade.corrections import CORRECTIONS
 from tests.upgrade.jobs import job_of
 from tests.upgrade.scripts import LISTED, has_jobs
 
 # `old` and `new` are the fact's values in the two runs, or None. The lines and the records of the runs end with the step that differs.
-Difference = collections.namedtuple("Difference", "commit theme lines old_steps new_steps fact old new")
+Difference = collections.namedtuple("Difference", "theme lines old_steps new_steps fact old new")
 Failure = collections.namedtuple("Failure", "step kind details")
 
 
@@ -32,34 +31,33 @@ def is_refused_now(old, new):
     return old["facts"].get("exit") == OK and new["facts"].get("exit") != OK
 
 
-def correction_for(difference):
-    """A new refusal needs a correction that names a loss, and must have changed no file."""
+def correction_for(difference, corrections):
+    """A new refusal needs a correction that says `refuses`, and must have changed no file."""
     is_refusal = is_refused_now(difference.old_steps[-1], difference.new_steps[-1])
     if is_refusal:
         changed = differing(*(record["facts"] for record in difference.new_steps[-2:]))
         if any(kind_of(fact) in ON_DISK for fact in changed):
             return None
 
-    candidates = (each for each in CORRECTIONS if difference.commit in each.commits and bool(each.loss) == is_refusal)
-    return next((each for each in candidates if each.covers(difference)), None)
+    return next((each for each in corrections if each.refuses == is_refusal and each.covers(difference)), None)
 
 
 def failure_of(differences):
-    commit, _, lines, old_steps, new_steps = differences[0][:5]
+    _, lines, old_steps, new_steps = differences[0][:4]
     kinds = {kind_of(each.fact) for each in differences}
     first = next((kind for kind in ("exit", "file", "plan") if kind in kinds), min(kinds))
-    problem = "refused, and no correction names a loss" if is_refused_now(old_steps[-1], new_steps[-1]) else f"'{first}' differs"
-    details = [f"{each.fact}: {each.old!r} on {commit}, {each.new!r} after the upgrade" for each in differences
+    problem = "refused, and no correction allows that" if is_refused_now(old_steps[-1], new_steps[-1]) else f"'{first}' differs"
+    details = [f"{each.fact}: {each.old!r} on the last release, {each.new!r} after the upgrade" for each in differences
                if first != "exit" or not each.fact.startswith(("key ", "value "))]
     return Failure(len(lines) - 1, f"{lines[-1].split()[0]}: {problem}", details)
 
 
-def compare(script, old_steps, new_steps):
+def compare(script, old_steps, new_steps, corrections=()):
     """Returns the first Failure or None, and the corrections that were needed.
 
     Once a correction has left a job with different files in the two runs, only the other jobs are compared.
     """
-    _, commit, theme = script[0].split()
+    _, theme = script[0].split()
     used, before, diverged = set(), {}, set()
     for step, (old, new) in enumerate(zip(old_steps, new_steps)):
         for run, record in (("released", old), ("upgraded", new)):
@@ -71,8 +69,8 @@ def compare(script, old_steps, new_steps):
             was_explained = is_lasting(fact) and before.get(fact) == values
             if was_explained or job_of(fact if is_lasting(fact) else script[step]) in diverged:
                 continue
-            difference = Difference(commit, theme, script[:step + 1], old_steps[:step + 1], new_steps[:step + 1], fact, *values)
-            if correction := correction_for(difference):
+            difference = Difference(theme, script[:step + 1], old_steps[:step + 1], new_steps[:step + 1], fact, *values)
+            if correction := correction_for(difference, corrections):
                 used.add(correction)
             else:
                 unexplained.append(difference)
@@ -87,7 +85,7 @@ def compare(script, old_steps, new_steps):
 
 
 def skips_the_store(line, before, facts):
-    """Since 0.6.0, a content that does not fit the store is not refused, but served from its target."""
+    """A content that does not fit the store is not refused, but served from its target."""
     if not line.startswith(("fetch", "deploy")) or "--copy none" in line:
         return False
     return any(fact.startswith("host ") and "in place" in state and before.get(fact) != state for fact, state in facts.items())
@@ -113,7 +111,7 @@ def check_limit(script, steps):
     def count(lines):
         return sum(not line.startswith(("setup", "export", "upgrade")) for line in lines)
 
-    if has_jobs(script[0].split()[2]):
+    if has_jobs(script[0].split()[1]):
         return None
     step = limit_reached_at(script, steps)
     if step is None or count(script) < 2 * count(script[:step + 1]):
