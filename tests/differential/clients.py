@@ -169,7 +169,7 @@ def fetch(pull):
     pull.env["XDG_STATE_HOME"] = str(pull.host.folder / "state")
     if not plan["no-agent"]:
         pull.env["P2P_AGENT"] = str(pull.host.folder / "socket")  # the flag would forbid the command to do without the agent
-    flags += ["--patience", "3"] if pull.upstream.down else []  # by default it retries for 30 s
+    flags += ["--stall-timeout", "3"] if pull.upstream.down else []  # by default it retries for 30 s
     outcome = pull.run(pull.host.binary, "fetch", "-" if plan["url-on-stdin"] else url, "-o", "-" if plan["stdout"] else pull.out / "file", *flags,
                        *pull.host.fetch_flags, *(["--sha256", expected] if expected else []), stdin=f"{url}\n".encode(),
                        result=lambda output: sha256(output if plan["stdout"] else (pull.out / "file").read_bytes()))

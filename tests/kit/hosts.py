@@ -77,7 +77,7 @@ class Host:
         (self.folder / "tmp").mkdir(parents=True)
         self.env = {"XDG_STATE_HOME": str(self.folder / "state"), "XDG_CACHE_HOME": str(self.folder / "cache"),
                     "TMPDIR": str(self.folder / "tmp"), "P2P_NO_AGENT": "true", "P2P_LISTEN": "127.0.0.1:0",
-                    "P2P_PATIENCE": str(DEADLINE / 2), "no_proxy": "127.0.0.1"}
+                    "P2P_STALL_TIMEOUT": str(DEADLINE / 2), "no_proxy": "127.0.0.1"}
 
     def start(self, *arguments, **options):
         return self.test.start(*arguments, env=self.env, **options)
@@ -114,7 +114,7 @@ class Host:
 
     def follow(self, link, into, *flags):
         follower = self.start("follow", link, "--into", into, *flags)
-        self.test.addCleanup(follower.stop)  # SIGKILL would orphan the child processes of a released follower
+        self.test.addCleanup(follower.stop)  # SIGKILL would orphan the child processes of a follower
         return follower
 
     def bytes_on_disk(self, wanted):

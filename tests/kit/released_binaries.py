@@ -20,7 +20,7 @@ class NoBinary(Exception):
 def released_binary(commit):
     archive = (RELEASED.parent if RELEASED.is_file() else RELEASED) / f"p2p-{commit}.xz"
     if not archive.exists():
-        raise NoBinary(f"there is no released binary at {archive}; `./dev released` builds it, or P2P_RELEASED may name its folder")
+        raise NoBinary(f"there is no released binary at {archive}; `./dev released {commit}` builds it, or P2P_RELEASED may name its folder")
     compressed = archive.read_bytes()
     folder = ROOT / "build/released" / f"{commit}-{hashlib.sha256(compressed).hexdigest()[:16]}"
     folder.mkdir(parents=True, exist_ok=True)

@@ -110,7 +110,7 @@ class Names(Agents):
         self.agent("host")
         seeder, link = self.seed(self.random_file("file", 1000), listen=reserved_address())
         seeder.stop()
-        fetch = self.fetch_by("host", link, "-o", "copy", "--json", "--patience", "5")
+        fetch = self.fetch_by("host", link, "-o", "copy", "--json", "--stall-timeout", "5")
         self.assertEqual(fetch.wait(), UNREACHABLE)
         waits = [line for line in fetch.json_lines() if line["event"] == "waiting"]
         self.assertEqual(waits[0]["waits_for"], "looking for peers")
@@ -680,15 +680,15 @@ class Commands(Agents):
         host = self.agent("host")
         self.assertEqual(self.fetch_by("host", nobody, "--store-only", "--detach").wait(), OK)
         # Beside one that waits for ever.
-        hasty = self.fetch_by("host", nobody, "-o", "hasty", "--patience", "1")
+        hasty = self.fetch_by("host", nobody, "-o", "hasty", "--stall-timeout", "1")
         self.assertEqual(hasty.wait(), UNREACHABLE)
         self.assertRegex(hasty.error_text(), "after 1.* waiting for a peer with the missing data")
         self.assertEqual([each["state"] for each in self.contents("host").values()], ["wanted"])
         self.assertEqual(host.stop(signal.SIGTERM), OK)
         # Beside one that began it and waits for less, and as the last.
         self.agent("other")
-        first = self.start("fetch", nobody, "-o", "first", "--patience", "1", "--agent", "other.sock")
-        second = self.start("fetch", nobody, "-o", "second", "--patience", "4", "--agent", "other.sock")
+        first = self.start("fetch", nobody, "-o", "first", "--stall-timeout", "1", "--agent", "other.sock")
+        second = self.start("fetch", nobody, "-o", "second", "--stall-timeout", "4", "--agent", "other.sock")
         self.assertEqual(first.wait(), UNREACHABLE)
         self.assertIsNone(second.process.poll())
         self.assertEqual(second.wait(), UNREACHABLE)

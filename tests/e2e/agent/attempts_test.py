@@ -285,7 +285,7 @@ class Access(Attempts):
         self.s3.respond = respond_as_proxy
 
         host.env |= {"AWS_ENDPOINT_URL": endpoint, "http_proxy": self.s3.url, "no_proxy": ""}
-        del host.env["P2P_PATIENCE"]  # it would wait for the endpoint
+        del host.env["P2P_STALL_TIMEOUT"]  # it would wait for the endpoint
         self.write_files().rename(host.got)
         return host
 

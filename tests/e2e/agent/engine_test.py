@@ -148,7 +148,7 @@ class Limits(Scenario):
 
 
 class LimitsWithASmallStore(Hosts):
-    """Released versions ran a command with a rate limit in its own process, whatever the agent's store could hold."""
+    """A command with a rate limit works whatever the agent's store can hold."""
 
     def test_a_limited_deploy_uses_its_own_key_if_the_agent_has_another(self):
         self.start_cluster(key=True)
@@ -289,7 +289,7 @@ class Parts(Scenario):
         self.serve_folder()
         self.host.start_agent().run("fetch", self.link, "--store-only", "--only", "b.bin")
         self.stop_seeder()
-        self.assertEqual(self.host.start("fetch", self.link, "-o", self.got, "--patience", "1").wait(), UNREACHABLE)
+        self.assertEqual(self.host.start("fetch", self.link, "-o", self.got, "--stall-timeout", "1").wait(), UNREACHABLE)
         self.assertFalse(self.got.exists())
         self.host.run("fetch", self.link, "-o", self.got, "--only", "b.bin")
         self.assert_files(self.source, self.got, ["b.bin"])
@@ -406,7 +406,7 @@ class OriginDown(Scenario):
         self.check_fetch(self.host.start_agent(*self.network_flags))
 
     def test_a_file_that_no_peer_has_is_unreachable(self):
-        fetch = self.host.start("fetch", self.origin.url, "--sha256", "ab" * 32, "-o", self.got, "--patience", "1", *self.network_flags)
+        fetch = self.host.start("fetch", self.origin.url, "--sha256", "ab" * 32, "-o", self.got, "--stall-timeout", "1", *self.network_flags)
         self.assertEqual(fetch.wait(), UNREACHABLE, fetch.error_text())
         self.assertFalse(self.got.exists())
 
@@ -498,7 +498,7 @@ class Mounts(Scenario):
 
     def test_reads_fail_while_the_agent_hangs_and_work_afterwards(self):
         self.serve_folder()
-        mount = self.host.start_agent().mount(self.link, self.at, "--on-demand", "--patience", "3")
+        mount = self.host.start_agent().mount(self.link, self.at, "--on-demand", "--stall-timeout", "3")
         self.host.agent.process.send_signal(signal.SIGSTOP)
         try:
             self.assertIsInstance(self.background.submit((self.at / "a.bin").read_bytes).exception(DEADLINE), OSError)

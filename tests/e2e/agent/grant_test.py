@@ -110,7 +110,7 @@ class Grants(Hosts):
         for each in (pod, deleted):
             each.wait_line(each.err, lambda line: "waiting for the agent" in line)
         self.assertEqual(deleted.stop(), INTERRUPTED)
-        self.assert_refused(self.pod.start("fetch", grant, "--patience", "0.1"), (UNREACHABLE, "--grants"))
+        self.assert_refused(self.pod.start("fetch", grant, "--stall-timeout", "0.1"), (UNREACHABLE, "--grants"))
         self.start_node()
         for restarts, number in enumerate((signal.SIGKILL, signal.SIGTERM)):
             wait_until(lambda: pod.error_text().count("has restarted") == restarts and relay.is_holding(), "the pod fetches", pod)

@@ -7,11 +7,10 @@ import unittest
 from tests.e2e.agent.own_target_test import LINK, URL, Sources
 from tests.e2e.object_stores.live_objects_test import cases
 from tests.e2e.object_stores.sync_test import OBJECT, stored_bytes
-from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.e2e.upgrade.released_test import OLD, WithLastRelease
 from tests.kit.harness import DISK_FULL, LIMIT, OK
 from tests.kit.hosts import IN_FLIGHT, MIB, SAMPLE_STEP, http_get, needs_fuse, samples, wait_release
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 DISK, MAX_SIZE = "disk", "max_size"
@@ -158,22 +157,8 @@ class Releases(SmallStore):
         self.assert_skipped(host, follower)
 
 
-class Beside2c84110(Versions):
-    commit = "2c84110"
-
-    def test_a_released_agent_takes_whole_contents(self):
-        self.start_cluster(key=True)
-        _, link = self.serve_link(source := self.random_folder("data", MIB))
-        with self.by(OLD):
-            self.host.start_agent(*self.network_flags, "--max-size", "512KiB")
-        self.assert_refused(self.host.start("fetch", link, "-o", self.got, "--only", "a.bin"), (LIMIT, "max-size"))
-        self.assertIn(NOTICE, self.host.run("fetch", link, "-o", self.got).error_text())
-        self.assert_files(source, self.got)
-
-
-@for_releases(since="9568d6f")
-class Beside9568d6f(Versions):
-    def test_a_released_agent_takes_parts_too(self):
+class BesideLastRelease(WithLastRelease):
+    def test_a_released_agent_takes_parts_and_whole_contents(self):
         self.start_cluster(key=True)
         _, link = self.serve_link(source := self.random_folder("data", MIB))
         with self.by(OLD):

@@ -3,11 +3,10 @@
 import hashlib
 import unittest
 
-from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
+from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease, free_gossip_port
 from tests.kit.harness import OK, REFUSED, USAGE
 from tests.kit.hosts import MIB, Host, wait_release
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 # A rotation from key a to key b. Each letter is a line of the key file.
@@ -300,8 +299,7 @@ class Closing(Access):
         self.assertEqual(host.listed(), {})
 
 
-@for_releases(since="1cb07e5")
-class Beside1cb07e5(Access):
+class BesideLastRelease(WithLastRelease, Access):
     def test_released_hosts_fetch_under_either_key(self):
         with self.by(OLD):
             tracker = self.tracker_with("ab")
@@ -326,8 +324,6 @@ class Beside1cb07e5(Access):
         self.assert_is_refused("a", link)
         with self.by(OLD):
             self.restart_with(host, "b", *tracker)
-            # An agent of 0.1.0 refuses peers while it checks its store, and a fetch of that version does not ask again.
-            wait_until(lambda: host.listed()["data.bin"]["activity"] == "serving", "the agent has read its store", host.agent)
             self.assert_gets("b", link)
 
 

@@ -119,7 +119,7 @@ class Contents(Cluster):
         *_, last = self.start_nodes(3)
         source = self.random_file("source.bin", MIB)
         _, _, link = self.seed_in_cluster(source)
-        alone = self.fetch(naming(link), self.folder / "got", "--patience", "1")
+        alone = self.fetch(naming(link), self.folder / "got", "--stall-timeout", "1")
         self.assertEqual(alone.wait(), UNREACHABLE, alone.error_text())
         self.assert_found(naming(link), source, "--join", last)
 
@@ -238,7 +238,7 @@ class Lookups(Cluster):
         source = self.random_file("source.bin", MIB)
         _, link = self.seed(source)
         nowhere = f"127.0.0.1:{free_gossip_port()}"
-        self.look_up(naming(link, nowhere), "--patience", "0.5", code=UNREACHABLE)
+        self.look_up(naming(link, nowhere), "--stall-timeout", "0.5", code=UNREACHABLE)
         owners, _ = self.look_up(naming(link), "--tracker", nowhere, code=UNREACHABLE)
         self.assertEqual([owner["answered"] for owner in owners], [False])
 
@@ -284,7 +284,7 @@ class Looks(Cluster):
     def test_nobody_there_is_said_with_the_place_and_an_exit_code(self):
         place = f"127.0.0.1:{free_gossip_port()}"
         for command in ("members", "reachability"):
-            refused = self.run_p2p(command, "--join", place, "--patience", "0.5")
+            refused = self.run_p2p(command, "--join", place, "--stall-timeout", "0.5")
             self.assertEqual(refused.wait(), UNREACHABLE)
             self.assertIn(place, refused.error_text())
             self.assertIn("connection refused", refused.error_text())
@@ -383,7 +383,7 @@ class ClosedClusters(Cluster):
         wrong = self.make_key("wrong")
         for arguments, hint in ((["--cluster-key", wrong], "--cluster-key is the file"), ([], "pass --cluster-key FILE")):
             for command in ("members", "reachability"):
-                refused = self.run_p2p(command, "--join", place, "--patience", "0.5", *arguments)
+                refused = self.run_p2p(command, "--join", place, "--stall-timeout", "0.5", *arguments)
                 self.assertEqual(refused.wait(), UNREACHABLE)
                 self.assertIn(place, refused.error_text())
                 self.assertIn(hint, refused.error_text())

@@ -11,11 +11,10 @@ import time
 import unittest
 
 from tests.e2e.reference.json_test import documented
-from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.e2e.upgrade.released_test import OLD, WithLastRelease
 from tests.kit.harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, Host, Hosts
 from tests.kit.ports import free_port
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 
@@ -450,12 +449,12 @@ class Operators(Cluster):
         self.assertEqual(["does not enforce" in row["problem"] for row in rows if not row["enforces_operators"]], [True])
 
 
-class Besidee5ca2ea(Versions, Cluster):
-    commit = "e5ca2ea"
-
+class BesideLastRelease(WithLastRelease, Cluster):
     def check_expiring_invite(self):
-        """The tracker is of the released version."""
-        self.assertIn("older than", self.assert_exits(UNREACHABLE, self.new_host("late"), "join", self.expiring_invite(self.first)))
+        """The version that prints the invite also joins with it."""
+        late = self.new_host("late")
+        late.run("join", self.expiring_invite(self.first))
+        self.assertEqual(*(host.run("keys", "list", host.config / "cluster.key").out for host in (late, self.first)))
 
     def test_both_versions_accept_the_invites_and_signed_requests_of_the_other(self):
         self.run_agent(self.first)
@@ -474,20 +473,11 @@ class Besidee5ca2ea(Versions, Cluster):
         maker.run("replicate", link, "--copies", 0)
         self.assertEqual(self.copies(), [])
 
-
-@for_releases(since="2c84110")
-class Beside2c84110(Besidee5ca2ea):
-    def check_expiring_invite(self):
-        """The version that prints the invite also joins with it."""
-        late = self.new_host("late")
-        late.run("join", self.expiring_invite(self.first))
-        self.assertEqual(*(host.run("keys", "list", host.config / "cluster.key").out for host in (late, self.first)))
-
     def test_a_new_tracker_accepts_a_released_expiring_invite(self):
         with self.by(OLD):
             self.check_expiring_invite()
 
-    def test_the_released_join_ignores_the_other_addresses_of_an_invite(self):
+    def test_both_versions_join_with_an_invite_of_several_addresses(self):
         for number, invite in enumerate((self.invite, self.expiring_invite(self.first))):
             invite = re.sub(r"/t=([^#]+)", r"/t=\1/s=\1/s=127.0.0.2:7000", invite)
             self.new_host(f"new-{number}").run("join", invite)

@@ -133,7 +133,7 @@ class Keys(EndToEnd):
         def fetch_by(key, target):
             """Through the tracker alone."""
             seeder, link = self.seed(source, "--tracker", address, "--cluster-key", key)
-            fetcher = self.fetch(link.split("/s=")[0], target, "--cluster-key", key, "--patience", "20")
+            fetcher = self.fetch(link.split("/s=")[0], target, "--cluster-key", key, "--stall-timeout", "20")
             code = fetcher.wait()
             seeder.stop()
             return code

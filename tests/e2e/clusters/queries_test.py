@@ -155,7 +155,7 @@ class Protocol(WithAgent):
         self.assertEqual(self.host.agent.stop(), OK)
 
     def test_an_agent_that_is_short_of_descriptors_refuses_and_lives(self):
-        self.host.start_agent("--lanes", "1")
+        self.host.start_agent("--threads", "1")
         resource.prlimit(self.host.agent.process.pid, resource.RLIMIT_NOFILE, (32, 32))
         refusal = self.first_event(op="members", join=[self.silent_member()[1]], timeout=1)
         self.assertIn("too few file descriptors", refusal["message"])

@@ -68,7 +68,7 @@ class Trackers(EndToEnd):
 
     def refusal_at(self, addresses, *arguments):
         """What a newcomer that does not find the content there says."""
-        fetch = self.fetch_at(addresses, "--patience", "1", *arguments)
+        fetch = self.fetch_at(addresses, "--stall-timeout", "1", *arguments)
         self.assertEqual(fetch.wait(), UNREACHABLE, fetch.error_text())
         return fetch.error_text()
 

@@ -16,11 +16,10 @@ import unittest
 from tests.e2e.reference.json_test import documented, keys_in
 from tests.e2e.support.builds import glibc_needed_by, is_sanitized
 from tests.e2e.support.random_tree import ACCESS_ACL, DEFAULT_ACL, acl
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
 from tests.kit.harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
 from tests.kit.hosts import MIB
 from tests.kit.ports import free_port
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 from tests.kit.wire import Origin
 
@@ -898,7 +897,7 @@ class Failures(Copies):
             wait_until(lambda: not self.leftovers(), "all processes have ended")
 
     def test_a_host_ends_when_its_connection_falls_silent(self):
-        with subprocess.Popen([BINARY, "cp-host", "1", "1"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
+        with subprocess.Popen([BINARY, "cp-host", "5", "1"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
             self.assertTrue(host.stdout.read().startswith(b"\np2p-cp: ready\n"))
 
     def test_a_cached_binary_that_others_can_change_is_not_run(self):
@@ -958,10 +957,7 @@ class Tunnels(Copies):
         self.assertIn("--port", self.process.error_text())
 
 
-class Besidee5ca2ea(Versions, Copies):
-    commit = "e5ca2ea"
-    has_current_frames = False
-
+class BesideLastRelease(WithLastRelease, Copies):
     def use_own_p2p(self, version):
         """Sets up the host of that name. A released version is used only where this one cannot run."""
         self.login(version, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
@@ -977,44 +973,14 @@ class Besidee5ca2ea(Versions, Copies):
             for host in results:
                 self.assert_same(self.source, self.hosts / host / f"from-{version}/model")
         self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [], "cp has sent its own binary")
-        self.check_what_the_released_version_lacks()
-
-    def check_what_the_released_version_lacks(self):
-        self.assertIn("does not guard", self.process.error_text())
-        results = self.cp(self.source, f"{OLD},{NEW}:from-{NEW}/", "--update", "--delete", "--exclude", "a/b", code=FAILED)
-        self.assertEqual((results[OLD]["cause"], results[NEW]["ok"]), ("unsupported", True))
-
-    def test_a_host_gets_this_version_unless_its_own_has_the_current_frames(self):
-        self.login(OLD, f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
-        self.cp(self.source, f"{OLD}:")
-        self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 0 if self.has_current_frames else 1)
-
-
-class Beside2c84110(Besidee5ca2ea):
-    commit = "2c84110"
-
-    def check_what_the_released_version_lacks(self):
-        update = self.source, f"{OLD},{NEW}:from-{NEW}/", "--update", "--delete"
-        self.cp(*update, "--exclude", "a/b")
-        results = self.cp(*update, "--exclude", "~/b", code=FAILED)
-        self.assertEqual((results[OLD]["cause"], results[NEW]["ok"]), ("unsupported", True))
-
-
-class Beside9568d6f(Beside2c84110):
-    commit = "9568d6f"
-
-    def check_what_the_released_version_lacks(self):
         self.assertNotIn("warning", self.process.error_text())
 
+    def test_a_host_with_the_last_release_needs_no_upload(self):
+        self.login(OLD, f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
+        self.cp(self.source, f"{OLD}:")
+        self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [])
 
-@for_releases(since="db85a9e")
-class Besidedb85a9e(Beside9568d6f):
-    @property
-    def has_current_frames(self):
-        return self.commit != "db85a9e"
-
-    def test_as_is_warns_only_if_the_source_must_run_a_p2p_without_it(self):
+    def test_as_is_works_with_the_last_release_on_either_side(self):
         self.use_own_p2p(OLD)
-        self.assertNotIn("warning", self.said("model", f"{OLD}:", "--as-is") + self.said(f"{OLD}:model", "plain"))
-        self.assertEqual(f"{OLD}: --as-is has no effect" in self.said(f"{OLD}:model", "back", "--as-is"), not self.has_current_frames)
+        self.assertNotIn("warning", self.said("model", f"{OLD}:", "--as-is") + self.said(f"{OLD}:model", "back", "--as-is"))
         self.assert_same(self.source, self.folder / "back/model")

@@ -8,10 +8,9 @@ import subprocess
 import unittest
 
 from tests.e2e.deploy.applications_test import SHARED, Applications
-from tests.e2e.upgrade.released_test import OLD, Versions
+from tests.e2e.upgrade.released_test import OLD, WithLastRelease
 from tests.kit.harness import CORRUPT, FAILED, MALFORMED, OK, UNREACHABLE, flip_bytes
 from tests.kit.hosts import MIB, wait_release
-from tests.kit.releases import for_releases
 from tests.kit.waiting import DEADLINE, wait_until
 
 ROLLOUT_FAILED = 10
@@ -123,15 +122,28 @@ class LinkedFile(Kept):
         self.assert_returns(first, lambda: self.change("release", first.name, *self.hook))
 
 
-@for_releases(since="9568d6f")
-class LinkedFileOf9568d6f(LinkedFile, Versions):
+class LinkedFileOfLastRelease(LinkedFile, WithLastRelease):
+    """The released binary writes the folder, and has ended before the new one starts."""
+
     def install(self):
         with self.by(OLD):
             return super().install()
 
     def follow_two(self):
         with self.by(OLD):
-            return super().follow_two()
+            first = super().follow_two()
+        for process in reversed(self.processes):
+            process.stop()
+        self.tracker(listen=self.tracker_flags[1])
+        return first
+
+
+class LinkedFileOf9568d6f(LinkedFileOfLastRelease):
+    commit = "9568d6f"
+
+
+class LinkedFileOfdb85a9e(LinkedFileOfLastRelease):
+    commit = "db85a9e"
 
 
 class MissingFiles(Kept):
@@ -381,28 +393,6 @@ class Messages(Kept):
         self.assert_refused(job, (ROLLOUT_FAILED, "1 host could not switch back, and .* still runs release 2"))
         self.assertNotIn("outage", job.error_text())
         self.assertEqual(self.version(), 2)
-
-
-class Beside9568d6f(Kept, Versions):
-    commit = "9568d6f"
-
-    def publish_beyond_follower(self):
-        """Returns the first line in which --wait names the follower's failure."""
-        self.start_cluster()
-        with self.by(OLD):
-            self.follow()
-        self.random_file(self.build(2) / "large", MIB)
-        job = self.order(self.build(2), "--chunking", "files", "--listen", "127.0.0.1:0", "--wait")
-        return job.wait_line(job.err, lambda line: "malformed" in line or "upgrade" in line)
-
-    def test_wait_says_that_a_follower_is_too_old_for_the_chunking(self):
-        self.assertIn("needs an upgrade", self.publish_beyond_follower())
-
-    def test_releases_says_so_too(self):
-        self.publish_beyond_follower()
-        listing = self.publisher.start("releases", self.name)
-        listing.wait()
-        self.assertIn("release 2 failed, its p2p needs an upgrade", "\n".join(listing.out[:-1]))
 
 
 @unittest.skipIf(os.geteuid(), "only root can give files to other users")

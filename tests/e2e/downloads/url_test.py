@@ -192,7 +192,7 @@ class UrlTest(EndToEnd):
 
     def test_a_limited_read_outlasts_the_timeout_and_can_be_interrupted(self):
         server, _ = self.serve(10_000_000)
-        fetched = self.fetch_url(server.url, "-o", "copy", "--down-limit", "20kB/s", "--patience", "2s")
+        fetched = self.fetch_url(server.url, "-o", "copy", "--down-limit", "20kB/s", "--stall-timeout", "2s")
         self.wait_for_partial(1)  # the first chunk takes over three seconds
         fetched.stop(signal.SIGINT)
         self.assertEqual(fetched.wait(), INTERRUPTED, fetched.error_text())
@@ -201,7 +201,7 @@ class UrlTest(EndToEnd):
         server, _ = self.serve(1000)
         for status, code in {403: REFUSED, 404: USAGE, 408: UNREACHABLE, 429: UNREACHABLE, 503: UNREACHABLE}.items():
             server.error_status = status
-            fetched = self.fetch_url(server.url, "--patience", "1s")
+            fetched = self.fetch_url(server.url, "--stall-timeout", "1s")
             self.assertEqual(fetched.wait(), code, fetched.error_text())
             self.assertIn(f"status {status}", fetched.error_text())
 

@@ -8,7 +8,6 @@ import unittest
 
 from tests.e2e.folders.archives import AGENT, STRANGER, USER, Archives, HostOf, needs_root
 from tests.e2e.support.random_tree import ACCESS_ACL, CAPABILITY, FILE, FOLDER, NET_RAW, Node, RandomTree, acl, snapshot, write_tree
-from tests.e2e.upgrade import released_test
 from tests.kit.harness import OK
 from tests.kit.hosts import MIB, http_get, needs_fuse, wait_release
 from tests.kit.waiting import wait_until
@@ -156,7 +155,7 @@ class Releases(Archives):
             second.wait_line(second.err, lambda line: f"serving release {number}" in line)
         late.run("fetch", self.link, "--release", "2", "-o", late.copy, *late.join_cluster(has_agent))
         self.assert_archive(self.folder / "build-2", late.copy)
-        self.publisher.run("publish", "app", "--back", "--key", "publisher.key", *self.network_flags)
+        self.publisher.run("publish", "app", "--rollback", "--key", "publisher.key", *self.network_flags)
         self.assert_current(second, host, 4, build=2)
         for follower in (first, second):
             self.assertNotRegex(follower.error_text(), "corrupt|modified|cannot|not verified")
@@ -187,21 +186,6 @@ class Releases(Archives):
         self.assert_archive(sources[0], self.current_release(app))
         host.run("deploy", app, "release", links[1], "--keep", "1")
         self.assertEqual(len(os.listdir(app / "releases")), 1)
-
-
-class Beside95243c0(released_test.Versions):
-    commit = "95243c0"
-
-    def test_a_follower_refuses_an_archive_and_keeps_its_release(self):
-        self.start_cluster()
-        first = self.random_folder("build-1", 1000)
-        _, link = self.serve_name(first)
-        with self.by(released_test.OLD):
-            follower = self.host.follow(link, self.host.folder / "app")
-        wait_release(follower, 1)
-        self._serve(("publish", "app", self.random_folder("build-2", 1000), "--archive", "--key", "publisher.key"), None)
-        follower.wait_line(follower.err, lambda line: "version 3" in line)
-        self.assert_files(first, self.host.folder / "app/current")
 
 
 if __name__ == "__main__":

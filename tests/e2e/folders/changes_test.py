@@ -10,10 +10,9 @@ import time
 import unittest
 
 from tests.e2e.cp.cp_test import Copies
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions, both_ways
-from tests.kit.harness import CORRUPT, FAILED, MALFORMED, OK, USAGE
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease, both_ways
+from tests.kit.harness import CORRUPT, FAILED, OK, USAGE
 from tests.kit.hosts import CHUNK, MIB, NO_FUSE, Host, Hosts, files_in, http_get, wait_release
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 SETTLE_SECONDS = 2.1  # a younger file's stamp proves nothing
@@ -304,9 +303,7 @@ class ResumeTheOnlyCopy(ResumeThroughAnAgent):
     flags = ("--copy", "none")
 
 
-class BesideReleased:
-    compresses_binary = False  # the loop of 0.6.0 waits for gzip, on a loaded machine until its timeout
-
+class BesideLastRelease(WithLastRelease, Copies):
     def test_an_unfinished_cp_is_resumed_after_a_change(self):
         self.random_file("model/weights", 8 * MIB)
         for version, host, flags in ((OLD, "a", []), (OLD, "b", ["--update"]), (NEW, "c", [])):
@@ -335,21 +332,6 @@ class BesideReleased:
             self.assert_files(self.source, self.got)
             self.assertLess(relay.sent, CHUNK)
 
-
-class Beside9568d6f(BesideReleased, Versions, Copies):
-    commit = "9568d6f"
-
-    def test_a_released_peer_or_agent_names_the_version(self):
-        link = self.seed(self.source, "--chunking", "files")[1]
-        with self.by(OLD):
-            self.assert_refused(self.host.start("fetch", link, "-o", self.got), (MALFORMED, "unsupported version 4.*upgrade p2p"))
-            self.host.start_agent()
-        self.assert_refused(self.host.start("fetch", link, "-o", self.got), (MALFORMED, "version 4.*reported by the agent"))
-        self.assert_refused(self.host.start("seed", self.source, "--chunking", "files"), (USAGE, "older version"))
-
-
-@for_releases(since="db85a9e")
-class Besidedb85a9e(BesideReleased, Versions, Copies):
     @both_ways
     def test_file_cuts_pass_through_an_agent_of_the_other_version(self, commands, agent):
         with self.by(agent):

@@ -6,10 +6,8 @@ import shutil
 import subprocess
 import unittest
 
-from tests.e2e.upgrade.released_test import OLD, Versions
-from tests.kit.harness import BINARY, CORRUPT, FAILED, MALFORMED, OK, USAGE
+from tests.kit.harness import BINARY, CORRUPT, FAILED, OK, USAGE
 from tests.kit.hosts import Host, Hosts
-from tests.kit.releases import for_releases
 
 
 def listed(process):
@@ -143,19 +141,6 @@ class Archives(Hosts):
         self.assertEqual(differing.out[:2], ["keys/id: differs in mode", "same: should be a hard link to keys/id"])
         seeder.stop()
         self.publisher.run("verify", link, "tree", "--same-owner")
-
-
-@for_releases(since="1cb07e5", before="724bd89")
-class Beside1cb07e5(Versions):
-    def test_a_released_version_refuses_an_archive_and_the_new_flags(self):
-        self.random_file("tree/a", 100)
-        _, link = self.seed("tree", "--archive")
-        with self.by(OLD):
-            self.assert_refused(self.fetch(link, self.got), (MALFORMED, "version 3"))
-            self.agent()
-        for flags in (("--archive",), ("-L",), ("--exclude", "a")):
-            self.assert_refused(self.start("seed", "tree", "--agent", "agent.sock", *flags), (USAGE, "older version"))
-        self.asked("seed", "tree")
 
 
 if __name__ == "__main__":

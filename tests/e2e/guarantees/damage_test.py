@@ -116,7 +116,7 @@ class Contents(Hosts):
         self.host.start_agent("--max-size", "4MiB", *self.network_flags).run("fetch", self.link, "--store-only")
         self.stop_seeder()
         damage_below(self.host.store, rot, "a.bin")
-        self.host.mount(self.link, self.at, "--patience", "1")
+        self.host.mount(self.link, self.at, "--stall-timeout", "1")
         self.assertRaises(OSError, (self.at / "a.bin").read_bytes)
         self.assert_files(self.source / "b.bin", self.at / "b.bin")
 

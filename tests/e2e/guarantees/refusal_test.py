@@ -49,7 +49,7 @@ class ExitCodes(EndToEnd):
     def test_nobody_there(self):
         seeder, link = self.seed(self.random_file("source.bin", 10), listen=reserved_address())
         seeder.stop()
-        result = self.fetch(link, self.folder / "got", "--patience", "0.5")
+        result = self.fetch(link, self.folder / "got", "--stall-timeout", "0.5")
         self.assertEqual(result.wait(), UNREACHABLE)
         self.assertIn(f"127.0.0.1:{port_of(link)}", result.error_text())
         self.assertEqual(result.json_lines()[-1]["exit_code"], UNREACHABLE)
@@ -57,7 +57,7 @@ class ExitCodes(EndToEnd):
     def test_a_link_that_names_nobody_is_said_to_at_once(self):
         _, link = self.seed(self.random_file("source.bin", 10))
         alone = re.sub("/s=[^#]*", "", link)
-        result = self.fetch(alone, self.folder / "got", "--patience", "0")
+        result = self.fetch(alone, self.folder / "got", "--stall-timeout", "0")
         self.assertEqual(result.wait(), UNREACHABLE)
         self.assertIn("--tracker", result.error_text())
 

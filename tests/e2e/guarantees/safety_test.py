@@ -119,7 +119,7 @@ class Copies(Cluster):
 
     def test_bit_rot_in_a_seeded_path_fails_and_leaves_nothing(self):
         flip_bytes(self.source / "b.bin", [5])
-        self.assertNotEqual(self.publisher.start("fetch", self.link, "-o", "got", "--patience", "1").wait(), OK)
+        self.assertNotEqual(self.publisher.start("fetch", self.link, "-o", "got", "--stall-timeout", "1").wait(), OK)
         self.assertEqual(list(self.folder.glob("*got*")), [])
 
 

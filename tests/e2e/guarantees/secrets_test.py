@@ -80,7 +80,7 @@ class Secrets(EndToEnd):
     def messages(self, arguments, variables=None, configuration=None, may_stay=False):
         """The command's stderr, and the error events on its stdout."""
         home = tempfile.mkdtemp(dir=self.folder)
-        env = {**self.env, "P2P_VERBOSE": "1", "P2P_PATIENCE": "100ms", **(variables or {})}
+        env = {**self.env, "P2P_VERBOSE": "1", "P2P_STALL_TIMEOUT": "100ms", **(variables or {})}
         env.update(dict.fromkeys(("HOME", "TMPDIR", "XDG_STATE_HOME", "XDG_CACHE_HOME", "XDG_RUNTIME_DIR"), home))
         if configuration:
             pathlib.Path(home, "p2p.toml").write_text(configuration)

@@ -5,7 +5,6 @@ import json
 import signal
 
 from tests.e2e.images.import_test import APP, Imports
-from tests.e2e.upgrade.released_test import OLD, Versions
 from tests.kit.harness import LIMIT, OK, REFUSED, USAGE
 from tests.kit.ports import reserved_address
 from tests.kit.saved_images import Layout, digest, docker_files, layer
@@ -211,27 +210,3 @@ class Reports(Builds):
         job.stop(signal.SIGINT)
         holder.agent.stop(signal.SIGKILL)
         wait_until(lambda: gauges() == ["2", "2"], "the lost tag and digest are counted")
-
-
-class Beside9568d6f(Builds, Versions):
-    commit = "9568d6f"
-
-    def test_released_trackers_and_holders_suffice(self):
-        del self.host  # it hides the method of Cluster
-        with self.by(OLD):
-            self.start_tracker()
-            old = self.mirror()
-            released = self.build("1")
-        changed, surplus, good, bad = (self.build("1") for _ in range(4))
-        with self.by(OLD):
-            old.run("replicate", changed, "--copies", 1, *self.signed)
-            for process in (old.agent, self.tracker_process):
-                process.stop(signal.SIGKILL)
-            self.start_tracker()
-            self.wait_reporting(old.restart_agent())
-        for flags in (("--for", "1d"), ("--keep", 1)):
-            self.assert_refused(self.start_import(docker_files([]), *flags, host=old), (USAGE, "older version"))
-
-        self.assertEqual(self.tag(good, "1", "--keep", 1)["withdrawn"], [surplus])
-        self.assertEqual((self.resolved(old), self.digests()), (good, {released, changed, good, bad}))
-        self.assertEqual(json.loads(self.get(self.mirror(space="0"), "tags/list").body)["tags"], ["1"])

@@ -10,11 +10,10 @@ import signal
 
 from tests.e2e.replicas.replicas_images_test import Registry
 from tests.e2e.replicas.replicas_test import Cluster
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
 from tests.kit.harness import CORRUPT, INTERRUPTED, LIMIT, MALFORMED, REFUSED, USAGE
 from tests.kit.hosts import files_in
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.saved_images import Layout, config_of, digest, docker_files, layer, tar
 from tests.kit.upstream import request
 from tests.kit.waiting import wait_until
@@ -259,26 +258,7 @@ class Trust(Imports):
             self.assertEqual([each.status for each in refusals], [502, 502])
 
 
-class Beside2c84110(Imports, Versions):
-    commit = "2c84110"
-
-    def test_released_agents_and_trackers_keep_an_import(self):
-        del self.host  # it hides the method of Cluster
-        with self.by(OLD):
-            self.start_tracker()
-            holders = [self.holder(), self.holder()]
-        self.assert_refused(self.start_import(docker_files([]), host=holders[0]), (USAGE, "older version"))
-        for _ in range(2):
-            self.imported(docker_files(layers := [layer()]), copies=2)
-        with self.by(OLD):
-            for host in holders:
-                host.agent.stop(signal.SIGKILL)
-                self.wait_reporting(host.restart_agent())
-        self.assertEqual(self.pull(self.mirror(space="0")), layers)
-
-
-@for_releases(since="9568d6f")
-class Beside9568d6f(Imports, Versions):
+class BesideLastRelease(Imports, WithLastRelease):
     def test_each_version_imports_through_the_others_agent(self):
         del self.host  # it hides the method of Cluster
         with self.by(OLD):

@@ -9,10 +9,9 @@ import urllib.parse
 
 from tests.e2e.images.images_setup_test import needs
 from tests.e2e.images.mirror_test import Scenario
-from tests.e2e.upgrade.released_test import OLD, Versions, both_ways
+from tests.e2e.upgrade.released_test import OLD, WithLastRelease, both_ways
 from tests.kit.harness import USAGE, make_certificate
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.upstream import MANIFEST, Upstream, request, sha256, snapshot
 from tests.kit.waiting import LONG_DEADLINE, wait_until
 
@@ -160,9 +159,7 @@ class Outages(Private):
         wait_until(lambda: [self.get(host, path).status for path in self.files] == [401] * 3, "the refusals are passed on")
 
 
-class Besidee5ca2ea(Private, Versions):
-    commit = "e5ca2ea"
-
+class BesideLastRelease(Private, WithLastRelease):
     def test_a_released_agent_takes_nothing_for_public(self):
         holder = self.holder(*OPT_IN)
         self.fail_with(503)
@@ -173,9 +170,6 @@ class Besidee5ca2ea(Private, Versions):
         self.assert_serves_nothing(holder)
         self.assertEqual(self.get(self.agent("new", *OPT_IN), self.layer).status, 503)
 
-
-@for_releases(since="2c84110")
-class Beside2c84110(Besidee5ca2ea):
     @both_ways
     def test_an_agent_serves_the_private_image_of_a_peer_in_an_outage(self, first, second):
         with self.by(first):

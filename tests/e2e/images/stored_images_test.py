@@ -10,7 +10,6 @@ import unittest
 from tests.e2e.replicas.replicas_images_test import APP, INDEX, OWN, Images
 from tests.kit.harness import BINARY, CORRUPT, USAGE, flip_bytes
 from tests.kit.hosts import files_in
-from tests.kit.released_binaries import NoBinary, released_binary
 from tests.kit.upstream import sha256
 from tests.kit.waiting import DEADLINE
 
@@ -142,23 +141,6 @@ class References(Images):
             self.node.restart_agent().run("unpin", first)
             self.assert_pins(5)
             self.node.run("unpin", second)
-            self.assert_pins(0)
-
-    def test_version_0_5_ends_an_images_pin(self):
-        try:
-            released = str(released_binary("2c84110"))
-        except NoBinary as why:
-            self.skipTest(str(why))
-        for is_downgraded in (False, True):
-            self.binary = BINARY
-            self.node.run("pin", OTHER)
-            self.assertEqual(sum("operator" in blob["pins"] for blob in self.blobs()), 5)
-            self.binary = released
-            if is_downgraded:
-                self.node.agent.stop()
-                self.node.restart_agent()
-            self.assert_pins(5)
-            self.node.run("unpin", OTHER)
             self.assert_pins(0)
 
     def corrupt(self, data):

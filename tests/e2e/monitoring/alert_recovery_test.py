@@ -50,7 +50,7 @@ class Recovery(Scenario):
     def test_a_failed_fetch_is_no_lasting_problem(self):
         link = self.serve_link(self.random_file("file", 2 * MIB), hold_at=MIB)[1]
         host = self.agent("a")
-        self.assertNotEqual(host.start("fetch", link, "--store-only", "--patience", "1s").wait(), OK)
+        self.assertNotEqual(host.start("fetch", link, "--store-only", "--stall-timeout", "1s").wait(), OK)
         wait_until(lambda: host.listed()["file"]["problem"], "the failure is listed")
         self.assertEqual(self.metric(host, PROBLEMS), 0)
 

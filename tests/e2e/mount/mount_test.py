@@ -130,7 +130,7 @@ class Mount(EndToEnd):
         self.assertTrue((self.at / "a").read_bytes() == read.read_bytes())
         self.unmount(process)
         seeder.stop(signal.SIGKILL)
-        process = self.mount(link, "--patience", "1")
+        process = self.mount(link, "--stall-timeout", "1")
         self.assertTrue((self.at / "a").read_bytes() == read.read_bytes())
         self.assertEqual((self.at / "z").stat().st_size, unread.stat().st_size)
         with self.assertRaises(OSError):
@@ -149,7 +149,7 @@ class Mount(EndToEnd):
 
     def test_who_waits_for_ever_can_be_killed(self):
         seeder, link = self.seed(self.random_file("big", 5_000_000))
-        process = self.mount(link, "--on-demand", "--patience", "0")
+        process = self.mount(link, "--on-demand", "--stall-timeout", "0")
         seeder.stop(signal.SIGKILL)
         reader = subprocess.Popen(["cat", self.at / "big"], stdout=subprocess.DEVNULL)
         self.addCleanup(reader.wait)
@@ -211,7 +211,7 @@ class Mount(EndToEnd):
     def test_without_any_peer_there_is_nothing_to_mount(self):
         seeder, link = self.seed(self.random_file("file", 1000), listen=reserved_address())
         seeder.stop(signal.SIGKILL)
-        self.assertEqual(self.run_p2p("mount", link, self.at, "--patience", "0.5").process.returncode, UNREACHABLE)
+        self.assertEqual(self.run_p2p("mount", link, self.at, "--stall-timeout", "0.5").process.returncode, UNREACHABLE)
         process = self.start("mount", link, self.at)
         process.wait_line(process.err, lambda line: "looking for peers" in line)
         self.assertEqual(process.stop(signal.SIGINT), INTERRUPTED)

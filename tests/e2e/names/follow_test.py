@@ -108,7 +108,7 @@ class WithAgents(Fleet):
     def test_the_zone_of_the_agent_makes_a_canary_and_other_hosts_follow_it(self):
         self.agent("ci")
         self.agent("web", "--zone", "rack-7")
-        link = self.publish(self.build(1), "--first", "rack-7", "--well-for", "0")
+        link = self.publish(self.build(1), "--canary", "rack-7", "--bake-time", "0")
         other = self.start("follow", link, "--into", "other", env=self.on("ci"))
         self.logged(other, "no canary has reported yet")
         self.logged(self.follow(link), "release 1 of app is current")

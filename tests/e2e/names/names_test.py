@@ -68,7 +68,7 @@ class Names(EndToEnd):
         self.wait_current("one")
         self.assertEqual(self.publish("two"), link)
         self.wait_current("two")
-        code, out, _ = self.again("--back")
+        code, out, _ = self.again("--rollback")
         self.assertEqual((code, out), (OK, [link]))
         self.wait_current("one")
         follower.wait_line(follower.err, lambda line: "release 3 of app is current" in line)
@@ -117,7 +117,7 @@ class Names(EndToEnd):
         self.assertNotEqual(self.publish("bad", key="thief.key"), link)
         self.key("next.key", "--root", "publisher.key.root")
         self.assertEqual(self.publish("two", key="next.key"), link)
-        code, _, said = self.again("--back")
+        code, _, said = self.again("--rollback")
         self.assertEqual(code, REFUSED, said)
         self.assertIn("has since appointed another key", said)
         self.assertEqual(len(self.ask("releases", link, "--json")[1]), 2)
@@ -133,7 +133,7 @@ class Names(EndToEnd):
         self.wait_current("two")
         notes = [json.loads(release)["note"] for release in self.ask("releases", link, "--json")[1]]
         self.assertEqual(notes, ["safe again"])
-        self.assertIn("to roll back to", self.again("--back", key="next.key")[2])
+        self.assertIn("to roll back to", self.again("--rollback", key="next.key")[2])
         follower.stop()
 
     def test_a_release_that_cannot_be_had_leaves_what_was_current(self):
@@ -165,7 +165,7 @@ class Names(EndToEnd):
     def test_hosts_follow_those_of_the_first_step_once_these_are_well(self):
         link = self.publish("one")
         hosts = self.fleet(link)
-        self.publish("two", "--first", "canary", "--well-for", "1")
+        self.publish("two", "--canary", "canary", "--bake-time", "1")
         for _, into in hosts[:2]:
             self.wait_current("two", into)
         self.assertEqual([(into / "current/text").read_text() for _, into in hosts[2:]], ["one"] * 3)
@@ -175,7 +175,7 @@ class Names(EndToEnd):
     def test_hosts_have_a_release_from_each_other_when_the_publisher_has_gone(self):
         link = self.publish("one")
         hosts = self.fleet(link)
-        self.publish("two", "--first", "canary", "--well-for", "2")
+        self.publish("two", "--canary", "canary", "--bake-time", "2")
         for _, into in hosts[:2]:
             self.wait_current("two", into)
         self.publishing.process.kill()
@@ -185,14 +185,14 @@ class Names(EndToEnd):
     def test_going_back_passes_over_what_failed_and_what_was_gone_back_from(self):
         link = self.publish("one")
         hosts = self.fleet(link, "--then", "! grep -q bad INTO/current/text")
-        self.publish("bad", "--first", "canary", "--well-for", "0")
+        self.publish("bad", "--canary", "canary", "--bake-time", "0")
         hosts[2][0].wait_line(hosts[2][0].err, lambda line: "keeping the current release" in line)
         self.publish("two")
         for text in ("three", None, None):
-            self.publish(text) if text else self.assertEqual(self.again("--back")[0], OK)
+            self.publish(text) if text else self.assertEqual(self.again("--rollback")[0], OK)
         for _, into in hosts:
             self.wait_current("one", into)
-        self.assertIn("to roll back to", self.again("--back")[2])
+        self.assertIn("to roll back to", self.again("--rollback")[2])
 
     def test_a_folder_follows_one_name_and_once(self):
         link = self.publish("one")
@@ -214,7 +214,7 @@ class Names(EndToEnd):
         link = self.publish("one")
         hosts = self.fleet(link, "--then", f"! grep -rq bad {self.folder}/version-now")
         (self.folder / "version-now/text").write_text("bad")
-        self.publish("bad", "--first", "canary", "--well-for", "0", "--note", "7.2")
+        self.publish("bad", "--canary", "canary", "--bake-time", "0", "--note", "7.2")
         for process, _ in hosts[2:]:
             process.wait_line(process.err, lambda line: "keeping the current release" in line and "its command failed" in line)
         self.assertEqual([(into / "current/text").read_text() for _, into in hosts[2:]], ["one"] * 3)
@@ -225,7 +225,7 @@ class Names(EndToEnd):
         self.assertEqual(sorted(states), ["failed"] * 2 + ["waiting"] * 3)
         _, shown, _ = self.ask("releases", link)
         self.assertRegex("\n".join(shown), "2 failed, 3 waiting")
-        self.assertEqual(self.again("--back")[0], OK)
+        self.assertEqual(self.again("--rollback")[0], OK)
         for _, into in hosts:
             self.wait_current("one", into)
 
@@ -242,11 +242,11 @@ class Names(EndToEnd):
     def test_what_cannot_be_is_said(self):
         cases = [(("publish", "a b", "x", "--key", "publisher.key", "--tracker", self.address), USAGE, "is not a valid name"),
                  (("publish", "app", "--key", "publisher.key", "--tracker", self.address), USAGE, "give exactly one of PATH"),
-                 (("publish", "app", "x", "--key", "publisher.key", "--tracker", self.address, "--first", "30"), USAGE, "like 30%"),
-                 (("publish", "app", "x", "--key", "publisher.key", "--tracker", self.address, "--first", ""), USAGE, "like 30%"),
+                 (("publish", "app", "x", "--key", "publisher.key", "--tracker", self.address, "--canary", "30"), USAGE, "like 30%"),
+                 (("publish", "app", "x", "--key", "publisher.key", "--tracker", self.address, "--canary", ""), USAGE, "like 30%"),
                  (("publish", "app", ".", "--key", "publisher.key.root", "--tracker", self.address), USAGE, "p2p publisher 1"),
                  (("publish", "app", "x", "--key", "publisher.key"), USAGE, "--tracker or --join is required"),
-                 (("publish", "app", "--back", "--key", "publisher.key", "--tracker", self.address), USAGE, "to roll back to"),
+                 (("publish", "app", "--rollback", "--key", "publisher.key", "--tracker", self.address), USAGE, "to roll back to"),
                  (("publish", "app", "x", "--key", "publisher.key.root", "--tracker", self.address), USAGE, "p2p publisher 1")]
         for arguments, code, said in cases:
             with self.subTest(said=said):
@@ -261,7 +261,7 @@ class Names(EndToEnd):
         moved = link.replace(self.address, reserved_address())
         self.assertIn("1 current", self.ask("releases", moved, "--tracker", self.address)[1][1])
         self.tracking.stop()
-        code, _, text = self.ask("releases", link, "--patience", "1")
+        code, _, text = self.ask("releases", link, "--stall-timeout", "1")
         self.assertEqual(code, UNREACHABLE, text)
         follower = self.follow(link)
         follower.wait_line(follower.err, lambda line: "no tracker is available for app" in line)

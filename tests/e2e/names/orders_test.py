@@ -7,11 +7,10 @@ import unittest
 
 from tests.e2e.names.rollout_test import FAILED, TIMED_OUT, Rollouts
 from tests.e2e.support import browser
-from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossip_port
-from tests.kit.harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
+from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease, both_ways, free_gossip_port
+from tests.kit.harness import EXISTS, MALFORMED, OK, UNREACHABLE, USAGE
 from tests.kit.hosts import Host, http_get, wait_release
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 
@@ -302,27 +301,54 @@ class Visibility(Fleet):
         wait_shown("#swarms", "no source")
 
 
-@for_releases(since="95243c0", before="6581126")
-class Beside95243c0(Versions, Fleet):
+class FolderOf95243c0(Versions, Fleet):
+    """A whole cluster of that release writes the followers' folders, and has ended before the new binary starts."""
+
+    commit = "95243c0"
+
     def test_an_outcome_survives_the_upgrade_of_all_followers(self):
+        def publish(text, *flags):
+            return self.publisher.start("publish", "app", self.build(text), "--key", "publisher.key", *flags, *self.network_flags)
+
+        self.log, self.then, self.flags, self.hosts = "/dev/null", "true", (), {}
+        self.tracking.stop()
         with self.by(OLD):
-            self.tracking.stop()
             self.start_tracker()
-        self.link, self.log, self.then, self.flags, self.hosts = self.job(self.build("one")).first_line(), "/dev/null", "true", (), {}
-        with self.by(OLD):
+            self.link = publish("one").first_line()
             followers = [self.join(name) for name in "ab"]
             for follower in followers:
                 wait_release(follower, 1)
-            self.publisher.start("publish", "app", self.build("two"), "--key", "publisher.key", "--first", "a", "--well-for", "1",
-                                 *self.network_flags)
+            publish("two", "--first", "a", "--well-for", "1")  # that release's names of --canary and --bake-time
         for follower in followers:
             wait_release(follower, 2)
-        self.assert_ends(self.job(self.build("three"), "--max-unavailable", "1"), REFUSED, "upgrade them first")
         for follower in followers:
             follower.stop()
+
         self.cut_power()
         wait_release(self.join("b"), 2)
         wait_until(lambda: [each["state"] for each in self.releases(self.link)] == ["promoted"] * 2, "the outcome is known")
+
+
+class FolderOf724bd89(FolderOf95243c0):
+    commit = "724bd89"
+
+
+class BesideLastRelease(WithLastRelease, Fleet):
+    @both_ways
+    def test_followers_of_both_versions_take_turns_in_waves(self, tracking, publishing):
+        with self.by(tracking):
+            self.tracking.stop()
+            self.start_tracker()
+        self.begin("ab", "sleep 0.2")
+        with self.by(OLD):
+            self.followers |= {name: self.join(name) for name in "cd"}
+        wait_until(lambda: self.states() == ["current"] * 4, "all have reported")
+        self.log.write_text("")
+        with self.by(publishing):
+            self.assert_ends(self.job(self.build("two"), "--canary", "c,50%", "--bake-time", "0", "--max-unavailable", "1", "--wait"), OK)
+        for follower in self.followers.values():
+            wait_release(follower, 2)
+        self.assertEqual(self.most_unavailable(), 1)
 
     def test_a_canary_that_is_upgraded_during_its_command_fails_the_release(self):
         go = self.folder / "go"
@@ -340,37 +366,6 @@ class Beside95243c0(Versions, Fleet):
         self.join("a")
         self.assert_ends(job, FAILED)
         self.assertEqual((self.releases(self.link)[-1]["state"], self.runs("a", "b")), ("failed", ["bad", "one"]))
-
-    def test_an_old_follower_waits_for_the_last_wave(self):
-        self.begin("ab", "test $TEXT != bad -o $HOST = a")
-        with self.by(OLD):
-            old = self.join("old")
-        wait_release(old, 1)
-        wait_until(lambda: self.states() == ["current"] * 3, "it has reported")
-        waves = ("--canary", "a,100%", "--bake-time", "0", "--wait")
-        self.assert_ends(self.job(self.build("bad"), *waves), FAILED, "upgrade those on 1 host")
-        self.assert_ends(self.job(self.build("two"), *waves), OK)
-        wait_release(old, 3)
-        self.assertNotIn("release 2 of app is current", old.error_text())
-
-
-@for_releases(since="6581126")
-class Beside6581126(Versions, Fleet):
-    @both_ways
-    def test_followers_of_both_versions_take_turns_in_waves(self, tracking, publishing):
-        with self.by(tracking):
-            self.tracking.stop()
-            self.start_tracker()
-        self.begin("ab", "sleep 0.2")
-        with self.by(OLD):
-            self.followers |= {name: self.join(name) for name in "cd"}
-        wait_until(lambda: self.states() == ["current"] * 4, "all have reported")
-        self.log.write_text("")
-        with self.by(publishing):
-            self.assert_ends(self.job(self.build("two"), "--canary", "c,50%", "--bake-time", "0", "--max-unavailable", "1", "--wait"), OK)
-        for follower in self.followers.values():
-            wait_release(follower, 2)
-        self.assertEqual(self.most_unavailable(), 1)
 
 
 if __name__ == "__main__":

@@ -8,12 +8,11 @@ import unittest
 
 from tests.e2e.cp.cp_test import RSH
 from tests.e2e.object_stores.object_store_test import ObjectStore
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
 from tests.kit.cloud_stores import Azure, Google
 from tests.kit.harness import CORRUPT, OK, REFUSED, USAGE
 from tests.kit.hosts import MIB, needs_fuse
 from tests.kit.object_stores import S3
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 needs_openssl = unittest.skipUnless(shutil.which("openssl"), "there is no openssl here")
@@ -214,21 +213,19 @@ class AzureStorage(AnyCloud, Clouds):
         self.assert_nowhere("sig=", "signature%2B")
 
 
-class Beside6581126(Versions, Clouds):
-    commit = "6581126"
-
+class BesideLastRelease(WithLastRelease, Clouds):
     def setUp(self):
         super().setUp()
         del self.host  # the attribute of Versions hides the method
 
-    def test_an_old_agent_gets_no_url_of_google_or_azure(self):
+    def test_credentials_of_azure_are_relayed_both_ways(self):
         self.cloud = self.own(Azure(self.objects))
-        with self.by(OLD):
-            host = self.caller(agent=True, AZURE_STORAGE_KEY=Azure.KEY)
-        self.assert_refused(host.start("fetch", "az://bucket/data/", "--store-only"), (USAGE, "older version"))
-        fetch = host.run("fetch", "az://bucket/data/", "-o", host.got)
-        self.assertIn("too old", fetch.error_text())
-        self.assert_has(host.got, self.files)
+        for agent, command in ((OLD, NEW), (NEW, OLD)):
+            with self.by(agent):
+                host = self.caller(agent=True, AZURE_STORAGE_KEY=Azure.KEY)
+            with self.by(command):
+                self.assert_fetches(host, "az://bucket/data/")
+                self.assertEqual(len(host.listed()), 1)
 
     def test_credentials_of_s3_are_relayed_both_ways(self):
         s3 = self.own(S3(self.objects))
@@ -239,19 +236,6 @@ class Beside6581126(Versions, Clouds):
                          "AWS_SESSION_TOKEN": S3.token_of("ann")}
             with self.by(command):
                 self.assert_fetches(host, "s3://bucket/data/")
-                self.assertEqual(len(host.listed()), 1)
-
-
-@for_releases(since="e5ca2ea")
-class Besidee5ca2ea(Versions, Clouds):
-    def test_credentials_of_azure_are_relayed_both_ways(self):
-        del self.host  # the attribute of Versions hides the method
-        self.cloud = self.own(Azure(self.objects))
-        for agent, command in ((OLD, NEW), (NEW, OLD)):
-            with self.by(agent):
-                host = self.caller(agent=True, AZURE_STORAGE_KEY=Azure.KEY)
-            with self.by(command):
-                self.assert_fetches(host, "az://bucket/data/")
                 self.assertEqual(len(host.listed()), 1)
 
 

@@ -5,12 +5,11 @@ import unittest
 from urllib.parse import parse_qsl
 
 from tests.e2e.object_stores.object_store_test import ObjectStore
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
 from tests.kit.cloud_stores import Azure, Google
 from tests.kit.harness import OK, REFUSED, USAGE
 from tests.kit.hosts import MIB, needs_fuse
 from tests.kit.object_stores import S3, Mock
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 DATA = b"some bytes"
@@ -234,8 +233,7 @@ class Sources(Callers):
         mount.stop()
 
 
-@for_releases(since="e5ca2ea")
-class Besidee5ca2ea(Versions, Callers):
+class BesideLastRelease(WithLastRelease, Callers):
     def test_either_side_withholds_the_default_login(self):
         proxy = self.own(PrivateSite())
         for agent, command in ((OLD, NEW), (NEW, OLD)):

@@ -19,7 +19,7 @@ import unittest
 
 from tests.e2e.object_stores.object_store_test import ObjectStore
 from tests.e2e.replicas.retention_test import A_YEAR_AHEAD, FAKETIME
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions, for_each
+from tests.e2e.upgrade.released_test import OLD, Versions, for_each
 from tests.kit.cloud_stores import UPLOAD_TIME, Azure, Google, base64_of, crc32c
 from tests.kit.harness import CORRUPT, EXISTS, OK, REFUSED, USAGE
 from tests.kit.hosts import files_in, needs_fuse
@@ -523,7 +523,9 @@ class Workers(Prefix):
         self.assertTrue(host.listed()[self.url]["pinned"])
 
 
-class Besidee5ca2ea(Versions, Prefix):
+class CopyOfe5ca2ea(Versions, Prefix):
+    """Version 0.4.0 trusted weak checksums, so its records and its store prove less than later ones."""
+
     commit = "e5ca2ea"
 
     def setUp(self):
@@ -564,16 +566,8 @@ class Besidee5ca2ea(Versions, Prefix):
         self.assertEqual(self.preview(host), {"a": "replace"})
         self.assert_notices_change(host)
 
-    @cases(("gs",), ("az",))
-    def test_its_command_gets_no_weak_checksum_from_a_new_agent(self, scheme):
-        host = self.copy_by_old_version(scheme, agent=True)
-        self.change_behind_checksum()
-        self.forget_state(host)
-        with self.by(OLD):
-            self.assert_notices_change(host)
-
     @cases(("gs",), ("gs", "--no-agent"), ("az",), ("az", "--no-agent"))
-    def test_neither_its_index_nor_its_agent_keeps_old_bytes(self, scheme, *flags):
+    def test_neither_its_index_nor_its_store_keeps_old_bytes(self, scheme, *flags):
         self.open_store(scheme)
         self.store.has_md5 = False
         self.put("a", old := zarr_chunk())
@@ -584,8 +578,8 @@ class Besidee5ca2ea(Versions, Prefix):
             self.forget_state(host)
             self.assertEqual(self.fetch_to(host, host.got, "--update").wait(), OK if scheme == "gs" else CORRUPT)
         self.assertEqual(tree_of(host.got), {"a": old})
-        with self.by(NEW):
-            code = self.fetch_to(host, host.got, "--update", *flags).wait()
+        host.agent.stop()
+        code = self.fetch_to(host.restart_agent(), host.got, "--update", *flags).wait()
         self.assertEqual((code, tree_of(host.got)["a"]), (OK, self.objects()["a"]) if scheme == "gs" else (CORRUPT, old))
 
 

@@ -13,11 +13,10 @@ import time
 import unittest
 
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES, Synced
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions, for_each
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease, for_each
 from tests.kit.harness import CORRUPT, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples
 from tests.kit.object_stores import Hub, etag_of
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 README = 1000
@@ -990,9 +989,7 @@ class AccessChecks(Live):
         self.assertFalse((host.folder / "denied").exists())
 
 
-class Beside6581126(Versions, Live):
-    commit = "6581126"
-
+class BesideLastRelease(WithLastRelease, Live):
     def test_a_released_holder_does_no_harm(self):
         del self.host  # the attribute of Versions hides the method
         self.start_cluster(key=True)
@@ -1004,17 +1001,13 @@ class Beside6581126(Versions, Live):
         self.sync(old, "--overwrite", reads=0)
         self.assertLess(self.s3.sent, 2.1 * self.total())
 
-
-@for_releases(since="e5ca2ea")
-class Besidee5ca2ea(Beside6581126):
     @cases((OLD, NEW), (NEW, OLD))
     def test_a_changed_and_a_damaged_object_in_a_mix_of_versions(self, agent, command):
         del self.host
         with self.by(agent):
             host = self.host(agent=True)
         self.before_first_read("d/4.bin", lambda: self.put("d/4.bin"))
-        if agent == NEW:
-            self.damage("d/1.bin")
+        self.damage("d/1.bin")
         with self.by(command):
             self.sync(host, "--update", "--copy", "none")
 

@@ -195,8 +195,8 @@ class Bucket(ObjectStore):
 
         self.s3.respond = hang_up
         host = self.caller()
-        self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got, "--patience", 0.1), (UNREACHABLE, "cannot read"))
-        fetch = host.start("fetch", "s3://bucket/data/", "-o", host.got, "--patience", 0)
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got, "--stall-timeout", 0.1), (UNREACHABLE, "cannot read"))
+        fetch = host.start("fetch", "s3://bucket/data/", "-o", host.got, "--stall-timeout", 0)
         wait_until(lambda: len(attempts) > 5, "it has tried again", fetch)
         self.s3.respond = respond
         self.assertEqual(fetch.wait(), OK, fetch.error_text())
@@ -208,9 +208,9 @@ class Bucket(ObjectStore):
         self.assert_refused(host.start("fetch", "s3://bucket/data/", "--profile", "x"), (USAGE, "AWS_PROFILE"))
         self.assert_refused(host.start("fetch", "r2://bucket/data/"), (MALFORMED, "AWS_ENDPOINT_URL"))
         self.s3.respond = lambda request: request.reply(429, headers={"Retry-After": 3600})
-        self.assert_refused(host.start("fetch", "s3://bucket/data/", "--patience", 1000), (UNREACHABLE, "asks to retry after 1"))
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "--stall-timeout", 1000), (UNREACHABLE, "asks to retry after 1"))
         host.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("http", "https")
-        self.assert_refused(host.start("fetch", "s3://bucket/data/", "--patience", 0.1), (UNREACHABLE, "try http://"))
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "--stall-timeout", 0.1), (UNREACHABLE, "try http://"))
 
     def test_a_refusal_names_a_pasting_mistake_in_the_credentials(self):
         flaws = {"{} # mine": "a trailing comment", '"{}"': "quotes", "{}\u200b": "a zero-width character", "x\u00a0{}": "a space"}

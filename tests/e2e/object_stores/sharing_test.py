@@ -7,11 +7,10 @@ import unittest
 
 from tests.e2e.object_stores.live_objects_test import Live
 from tests.e2e.object_stores.sync_test import OBJECT, PREFIX, PROBES
-from tests.e2e.upgrade.released_test import OLD, Versions, free_gossip_port
+from tests.e2e.upgrade.released_test import OLD, WithLastRelease, free_gossip_port
 from tests.kit.harness import OK, USAGE
 from tests.kit.hosts import MIB, http_get
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 SHARD = 20_000
@@ -205,8 +204,7 @@ class Limits(Shards):
         self.assertEqual((len(whole), max(whole)), (2, self.total()))
 
 
-@for_releases(since="9568d6f")
-class Beside9568d6f(Versions, Shards):
+class BesideLastRelease(WithLastRelease, Shards):
     def setUp(self):
         super().setUp()
         del self.host  # the attribute of Versions hides the method

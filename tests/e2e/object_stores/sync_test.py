@@ -12,12 +12,11 @@ import urllib.request
 import zlib
 
 from tests.e2e.object_stores.object_store_test import ObjectStore
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.e2e.upgrade.released_test import NEW, OLD, WithLastRelease
 from tests.kit.harness import CORRUPT, LIMIT, USAGE, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, files_in
 from tests.kit.object_stores import S3, Hub
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 PREFIX = "s3://bucket/data/"
@@ -385,8 +384,7 @@ class Store(Synced):
         self.assertEqual([(each["state"], each["pinned"]) for each in host.listed().values()], [("complete", True)])
 
 
-@for_releases(since="724bd89")
-class Beside724bd89(Versions, Synced):
+class BesideLastRelease(WithLastRelease, Synced):
     def setUp(self):
         super().setUp()
         del self.host  # the attribute of Versions hides the method

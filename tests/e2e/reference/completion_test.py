@@ -113,8 +113,8 @@ class Completion(EndToEnd):
 
     def test_bash_knows_old_names_and_does_not_offer_them(self):
         self.assertEqual(self.bash("p2p", "publish", "--ba"), ["--bake-time"])
-        self.assertEqual(self.bash("p2p", "verify", "--patience", "5", ""), "")
-        self.assertEqual(self.bash("p2p", "verify", "--patience", "5", "x", ""), "-o default")
+        self.assertEqual(self.bash("p2p", "verify", "--stall-timeout", "5", ""), "")
+        self.assertEqual(self.bash("p2p", "verify", "--stall-timeout", "5", "x", ""), "-o default")
 
     def test_bash_offers_files_where_a_path_is_expected_and_only_there(self):
         for words in (["seed", ""], ["keygen", "-o", ""], ["fetch", "--output", "="], ["verify", "p2p://x", ""],
@@ -154,7 +154,7 @@ class Completion(EndToEnd):
         terminal.type("p2p seed sou\t--z\tx\n", "<seed><source.bin><--zone=x>")
         terminal.type("p2p keygen -o some\tkey\n", "<keygen><-o><some folder/key>")
         terminal.type("p2p members --status=su\t\n", "<members><--status=suspect>")
-        terminal.type("p2p verify --patience 5 x sou\t\n", "<verify><--patience><5><x><source.bin>")
+        terminal.type("p2p verify --stall-timeout 5 x sou\t\n", "<verify><--stall-timeout><5><x><source.bin>")
         terminal.type("p2p seed --trac\t\n", "<seed><--tracker>")
         terminal.type("p2p inspect --\t", "Cluster key file, made by `p2p keygen`")
         terminal.type("\x15p2p seed --\t", "Address at which peers")  # after ^U

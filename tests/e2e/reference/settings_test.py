@@ -111,7 +111,7 @@ class PatternsWithAgent(Patterns):
 
 class NoEffect(Settings):
     def test_a_typed_flag_without_effect_is_named(self):
-        self.assert_warns(self.publish(self.source, "--well-for", "1m"), "--bake-time has no effect without --canary")
+        self.assert_warns(self.publish(self.source, "--bake-time", "1m"), "--bake-time has no effect without --canary")
         self.assert_warns(self.publish("--confirm", "--note", "text", "--rehash"), "--note has no", "--rehash has no")
         for host, *command, flag in ((self.host, "fetch", self.link, "-o", "first", "--copy=copy"),
                                      (self.publisher, "fetch", self.link, "-o", "second", "--linger=1"),
@@ -127,9 +127,9 @@ class NoEffect(Settings):
                 self.assert_warns(host.run(*command, flag, "-q"), flag.split("=")[0] + " has no effect")
 
     def test_defaults_and_effective_flags_are_not(self):
-        self.publisher.env["P2P_WELL_FOR"] = "1m"
+        self.publisher.env["P2P_PUBLISH_BAKE_TIME"] = "1m"
         self.assert_warns(self.publish(self.source))
-        self.assert_warns(self.publish(self.random_file("next", 10), "--first", "10%", "--well-for", "1m"))
+        self.assert_warns(self.publish(self.random_file("next", 10), "--canary", "10%", "--bake-time", "1m"))
 
     def test_an_agent_names_such_lines_of_its_configuration(self):
         config = self.write("agent.toml", '[agent]\nhub = "http://127.0.0.1:1"\n')
@@ -231,7 +231,7 @@ class OtherKey(Settings):
 
     def test_a_name_needs_no_timeout_to_tell_that_the_key_is_rejected(self):
         name = self.publish(self.source).first_line()
-        del self.host.env["P2P_CLUSTER_KEY"], self.host.env["P2P_PATIENCE"]
+        del self.host.env["P2P_CLUSTER_KEY"], self.host.env["P2P_STALL_TIMEOUT"]
         for command in ("releases", "fetch"):
             missing = self.host.start(command, name, "--json", "--stall-timeout", "1h")
             self.assert_refused(missing, (REFUSED, "requires a cluster key"))
@@ -306,7 +306,7 @@ class JsonLog(Settings):
     def test_usage_errors_are_json(self):
         config = self.write("c.toml", 'log-format = "json"\n')
         for flags, env in ((["--log-format", "json"], {}), (["--log-format=JSON"], {}), (["--config", config], {}), ([], {"P2P_LOG_FORMAT": "json"})):
-            for mistake in (["--typo"], ["--lanes", "0"], ["--zone"]):
+            for mistake in (["--typo"], ["--threads", "0"], ["--zone"]):
                 process = self.start("fetch", self.link, *flags, *mistake, env=self.host.env | env)
                 self.assertEqual((process.wait(), self.levels(process.error_text())), (USAGE, {"error"}))
 

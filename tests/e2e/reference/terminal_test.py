@@ -134,7 +134,7 @@ class OnATerminal(EndToEnd):
     def test_a_narrow_terminal_says_until_when_a_fetch_waits(self):
         self.random_file("f", 3_000_000)
         seeder, link = self.seed("f", "--up-limit", "1MB/s", listen=reserved_address())
-        fetcher = self.on_terminal(50, "fetch", link, "-o", "copy", "--listen", "127.0.0.1:0", "--patience", "4")
+        fetcher = self.on_terminal(50, "fetch", link, "-o", "copy", "--listen", "127.0.0.1:0", "--stall-timeout", "4")
         fetcher.wait_for(r"[1-9]\S* %")
         seeder.stop()
         fetcher.wait_for(r"timeout in \d")
@@ -147,7 +147,7 @@ class OnATerminal(EndToEnd):
         seeder, link = self.seed("f", "--tracker", address, listen=reserved_address())
         seeder.stop()
         began = time.monotonic()
-        fetcher = self.on_terminal(120, "fetch", link, "-o", "copy", "--listen", "127.0.0.1:0", "--patience", "4")
+        fetcher = self.on_terminal(120, "fetch", link, "-o", "copy", "--listen", "127.0.0.1:0", "--stall-timeout", "4")
         fetcher.wait_for(rf"looking for peers: queried {address}, seeder 127\.0\.0\.1:\d+ is unreachable; timeout in 3")
         self.assertLess(time.monotonic() - began, 10)
         self.assertEqual(fetcher.wait(), UNREACHABLE)
@@ -165,7 +165,7 @@ class WithoutATerminal(EndToEnd):
         self.random_file("f", 1000)
         seeder, link = self.seed("f", listen=reserved_address())
         seeder.stop()
-        fetcher = self.start("fetch", link, "-o", "copy", "--patience", "4", "--listen", "127.0.0.1:0")
+        fetcher = self.start("fetch", link, "-o", "copy", "--stall-timeout", "4", "--listen", "127.0.0.1:0")
         self.assertEqual(fetcher.wait(), UNREACHABLE)
         self.assertEqual(fetcher.error_text().count("looking for peers"), 1, fetcher.error_text())
 

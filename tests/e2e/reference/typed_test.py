@@ -55,11 +55,11 @@ class Links(Typed):
         secret = link.split("#")[1]
         for arguments in (("fetch", "out", link), ("fetch", link, link), (link,), ("fetsh", link), ("seed", link),
                           ("fetch", link + "x"), ("inspect", f"<{link[:-1]}>"), ("fetch", "x", secret), ("keygen", link),
-                          ("fetch", "x", "--tracker", link), ("fetch", "--" + link), ("fetch", link, "--lanes", link),
+                          ("fetch", "x", "--tracker", link), ("fetch", "--" + link), ("fetch", link, "--threads", link),
                           ("tracker", "--listen", link), ("fetch", link.split("#")[0], "#" + secret), ("seed", "x", link),
                           ("tracker", "--store", link), ("verify", "x", link), ("rm", link), ("seed", "x", "--zone", link)):
             with self.subTest(arguments=[each.replace(secret, "SECRET") for each in arguments]):
-                result = self.run_p2p(*arguments, env={"XDG_RUNTIME_DIR": str(self.folder), "P2P_PATIENCE": "100ms"})
+                result = self.run_p2p(*arguments, env={"XDG_RUNTIME_DIR": str(self.folder), "P2P_STALL_TIMEOUT": "100ms"})
                 self.assertNotEqual(result.wait(), OK)
                 self.assertNotIn(secret[:20], result.error_text())
 
@@ -70,7 +70,7 @@ class Messages(Typed):
         self.assertIn("Unknown command 'ad' for `p2p keys`. Did you mean 'add'?", self.refused("keys", "ad", "x"))
         self.assertIn("Unknown flag '--ovrwrite' for `p2p fetch`. Did you mean '--overwrite'?",
                       self.refused("fetch", "x", "--ovrwrite"))
-        self.assertIn("`p2p fetch` has this flag", self.refused("seed", "x", "--patience", "3"))
+        self.assertIn("`p2p fetch` has this flag", self.refused("seed", "x", "--stall-timeout", "3"))
         self.assertIn("socket with --agent", self.refused("list", "--socket", "sock"))
         self.assertIn("put it after the command", self.refused("--chunk-size", "64KiB", "seed", "x"))
 
@@ -85,7 +85,7 @@ class Messages(Typed):
         for arguments, text in ((("agent", "--config", "c.toml"), "put it under [agent]"), (("deploy", "app", "rollback"), "the bad release"),
                                 (("images", "setup", "--root", "nope"), "nope does not exist"), (("releases", "app"), "`p2p publish` prints"),
                                 (("list", "--agent", "127.0.0.1:1"), "write tcp://127.0.0.1:1"),
-                                (("fetch", "p2p://" + "A" * 43 + "#" + "A" * 43, "--no-agent", "--patience", "0.1"), "`p2p grant`")):
+                                (("fetch", "p2p://" + "A" * 43 + "#" + "A" * 43, "--no-agent", "--stall-timeout", "0.1"), "`p2p grant`")):
             result = self.run_p2p(*arguments)
             self.assertNotEqual(result.wait(), OK)
             self.assertIn(text, result.error_text())
@@ -113,10 +113,10 @@ class Messages(Typed):
     def test_a_wrong_value_is_answered_in_plain_words(self):
         for arguments, text in ((("fetch", "x", "--copy", "hardlink"),
                                  "--copy: 'hardlink' is not valid. Use auto, clone, link, copy or none."),
-                                (("seed", "x", "--lanes", "99"), "--threads: '99' is not an integer from 1 to 64."),
-                                (("seed", "x", "--lanes", "two"), "--threads: 'two' is not an integer from 1 to 64."),
+                                (("seed", "x", "--threads", "99"), "--threads: '99' is not an integer from 1 to 64."),
+                                (("seed", "x", "--threads", "two"), "--threads: 'two' is not an integer from 1 to 64."),
                                 (("--log-format", "xml", "gc"), "--log-format: 'xml' is not valid. Use text or json."),
-                                (("fetch", "x", "--patience", "long"), "--stall-timeout: invalid duration 'long'"),
+                                (("fetch", "x", "--stall-timeout", "long"), "--stall-timeout: invalid duration 'long'"),
                                 (("agent", "--max-idle", "30"), "--max-idle: 30 needs a unit; write 30d"),
                                 (("fetch",), "`p2p fetch` needs LINK"), (("keys",), "needs a command: list, add, use or remove"),
                                 (("seed", "x", "--listen"), "'--listen' needs a value"),
@@ -184,7 +184,7 @@ class Files(Typed):
         self.assertIn("--config: cannot read .", self.refused("tracker", "--config", "."))
 
     def test_a_mistake_is_told_with_its_place(self):
-        for line, text in (('lanes = "many"', "line 2 of c.toml, threads: 'many' is not an integer from 1 to 64"),
+        for line, text in (('threads = "many"', "line 2 of c.toml, threads: 'many' is not an integer from 1 to 64"),
                            ('max-size = "12 bananas"', "line 2 of c.toml, max-size: invalid size"),
                            ('cluster-key = ""', "line 2 of c.toml, cluster-key: the value is empty"),
                            ("cluster-key = []", "line 2 of c.toml, cluster-key: the value is empty"),
@@ -192,7 +192,7 @@ class Files(Typed):
             self.write("c.toml", f"[agent]\n{line}\n")
             with self.subTest(line):
                 self.assertIn(text, self.refused("agent", "--config", "c.toml", "--store", "s", "--socket", "sock"))
-        self.assertIn("P2P_LANES: 'many' is not an integer", self.refused("agent", env={"P2P_LANES": "many"}))
+        self.assertIn("P2P_THREADS: 'many' is not an integer", self.refused("agent", env={"P2P_THREADS": "many"}))
 
     def test_a_reload_says_what_was_read_and_what_does_not_count(self):
         own = ("--store", "s", "--socket", "sock", "--listen", "127.0.0.1:0")
@@ -228,7 +228,7 @@ class OneEnvironment(Typed):
         source = self.random_file("source.bin", 100_000)
         _, link = self.seed(source)
         host = {"P2P_STORE": str(self.folder / "store"), "P2P_STORE_PASSWORD_FILE": "none", "P2P_HTTP_HOST": "host.example",
-                "P2P_LINK": link, "P2P_LANES": "", "P2P_OUTPUT": str(self.folder) + "/", "P2P_ADVERTISE": "host.example:7947",
+                "P2P_LINK": link, "P2P_THREADS": "", "P2P_OUTPUT": str(self.folder) + "/", "P2P_ADVERTISE": "host.example:7947",
                 "P2P_TRACKER_LISTEN": "127.0.0.1:0", "P2P_AGENT_LISTEN": "127.0.0.1:0", "P2P_SOCKET": "sock"}
         self.assertIn("open to all", self.tracker_says(env=host))
         agent = self.start("agent", env=host)

@@ -8,12 +8,11 @@ import time
 import unittest
 
 from tests.e2e.object_stores.object_store_test import ObjectStore
-from tests.e2e.upgrade.released_test import OLD, Versions, both_ways, free_gossip_port
-from tests.kit.harness import CORRUPT, FAILED, INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE
-from tests.kit.hosts import MIB, Host, files_in, http_get
+from tests.e2e.upgrade.released_test import WithLastRelease, both_ways, free_gossip_port
+from tests.kit.harness import CORRUPT, FAILED, INTERRUPTED, LIMIT, OK, UNREACHABLE, USAGE
+from tests.kit.hosts import MIB, files_in, http_get
 from tests.kit.object_stores import S3, Hub
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 SHORT_GRACE = ("--replica-grace", "2s")
@@ -444,35 +443,7 @@ class Gossip(Cluster):
         self.assertRegex(http_get(host.http, "/metrics")[1].decode(), r"(?m)^p2p_replica_requests 1$")
 
 
-class Beside95243c0(Versions, Cluster):
-    commit = "95243c0"
-
-    def test_an_old_tracker_is_named_and_a_new_one_beside_it_is_enough(self):
-        with self.by(OLD):
-            self.start_tracker()
-            self.host.start_agent(*self.network_flags)
-        self.assert_refused(self.ci("seed", self.source, "--copies", 1), (REFUSED, "version of p2p without replicas"))
-        self.assert_refused(self.host.start("replicas"), (USAGE, "older version"))
-        self.tracker_flags += ("--tracker", self.tracker(*self.key_flags)[1])
-        self.wait_reporting(Host(self, "new").start_agent(*self.network_flags, "--replica-space", "20MiB"))
-        link = self.ci_run("seed", self.source, "--copies", 1).first_line()
-        with self.by(OLD):
-            self.host.run("fetch", link, "-o", self.got)
-        self.assert_files(self.source, self.got)
-
-    def test_old_members_are_skipped(self):
-        addresses = [f"127.0.0.1:{free_gossip_port()}" for _ in range(8)]
-        self.tracker_flags = ("--join", addresses[0])
-        with self.by(OLD):
-            for address in addresses[:-1]:
-                self.start("node", "--gossip", address, *self.network_flags).first_line()
-        new = Host(self, "new").start_agent(*self.network_flags, "--gossip", addresses[-1], "--replica-space", "20MiB")
-        self.ci_run("seed", self.source, "--copies", 1)
-        self.assertEqual(self.holders([new]), [new])
-
-
-@for_releases(since="724bd89")
-class Beside724bd89(Versions, Cluster):
+class BesideLastRelease(WithLastRelease, Cluster):
     @both_ways
     def test_replicas_of_a_link_and_a_prefix_outlive_a_change_of_version(self, first, second):
         self.publisher.env["AWS_ENDPOINT_URL"] = self.own(S3({f"data/{name}": data for name, data in self.files.items()})).url

@@ -9,11 +9,11 @@ import subprocess
 import unittest
 
 from tests.e2e.replicas.replicas_test import SHORT_GRACE, Cluster
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions, both_ways, free_gossip_port
-from tests.kit.harness import CORRUPT, DISK_FULL, OK, REFUSED, UNREACHABLE, USAGE
+from tests.e2e.upgrade.released_test import OLD, Versions, WithLastRelease, both_ways, free_gossip_port
+from tests.kit.harness import CORRUPT, DISK_FULL, OK, UNREACHABLE, USAGE
 from tests.kit.hosts import MIB, files_in, http_get, wait_release
 from tests.kit.ports import reserved_address
-from tests.kit.releases import for_releases
+from tests.kit.releases import LAST_RELEASE, VERSIONS
 from tests.kit.waiting import wait_until
 
 FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
@@ -620,9 +620,7 @@ class HostsAndDoctor(Fleet):
         self.assertEqual(causes(hosts[0].restart_agent()), {("problem", "no_planner")})
 
 
-class Beside724bd89(Versions, Fleet):
-    commit = "724bd89"
-
+class BesideLastRelease(WithLastRelease, Fleet):
     def setUp(self):
         super().setUp()
         del self.host  # the attribute of Versions hides the method of Cluster
@@ -636,16 +634,13 @@ class Beside724bd89(Versions, Fleet):
         name = self.publish("prod", self.source, "--copies", 1)
         self.ci_run("seed", self.source, "--copies", 1)
         self.ci_run("replicate", self.requests()[0]["content"], "--copies", 0)
-        self.assertRegex(" ".join(row["owner"] for row in self.requests()), "^(a name|name prod .*)$")
+        self.assertRegex(" ".join(row["owner"] for row in self.requests()), "^name prod .*$")
         with self.by(holding):
             self.holder(*SHORT_GRACE)
         first.run("drain")
         first.agent.stop(signal.SIGKILL)
         self.assert_fetchable(name)
-        if tracking == NEW:
-            self.assertIn("", [row["version"] for row in self.hosts().values()])
-        else:
-            self.assert_refused(self.ci("hosts"), (REFUSED, "upgrade one"))
+        self.assertEqual(VERSIONS[LAST_RELEASE] in [row["version"] for row in self.hosts().values()], holding == OLD)
 
     def test_an_old_follower_leaves_the_pin_of_the_operator(self):
         runner = self.plain_agent()
@@ -661,36 +656,45 @@ class Beside724bd89(Versions, Fleet):
         wait_until(lambda: not host.listed()["build2"]["pinned"], "the follower has removed its pins")
         self.assertEqual(host.listed()["build1"]["owners"], ["operator"])
 
-    def test_an_upgraded_follower_adopts_its_pins(self):
-        def publish(number):
-            return runner.run("publish", "app", self.random_file(f"build{number}", MIB), "--key", "publisher.key").first_line()
-
-        runner = self.plain_agent()
-        name, host = publish(1), self.host()
-        with self.by(OLD):
-            follower = host.start_agent(*self.network_flags, "--max-size", "3.5MiB").follow(name, self.folder / "followed", "--keep", 5)
-        wait_release(follower, 1)
-        for process in (follower, host.agent):
-            process.stop()
-        follower = host.restart_agent().follow(name, self.folder / "followed", "--keep", 5)
-        for number in (2, 3, 4):
-            publish(number)
-            wait_release(follower, number)
-            self.assertEqual(host.listed()["build1"]["owners"] if number < 4 else [], [f"follower of {self.folder}/followed"] * (number < 4))
-        self.assertEqual({name for name, entry in host.listed().items() if entry["pinned"]}, {"build2", "build3", "build4"})
-
 
 class Upgraded724bd89(Deployments, Versions, Fleet):
+    """A whole cluster of that release writes pins and requests, and has ended before the new binary starts. 0.2.0 gave them no owners."""
+
     commit = "724bd89"
 
     def setUp(self):
-        super().setUp()
-        del self.host
-        self.runner, self.target = self.plain_agent(), self.host()
+        with self.by(OLD):
+            super().setUp()
+            del self.host
+            self.runner, self.target = self.plain_agent(), self.host()
 
-    def upgrade(self):
-        self.target.agent.stop()
-        self.target.restart_agent()
+    def upgrade(self, *others):
+        hosts = [host for host in (self.runner, self.target, *others) if host.agent]
+        for process in (*(host.agent for host in hosts), self.tracker_process):
+            process.stop()
+        self.start_tracker()
+        for host in hosts:
+            self.wait_reporting(host.restart_agent())
+
+    def test_a_follower_adopts_its_pins(self):
+        def publish(number):
+            return self.runner.run("publish", "app", self.random_file(f"build{number}", MIB), "--key", "publisher.key").first_line()
+
+        host, into = self.target, self.folder / "followed"
+        with self.by(OLD):
+            name = publish(1)
+            follower = host.start_agent(*self.network_flags, "--max-size", "3.5MiB").follow(name, into, "--keep", 5)
+        wait_release(follower, 1)
+        follower.stop()
+        self.upgrade()
+
+        follower = host.follow(name, into, "--keep", 5)
+        for number in (2, 3, 4):
+            publish(number)
+            wait_release(follower, number)
+            if number < 4:
+                self.assertEqual(host.listed()["build1"]["owners"], [f"follower of {into}"])
+        self.assertEqual(self.pinned(), {"build2", "build3", "build4"})
 
     def test_deployments_go_on_in_a_store_of_four_releases(self):
         with self.by(OLD):
@@ -710,19 +714,19 @@ class Upgraded724bd89(Deployments, Versions, Fleet):
         with self.by(OLD):
             self.target.start_agent(*self.network_flags)
             publish(1)
-        self.upgrade()
-        with self.by(OLD):
             publish(2)
+        self.upgrade()
         publish(3)
         self.assertEqual(self.pinned(), {"build2", "build3"})
         self.assertRegex(" ".join(self.target.listed()["build2"]["owners"]), r"^name app \(\w+\), release 2$")
 
     def test_a_publisher_ends_its_earlier_requests_and_not_the_operators(self):
-        self.holder()
         old = [self.random_file(name, 10) for name in ("dropped", "repeated", "kept")]
         with self.by(OLD):
+            holder = self.holder()
             for path in old:
                 self.publish("app", path, "--copies", 1)
+        self.upgrade(holder)
         self.ci_run("replicate", "kept", "--copies", 1)
         self.publish("app", old[1], "--copies", 1)
         for number in range(8):
@@ -730,18 +734,24 @@ class Upgraded724bd89(Deployments, Versions, Fleet):
         self.assertEqual({name: row["owner"] for name, row in self.rows().items() if not name.startswith("build")}, {"kept": "operator"})
 
 
-@for_releases(since="6581126")
 class Upgraded6581126(Upgraded724bd89):
+    commit = "6581126"
+
     def test_the_operators_request_stays_when_the_names_was_withdrawn(self):
-        self.holder()
         with self.by(OLD):
+            holder = self.holder()
             self.publish("app", self.source, "--copies", 1)
             own = self.rows()["app"]["id"]
             self.ci_run("replicate", "app", "--copies", 1)
             self.ci_run("replicate", own, "--copies", 0)
+        self.upgrade(holder)
         for number in range(8):
             self.publish("app", self.random_file(f"build{number}", 10), "--copies", 1)
         self.assertEqual(self.rows()["app"]["owner"], "operator")
+
+
+class UpgradedLastRelease(Upgraded6581126):
+    commit = LAST_RELEASE
 
 
 if __name__ == "__main__":

@@ -5,7 +5,6 @@ import time
 
 from tests.e2e.images.import_test import Imports
 from tests.e2e.replicas.replicas_test import SHORT_GRACE
-from tests.e2e.upgrade.released_test import OLD, Versions
 from tests.kit.saved_images import docker_files, layer
 from tests.kit.waiting import wait_until
 
@@ -66,23 +65,3 @@ class SharedLayers(Imports):
         for name in self.rows():
             self.ci_run("replicate", name, "--copies", 0)
         self.assertEqual({(row["replica"], row["last_used"] > used) for row in new.run("list", "--json").json_lines()}, {(False, True)})
-
-
-class Beside9568d6f(Imports, Versions):
-    commit = "9568d6f"
-
-    def test_released_holders_and_planners_keep_their_limit(self):
-        del self.host  # it hides the method of Cluster
-
-        def limits():
-            return sorted(row["max_replicas"] for row in self.ci_run("hosts", "--json").json_lines())
-
-        with self.by(OLD):
-            self.start_tracker()
-            self.holder()
-        self.holder()
-        self.assertEqual(limits(), [800, 800])
-
-        self.tracker_process.stop()
-        self.start_tracker()
-        wait_until(lambda: limits() == [800, 10_000], "the new tracker lists both limits")

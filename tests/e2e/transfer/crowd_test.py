@@ -8,11 +8,10 @@ import resource
 import signal
 import unittest
 
-from tests.e2e.upgrade.released_test import NEW, OLD, Versions
+from tests.e2e.upgrade.released_test import NEW, OLD, Versions, WithLastRelease
 from tests.kit.harness import UNREACHABLE, port_of
 from tests.kit.hosts import CHUNK, MIB, Host
 from tests.kit.ports import free_port
-from tests.kit.releases import for_releases
 from tests.kit.waiting import DEADLINE, wait_until
 
 CROWD = 25
@@ -189,8 +188,7 @@ class Rates(Crowd):
             self.assertGreater(max(event["bytes_per_second"] for event in progress), 0)
 
 
-@for_releases(since="1cb07e5")
-class SeederBeside1cb07e5(Crowd):
+class SeederOfLastRelease(WithLastRelease, Crowd):
     def test_new_hosts_wait_their_turn_at_a_released_seeder(self):
         with self.by(OLD):
             self.start_seeder(RATE, "--verbose")
@@ -202,14 +200,13 @@ class SeederBeside1cb07e5(Crowd):
         self.assert_no_violation(*self.processes)
 
 
-@for_releases(since="1cb07e5")
-class MixedBeside1cb07e5(Crowd):
+class BesideLastRelease(WithLastRelease, Crowd):
     def start_mixed(self, count):
         """Returns the fetches of each version."""
         started = {OLD: [], NEW: []}
         for host, version in zip(self.new_hosts(count), itertools.cycle(started)):
             with self.by(version):
-                started[version].append(self.start_fetch(host, "--verbose", "--patience", DEADLINE))
+                started[version].append(self.start_fetch(host, "--verbose", "--stall-timeout", DEADLINE))
         return started
 
     def test_released_and_new_hosts_share_a_full_seeder(self):

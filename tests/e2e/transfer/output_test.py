@@ -102,12 +102,11 @@ class Output(EndToEnd):
 class Sources(EndToEnd):
     """What real trees hold, and contents of several paths or of none."""
 
-    def test_names_with_a_backslash_are_fetched_and_who_cannot_is_said(self):
+    def test_names_with_a_backslash_are_fetched(self):
         tree = self.folder / "tree"
         self.random_file("tree/system/dev-disk-by\\x2duuid.swap", 1000)
         self.random_file("tree/..\\..\\up", 1000)
-        seeder, link = self.seed(tree)
-        seeder.wait_line(seeder.err, lambda line: "older versions of p2p cannot fetch this" in line)
+        _, link = self.seed(tree)
         self.assert_fetched(self.fetch(link, self.folder / "got"), tree, self.folder / "got")
 
     def test_names_steer_no_terminal(self):

@@ -36,7 +36,7 @@ class ReachOut(EndToEnd):
         agent = self.start("agent", "--store", "store", "--socket", "agent.sock", "--listen", "127.0.0.1:0", *self.keyed,
                            "--advertise", reserved_address())
         agent.wait_line(agent.err, lambda line: "an agent with" in line)
-        fetch = self.start("fetch", link, "-o", "got", "--agent", "agent.sock", "--patience", "2")
+        fetch = self.start("fetch", link, "-o", "got", "--agent", "agent.sock", "--stall-timeout", "2")
         self.assertEqual(fetch.wait(), UNREACHABLE, fetch.error_text())
         self.assertIn("a third host", fetch.error_text())
 

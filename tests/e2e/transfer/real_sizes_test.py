@@ -12,8 +12,8 @@ from unittest import mock
 from tests.e2e.cp.cp_test import Copies
 from tests.e2e.object_stores.sync_test import PREFIX, Synced
 from tests.e2e.support.builds import Builds
-from tests.e2e.upgrade.released_test import OLD, Versions
-from tests.kit.harness import BINARY, LIMIT, OK, UNREACHABLE
+from tests.kit.harness import BINARY, LIMIT, OK
+from tests.kit.hosts import Hosts
 from tests.kit.waiting import wait_until
 
 SETTLE_SECONDS = 2.2  # p2p trusts no stamp of a younger file
@@ -99,10 +99,8 @@ class Connections(Synced):
         wait_until(enough.is_set, "more than 32 requests are open", fetch)
 
 
-class Beside2c84110(Versions):
-    commit = "2c84110"
-
-    def test_a_large_manifest_is_refused_clearly_by_old_and_by_small_hosts(self):
+class LargeManifest(Hosts):
+    def test_a_large_manifest_is_refused_clearly_by_a_small_host(self):
         limited = ("unshare", "-m", "sh", "-ec", 'mount -t tmpfs none "$0"; echo 134217728 >"$0/memory.max"; exec "$@"', "/sys/fs/cgroup")
         if subprocess.run([*limited, "grep", "^0::", "/proc/self/cgroup"], capture_output=True).returncode:
             self.skipTest("cannot mount a tmpfs in place of cgroup v2")
@@ -110,19 +108,15 @@ class Beside2c84110(Versions):
         (deep := wanted.parent.joinpath(*["d" * 250] * 14)).mkdir(parents=True)
         for number in range(20_000):  # 67 MiB of paths
             os.mknod(deep / str(number))
-        seeder, link = self.seed(wanted.parent)
-        self.assertIn("before 0.6 cannot fetch", seeder.error_text())
-        fetch = ("fetch", link, "-o", self.got, "--only", "/wanted")
+        _, link = self.seed(wanted.parent)
+        got = self.folder / "got"
+        fetch = ("fetch", link, "-o", got, "--only", "/wanted")
 
         small = self.start(*fetch, "--stall-timeout", "10s", binary=Builds.launcher(self, "limited", *limited, BINARY))
-        with self.by(OLD):
-            self.host.start_agent()
-            self.assert_refused(self.host.start(*fetch, "--stall-timeout", "10s"), (UNREACHABLE, "20001 files needs p2p 0.6.0"))
-            self.host.run("fetch", self.seed(wanted)[1], "-o", "other")
         self.assert_refused(small, (LIMIT, "memory limit here is 128 MiB"))
 
         self.assertEqual(self.run_p2p(*fetch).wait(), OK)
-        self.assert_same(wanted, self.got / "wanted")
+        self.assert_same(wanted, got / "wanted")
 
 
 if __name__ == "__main__":

@@ -10,11 +10,10 @@ import threading
 import unittest
 
 from tests.e2e.clusters import sites_test
-from tests.e2e.upgrade import released_test
+from tests.e2e.upgrade.released_test import OLD, WithLastRelease
 from tests.kit.harness import BINARY, FAILED, OK, USAGE, Proxy, flip_bytes
 from tests.kit.hosts import CHUNK, MIB, Host, Hosts
 from tests.kit.ports import free_port, reserved_address
-from tests.kit.releases import for_releases
 from tests.kit.waiting import wait_until
 
 SLOW_DISK = pathlib.Path(os.environ.get("P2P_BUILD", pathlib.Path(BINARY).parents[1]), "tests/e2e/libslow_disk.so")
@@ -428,27 +427,15 @@ class Firewall(Doctor):
             self.assertRegex(report.text, "accepts no connections.*wait for their turn")
 
 
-class BesideReleased:
-    def test_a_released_tracker_cannot_connect_back(self):
-        tracker = self.start("tracker", "--listen", "127.0.0.1:0", binary=self.binaries[released_test.OLD])
-        self.host.start_agent("--tracker", tracker.first_line())
-        report = self.doctor()
-        self.assert_alarms(report)
-        self.assertEqual(report.of("tracker") + report.of("inbound"), [("ok", ""), ("unknown", "no_witness")])
-
-    def test_a_released_agent_is_named(self):
-        self.start_cluster()
-        del self.host.env["P2P_LISTEN"]
-        self.host.start_agent(*self.tracker_flags, binary=self.binaries[released_test.OLD])
+class BesideLastRelease(Doctor, WithLastRelease):
+    def test_its_tracker_and_its_agent_raise_no_alarm(self):
+        with self.by(OLD):
+            self.start_cluster()
+            self.host.start_agent(*self.tracker_flags)
         self.host.run("seed", self.random_file("model.bin", CHUNK))
         report = self.doctor(self.host.listed()["model.bin"]["id"])
-        self.assert_alarms(report, "warning agent older")
-        self.assertEqual(report.of("peers"), [("ok", "")])
-
-
-@for_releases(since="1cb07e5", before="724bd89")
-class Beside1cb07e5(BesideReleased, Doctor, released_test.Versions):
-    pass
+        self.assert_alarms(report)
+        self.assertEqual(report.of("tracker") + report.of("inbound") + report.of("peers"), [("ok", "")] * 3)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ class ExitCodes(EndToEnd):
     def setUp(self):
         super().setUp()
         self.source = self.random_file("source.bin", 100_000)
-        self.env["P2P_PATIENCE"] = "0.5"
+        self.env["P2P_STALL_TIMEOUT"] = "0.5"
 
     def command(self, name, link):
         """A command that is given a link."""
@@ -84,11 +84,11 @@ class ExitCodes(EndToEnd):
 
     def test_flags_that_make_no_sense(self):
         for flags in (["--chunk-size", "1000"], ["--listen", "nonsense"], ["--tracker", "host:noport"], ["--zone", "a b"],
-                      ["--up-limit", "fast"], ["--lanes", "0"], ["--lanes", "many"], ["--lanes", "9" * 30], ["--join", "noport"],
+                      ["--up-limit", "fast"], ["--threads", "0"], ["--threads", "many"], ["--threads", "9" * 30], ["--join", "noport"],
                       ["--gossip", "nonsense"], ["--advertise", "a:b"], ["--cluster-key", "missing"]):
             self.check([(USAGE, "seed", self.source, *flags)])
         for command in LINKED:
-            self.check([(USAGE, *self.command(command, "p2p://" + "A" * 43 + "#" + "A" * 43), "--patience", seconds)
+            self.check([(USAGE, *self.command(command, "p2p://" + "A" * 43 + "#" + "A" * 43), "--stall-timeout", seconds)
                         for seconds in ("-1", "soon", "nan", "1e300")])
 
     def test_an_agent_does_the_others_where_one_fails(self):

@@ -1,4 +1,4 @@
-"""This version beside each released one, in every role."""
+"""This version beside the last release, in every role."""
 
 import contextlib
 import functools
@@ -11,11 +11,11 @@ import time
 import unittest
 
 from tests.e2e.clusters.store_test import Redis
-from tests.kit.harness import BINARY, MALFORMED, OK, USAGE, Proxy
+from tests.kit.harness import BINARY, OK, Proxy
 from tests.kit.hosts import IN_FLIGHT, MIB, Host, Hosts, needs_fuse, samples, wait_release
 from tests.kit.ports import free_port, reserved_address
 from tests.kit.released_binaries import NoBinary, released_binary
-from tests.kit.releases import for_releases
+from tests.kit.releases import LAST_RELEASE
 from tests.kit.waiting import DEADLINE, Poll, wait_until
 
 OLD, NEW = "released", "new"
@@ -72,6 +72,12 @@ class Versions(Hosts):
         finally:
             self.binary = before
 
+    def start(self, *arguments, env=None, binary=None, **options):
+        if env and "P2P_STALL_TIMEOUT" in env and (binary or self.binary) == self.binaries.get(OLD):
+            env = dict(env)
+            env["P2P_PATIENCE"] = env.pop("P2P_STALL_TIMEOUT")  # up to 0.8.0, the shared variable has only this name
+        return super().start(*arguments, env=env, binary=binary, **options)
+
     def agent(self, *arguments):
         """An agent on the store and socket of the test, once it answers."""
         process = self.start("agent", "--store", "store", "--socket", "agent.sock", "--listen", "127.0.0.1:0", *arguments)
@@ -99,9 +105,11 @@ class Versions(Hosts):
             self.assertNotRegex(process.error_text(), "violation|bad message|malformed|another version|same version|incompatible protocol")
 
 
-class Beside:
-    """Tests for every released version."""
+class WithLastRelease(Versions):
+    commit = LAST_RELEASE
 
+
+class Peers(WithLastRelease):
     @for_each(lambda: (case for case in itertools.product((OLD, NEW), repeat=3) if len(set(case)) > 1))
     def test_a_seeder_a_tracker_and_a_fetcher_of_any_version_work_together(self, seeding, tracking, fetching):
         source = self.random_file("source.bin", 300_000)
@@ -301,9 +309,7 @@ class Beside:
         with self.by(second):
             seeder, again = self.seed(source)
             self.assertEqual(link, again)
-            # Before 0.8, a path had one record for all hosts, so a downgrade hashes once more.
-            if second == NEW:
-                seeder.wait_line(seeder.err, lambda line: "hashed 0 B of" in line or "nothing has changed" in line)
+            seeder.wait_line(seeder.err, lambda line: "hashed 0 B of" in line or "nothing has changed" in line)
 
     @both_ways
     def test_a_member_keeps_its_identity(self, first, second):
@@ -319,13 +325,43 @@ class Beside:
         self.assertEqual(len(identities), 2)
         self.assertEqual(*identities)
 
+    @both_ways
+    def test_a_url_is_shared_between_versions(self, holding, fetching):
+        self.start_cluster()
+        source = self.random_file("source.bin", MIB)
+        origin = self.serve_url(source)
+        with self.by(holding):
+            Host(self, "holder").start_agent(*self.network_flags).run("fetch", origin.url, "--sha256", origin.sha256, "--store-only")
+        with self.by(fetching):
+            self.host.run("fetch", origin.url, "--sha256", origin.sha256, "-o", self.got, *self.network_flags)
+        self.assert_files(source, self.got)
+        self.assert_copies(origin, source)
 
-class Agents:
-    """New commands and stores with the agent of every released version."""
+    @both_ways
+    def test_a_url_without_a_digest_is_shared_between_versions_under_a_key(self, holding, fetching):
+        self.start_cluster(key=True)
+        source = self.random_file("source.bin", MIB)
+        origin = self.serve_url(source)
+        with self.by(holding):
+            Host(self, "holder").start_agent(*self.network_flags).run("fetch", origin.url, "--store-only")
+        with self.by(fetching):
+            self.host.run("fetch", origin.url, "-o", self.got, *self.network_flags)
+        self.assert_files(source, self.got)
+        self.assert_copies(origin, source)
 
-    def setUp(self):
-        super().setUp()
-        del self.host.env["P2P_LISTEN"]  # 1cb07e5 takes it as a request to work without the agent
+    @both_ways
+    def test_a_part_is_extended_by_the_other_version(self, first, second):
+        source = self.random_folder("source/data", MIB)
+        relay, link = self.serve_link(source)
+        for version, name in ((first, "a.bin"), (second, "b.bin")):
+            with self.by(version):
+                self.host.run("fetch", link, "--only", name, "-o", self.got)
+        self.assert_files(source, self.got, ["a.bin", "b.bin"])
+        self.assert_copies(relay, source, least=2 / 3, most=0.75)
+
+
+class Agents(WithLastRelease):
+    """New commands and stores with the agent of the last release."""
 
     def beside_old_agent(self):
         self.source = self.random_folder("source/data", MIB)
@@ -433,123 +469,15 @@ class Agents:
         fetch = self.host.start_agent().start("fetch", self.relay.url, "--sha256", self.relay.sha256, "--store-only")
         wait_until(lambda: self.host.bytes_on_disk(samples(self.source)) >= 2 * MIB - IN_FLIGHT, "half is stored", fetch)
         self.downgrade(signal.SIGTERM)
-        if self.commit != "1cb07e5":  # which fetches no URLs
-            with self.by(OLD):
-                self.host.run("fetch", self.serve_url(self.source).url, "--sha256", self.relay.sha256, "-o", self.got)
-            self.assert_files(self.source, self.got)
-
-
-class AgentsWithoutRateLimits:
-    """Before 0.3.0, an agent took neither a rate limit nor several paths from a command."""
-
-    def test_a_limit_that_an_old_agent_cannot_honour_is_kept_without_it(self):
-        self.beside_old_agent()
-        fetch = self.host.run("fetch", self.link, "-o", self.got, "--down-limit", "3MiB/s")
-        self.assertGreater(time.monotonic() - self.relay.first_data_time, 0.6)
-        self.assertIn("without the agent: --down-limit", fetch.error_text())
+        with self.by(OLD):
+            self.host.run("fetch", self.serve_url(self.source).url, "--sha256", self.relay.sha256, "-o", self.got)
         self.assert_files(self.source, self.got)
-        self.assert_refused(self.host.start("fetch", self.link, "--store-only", "--down-limit", "3MiB/s"), (USAGE, "--down-limit"))
-        named = self.host.start("fetch", self.link, "-o", "other", "--down-limit", "3MiB/s", "--agent", self.host.env["P2P_AGENT"])
-        self.assert_refused(named, (USAGE, "--down-limit"))
-        self.host.env["P2P_DOWN_LIMIT"] = "3MiB/s"
-        self.assertIn("P2P_DOWN_LIMIT: the agent's own setting applies", self.host.run("fetch", self.link, "--store-only").error_text())
 
-    def test_several_paths_are_seeded_beside_an_old_agent(self):
-        self.host.run("keygen", "-o", "cluster.key")
-        with self.by(OLD):
-            self.host.start_agent("--cluster-key", self.folder / "cluster.key")
-        paths = [self.random_file(f"both/{name}", 1000) for name in "ab"]
-        seed = self.host.start("seed", *paths)
-        self.assert_fetched(self.fetch(seed.first_line(), self.got), self.folder / "both", self.got)
-        self.assertIn("running without the agent", seed.error_text())
-        refused = self.host.start("seed", *paths, "--agent", self.host.env["P2P_AGENT"])
-        self.assertEqual(refused.wait(), USAGE, refused.error_text())
-        self.assertEqual(self.host.listed(), {})
-
-
-class AgentsWithoutQueries:
-    """Tests for the agents of version 0.1.0."""
-
-    def test_lookup_works_beside_an_old_agent(self):
-        self.beside_old_agent()
-        lookup = self.host.run("lookup", self.link, "--json")
-        self.assertTrue(lookup.json_lines()[0]["answered"])
-        self.assertIn("too old for this query", lookup.error_text())
-
-    def test_a_part_for_the_store_of_an_old_agent_is_refused(self):
-        self.beside_old_agent()
-        for flag in ("--store-only", "--detach"):
-            self.assert_refused(self.host.start("fetch", self.link, "--only", "b.bin", flag), (USAGE, "agent"))
-        self.assertEqual(self.host.listed(), {})
-
-
-class Beside1cb07e5(Beside, Versions):
-    commit = "1cb07e5"
-
-    def test_names_that_the_released_version_does_not_know_are_refused_there_by_their_version(self):
-        tree = self.folder / "tree"
-        self.random_file("tree/dev-disk-by\\x2duuid.swap", 1000)
-        _, link = self.seed(tree)
-        with self.by(OLD):
-            refused = self.fetch(link, self.folder / "got")
-        self.assertEqual(refused.wait(), MALFORMED)
-        self.assertIn("it has version 2 and this p2p reads version 1; is there a newer p2p?", refused.error_text())
-        # All others have the id, and so the link, that they had.
-        (tree / "dev-disk-by\\x2duuid.swap").rename(tree / "plain")
-        ids = []
-        for binary in (OLD, NEW):
-            with self.by(binary):
-                ids.append(self.run_p2p("inspect", tree).out)
-        self.assertEqual(ids[0][0], ids[1][0])
-
-
-class Agents1cb07e5(Agents, AgentsWithoutRateLimits, AgentsWithoutQueries, Versions):
-    commit = "1cb07e5"
-
-
-@for_releases(since="95243c0")
-class Beside95243c0(Beside, Versions):
-    @both_ways
-    def test_a_url_is_shared_between_versions(self, holding, fetching):
-        self.start_cluster()
-        source = self.random_file("source.bin", MIB)
-        origin = self.serve_url(source)
-        with self.by(holding):
-            Host(self, "holder").start_agent(*self.network_flags).run("fetch", origin.url, "--sha256", origin.sha256, "--store-only")
-        with self.by(fetching):
-            self.host.run("fetch", origin.url, "--sha256", origin.sha256, "-o", self.got, *self.network_flags)
-        self.assert_files(source, self.got)
-        self.assert_copies(origin, source)
-
-    @both_ways
-    def test_a_url_without_a_digest_is_shared_between_versions_under_a_key(self, holding, fetching):
-        self.start_cluster(key=True)
-        source = self.random_file("source.bin", MIB)
-        origin = self.serve_url(source)
-        with self.by(holding):
-            Host(self, "holder").start_agent(*self.network_flags).run("fetch", origin.url, "--store-only")
-        with self.by(fetching):
-            self.host.run("fetch", origin.url, "-o", self.got, *self.network_flags)
-        self.assert_files(source, self.got)
-        self.assert_copies(origin, source)
-
-    @both_ways
-    def test_a_part_is_extended_by_the_other_version(self, first, second):
-        source = self.random_folder("source/data", MIB)
-        relay, link = self.serve_link(source)
-        for version, name in ((first, "a.bin"), (second, "b.bin")):
-            with self.by(version):
-                self.host.run("fetch", link, "--only", name, "-o", self.got)
-        self.assert_files(source, self.got, ["a.bin", "b.bin"])
-        self.assert_copies(relay, source, least=2 / 3, most=0.75)
-
-
-class AgentsWithUrls(Agents):
     @both_ways
     def test_a_url_is_fetched_and_kept_by_an_agent_of_the_other_version(self, first, second):
         source = self.random_file("source.bin", MIB)
         origin = self.serve_url(source)
-        self.host.env["P2P_TRUST_PEERS"] = "true"  # as the released version always does
+        self.host.env["P2P_TRUST_PEERS"] = "true"  # without a key or a digest, the agent would not keep the file
         for serving, asking in ((first, second), (second, first)):
             with self.by(serving):
                 self.host.start_agent()
@@ -569,19 +497,51 @@ class AgentsWithUrls(Agents):
         self.assert_files(source, self.folder / "second", ["b.bin"])
         self.assert_files(source, self.got)
 
+    @both_ways
+    def test_an_unfinished_url_is_resumed_by_an_agent_of_the_other_version(self, first, second):
+        source = self.random_file("source.bin", 10 * MIB)
+        origin = self.serve_url(source, hold_at=9 * MIB)
+        command = ("fetch", origin.url, "--sha256", origin.sha256, "-o", self.got)
+        with self.by(first):
+            fetcher = self.host.start_agent().start(*command)
+        wait_until(lambda: self.host.bytes_on_disk(samples(source)) >= 8 * MIB, "most of the file is stored", fetcher)
+        self.host.agent.stop()
+        self.assertNotEqual(fetcher.stop(), OK)
+        origin.reset()
+        with self.by(second):
+            self.host.restart_agent().run(*command)
+        self.assert_files(source, self.got)
+        self.assert_copies(origin, source, most=1.25)
 
-class Agents95243c0(AgentsWithUrls, AgentsWithoutRateLimits, AgentsWithoutQueries, Versions):
-    commit = "95243c0"
+    @both_ways
+    def test_an_archive_and_its_grant_outlive_a_change_of_version(self, first, second):
+        self.start_cluster(key=True)
+        source, grants = self.random_folder("source/data", MIB), reserved_address()
+        os.utime(source / "a.bin", (1000, 1000))
+        with self.by(first):
+            seeder, link = self.seed(source, "--archive", "--no-agent", *self.network_flags)
+            self.host.start_agent(*self.network_flags, "--grants", grants).run("fetch", link, "--store-only")
+            grant = self.host.run("grant", "data").first_line()
+        seeder.stop()
+        self.host.agent.stop()
+        with self.by(second):
+            self.host.restart_agent()
+        pod = Host(self, "pod")
+        del pod.env["P2P_NO_AGENT"]
+        with self.by(first):
+            pod.run("fetch", grant, "--agent", f"tcp://{grants}", "-o", self.got)
+        self.assert_files(source, self.got)
+        self.assertEqual((self.got / "a.bin").stat().st_mtime, 1000)
 
 
-class Names:
+class Names(WithLastRelease):
     def publish(self, version, number):
         with self.by(version):
             return self.serve_name(self.random_folder(f"build-{number}", 100_000))[1]
 
     def roll_back(self, version):
         with self.by(version):
-            self.publisher.run("publish", "app", "--back", "--key", "publisher.key", *self.network_flags)
+            self.publisher.run("publish", "app", "--rollback", "--key", "publisher.key", *self.network_flags)
 
     def follow(self, version, link, host=None):
         host = host or self.host
@@ -638,7 +598,7 @@ class Names:
         followers = {canary: self.follow(second, link, canary), self.host: self.follow(first, link)}
         for host, follower in followers.items():
             self.assert_current(follower, 1, host=host)
-        self.publisher.env.update(P2P_FIRST="rack-7", P2P_WELL_FOR="1")
+        self.publisher.env.update(P2P_PUBLISH_CANARY="rack-7", P2P_PUBLISH_BAKE_TIME="1")
         self.publish(first, 2)
         for host, follower in followers.items():
             self.assert_current(follower, 2, host=host)
@@ -659,81 +619,6 @@ class Names:
             self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
             link = self.publisher.run("publish", "app", source, "--key", "publisher.key", *self.tracker_flags).first_line()
         self.assert_current(self.follow(NEW, link), 1)
-
-
-class Names95243c0(Names, Versions):
-    commit = "95243c0"
-
-    def test_an_old_follower_skips_a_failed_canary_and_gets_its_fix(self):
-        self.start_cluster()
-        link = self.publish(NEW, 1)
-        old, canary = self.follow(OLD, link), Host(self, "canary")
-        canary.env["P2P_THEN"] = f"test ! -e {canary.folder}/app/current/bad"
-        for follower in (old, self.follow(NEW, link, canary)):
-            wait_release(follower, 1)
-
-        def job(build):
-            return self.publisher.start("publish", "app", build, "--key", "publisher.key", *self.network_flags,
-                                        "--first", "50%", "--well-for", "0", "--wait").wait()
-
-        self.assertEqual(job(self.random_folder("build-2", 1000, files=["bad"])), 10)
-        late = Host(self, "late")
-        self.assert_current(self.follow(OLD, link, late), 1, host=late)
-        self.assertEqual(job(self.random_folder("build-3", 1000)), OK)
-        self.assert_current(old, 3)
-        self.assertNotIn("release 2 of app is current", old.error_text())
-
-
-class AgentsWithGrants(AgentsWithUrls):
-    @both_ways
-    def test_an_unfinished_url_is_resumed_by_an_agent_of_the_other_version(self, first, second):
-        source = self.random_file("source.bin", 10 * MIB)
-        origin = self.serve_url(source, hold_at=9 * MIB)
-        command = ("fetch", origin.url, "--sha256", origin.sha256, "-o", self.got)
-        with self.by(first):
-            fetcher = self.host.start_agent().start(*command)
-        wait_until(lambda: self.host.bytes_on_disk(samples(source)) >= 8 * MIB, "most of the file is stored", fetcher)
-        self.host.agent.stop()
-        self.assertNotEqual(fetcher.stop(), OK)
-        origin.reset()
-        with self.by(second):
-            self.host.restart_agent().run(*command)
-        self.assert_files(source, self.got)
-        self.assert_copies(origin, source, most=1.25)
-
-    @both_ways
-    def test_an_archive_and_its_grant_outlive_a_change_of_version(self, first, second):
-        self.start_cluster(key=True)
-        source, grants = self.random_folder("source/data", MIB), reserved_address()
-        os.utime(source / "a.bin", (1000, 1000))
-        with self.by(first):
-            seeder, link = self.seed(source, "--archive", "--no-agent", *self.network_flags)
-            self.host.start_agent(*self.network_flags, "--grants", grants).run("fetch", link, "--store-only")
-            grant = self.host.run("grant", "data").first_line()
-        seeder.stop()
-        self.host.agent.stop()
-        with self.by(second):
-            self.host.restart_agent()
-        pod = Host(self, "pod")
-        del pod.env["P2P_NO_AGENT"]
-        with self.by(first):
-            pod.run("fetch", grant, "--agent", f"tcp://{grants}", "-o", self.got)
-        self.assert_files(source, self.got)
-        self.assertEqual((self.got / "a.bin").stat().st_mtime, 1000)
-
-
-class Agents724bd89(AgentsWithGrants, AgentsWithoutRateLimits, Versions):
-    commit = "724bd89"
-
-
-@for_releases(since="724bd89")
-class Names724bd89(Names, Versions):
-    pass
-
-
-@for_releases(since="6581126")
-class Agents6581126(AgentsWithGrants, Versions):
-    pass
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 """One file from a far host to this one: over a path with delay and loss, beside curl and aria2 (root).
 
     paths.py [--binary build/release/bin/p2p] [--rounds N] [--path NAME]... [--only PART]...
-    paths.py --only NAT --only earlier --earlier BINARY    fetchers that can open no extra connections
+    paths.py --only NAT                                    a fetcher that can open no extra connections
     paths.py --random 20      random paths, p2p beside curl
     paths.py --fair           how much of a path a download by curl gets while another program uses it too
 
@@ -34,7 +34,7 @@ TRACKER_PORT, SEED_PORT, CLOSED_PORT, HTTP_PORT, TLS_PORT = 7000, 7001, 7002, 80
 PATIENCE_S = 300
 CURLS, ARIA2 = ("curl", "curl, TLS 1.3"), "aria2, 4 connections"
 # These run only if --only names them.
-BEHIND_NAT, EARLIER = "sender behind NAT", "earlier fetcher"
+BEHIND_NAT = "sender behind NAT"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -169,7 +169,7 @@ def seed_behind_nat(wire: Wire, folder: pathlib.Path, binary: str) -> str:
     return seed(wire, folder, binary, CLOSED_PORT, "--tracker", tracker)
 
 
-def contenders(wire: Wire, folder: pathlib.Path, binary: str, earlier: str = "") -> dict[str, list[str]]:
+def contenders(wire: Wire, folder: pathlib.Path, binary: str) -> dict[str, list[str]]:
     """name -> what the near host runs to get the file."""
     link, link_behind_nat = seed(wire, folder, binary, SEED_PORT), seed_behind_nat(wire, folder, binary)
     wire.start(FAR, measure.nginx_command(folder, folder, f"{ADDRESSES[FAR]}:{HTTP_PORT}", f"{ADDRESSES[FAR]}:{TLS_PORT}"))
@@ -180,7 +180,6 @@ def contenders(wire: Wire, folder: pathlib.Path, binary: str, earlier: str = "")
     return {
         "p2p": [binary, *fetch, link],
         BEHIND_NAT: [binary, *fetch, link_behind_nat],
-        EARLIER: [earlier or binary, *fetch, link],
         "curl": ["curl", "-sS", "-o", target, url],
         "curl, TLS 1.3": ["curl", "-sSk", "-o", target, f"https://{ADDRESSES[FAR]}:{TLS_PORT}/file.bin"],
         ARIA2: ["aria2c", "-q", "-x4", "-s4", "-k1M", "--file-allocation=none", "--allow-overwrite=true",
@@ -192,8 +191,8 @@ def times(path: Path, options: argparse.Namespace) -> dict[str, list[float]]:
     """Each contender's seconds, in turn."""
     with measure.scratch_folder() as folder, Wire(path, folder) as wire:
         (folder / "file.bin").write_bytes(os.urandom(int(path.mib * (1 << 20))))
-        wanted = {name: command for name, command in contenders(wire, folder, options.binary, options.earlier).items()
-                  if (any(part in name for part in options.only) if options.only else name not in (*path.skipped, BEHIND_NAT, EARLIER))}
+        wanted = {name: command for name, command in contenders(wire, folder, options.binary).items()
+                  if (any(part in name for part in options.only) if options.only else name not in (*path.skipped, BEHIND_NAT))}
         runs: dict[str, list[float]] = {name: [] for name in wanted}
         for _ in range(options.rounds):
             for name, command in wanted.items():
@@ -268,7 +267,7 @@ def sections(options: argparse.Namespace) -> Iterator[measure.Section]:
         return
     chosen = [random_path(seed) for seed in range(options.random)] if options.random else \
         [path for path in PATHS if not options.path or path.name in options.path]
-    columns = ("p2p", *CURLS, ARIA2, *((BEHIND_NAT, EARLIER) if options.only else ()))
+    columns = ("p2p", *CURLS, ARIA2, *((BEHIND_NAT,) if options.only else ()))
     rows: list[list[str]] = []
     reached: list[measure.Target] = []
     for path in chosen:
@@ -286,7 +285,6 @@ def sections(options: argparse.Namespace) -> Iterator[measure.Section]:
 def extend(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--path", action="append", choices=[path.name for path in PATHS])
     parser.add_argument("--only", action="append", help="contenders whose name has this in it")
-    parser.add_argument("--earlier", default="", metavar="BINARY", help=f"the binary of the contender '{EARLIER}'")
     parser.add_argument("--fair", action="store_true", help="measure a download by curl beside the others")
     parser.add_argument("--random", type=int, default=0, metavar="N", help="N random paths in place of the named ones")
     parser.set_defaults(rounds=3)

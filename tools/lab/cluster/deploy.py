@@ -17,8 +17,8 @@ The steps, each on what the ones before left:
   metrics    promtool on what each tells, and a Prometheus that scrapes them all
   ssh        the same hosts by deploy.sh: p2p on the one that lost it, a version, a rollback
   pipeline   the hosts follow a name; fresh machines publish a good, a bad and a fixed release with --copies 3 --wait
-  upgrade    deploy.sh upgrades the tracker and all hosts from the package of each release, with the seeder gone: stores, pins,
-             replicas and rollouts in their canary stage must survive; needs the released binaries in P2P_RELEASED
+  upgrade    deploy.sh upgrades the tracker and all hosts from the package of the last release, with the seeder gone: stores, pins,
+             replicas and rollouts in their canary stage must survive; needs the released binary in P2P_RELEASED
   init       on three hosts with new disks, a user runs `sudo p2p init` and `sudo p2p join`, from the bare binary and from the
              package; commands then need no flag, also after a restart and a power cut, and only the operator can purge
 
@@ -47,7 +47,7 @@ import time
 from collections.abc import Iterator
 
 from tests.kit.checkout import ROOT
-from tests.kit.releases import COMMITS
+from tests.kit.releases import LAST_RELEASE
 from tests.kit.waiting import eventually
 from tools.lab.cluster import host, network, released_package
 from tools.lab.cluster.scenario import Link
@@ -83,7 +83,6 @@ class DeployLab:
         self.folder = folder
         self.package = options.package
         self.binary = options.binary
-        self.releases = [options.upgrade_from] if options.upgrade_from else list(COMMITS)
         self.names = [f"host-{number + 1}" for number in range(options.hosts)]
         self.debian = options.debian
         self.log = open(folder / "log", "ab", buffering=0)
@@ -479,7 +478,7 @@ def run_job(lab: DeployLab, name: str, program: str, *flags: str) -> tuple[int, 
 
 def pipeline(lab: DeployLab) -> str:
     works, crashes = "exec sleep infinity", "sleep 1; exit 1"
-    staged = ("--first", "20%", "--well-for", "10", "--wait")
+    staged = ("--canary", "20%", "--bake-time", "10", "--wait")
 
     def versions() -> set[str]:
         return {lab.hosts[name].run("cat", f"{SHOP}/current/version") for name in lab.names}
@@ -516,19 +515,17 @@ def pipeline(lab: DeployLab) -> str:
 
 
 class Upgrade:
-    """Installs a release on all hosts, gives them state with that release's own tools, and upgrades them."""
+    """Installs the last release on all hosts, gives them state with that release's own tools, and upgrades them."""
 
     BAKE_S = 60  # must outlast the upgrade of all hosts
     COPIES = 2
     # The hook of each name's canary release. The bad one fails only after the upgrade.
     HOOKS = {"good": "true", "bad": "until [ -e /srv/upgraded ]; do sleep 1; done; false"}
 
-    def __init__(self, lab: DeployLab, commit: str) -> None:
-        self.lab, self.folder = lab, lab.folder / commit
-        self.package = released_package.make(commit, self.folder)
+    def __init__(self, lab: DeployLab) -> None:
+        self.lab, self.folder = lab, lab.folder / LAST_RELEASE
+        self.package = released_package.make(LAST_RELEASE, self.folder)
         self.old, self.old_deploy = self.folder / "p2p", self.folder / "tools/deploy/deploy.sh"
-        commands = lab.on_control(self.old, "--help")
-        self.has_names, self.has_replicas = "\n  publish " in commands, "\n  replicate " in commands
         self.agents = [lab.hosts[name] for name in lab.names]
         self.tracker = f"{lab.hosts['tracker'].address}:{TRACKER_PORT}"
         self.links: dict[str, str] = {}  # of contents and names
@@ -538,16 +535,14 @@ class Upgrade:
         self.install_release()
         self.fill_stores()
         holders = self.holders()
-        check(len(holders) == (self.COPIES if self.has_replicas else 0), f"before the upgrade, the replicas are on {holders}")
-        if self.has_names:
-            self.start_rollouts()
+        check(len(holders) == self.COPIES, f"before the upgrade, the replicas are on {holders}")
+        self.start_rollouts()
         self.upgrade()
-        if self.has_names:
-            self.finish_rollouts()
+        self.finish_rollouts()
         self.check_stores(holders, "upgrade")
         self.reboot()
         self.check_stores(holders, "reboot")
-        return "stores, pins" + ", replicas" * self.has_replicas + ", rollouts" * self.has_names
+        return "stores, pins, replicas, rollouts"
 
     def reboot(self) -> None:
         for one in self.lab.hosts.values():
@@ -564,7 +559,7 @@ class Upgrade:
                                  "dpkg --purge p2p; rm -rf /etc/p2p /srv/*")
         key = 'cluster-key = "/etc/p2p/cluster.key"\n'
         (self.folder / "tracker.toml").write_text(f'[tracker]\nlisten = "0.0.0.0:{TRACKER_PORT}"\n{key}')
-        (self.folder / "agent.toml").write_text(f'[agent]\ntracker = ["{self.tracker}"]\n{key}' + 'replica-space = "1GiB"\n' * self.has_replicas)
+        (self.folder / "agent.toml").write_text(f'[agent]\ntracker = ["{self.tracker}"]\n{key}replica-space = "1GiB"\n')
         for hosts, service in (("trackers", "tracker"), ("hosts", "agent")):
             self.lab.on_control(self.old_deploy, hosts, "install", "--package", self.package, "--key", "cluster.key",
                                 f"--{service}", self.folder / f"{service}.toml")
@@ -604,9 +599,8 @@ class Upgrade:
         one.run("p2p", "pin", self.store(one)["pinned"]["id"])
         with self.serving("deployed", "seed"):
             self.lab.on_control(self.old_deploy, "hosts", "release", APP, self.links["deployed"])
-        if self.has_replicas:
-            with self.serving("replicated", "seed", "--copies", self.COPIES) as seeder:
-                wait_for(lambda: seeder.poll() == 0, 60, "seed --copies does not succeed")
+        with self.serving("replicated", "seed", "--copies", self.COPIES) as seeder:
+            wait_for(lambda: seeder.poll() == 0, 60, "seed --copies does not succeed")
 
     def check_stores(self, holders: list[str], event: str) -> None:
         one = self.agents[0]
@@ -620,10 +614,9 @@ class Upgrade:
             copy = self.folder / f"{name}-after-{event}"
             self.lab.on_control(self.lab.binary, "fetch", self.links[name], "-o", copy, "--no-agent", "--cluster-key", "cluster.key")
             self.lab.on_control("diff", "-r", self.folder / name, copy)
-        if self.has_replicas:
-            wanted = [("ok", self.COPIES, self.COPIES)]
-            wait_for(lambda: [(each["state"], each["wanted"], each["complete"]) for each in self.listed(one, "replicas")] == wanted,
-                     60, f"after the {event}, the tracker does not count {self.COPIES} replicas")
+        wanted = [("ok", self.COPIES, self.COPIES)]
+        wait_for(lambda: [(each["state"], each["wanted"], each["complete"]) for each in self.listed(one, "replicas")] == wanted,
+                 60, f"after the {event}, the tracker does not count {self.COPIES} replicas")
         check(self.holders() == holders, f"after the {event}, the replicas are on {self.holders()}, not {holders}")
 
     def switched(self, name: str) -> list[str]:
@@ -639,7 +632,7 @@ class Upgrade:
                 self.lab.on_control(self.old_deploy, "hosts", "follow", f"/srv/{name}", self.links[name], "--then", f"sh /srv/{name}/current/hook")
                 wait_for(lambda: self.switched(name) == self.lab.names, 60, f"{name}: the first release does not reach all hosts")
         for name, hook in self.HOOKS.items():
-            with self.serving(name, "publish", name, "--key", key, "--first", "1%", "--well-for", self.BAKE_S, hook=hook):
+            with self.serving(name, "publish", name, "--key", key, "--canary", "1%", "--bake-time", self.BAKE_S, hook=hook):
                 wait_for(lambda: self.switched(name), 60, f"{name}: no canary gets the release")
             self.canaries[name] = self.switched(name)
 
@@ -677,17 +670,13 @@ class Upgrade:
 def upgrade(lab: DeployLab) -> str:
     (lab.folder / "trackers").write_text("tracker\n")
     version = lab.make_version(6)
-    kept = []
-    for commit in lab.releases:
-        lab.kill_agent()
-        try:
-            kept.append(f"from {commit}: {Upgrade(lab, commit).run()}")
-            lab.start_agent()
-            lab.on_control(DEPLOY / "deploy.sh", "hosts", "release", APP, version)
-            lab.check_current(6)
-        except (Failed, subprocess.CalledProcessError) as error:
-            raise Failed(f"upgrade from {commit}: {error} {getattr(error, 'stderr', None) or ''}".strip()) from error
-    return "kept " + "; ".join(kept)
+    lab.kill_agent()
+    kept = Upgrade(lab).run()
+
+    lab.start_agent()
+    lab.on_control(DEPLOY / "deploy.sh", "hosts", "release", APP, version)
+    lab.check_current(6)
+    return f"kept from {LAST_RELEASE}: {kept}"
 
 
 class Login:
@@ -855,7 +844,6 @@ def parse_arguments(arguments):
                         help="the last step that is done")
     parser.add_argument("--only", metavar="STEP", choices=["pipeline", "upgrade", "init"],
                         help="do this step alone, after `install` if it needs that")
-    parser.add_argument("--upgrade-from", choices=COMMITS, help="upgrade from this release only")
     parser.add_argument("--hosts", type=int, default=20)
     parser.add_argument("--package", default=next(iter(glob.glob(str(ROOT / "build/deb/*.deb"))), None))
     parser.add_argument("--binary", default=ROOT / "build/release/bin/p2p")

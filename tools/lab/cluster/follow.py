@@ -18,7 +18,6 @@ Needs root and Linux; where it cannot run it says why and exits with 77. Exit co
 needs Debian's faketime, `words` its redis-server; without them they are skipped (exit code 77). `./dev lab follow` installs both.
 """
 
-from __future__ import annotations
 
 import argparse
 import itertools
@@ -68,7 +67,7 @@ def steps(fleet: Fleet) -> str:
     for host in canaries:
         fleet.end(host)
         fleet.follow(host, flags=("--zone", "canaries"))
-    bad = fleet.publish(SMALL_BYTES, "--first", "canaries", "--well-for", "0", bad=True)
+    bad = fleet.publish(SMALL_BYTES, "--canary", "canaries", "--bake-time", "0", bad=True)
     fleet.wait(lambda: fleet.states(bad).count("failed") >= len(canaries), QUERY_INTERVAL_S)
     time.sleep(15)  # several polls of the canaries
     switched = [host for host in fleet.hosts if fleet.current(host) == bad]

@@ -23,6 +23,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from tests.kit.checkout import ROOT
+from tests.kit.releases import LAST_RELEASE
 from tools.lab.cluster import network
 from tools.lab.cluster.kube_control import CHART, CONTROL, ControlPlane, extract_chart, search_path
 from tools.lab.cluster.kube_kubelet import Api, Json, Kubelet, path_of
@@ -55,7 +56,7 @@ class Driver:
         self.plane, self.options, self.random = plane, options, random.Random(options.seed)
         self.api = Api(plane)
         self.kubelet = Kubelet(plane, self.api, options.binary)
-        self.chart = extract_chart(options.released, plane.folder) if options.released else ROOT / CHART
+        self.chart = extract_chart(LAST_RELEASE, plane.folder) if options.released else ROOT / CHART
         self.sources: dict[str, Files] = {}
         self.values: Json = {
             "image": "registry.example/p2p:lab", "clusterKey": {"existingSecret": "key"}, "registries": ["docker.io"], "models": [],
@@ -63,9 +64,8 @@ class Driver:
             "store": {"minFree": 0}, "tracker": {}}
         for (section, key), choices in CHOICES.items():
             self.values[section][key] = choices[0]
-        if not options.released:
-            self.values["startupTaintTimeoutSeconds"] = 0  # a time limit would hide a taint that is stuck
-        self.rule = Rule(self.kubelet, self.values, self.sources, has_labels=not options.released)
+        self.values["startupTaintTimeoutSeconds"] = 0  # a time limit would hide a taint that is stuck
+        self.rule = Rule(self.kubelet, self.values, self.sources)
         self.applied: set[str] = set()
         self.apps = 0
 
@@ -324,8 +324,6 @@ class Driver:
 
     def add_crowd(self) -> str:
         """Nodes without pods join, so only the time limit frees them. A webhook covers every tenth."""
-        if self.options.released:
-            return "the taint has no time limit"
         kind = self.random.choice(list(WEBHOOKS))
         self.values["startupTaintTimeoutSeconds"] = 1
         self.must_upgrade()
@@ -458,7 +456,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--steps", type=int, default=500)
     parser.add_argument("--binary", type=executable, default=str(ROOT / "build/release/bin/p2p"))
-    parser.add_argument("--released", metavar="COMMIT", help="use the chart of this commit; pass its --binary too")
+    parser.add_argument("--released", action="store_true", help="use the chart of the last release; pass its --binary too")
     parser.add_argument("--no-lookups", action="store_true", help="render the chart without the cluster, then apply and prune, as Argo CD does")
     parser.add_argument("--programs", type=pathlib.Path, default=ROOT / "build/lab/kubernetes", help="where Kubernetes, Helm and etcd are installed")
     options = parser.parse_args()

@@ -40,8 +40,8 @@ def is_deleted(item: Json) -> bool:
 
 
 class Rule:
-    def __init__(self, kubelet: Kubelet, values: Json, sources: dict[str, Files], has_labels: bool) -> None:
-        self.kubelet, self.api, self.values, self.sources, self.has_labels = kubelet, kubelet.api, values, sources, has_labels
+    def __init__(self, kubelet: Kubelet, values: Json, sources: dict[str, Files]) -> None:
+        self.kubelet, self.api, self.values, self.sources = kubelet, kubelet.api, values, sources
         self.mounted: dict[str, Files] = {}  # what each application pod must see, by its name
 
     def violations(self) -> list[str]:
@@ -103,7 +103,7 @@ class Rule:
         if STARTUP_TAINT in taints_of(node):
             yield Fault(f"{name} keeps the start-up taint", "" if has_agent else f"node {name} ")
         wanted = {f"p2p-model/{model['name']}": "ready" if self.gets(node, model) else "absent" for model in self.values["models"]}
-        if self.has_labels and (found := {key: value for key, value in labels.items() if key.startswith("p2p-model/")}) != wanted:
+        if (found := {key: value for key, value in labels.items() if key.startswith("p2p-model/")}) != wanted:
             yield Fault(f"{name} has the labels {found}, not {wanted}")
         if not has_agent:
             return

@@ -21,7 +21,7 @@ from tools.lab.cluster.testbed import Command, Failed
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
 IMAGE = "registry.example/p2p:0.9.0"
 NAMESPACE = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "p2p"}})
-RELEASED, LAST_IMAGE = "95243c0", f"p2p:{VERSIONS[LAST_RELEASE]}"
+LAST_IMAGE = f"p2p:{VERSIONS[LAST_RELEASE]}"
 DATA_BYTES = 16 << 20  # of each test image and model
 ONE_COPY = 1.25  # allows for ranges that two nodes both read
 SLOW_RATE = DATA_BYTES / 60
@@ -572,17 +572,17 @@ def plain(lab: KubernetesLab) -> str:
     key = base64.urlsafe_b64encode(os.urandom(32)).decode().rstrip("=")
     cluster.kubectl("--namespace=p2p", "delete", "secret/p2p-cluster", "--ignore-not-found")
     cluster.kubectl("--namespace=p2p", "create", "secret", "generic", "p2p-cluster", f"--from-literal=cluster.key={key}")
-    earlier = [subprocess.run(["git", "-c", "safe.directory=*", "-C", ROOT, "show", f"{RELEASED}:tools/deploy/kubernetes/{name}.yaml"],
+    earlier = [subprocess.run(["git", "-c", "safe.directory=*", "-C", ROOT, "show", f"{LAST_RELEASE}:tools/deploy/kubernetes/{name}.yaml"],
                               capture_output=True, text=True).stdout for name in ("tracker", "agent")]
     has_released = all(earlier) and not cluster.ipv6
     paths = [MANIFESTS / f"{name}.yaml" for name in ("tracker", "agent", "containerd")]
     for texts in ([earlier] if has_released else []) + [[path.read_text() for path in paths]]:
-        lab.apply("---\n".join(texts).replace("p2p:0.1.0", "p2p:0.9.0"))
+        lab.apply("---\n".join(texts).replace(LAST_IMAGE, "p2p:0.9.0"))
         lab.await_rollout()
     shared = lab.pull_shared()
     cluster.kubectl("delete", "--cascade=foreground", *(f"--filename={path}" for path in paths))
     clean_up(lab)
-    over = f"over those of {RELEASED}" if has_released else f"NOT over those of {RELEASED}, which need its commit and IPv4"
+    over = f"over those of {LAST_RELEASE}" if has_released else f"NOT over those of {LAST_RELEASE}, which need its commit and IPv4"
     return f"applied {over}; {shared}; cleanup.yaml restored the nodes"
 
 

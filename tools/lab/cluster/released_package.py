@@ -30,8 +30,7 @@ def make(commit: str, folder: pathlib.Path) -> pathlib.Path:
     folder.mkdir()
     subprocess.run(["tar", "-x"], input=sources.stdout, cwd=folder, check=True)
     (folder / "CMakeLists.txt").write_text(PROJECT.format(version=VERSIONS[commit]))
-    if (folder / "cmake/revision.cmake").exists():  # since 0.2.0, the package's version names the commit
-        subprocess.run(["cmake", f"-DSOURCE={folder}", f"-DOUTPUT={folder}", "-P", folder / "cmake/revision.cmake"], check=True)
+    subprocess.run(["cmake", f"-DSOURCE={folder}", f"-DOUTPUT={folder}", "-P", folder / "cmake/revision.cmake"], check=True)
     subprocess.run(["cmake", "-G", "Ninja", "."], cwd=folder, check=True, stdout=subprocess.DEVNULL)
     (folder / "p2p").write_bytes(lzma.decompress(binary.read_bytes()))
     (folder / "p2p").chmod(0o755)
