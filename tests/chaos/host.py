@@ -16,7 +16,7 @@ from tests.kit.ports import reserved_address
 HOSTS = ("a", "b", "c")
 DISK_BYTES = 32 << 20
 REPLICA_SPACE = 8 << 20
-# For operations that may fail: p2p's --patience, and the time after which the test kills them, as an impatient user would.
+# For operations that may fail: p2p's --stall-timeout, and the time after which the test kills them, as an impatient user would.
 SHORT_PATIENCE, SHORT_WAIT = 0.3, 1
 # The shortest of p2p's fixed timeouts. A failure that took longer may be due to the machine's load, and is retried.
 SHORTEST_TIMEOUT = 2
@@ -44,25 +44,6 @@ class Host:
     def binary(self):
         return self.world.binaries[self.version]
 
-    @property
-    def tested(self):
-        return self.version == "tested"
-
-    @property
-    def released(self):
-        """Whether it runs version 0.1.0, also as the tested binary."""
-        return "--trust-peers" not in self.binary["agent_flags"]
-
-    @property
-    def basic(self):
-        """The first release has no URLs, mirrors, parts, mounts or names."""
-        return "--images" not in self.binary["agent_flags"]
-
-    @property
-    def keeps_references(self):
-        """Whether it has the commands that came with guarantee 6: drain, hosts, and verify without a path."""
-        return "--scrub-interval" in self.binary["agent_flags"]
-
     def mount_disk(self):
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "none", self.disk], check=True)
 
@@ -77,42 +58,31 @@ class Host:
         if self.world.members:
             options["--gossip"] = self.gossip
         return ["--log-format", "json", "agent", *self.world.discovery_flags, *self.world.key_flags,
-                *(f"{flag}={value}" for flag, value in options.items() if flag in self.binary["agent_flags"])]
+                *(f"{flag}={value}" for flag, value in options.items())]
 
     def via(self, way):
         """The flags of a command that works through the "agent", or "alone"."""
         return [] if way == "agent" else ["--no-agent", "--listen", "127.0.0.1:0", *self.world.key_flags]
 
-    def check(self, *claim):
-        """Hosts on a released version are part of the environment: their known faults are not reported."""
-        if self.tested:
-            check(*claim)
-
     def check_no_crash(self, process, signal_sent=0):
         crashed = process.code < 0 and not process.killed and process.code != -signal_sent
         if crashed or re.search(r"(ERROR|WARNING): \w+Sanitizer|runtime error:", process.err):
-            self.check(False, DAEMONS, "a process crashed", f"{process}\n{process.err[-6000:]}")
+            check(False, DAEMONS, "a process crashed", f"{process}\n{process.err[-6000:]}")
 
     def check_exit(self, process):
         self.world.processes.trace(process)
         self.check_no_crash(process)
-        self.check(process.code <= 0 or process.err.strip() or process.out, SILENT, "a command failed without a message", process)
+        check(process.code <= 0 or process.err.strip() or process.out, SILENT, "a command failed without a message", process)
 
     def start(self, *arguments):
-        env = dict(self.env)
-        if self.world.key_flags and self.name in HOSTS and self.released and not self.basic:
-            env["P2P_CLUSTER_KEY"] = str(self.world.key_file)  # released commands do part of their work without the agent
-            if {"-", "--only", "--from"}.intersection(arguments):
-                env["P2P_NO_AGENT"] = "true"
-        return self.world.processes.start([*self.launcher, self.binary["path"], *arguments], env)
+        return self.world.processes.start([*self.launcher, self.binary["path"], *arguments], dict(self.env))
 
     def run(self, *arguments, seconds=DEADLINE):
-        losses = Losses(self, arguments) if self.tested else None
+        losses = Losses(self, arguments)
         process = self.start(*arguments).finish(seconds)
         self.check_exit(process)
-        self.check(seconds < DEADLINE or not process.killed, LIVENESS, "a command hangs", process)
-        if losses:
-            losses.check(process)
+        check(seconds < DEADLINE or not process.killed, LIVENESS, "a command hangs", process)
+        losses.check(process)
         return process
 
     def succeed(self, *arguments):
@@ -124,15 +94,15 @@ class Host:
         """Runs a command that needs the network. It `must` succeed, or else may fail with the codes that faults explain, or `also`."""
         model = self.world.model
         if not must:
-            process = self.run(*arguments, "--patience", SHORT_PATIENCE, seconds=SHORT_WAIT)
+            process = self.run(*arguments, "--stall-timeout", SHORT_PATIENCE, seconds=SHORT_WAIT)
             allowed = {OK, FAILED, UNREACHABLE, REFUSED, CORRUPT, *also, *(() if model.has_room(self) else (DISK_FULL, LIMIT))}
-            self.check(process.killed or process.code in allowed, EXIT_CODE, f"exit code {process.code} in {self.world.step}", process)
+            check(process.killed or process.code in allowed, EXIT_CODE, f"exit code {process.code} in {self.world.step}", process)
             return process
         attempts = []
 
         def is_final():
             settled = model.keys_settled()
-            attempts.append(process := self.run(*arguments, "--patience", DEADLINE, seconds=DEADLINE + 30))
+            attempts.append(process := self.run(*arguments, "--stall-timeout", DEADLINE, seconds=DEADLINE + 30))
             return process.code == OK or time.monotonic() - first > DEADLINE or settled and time.monotonic() - process.started < SHORTEST_TIMEOUT
 
         first = time.monotonic()

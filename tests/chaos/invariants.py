@@ -8,7 +8,7 @@ import os
 from tests.chaos.data import files_below, read_tree, summary
 from tests.chaos.steps.fetch import collect_fetch
 from tests.chaos.steps.replicas import intact_on
-from tests.chaos.verdict import BYTES, DAEMONS, DESTROYS, KEPT, LIVENESS, SILENT, Violation, eventually
+from tests.chaos.verdict import BYTES, DAEMONS, DESTROYS, KEPT, LIVENESS, SILENT, check, Violation, eventually
 
 # Far above the needs of a few small contents. VmHWM is in KiB.
 USAGE_LIMITS = {"VmHWM": 400 * 1024, "Threads": 200, "files": 500}
@@ -22,12 +22,12 @@ def daemons_run_within_limits(world):
             continue
         if daemon.process.code is not None:
             daemon.state = "down"
-            daemon.host.check(daemon.process.code in daemon.may_exit_with, DAEMONS, "a daemon ended by itself", daemon.process)
+            check(daemon.process.code in daemon.may_exit_with, DAEMONS, "a daemon ended by itself", daemon.process)
         elif not daemon.host.binary["sanitized"]:
             usage = daemon.usage()
             if any(value > USAGE_LIMITS[key] for key, value in usage.items()):
                 daemon.stop()
-                daemon.host.check(False, DAEMONS, "a daemon grew beyond its limits", f"{usage}\n{daemon.process}")
+                check(False, DAEMONS, "a daemon grew beyond its limits", f"{usage}\n{daemon.process}")
 
 
 def finished_fetches_are_right(world):
@@ -45,7 +45,7 @@ def user_files_are_unchanged(world):
 
 def agents_let_go_of_targets(world):
     targets = world.model.copies["none"]
-    for host in {host for host, _ in targets if host.tested and host.agent.up}:
+    for host in {host for host, _ in targets if host.agent.up}:
         roots = tuple(f"{target}/" for owner, target in targets if owner is host)
 
         def held():
@@ -70,7 +70,7 @@ def shared_inodes(root):
 def links_share_nothing_writable(world):
     model = world.model
     for host, target in list(model.copies["link"]):
-        if shared := host.tested and shared_inodes(target):
+        if shared := shared_inodes(target):
             own = (model.user_files.keys() | {path for _, path in model.copies["none"]}) - model.linked - {target}  # seeded paths too
             others = [path for path in own if shared.keys() & shared_inodes(path).keys()]
             if others or any(mode & 0o222 for mode in shared.values()):
@@ -85,7 +85,7 @@ def followers_run_published_releases(world):
             found = read_tree(release)
             if found not in world.model.releases and release == os.path.realpath(follower.current):
                 world.model.damaged_releases.add(release)
-                host.check(False, BYTES, "a follower's current release was never published", f"{release} has {summary(found)}")
+                check(False, BYTES, "a follower's current release was never published", f"{release} has {summary(found)}")
 
 
 def references_have_copies(world):
@@ -112,7 +112,7 @@ def logs_are_json(world):
             try:
                 json.loads(line)
             except ValueError:
-                daemon.host.check(False, SILENT, "--log-format json wrote a plain line", line)
+                check(False, SILENT, "--log-format json wrote a plain line", line)
 
 
 INVARIANTS = (daemons_run_within_limits, finished_fetches_are_right, user_files_are_unchanged, agents_let_go_of_targets,

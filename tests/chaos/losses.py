@@ -98,7 +98,7 @@ class Losses:
 
     def _requests(self, seconds):
         world = self.host.world
-        if self.host not in (world.ci, *world.hosts.values()) or not (self.model.is_calm() and self.model.is_current()):
+        if self.host not in (world.ci, *world.hosts.values()) or not (self.model.is_calm()):
             return None
         rows = self._rows(world.ci, seconds, "replicas", "--no-agent", *world.key_flags, *world.discovery_flags)
         if rows is None:

@@ -13,7 +13,7 @@ from tests.chaos.verdict import TEST_ERROR
 from tests.kit.checkout import ROOT, python_command
 from tests.kit.harness import memory_folder
 from tests.kit.released_binaries import NoBinary, released_binary
-from tests.kit.releases import COMMITS
+from tests.kit.releases import LAST_RELEASE
 
 NAMESPACES = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
               "sh", "-c", 'PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@"', "sh"]
@@ -31,9 +31,7 @@ def why_not(*command):
 
 def describe(binary):
     data = binary.read_bytes()
-    flags = subprocess.run([binary, "agent", "--help"], capture_output=True, text=True, check=True).stdout.split()
-    return {"path": str(binary), "agent_flags": [flag for flag in flags if flag.startswith("--")],
-            "sanitized": b"__asan_init" in data or b"__tsan_init" in data}
+    return {"path": str(binary), "sanitized": b"__asan_init" in data or b"__tsan_init" in data}
 
 
 class Machine:
@@ -49,7 +47,7 @@ class Machine:
             "tmpfs": self._supports("full disks", no_namespaces or why_not(*self._prefix, "mount", "-t", "tmpfs", "none", scratch)),
             "fuse": self._supports("mounts", no_namespaces or why_not(*self._prefix, *python_command("-c", FUSE_PROBE))),
             "faketime": self._faketime(tested),
-            "binaries": {"tested": tested, **dict(self._released())},
+            "binaries": {"tested": tested, **self._released()},
         }
 
     def _supports(self, feature, obstacle):
@@ -64,11 +62,11 @@ class Machine:
             return str(library)
 
     def _released(self):
-        for commit in COMMITS:
-            try:
-                yield commit, describe(released_binary(commit))
-            except NoBinary as why:
-                self._supports(f"hosts on {commit}", why)
+        try:
+            return {"released": describe(released_binary(LAST_RELEASE))}
+        except NoBinary as why:
+            self._supports("hosts on the last release", why)
+            return {}
 
     def run(self, **job):
         """Returns the report of scenario.py. May be called from several threads."""

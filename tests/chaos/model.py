@@ -53,9 +53,9 @@ class Model:
         self.seeded.discard((host, item))
         self.pinned.discard((host, item))
 
-    def note_outage(self, daemon):
+    def note_outage(self):
         """A tracker keeps names on disk. Members do too, but a record's owners change with the membership."""
-        if self.world.members or daemon in self.world.owners.values() and not daemon.host.keeps_references:
+        if self.world.members:
             self.name_known = False
 
     def all_kept(self):
@@ -112,43 +112,35 @@ class Model:
         return (self.is_calm() and not (self.rotated or self.disturbed or self.drained or self.has_lost_host) and
                 all(map(self.has_room, self.world.hosts.values())))
 
-    def is_current(self):
-        """No holder or planner runs a released version, which does not give guarantee 6. Version 0.1.0 is neither."""
-        return all(daemon.host.tested or daemon.host.released for daemon in self.world.services.values())
-
     def takers(self):
         """The hosts that can take a replica."""
-        return {host for host in self.world.hosts.values() if not host.released and host not in self.drained and self.can_receive(host)}
+        return {host for host in self.world.hosts.values() if host not in self.drained and self.can_receive(host)}
 
     def has_room(self, host):
         """Pins, mounts, followers and running fetches can use up a small store."""
         return not host.full and "--max-size" not in host.agent_options
 
-    def reliable(self, host):
-        """Released versions have known faults after damage and key rotation."""
-        return host.tested or not (host in self.disturbed or self.rotated)
-
     def can_receive(self, host, via="agent"):
-        return self.reliable(host) and (host.agent.up and self.has_room(host) if via == "agent" else not host.full)
+        return host.agent.up and self.has_room(host) if via == "agent" else not host.full
 
     def serves(self, host, item):
-        if not host.agent.up or not self.reliable(host) or (host, item) in self.damaged | self.bad_records:
+        if not host.agent.up or (host, item) in self.damaged | self.bad_records:
             return False
         if (host, item) in self.seeded:
             return True  # the link has its address
         return (host, item) in self.pinned and item not in self.relinked and self.discovery_works()
 
     def must_get(self, host, item, via="agent"):
-        if item in self.once_open or item in self.relinked and not host.tested:
+        if item in self.once_open:
             return False
         return self.can_receive(host, via) and any(self.serves(each, item) for each in self.world.hosts.values())
 
     def must_download(self, host, via="agent"):
         """The state of peers and trackers does not matter: they never block the way to the origin."""
-        return host.tested and self.can_receive(host, via) and self.world.origin.healthy
+        return self.can_receive(host, via) and self.world.origin.healthy
 
     def must_get_release(self, host, via="agent"):
-        return host.tested and self.name_known and self.discovery_works() and self.world.hosts["a"].agent.up and self.can_receive(host, via)
+        return self.name_known and self.discovery_works() and self.world.hosts["a"].agent.up and self.can_receive(host, via)
 
     def seeder(self, item):
         return self.world.hosts[SEEDED_BY[item]]

@@ -16,7 +16,7 @@ class Orders:
     def give(self, *builds):
         self.builds.append(set(builds))
 
-    def on_start(self, host, build, is_judged):
+    def on_start(self, host, build):
         """All hosts roll back if a build with "bad" in its name fails on them."""
         before, self.running[host] = self.running.get(host), build
         self.started.setdefault(host, set()).add(build)
@@ -25,14 +25,14 @@ class Orders:
         check(not self.allowed or build in self.allowed, ORDERS, "a host moves to neither the ordered release nor its fallback",
               f"{host}: from {before} to {build}")
         rolls_back = before is not None and ("bad" in before or bool(self.allowed))
-        first = self.position.get(host, 0) if is_judged and not rolls_back else 0
+        first = 0 if rolls_back else self.position.get(host, 0)
         position = next((each for each in range(first, len(self.builds)) if build in self.builds[each]), None)
         self.position[host] = position or 0
         check(position is not None, ORDERS, "a host changes its release without a newer order", f"{host}: from {before} to {build}")
         self.killed.discard(host)
         was_healthy = host in self.healthy
         self.healthy.discard(host)
-        if is_judged and was_healthy and not rolls_back:
+        if was_healthy and not rolls_back:
             self.switching.add((host, build))
             hosts = [each for each in self.switching if each[1] == build]
             check(len(hosts) <= self.limits.get(build, len(hosts)), ORDERS, "more hosts switch than --max-unavailable allows", hosts)

@@ -3,16 +3,14 @@
 import collections
 import random
 
-from tests.kit.releases import COMMITS
-
 YES_NO = ("no", "yes")
 RARELY = ("no", "no", "no", "yes")
 SETUP = {
     "discovery": ("tracker", "trackers", "members"),
     "trust": ("key", "key", "key", "none", "none", "peers"),
-    "released": ("none", "none", "none", "none", *COMMITS),  # the version of host c and of the second tracker
+    "mixed": YES_NO,  # whether host c and the second tracker run the last release
     "store": ("unlimited", "unlimited", "small"),
-    "cuts": ("fixed", "files", "files"),  # of all seeds and releases; "fixed" beside a host before 0.7.0, which reads no others
+    "cuts": ("fixed", "files", "files"),  # of all seeds and releases
 }
 # Chance that an argument repeats its previous value. Most faults show only when several steps touch the same host and data.
 LOCALITY = 0.5

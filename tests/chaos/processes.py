@@ -113,7 +113,7 @@ class Daemon:
             self.state = "down"
             self.process.popen.send_signal(number)
             self.process.popen.send_signal(signal.SIGCONT)
-            self.host.check(not self.process.finish(HANDOVER + DEADLINE).killed, LIVENESS, "a daemon does not stop", self.process)
+            check(not self.process.finish(HANDOVER + DEADLINE).killed, LIVENESS, "a daemon does not stop", self.process)
             self.host.check_no_crash(self.process, number)
 
     def pause(self):

@@ -7,7 +7,6 @@ from tests.chaos.host import HOSTS, Host
 from tests.chaos.model import Model
 from tests.chaos.origin import Origin
 from tests.chaos.processes import Daemon, Processes
-from tests.kit.releases import commits
 
 OWNERS = ("t1", "t2")  # trackers, or members without contents
 SMALL_STORE = "1200KiB"  # holds any one content, but not all
@@ -18,9 +17,8 @@ class World:
         self.folder = pathlib.Path.cwd()
         self.binaries, self.has_fuse, self.has_tmpfs = job["binaries"], job["fuse"], job["tmpfs"]
         self.faketime = job["faketime"]
-        self.setup = setup if setup["released"] in self.binaries else {**setup, "released": "none"}
-        if self.setup["released"] in commits(before="db85a9e"):
-            self.setup = {**self.setup, "cuts": "fixed"}
+        self.setup = setup if "released" in self.binaries else {**setup, "mixed": "no"}
+        self.older = "released" if self.setup["mixed"] == "yes" else "tested"
         self.members = setup["discovery"] == "members"
         self.processes = Processes(self.folder / "output", job.get("trace"))
         self.model = Model(self)
@@ -28,9 +26,8 @@ class World:
         self.key_file, self.key_flags = self.folder / "cluster.key", []
         self._paths = 0
 
-        older = self.setup["released"].replace("none", "tested")
         names = HOSTS + (OWNERS[:1] if setup["discovery"] == "tracker" else OWNERS)
-        everyone = {name: Host(self, name, older if name in ("c", "t2") else "tested") for name in names}
+        everyone = {name: Host(self, name, self.older if name in ("c", "t2") else "tested") for name in names}
         self.hosts = {name: everyone[name] for name in HOSTS}
         self.outsider = Host(self, "outsider")  # has no agent and no current key
         self.ci = Host(self, "ci")  # has the key, and no agent

@@ -56,9 +56,8 @@ def close_cluster(world):
 
 @step(3, host=HOSTS, item=ITEMS, using=("removed-key", "removed-key", "removed-key", "other-key", "other-secret"))
 def fetch_without_access(world, host, item, using):
-    """The link names only this host, since released hosts do accept a removed key."""
     model, outsider = world.model, world.outsider
-    require(host.tested and host.agent.up and item in model.links and item not in model.once_open)
+    require(host.agent.up and item in model.links and item not in model.once_open)
     link, flags = f"p2p://{model.links[item].split('/')[2]}/s={host.listen}", []
     if using == "removed-key":
         require(model.removed_key)
@@ -82,7 +81,7 @@ def fetch_without_access(world, host, item, using):
 def revoke_connected_host(world):
     """An on-demand mount connects under the current key, and reads only after that key is removed."""
     model, outsider = world.model, world.outsider
-    require(world.has_fuse and world.key_flags and not model.rotation and all(daemon.host.tested for daemon in world.daemons()))
+    require(world.has_fuse and world.key_flags and not model.rotation)
     require(model.must_get(outsider, "big", "alone"))
     key = shutil.copy(world.key_file, world.new_path(outsider.folder))
     flags = ["--on-demand", "--no-agent", "--listen", "127.0.0.1:0", "--cluster-key", key, "--cache", world.new_path(outsider.folder)]
@@ -100,7 +99,7 @@ def revoke_connected_host(world):
 def use_grant(world, host, item, end, revoker):
     """A grant gives the right bytes until it ends, and none afterwards."""
     model, outsider, revoker = world.model, world.outsider, world.hosts[revoker]
-    require(world.key_flags and host.tested and host.agent.up and item in model.links and item not in model.once_open and model.keys_settled())
+    require(world.key_flags and host.agent.up and item in model.links and item not in model.once_open and model.keys_settled())
     grant = outsider.succeed("grant", model.links[item], "--for", "1h" if end == "revoke" else "1s", *world.key_flags).out.decode().strip()
 
     def fetches(must):
@@ -112,7 +111,7 @@ def use_grant(world, host, item, end, revoker):
 
     if end == "revoke":
         fetches(must=model.serves(host, item) and model.can_receive(host))
-        if not (revoker.tested and revoker.agent.up and model.is_healthy() and model.is_current()):
+        if not (revoker.agent.up and model.is_healthy()):
             revoker = host
         if revoker.run("grant", "--revoke", grant).code != OK:
             return
@@ -121,7 +120,7 @@ def use_grant(world, host, item, end, revoker):
 
 @step(3, host=HOSTS, item=("private-file", "private-image", "private-model"), route=("own", "digest", "url", "index"))
 def read_without_login(world, host, item, route):
-    require(host.tested and host.agent.up)
+    require(host.agent.up)
     origin, secret = world.origin, world.origin.current(item)
     if route == "url" or (route, item) == ("own", "private-file"):
         url = f"{origin.url}/files/private-file"
@@ -141,5 +140,5 @@ def read_without_login(world, host, item, route):
 
 @step(0.5, host=HOSTS, path=("api/../internal", "api/%2e%2e/internal", "api/models/..%2f..%2finternal", "a/resolve/main/../../../internal"))
 def leave_hub(world, host, path):
-    require(host.tested and host.agent.up)
+    require(host.agent.up)
     check(mirror_get(host, f"/hf/{path}") != INTERNAL_PAGE, ACCESS, "the hub mirror reaches other paths on the hub's host", path)

@@ -22,7 +22,7 @@ def mounted(host, via, bucket, flags, ranks=1):
     """Yields the mount point and the commands, which must all end with one `umount`."""
     point = host.world.new_path(host.folder)
     with unittest.mock.patch.dict(host.env, bucket.variables):
-        processes = [host.start("mount", bucket.source, point, "--patience", DEADLINE, *host.via(via), *flags) for _ in range(ranks)]
+        processes = [host.start("mount", bucket.source, point, "--stall-timeout", DEADLINE, *host.via(via), *flags) for _ in range(ranks)]
     try:
         for process in processes:
             eventually(lambda: process.code is not None or "is mounted at" in process.err)
@@ -91,7 +91,7 @@ def mount_while_refused(world, host, via, restart):
 
 @step(0.5)
 def mount_more_than_fits(world):
-    require(world.has_fuse and not world.outsider.released and world.model.keys_settled())
+    require(world.has_fuse and world.model.keys_settled())
     host = world.new_host()
     with own_agent(host, "--max-size", 3 * CHUNK), contextlib.closing(Bucket(world, SIZES | {"huge": 4 * CHUNK})) as bucket, \
             mounted(host, "agent", bucket, ["--on-demand"]) as (point, [process]):

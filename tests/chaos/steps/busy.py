@@ -11,7 +11,7 @@ from tests.chaos.host import HOSTS
 from tests.chaos.plan import step
 from tests.chaos.steps import outages
 from tests.chaos.steps.fetch import check_target
-from tests.chaos.verdict import DEADLINE, LIVENESS, require
+from tests.chaos.verdict import DEADLINE, LIVENESS, check, require
 from tests.kit.harness import OK
 
 FAULTS = {"pause": outages.pause, "kill": outages.kill}
@@ -33,11 +33,11 @@ def await_fetches(fetches, rule, may_fail=False):
         host.check_exit(process.finish(max(0, deadline - time.monotonic())))
         check_target(host, process, target, [content.tree], "one of many links")
         if may_fail and process.code > OK:
-            process = host.transfer("fetch", content.link, "-o", target, "--overwrite", must=host.tested)
+            process = host.transfer("fetch", content.link, "-o", target, "--overwrite", must=True)
             check_target(host, process, target, [content.tree], "one of many links")
         else:
-            host.world.model.required += host.tested
-            host.check(process.code == OK, LIVENESS, rule, process)
+            host.world.model.required += 1
+            check(process.code == OK, LIVENESS, rule, process)
 
 
 @step(1.5, host=HOSTS, fault=tuple(FAULTS), count=("9", "24"), after=("0", "0.05", "0.2"))
@@ -52,7 +52,7 @@ def fetch_many(world, host, fault, count, after):
     for content, fetcher in itertools.product(contents, hosts):
         if fetcher is not content.seeder:
             target = world.new_path(folder)
-            fetches.append(Fetch(fetcher, content, target, fetcher.start("fetch", content.link, "-o", target, "--patience", "0")))
+            fetches.append(Fetch(fetcher, content, target, fetcher.start("fetch", content.link, "-o", target, "--stall-timeout", "0")))
     try:
         time.sleep(float(after))
         FAULTS[fault](world, host.name)
@@ -73,13 +73,13 @@ def fetch_many(world, host, fault, count, after):
 def fetch_large(world, host, fault, copy, after):
     """Large and slow enough for extra connections, and for a copy during the download. The agent of `host` fails meanwhile."""
     seeder, fetcher = world.hosts["c"], world.hosts["a"]
-    require(all(map(world.model.can_receive, world.hosts.values())) and world.model.keys_settled() and not fetcher.released)
+    require(all(map(world.model.can_receive, world.hosts.values())) and world.model.keys_settled())
     folder = world.new_path(world.folder)
     # Zeros make it large without filling the store's disk.
     tree = {"": random.Random(folder.name).randbytes(64 * CHUNK) + bytes(200 * CHUNK)}
     write_tree(folder / "large", tree)
     content = Content(seeder, seeder.succeed("seed", folder / "large").out.decode().strip(), tree)
-    process = fetcher.start("fetch", content.link, "-o", folder / "copy", "--copy", copy, "--down-limit", "1.5MB/s", "--patience", "0")
+    process = fetcher.start("fetch", content.link, "-o", folder / "copy", "--copy", copy, "--down-limit", "1.5MB/s", "--stall-timeout", "0")
     try:
         time.sleep(float(after))
         FAULTS[fault](world, host.name)

@@ -8,7 +8,7 @@ from tests.chaos.data import CHUNK, noise, read_tree, remove, summary, write_tre
 from tests.chaos.host import HOSTS
 from tests.chaos.plan import step
 from tests.chaos.steps.copies import SHELL
-from tests.chaos.verdict import BYTES, DEADLINE, EXIT_CODE, LIVENESS, eventually, require
+from tests.chaos.verdict import BYTES, DEADLINE, EXIT_CODE, LIVENESS, check, eventually, require
 from tests.kit.harness import OK
 from tests.kit.hosts import SAMPLE_STEP, samples
 
@@ -26,11 +26,10 @@ ODD_NAMES = {"latin1": b"caf\xe9", "return": b"Icon\r", "newline": b"two\nlines"
 
 
 class Copy:
-    """A source with a seeder of its own, so that no released host has to read its cuts."""
+    """A source with a seeder of its own."""
 
     def __init__(self, world, host, route):
-        require(host.tested and world.model.can_receive(host, "agent" if route == "agent" else "alone"))
-        require(b"--chunking" in host.run("seed", "--help").out)
+        require(world.model.can_receive(host, "agent" if route == "agent" else "alone"))
         self.host, self.route, self.root = host, route, world.new_path(host.folder)
         self.source, self.target = self.root / "data", self.root / "a/data"
         self.target.parent.mkdir(parents=True)
@@ -49,7 +48,7 @@ class Copy:
         seeder = self.host.start("seed", self.source, "--chunking", cuts, "--no-agent", "--listen", "127.0.0.1:0", *source_flags)
         try:
             eventually(lambda: seeder.out.endswith(b"\n") or seeder.code is not None)
-            self.host.check(seeder.out, LIVENESS, "seed fails without a reason", seeder)
+            check(seeder.out, LIVENESS, "seed fails without a reason", seeder)
             yield ["fetch", seeder.out.decode().strip(), "-o", self.target, *self.host.via(self.route), *["--linger", "0"] * (self.route == "alone")]
         finally:
             self.host.check_no_crash(seeder.finish(0))
@@ -59,9 +58,9 @@ class Copy:
             arguments += ["--update", "--delete"] * self.target.exists()
             process = self.host.run(*arguments) if self.route == "cp" else self.host.transfer(*arguments, must=True)
 
-        self.host.check(process.code == OK, EXIT_CODE, f"exit code {process.code} in {self.host.world.step}", process)
+        check(process.code == OK, EXIT_CODE, f"exit code {process.code} in {self.host.world.step}", process)
         found = read_tree(self.target)
-        self.host.check(found == tree, BYTES, f"exit code 0 with wrong bytes in {self.host.world.step}", f"{summary(found)!a}\n{process}")
+        check(found == tree, BYTES, f"exit code 0 with wrong bytes in {self.host.world.step}", f"{summary(found)!a}\n{process}")
         return process
 
 
@@ -74,7 +73,7 @@ def resume_after_a_change(world, host, route, change, first, second, ending):
         eventually(lambda: process.code is not None or len(wanted & samples(*places)) * SAMPLE_STEP >= 2 * CHUNK)
         process.popen.send_signal(signal.Signals[ending])
         host.check_no_crash(process.finish(DEADLINE), signal.Signals[ending])
-        host.check(not process.killed, LIVENESS, "a command hangs", process)
+        check(not process.killed, LIVENESS, "a command hangs", process)
         world.processes.trace(process)
 
     copy.complete(CHANGED[change], second)
@@ -85,4 +84,4 @@ def copy_odd_names(world, host, route, odd):
     copy, name = Copy(world, host, route), os.fsdecode(ODD_NAMES[odd])
     for tree in ({name: b"a file", f"old/{name}": noise("odd")}, {f"{name}/{name}": noise("odd"), "plain": b"a file"}):
         process = copy.complete(tree, "files")
-        host.check(ODD_NAMES[odd].decode(errors="replace") not in process.err, BYTES, "a message has the raw bytes of a name", process)
+        check(ODD_NAMES[odd].decode(errors="replace") not in process.err, BYTES, "a message has the raw bytes of a name", process)

@@ -7,7 +7,7 @@ from tests.chaos.data import CONTENTS, FOLDERS, read_tree, summary, write_tree
 from tests.chaos.host import HOSTS
 from tests.chaos.plan import YES_NO, step
 from tests.chaos.steps.updates import ENDINGS, OWN, files_at
-from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, require
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, check
 from tests.kit.harness import CORRUPT, EXISTS, OK, UNREACHABLE
 
 RECEIVERS = ("a", "b", "c")
@@ -16,7 +16,6 @@ SHELL = """sh -c 'cd "$RECEIVERS/$0" && exec "$1"'"""
 
 @step(1, host=HOSTS, item=FOLDERS, update=YES_NO, dead=("no", "no", "yes"), kill=ENDINGS, several=YES_NO)
 def copy_to_hosts(world, host, item, update, dead, kill, several):
-    require(host.tested and (b"--sudo" if several == "yes" else b"--rsh") in host.run("cp", "--help").out)
     root, source = world.folder / "receivers", world.new_path(host.folder) / "app"
     write_tree(source, CONTENTS[item])
     if not root.exists():
@@ -35,22 +34,21 @@ def copy_to_hosts(world, host, item, update, dead, kill, several):
     for name in RECEIVERS:
         found = files_at(root / name / "app")
         detail = f"{name} had {summary(before[name])}, has {summary(found)}\n{process}"
-        host.check(read_tree(root / name / "logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", detail)
+        check(read_tree(root / name / "logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", detail)
         if kill != "never":
             continue  # the hosts may still be stopping
         is_refused = update == "no" and before[name] and not wanted.items() <= before[name].items()
-        host.check(is_refused or (found == wanted if update == "yes" else wanted.items() <= found.items()), BYTES,
-                   "cp left a host without its copy", detail)
-        host.check(process.code != OK or wanted.items() <= found.items(), BYTES, "exit code 0 with wrong bytes for cp", detail)
-        host.check(process.code != OK or all((root / name / note.name).read_text() == note.read_text() for note in notes), BYTES,
-                   "exit code 0 without one of several sources", detail)
+        check(is_refused or (found == wanted if update == "yes" else wanted.items() <= found.items()), BYTES,
+              "cp left a host without its copy", detail)
+        check(process.code != OK or wanted.items() <= found.items(), BYTES, "exit code 0 with wrong bytes for cp", detail)
+        check(process.code != OK or all((root / name / note.name).read_text() == note.read_text() for note in notes), BYTES,
+              "exit code 0 without one of several sources", detail)
     allowed = (UNREACHABLE,) if dead == "yes" else (OK,)
-    host.check(kill != "never" or process.code in allowed + (EXISTS, 1) * (update == "no"), EXIT_CODE, f"exit code {process.code} of cp", process)
+    check(kill != "never" or process.code in allowed + (EXISTS, 1) * (update == "no"), EXIT_CODE, f"exit code {process.code} of cp", process)
 
 
 @step(1, host=HOSTS, item=FOLDERS, update=YES_NO)
 def copy_a_running_job(world, host, item, update):
-    require(host.tested and host.run("cp-host", "3", "1", "--check").code == OK)
     root = world.new_path(host.folder)
     write_tree(source := root / "run", CONTENTS[item])
     for name in RECEIVERS:
@@ -77,16 +75,15 @@ def copy_a_running_job(world, host, item, update):
         stop.set()
         job.join()
 
-    host.check(process.code == OK, EXIT_CODE, f"exit code {process.code} of cp beside a job", process)
+    check(process.code == OK, EXIT_CODE, f"exit code {process.code} of cp beside a job", process)
     copies = [files_at(root / name / "run") for name in RECEIVERS]
     checkpoints = {copy.pop("last.ckpt", None) for copy in copies}
-    host.check(len(checkpoints) == 1 and checkpoints <= set(versions), BYTES, "the hosts lack one whole version of a rewritten file", process)
-    host.check(all(copy == CONTENTS[item] for copy in copies), BYTES, "a rewritten file has cost other files", process)
+    check(len(checkpoints) == 1 and checkpoints <= set(versions), BYTES, "the hosts lack one whole version of a rewritten file", process)
+    check(all(copy == CONTENTS[item] for copy in copies), BYTES, "a rewritten file has cost other files", process)
 
 
 @step(1, host=HOSTS, item=FOLDERS, text=YES_NO)
 def copy_during_a_save(world, host, item, text):
-    require(host.tested and host.run("cp-host", "4", "1", "--check").code == OK)
     root = world.new_path(host.folder)
     write_tree(source := root / "run", CONTENTS[item])
     earlier = {"step1/state.saved": b"whole", "step1/config": b"its settings"}
@@ -99,14 +96,13 @@ def copy_during_a_save(world, host, item, text):
         process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "--update", "--delete")
 
     found = files_at(root / "a/run")
-    host.check(earlier.items() <= found.items(), DESTROYS, "cp deleted the last whole checkpoint", process)
-    host.check(found == CONTENTS[item] | earlier | {"step2.saved.tmp": fragment}, BYTES, "a half saved file has cost other files", process)
-    host.check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that withheld deletions", process)
+    check(earlier.items() <= found.items(), DESTROYS, "cp deleted the last whole checkpoint", process)
+    check(found == CONTENTS[item] | earlier | {"step2.saved.tmp": fragment}, BYTES, "a half saved file has cost other files", process)
+    check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that withheld deletions", process)
 
 
 @step(0.5, host=HOSTS, item=FOLDERS, text=YES_NO, overwrite=YES_NO)
 def copy_open_files_as_they_are(world, host, item, text, overwrite):
-    require(host.tested and b"--as-is" in host.run("cp", "--help").out)
     root, fragment = world.new_path(host.folder), (b"row\n" if text == "yes" else b"row\0") * 2000
     write_tree(source := root / "run", CONTENTS[item])
     write_tree(root / "a", OWN | {"run/restarted.saved": fragment * 2, "run/earlier.saved": b"whole"})
@@ -118,14 +114,13 @@ def copy_open_files_as_they_are(world, host, item, text, overwrite):
         process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "--as-is",
                            *(["--overwrite"] if overwrite == "yes" else ["--update", "--delete"]))
 
-    host.check(read_tree(root / "a/logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", process)
-    host.check(files_at(root / "a/run") == CONTENTS[item] | {"restarted.saved": fragment}, BYTES, "cp --as-is left another tree", process)
-    host.check(process.code == OK, EXIT_CODE, f"exit code {process.code} of cp --as-is", process)
+    check(read_tree(root / "a/logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", process)
+    check(files_at(root / "a/run") == CONTENTS[item] | {"restarted.saved": fragment}, BYTES, "cp --as-is left another tree", process)
+    check(process.code == OK, EXIT_CODE, f"exit code {process.code} of cp --as-is", process)
 
 
 @step(0.5, host=HOSTS, item=FOLDERS, overwrite=YES_NO)
 def copy_without_an_unreadable_file(world, host, item, overwrite):
-    require(host.tested and b"--skip-unreadable" in host.run("cp", "--help").out)
     root, earlier = world.new_path(host.folder), {"unreadable": b"the only copy", "surplus": b""}
     files = {name: data for name, data in CONTENTS[item].items() if isinstance(data, bytes)} | {"readable": b"new"}
     write_tree(source := root / "run", files)
@@ -137,6 +132,6 @@ def copy_without_an_unreadable_file(world, host, item, overwrite):
     process = host.run("cp", source, "a:.", "--rsh", f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}", "-L", "--skip-unreadable",
                        *(["--overwrite"] if overwrite == "yes" else ["--update", "--delete"]))
     found = files_at(root / "a/run")
-    host.check(earlier.items() <= found.items(), DESTROYS, "cp deleted files although it has skipped one", process)
-    host.check(found == files | earlier, BYTES, "an unreadable file has cost other files", process)
-    host.check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that skipped a file", process)
+    check(earlier.items() <= found.items(), DESTROYS, "cp deleted files although it has skipped one", process)
+    check(found == files | earlier, BYTES, "an unreadable file has cost other files", process)
+    check(process.code == CORRUPT, EXIT_CODE, f"exit code {process.code} of cp that skipped a file", process)

@@ -8,10 +8,11 @@ import time
 from tests.chaos.data import content_id, noise, read_tree, remove, summary, write_tree
 from tests.chaos.host import HOSTS
 from tests.chaos.plan import YES_NO, step
-from tests.chaos.steps.outcomes import ROLLOUT_FAILED, disturb, expecting, ship_stable, tested_service
+from tests.chaos.steps.outcomes import ROLLOUT_FAILED, disturb, expecting, ship_stable
 from tests.chaos.steps.owners import require_pair, seeded
 from tests.chaos.steps.replicas import source_of
-from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, ORDERS, check, eventually, require
+from tests.chaos.steps.rollouts import service_of
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, LIVENESS, ORDERS, check, eventually
 from tests.kit.harness import CORRUPT, FAILED, OK
 
 SHARED = ("--shared", "log", "--shared", "conf/env", "--shared", "uploads/")
@@ -27,7 +28,6 @@ def state_of(folder):
 def application(world, host, has_empty_log=False):
     """Yields a new folder, and the links of three releases that are in the host's store."""
     other = require_pair(world, host)
-    require(b"--before" in host.run("deploy", "--help").out + host.run("deploy", "app", "release", "--help").out)
     folder, links = world.new_path(host.folder), []
     with contextlib.ExitStack() as stack:
         for number in range(3):
@@ -159,8 +159,7 @@ def return_to_cleared_cache(world, host, way, shares, kill):
 
 @step(0.3, plan=("baked", "waves", "limited", "all"), event=("none", "restart", "crash"), way_out=("fix", "rollback"))
 def ship_with_failing_before(world, plan, event, way_out):
-    service = tested_service(world)
-    require(service.has_before)
+    service = service_of(world)
     stable, number = ship_stable(service)
     states = {each.host.disk: state_of(each.host.disk) for each in service.followers.values()}
 
@@ -191,8 +190,7 @@ def ship_with_failing_before(world, plan, event, way_out):
 
 @step(0.3, order=("release", "rollback"))
 def order_during_slow_before(world, order):
-    service = tested_service(world)
-    require(service.has_before)
+    service = service_of(world)
     stable, number = ship_stable(service)
     followers = service.followers.values()
 

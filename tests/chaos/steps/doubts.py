@@ -21,7 +21,7 @@ OBEY_MODES = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
 def try_commands(world, host, item):
     """Each may fail, but none may give wrong bytes. The invariants check that every reference still has its copy."""
     target = world.new_path(host.folder)
-    process = host.run("fetch", world.model.links[item], "-o", target, "--patience", SHORT_PATIENCE, seconds=SHORT_WAIT)
+    process = host.run("fetch", world.model.links[item], "-o", target, "--stall-timeout", SHORT_PATIENCE, seconds=SHORT_WAIT)
     if process.code == OK:
         check_target(host, process, target, [CONTENTS[item]], "a fetch during a fault")
     remove(target)
@@ -40,7 +40,7 @@ def check_pins(host, before, fault):
 @step(3, host=HOSTS, item=ITEMS, name=(*STATE_FILES, "holding", "holding", "manifest"))
 def restart_with_unreadable_file(world, host, item, name):
     model = world.model
-    require(host.tested and item in model.links and model.can_receive(host) and host not in model.disturbed)
+    require(item in model.links and model.can_receive(host) and host not in model.disturbed)
     pins = pins_of(host)
     path = host.store / name if name in STATE_FILES else host.store / "contents" / model.content_id(item) / name
     require(path.exists() and (name in STATE_FILES or model.content_id(item) in pins))
@@ -72,12 +72,12 @@ def restart_with_unreadable_file(world, host, item, name):
 @step(2, host=HOSTS, item=ITEMS, free=("0", "1", "2", "3", "5", "8"))
 def exhaust_descriptors(world, host, item, free):
     model = world.model
-    require(host.tested and item in model.links and model.can_receive(host) and not host.binary["sanitized"])  # UBSan needs a pipe
+    require(item in model.links and model.can_receive(host) and not host.binary["sanitized"])  # UBSan needs a pipe
     pins, pid = pins_of(host), host.agent.process.popen.pid
     used = {int(name) for name in os.listdir(f"/proc/{pid}/fd")}
     before = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, ([number for number in range(max(used) + 10) if number not in used][int(free)], before[1]))
-    model.note_outage(host.agent)
+    model.note_outage()
     try:
         try_commands(world, host, item)
         if (host, item) in model.seeded:
@@ -90,7 +90,7 @@ def exhaust_descriptors(world, host, item, free):
 @step(1.5, host=HOSTS, name=STATE_FILES[:5])
 def restart_with_truncated_file(world, host, name):
     """The list of replicas is left to the fleet's steps, since its loss keeps all contents for 15 minutes."""
-    require(host.tested and world.model.can_receive(host) and (host.store / name).exists())
+    require(world.model.can_receive(host) and (host.store / name).exists())
     pins = pins_of(host)
     running(world, host.name).stop()
     os.truncate(host.store / name, (host.store / name).stat().st_size // 2)
@@ -100,7 +100,7 @@ def restart_with_truncated_file(world, host, name):
 
 @step(1, host=HOSTS, item=ITEMS)
 def truncate_during_fetch(world, host, item):
-    require(host.tested and item in world.model.links and world.model.must_get(host, item, "alone"))
+    require(item in world.model.links and world.model.must_get(host, item, "alone"))
     target = world.new_path(host.folder)
     process = host.start("fetch", world.model.links[item], "-o", target, *host.via("alone"), "--down-limit", "1MB/s")
     partial = target.with_name(f".{target.name}.p2p-partial")

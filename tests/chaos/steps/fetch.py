@@ -6,7 +6,7 @@ import os
 from tests.chaos.data import CHUNK, CONTENTS, FOLDERS, ITEMS, main_file, read_tree, remove, summary
 from tests.chaos.host import HOSTS, SHORT_WAIT
 from tests.chaos.plan import RARELY, YES_NO, step
-from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, LIVENESS, SILENT, eventually, require
+from tests.chaos.verdict import BYTES, DEADLINE, DESTROYS, LIVENESS, SILENT, check, eventually, require
 from tests.kit.harness import OK
 
 VIA = ("agent", "agent", "agent", "alone")
@@ -27,7 +27,7 @@ def fetch_arguments(world, host, item, via):
 
 def copy_flags(host, via, copy, target):
     """Also notes the target for the invariants."""
-    if via != "agent" or not host.tested or copy == "auto":
+    if via != "agent" or copy == "auto":
         return []
     host.world.model.copies[copy].add((host, target))
     if copy == "link":
@@ -40,8 +40,8 @@ def check_target(host, process, target, allowed, what, before=None):
     found = read_tree(target)
     if found not in allowed:
         detail = f"{target} has {summary(found)}, expected {summary(allowed[-1])}\n{process}"
-        host.check(process.code != OK, BYTES, f"exit code 0 with wrong bytes for {what}", detail)
-        host.check(found == before, DESTROYS if before else BYTES, "a failed fetch left its target neither old nor new", detail)
+        check(process.code != OK, BYTES, f"exit code 0 with wrong bytes for {what}", detail)
+        check(found == before, DESTROYS if before else BYTES, "a failed fetch left its target neither old nor new", detail)
     return found
 
 
@@ -52,7 +52,7 @@ def fetch_into(world, host, item, target, run):
     if "no space for a second copy" in process.err:
         world.model.linked.add(target)
     found = check_target(host, process, target, [CONTENTS[item]], "a link", before)
-    if host.tested and found:
+    if found:
         world.model.user_files[target] = found
     else:
         remove(target)
@@ -66,12 +66,8 @@ def fetch(world, host, item, via, slot, copy, old):
         remove(target)
         model.linked.discard(target)
     else:
-        arguments += ["--overwrite", *["--from", target] * (old == "reuse" and host.tested)]
+        arguments += ["--overwrite", *["--from", target] * (old == "reuse")]
     arguments += copy_flags(host, via, copy, target)
-    if via == "agent" and not host.tested and host is not model.seeder(item):  # seeded paths are on another file system
-        arguments += ["--copy", copy if copy != "none" else "auto"]
-        if copy == "link":
-            model.linked.add(target)
     fetch_into(world, host, item, target, lambda: host.transfer(*arguments, must=model.must_get(host, item, via)))
 
 
@@ -87,7 +83,7 @@ def kill_fetch(world, host, item, via, slot, after, copy):
 @step(1, host=HOSTS, item=ITEMS, via=VIA)
 def overwrite_partial(world, host, item, via):
     """Another program writes into the data of a running fetch. Guarantee 1 covers that between two of p2p's own writes."""
-    require(host.tested and world.model.must_get(host, item, via))
+    require(world.model.must_get(host, item, via))
     target, name = world.new_path(host.folder), main_file(CONTENTS[item])
     staged = target.with_name(f".{target.name}.p2p-partial") / "data" / name
     process = host.start(*fetch_arguments(world, host, item, via), "-o", target, "--down-limit", "1MB/s", *["--copy", "none"] * (via == "agent"))
@@ -110,9 +106,9 @@ def overwrite_partial(world, host, item, via):
 @step(4, host=HOSTS, item=ITEMS, via=VIA)
 def start_fetch(world, host, item, via):
     """Runs beside the following steps, and waits for a source without a timeout."""
-    require(host not in world.fetches and host.tested)
+    require(host not in world.fetches)
     target = host.disk / "background"
-    arguments = [*fetch_arguments(world, host, item, via), "-o", target, "--patience", "0", *["--down-limit", "300kB/s"] * (via == "alone")]
+    arguments = [*fetch_arguments(world, host, item, via), "-o", target, "--stall-timeout", "0", *["--down-limit", "300kB/s"] * (via == "alone")]
     remove(target)
     world.fetches[host] = Running(host.start(*arguments), item, via, target)
 
@@ -129,41 +125,38 @@ def await_fetch(world, host):
     process, item, via, _ = world.fetches[host]
     must = world.model.must_get(host, item, via) and item not in world.model.relinked
     collect_fetch(world, host, DEADLINE if must else 0)
-    host.check(not (must and process.killed), LIVENESS, "a waiting fetch does not finish once it has a source", process)
+    check(not (must and process.killed), LIVENESS, "a waiting fetch does not finish once it has a source", process)
 
 
 @step(4, host=HOSTS, item=ITEMS, limit=("--down-limit", "--peer-down-limit", "--up-limit", "--peer-up-limit"), rate=("1MB/s", "400kB/s"))
 def fetch_with_options(world, host, item, limit, rate):
     """The agent honours the options, also in a download that it shares with another request."""
-    require(host.tested and not host.released)
     target = world.new_path(host.folder)
     arguments = [*fetch_arguments(world, host, item, "agent"), "-o", target, limit, rate, "--origin-connections", "2"]
     process = host.transfer(*arguments, must=world.model.must_get(host, item))
     check_target(host, process, target, [CONTENTS[item]], "a link with request options")
     remove(target)
     ignored = "own setting applies" in process.err or f"{limit} is set" in process.err
-    host.check(not ignored, SILENT, "the agent does not take the options of a request", process)
+    check(not ignored, SILENT, "the agent does not take the options of a request", process)
 
 
 @step(3, host=HOSTS, item=FOLDERS, via=VIA, typo=RARELY)
 def fetch_part(world, host, item, via, typo):
-    require(host.tested)
     arguments = [*fetch_arguments(world, host, item, via), "--only", "main.*", *["--only", "*.typo"] * (typo == "yes")]
     target = world.new_path(host.folder)
     process = host.transfer(*arguments, "-o", target, must=world.model.must_get(host, item, via))
     check_target(host, process, target, [{"main.bin": CONTENTS[item]["main.bin"]}], "a part")
     remove(target)
-    host.check(typo == "no" or process.code != OK or "*.typo" in process.err, SILENT, "a pattern that matches nothing passes silently", process)
+    check(typo == "no" or process.code != OK or "*.typo" in process.err, SILENT, "a pattern that matches nothing passes silently", process)
 
 
 @step(3, host=HOSTS, item=ITEMS, via=VIA)
 def stream(world, host, item, via):
-    require(host.tested)
     name = main_file(CONTENTS[item])
     arguments = [*fetch_arguments(world, host, item, via), "-o", "-", *["--only", name] * bool(name)]
     process = host.transfer(*arguments, must=world.model.must_get(host, item, via))
     data = CONTENTS[item][name]
-    host.check(process.out == data if process.code == OK else data.startswith(process.out), BYTES, "wrong bytes on stdout", process)
+    check(process.out == data if process.code == OK else data.startswith(process.out), BYTES, "wrong bytes on stdout", process)
 
 
 @step(4, host=HOSTS, item=ITEMS, ranged=YES_NO)
@@ -176,10 +169,10 @@ def get_content(world, host, item, ranged):
     def attempt(timeout):
         status, body = host.get(host.http, path, timeout, {"Range": f"bytes={first}-"} if ranged == "yes" else {})
         complete = status in (200, 206) and body is not None
-        host.check(not complete or body == (data if status == 200 else data[first:]), BYTES, "wrong bytes from /content", path)
+        check(not complete or body == (data if status == 200 else data[first:]), BYTES, "wrong bytes from /content", path)
         return complete
 
-    host.retry(attempt, host.tested and world.model.serves(host, item), "/content does not serve a stored content")
+    host.retry(attempt, world.model.serves(host, item), "/content does not serve a stored content")
 
 
 @step(3, host=HOSTS, item=ITEMS, slot=SLOTS)
@@ -188,4 +181,4 @@ def verify(world, host, item, slot):
     require(host.agent.up and item in world.model.links and target in world.model.user_files)
     intact = world.model.user_files[target] == CONTENTS[item]
     process = host.transfer("verify", world.model.links[item], target, must=intact and world.model.must_get(host, item))
-    host.check(intact or process.code != OK, BYTES, "verify accepts a wrong copy", process)
+    check(intact or process.code != OK, BYTES, "verify accepts a wrong copy", process)

@@ -25,7 +25,7 @@ def requested(world):
 
 
 def manages_fleet(world):
-    return world.key_flags and world.ci.keeps_references and world.model.is_current()
+    return world.key_flags
 
 
 def stop_clients(world, host):
@@ -49,7 +49,7 @@ def start_empty(world, host):
 
 def await_planners(world):
     """An operator would not start maintenance before all agents have reported."""
-    count = sum(not host.released for host in world.hosts.values())
+    count = len(world.hosts)
     return eventually(lambda: f"{count} agents offer".encode() in (process := world.ci.run("replicas", *network_flags(world))).out
                       + process.err.encode(), CALM_WAIT)
 
@@ -73,7 +73,7 @@ def run_drain(world, host):
 
 @step(0.6, host=HOSTS)
 def drain(world, host):
-    require(manages_fleet(world) and host.tested and host.agent.up and host not in world.model.drained)
+    require(manages_fleet(world) and host.agent.up and host not in world.model.drained)
     run_drain(world, host)
 
 
@@ -87,7 +87,7 @@ def undo_drain(world, host):
 @step(0.7, host=HOSTS, item=KEPT_ITEMS)
 def replace_drained(world, host, item):
     """After exit code 0 the host gets no chance to hand over anything else."""
-    require(manages_fleet(world) and host.tested and host.agent.up and not host.full)
+    require(manages_fleet(world) and host.agent.up and not host.full)
     with_copies(world, item)
     if run_drain(world, host):
         stop_clients(world, host)
@@ -99,13 +99,13 @@ def replace_drained(world, host, item):
 def replace_holders(world, item):
     """Each host with a copy gets SIGTERM and is replaced, without a pause between them."""
     model = world.model
-    require(model.is_calm() and model.is_current() and not model.drained and len(model.takers()) >= 2)
+    require(model.is_calm() and not model.drained and len(model.takers()) >= 2)
     kept = with_copies(world, item)
     if not await_planners(world):
         return
     for host in intact_on(world, kept):
         # An agent cannot know that another host's copy has rotted, and a small store may have no room.
-        if host.tested and not any(corrupt_on(world, each) for each in requested(world)):
+        if not any(corrupt_on(world, each) for each in requested(world)):
             stop_clients(world, host)
             outages.running(world, host.name).stop(signal.SIGTERM)
             start_empty(world, host)
@@ -120,7 +120,7 @@ def listed_states(world, host):
 def retire_dead(world, host, item):
     """The host dies with its disk. So each requested content needs a wanted replica elsewhere."""
     model = world.model
-    require(manages_fleet(world) and host.tested and model.is_calm() and not model.drained)
+    require(manages_fleet(world) and model.is_calm() and not model.drained)
     with_copies(world, item, 2)
     if not await_planners(world) or any(host in intact_on(world, kept) and (kept.wanted < 2 or not set(holders(world, kept)) - {host})
                                         for kept in requested(world)):
@@ -145,7 +145,7 @@ def retire_dead(world, host, item):
 @step(0.7, host=HOSTS)
 def list_hosts(world, host):
     model = world.model
-    require(manages_fleet(world) and host.tested and host.agent.state != "paused" and model.discovery_works() and model.keys_settled())
+    require(manages_fleet(world) and host.agent.state != "paused" and model.discovery_works() and model.keys_settled())
 
     def is_right():
         running = listed_states(world, host) & {"up", "draining"}
@@ -163,13 +163,13 @@ def cut_power(world, order):
         if daemon.state != "down":
             daemon.process.popen.kill()
     for daemon in world.services.values():
-        world.model.note_outage(daemon)
+        world.model.note_outage()
         daemon.stop()
     for host in world.hosts.values():
         stop_clients(world, host)
     for daemon in random.Random(order).sample(list(world.services.values()), len(world.services)):
         daemon.start()
-    if world.model.is_calm() and world.model.is_current() and any(kept.link for kept in world.model.kept.values()):
+    if world.model.is_calm() and any(kept.link for kept in world.model.kept.values()):
         check_references(world)
 
 
@@ -177,7 +177,7 @@ def cut_power(world, order):
 def advance_clock(world, service, item):
     """A tracker restarts with a clock that is a year ahead. Its next restart corrects the clock."""
     model, tracker = world.model, world.owners.get(service)
-    require(world.faketime and not world.members and tracker and tracker.host.tested and model.is_calm() and model.is_current())
+    require(world.faketime and not world.members and tracker and model.is_calm())
     with_copies(world, item)
     variables = {"LD_PRELOAD": world.faketime, "FAKETIME": "+365d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
     with unittest.mock.patch.dict(tracker.host.env, variables):

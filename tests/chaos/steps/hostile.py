@@ -21,7 +21,7 @@ GARBAGE = {"random": noise("garbage", 1400), "handshake": b"p2p1" + noise("garba
 
 @step(1.5, host=HOSTS, of=("layer", "model", "url"), size=tuple(SIZES))
 def claim_size(world, host, of, size):
-    require(host.tested and host.agent.up and world.origin.healthy)
+    require(host.agent.up and world.origin.healthy)
     origin, name = world.origin, world.new_path(host.folder).name
     data = noise(name, 5000)
     if of == "url":
@@ -40,7 +40,7 @@ def claim_size(world, host, of, size):
 
 @step(0.5, host=HOSTS, shape=tuple(MANIFESTS))
 def malformed_manifest(world, host, shape):
-    require(host.tested and host.agent.up and world.origin.healthy)
+    require(host.agent.up and world.origin.healthy)
     headers = {"Content-Type": OCI + "manifest.v1+json", "Docker-Content-Digest": digest(MANIFESTS[shape])}
     world.origin.resources[f"/v2/malformed/manifests/{shape}"] = Resource(MANIFESTS[shape], headers)
     mirror_get(host, f"/v2/r.test/malformed/manifests/{shape}")

@@ -8,7 +8,7 @@ from tests.chaos.data import noise
 from tests.chaos.plan import YES_NO, step
 from tests.chaos.steps.web import mirror_get
 from tests.chaos.steps.workers import configure
-from tests.chaos.verdict import BYTES, KEPT, LIVENESS, check, eventually, require
+from tests.chaos.verdict import BYTES, KEPT, LIVENESS, check, eventually
 from tests.kit.harness import OK
 from tests.kit.saved_images import docker_files, tar
 
@@ -47,7 +47,6 @@ def roll_back(operator, worker, digest, layers, how):
       pulled=YES_NO, then=("nothing", "rollback", "rollback-for", "rollback-keep"))
 def import_image(world, second, event, pulled, then):
     first, holder, worker = hosts = [world.new_host() for _ in range(3)]
-    require(all(b"import" in host.run("images", "--help").out for host in hosts))
     tracker = configure(first, "tracker", listen=first.http)
     agents = [configure(host, "agent", listen=host.listen, socket=host.socket, store=host.store, images=host.mirror, registry="p2p.invalid",
                         **{"replica-space": "0" if host is worker else "8MiB"}) for host in hosts]
@@ -85,7 +84,7 @@ def import_image(world, second, event, pulled, then):
         holder.succeed("gc")
         check_pull(worker, "1", new if second == "moves" else old)
         check_pull(worker, earlier.out.decode().strip(), old)
-        if then != "nothing" and all(b"--keep" in host.run("images", "import", "--help").out for host in hosts):
+        if then != "nothing":
             if event == "holder-lost":
                 agents[0].start()
             roll_back(first, worker, earlier.out.decode().strip(), old, then)

@@ -19,7 +19,7 @@ def has_warned(daemon, *subjects):
 @step(6, host=HOSTS)
 def diagnose_tracker(world, host):
     tracker = world.owners["t1"]
-    require(not world.members and tracker.state == "down" and host.tested and any(world.model.serves(host, item) for item in ITEMS))
+    require(not world.members and tracker.state == "down" and any(world.model.serves(host, item) for item in ITEMS))
     shown = eventually(lambda: f"{tracker.host.listen}: down" in host.succeed("status").out.decode())
     check(shown, SILENT, "status does not show a dead tracker", host.agent.process)
     check(eventually(lambda: has_warned(host.agent, tracker.host.listen)), SILENT, "an agent does not log its dead tracker", host.agent.process)
@@ -30,7 +30,7 @@ def diagnose_tracker(world, host):
 
 @step(6, host=HOSTS)
 def diagnose_registry(world, host):
-    require(world.origin.fault == "down" and host.tested and host.agent.up)
+    require(world.origin.fault == "down" and host.agent.up)
 
     def logged():
         mirror_get(host, "/v2/r.test/unseen/manifests/latest")
@@ -41,7 +41,6 @@ def diagnose_registry(world, host):
 
 @step(0.3, host=HOSTS, item=ITEMS)
 def ambiguous_rate(world, host, item):
-    require(host.tested)
     arguments = [*fetch_arguments(world, host, item, "alone"), "-o", world.new_path(host.folder), "--down-limit", "80Mb/s"]
     process = host.transfer(*arguments, must=world.model.must_get(host, item, "alone"))
     check(process.code != OK or "bit" in process.err, SILENT, "Mb/s is read as bytes silently", process)

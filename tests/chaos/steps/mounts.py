@@ -17,7 +17,7 @@ MOUNT_PATIENCE = 3
 class Mount(Daemon):
     def __init__(self, host, item, via, flags):
         self.item, self.via, self.point = item, via, host.world.new_path(host.folder)
-        arguments = ["mount", host.world.model.links[item], self.point, "--patience", MOUNT_PATIENCE, *flags]
+        arguments = ["mount", host.world.model.links[item], self.point, "--stall-timeout", MOUNT_PATIENCE, *flags]
         super().__init__(host, lambda: arguments, "is mounted at")
 
     def path(self, name):
@@ -50,8 +50,7 @@ def check_times(model, mounted):
 
 @step(4, host=HOSTS, item=ITEMS, via=VIA, lazy=YES_NO)
 def mount(world, host, item, via, lazy):
-    require(world.has_fuse and host.tested and host not in world.mounts and item in world.model.links and (via == "alone" or host.agent.up))
-    require(via == "agent" or not host.released)  # its mount has no --no-agent
+    require(world.has_fuse and host not in world.mounts and item in world.model.links and (via == "alone" or host.agent.up))
     mounted = Mount(host, item, via, [*host.via(via), *["--on-demand"] * (lazy == "yes")])
     if host.retry(mounted.try_start, world.model.must_get(host, item, via), "mount fails although it has a source", lambda: mounted.process):
         world.mounts[host] = mounted

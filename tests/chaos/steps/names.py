@@ -36,8 +36,6 @@ def await_membership(world):
 def publish_next(world, *flags, strict, extra_files=()):
     model, host, key = world.model, world.hosts["a"], world.folder / "publisher.key"
     require(host.agent.up and "name" not in model.once_open)
-    require(not (host.released and world.members))  # its publish cannot use the agent's members
-    trackers = world.discovery_flags if host.released else []
     if not key.exists():
         host.succeed("keygen", "--publisher", "-o", key)
     name = f"release-{len(model.releases) + 1}"
@@ -46,7 +44,7 @@ def publish_next(world, *flags, strict, extra_files=()):
     healthy = model.discovery_works() and model.can_receive(host)
     if healthy and world.members:
         await_membership(world)
-    process = host.transfer("publish", "app", world.source(name), "--key", key, *trackers, *flags,
+    process = host.transfer("publish", "app", world.source(name), "--key", key, *flags,
                             must=strict and healthy, also=[] if strict else [USAGE])
     model.name_known = healthy and process.code == OK
     if process.code == OK:
@@ -63,15 +61,14 @@ def publish(world):
 
 @step(0.2)
 def publish_without_canaries(world):
-    process = publish_next(world, "--well-for", "10m", strict=False)
-    check(process.code != OK or any(flag in process.err for flag in ("--canary", "--first")), SILENT,
-          "--well-for without --first passes silently", process)
+    process = publish_next(world, "--bake-time", "10m", strict=False)
+    check(process.code != OK or "--canary" in process.err, SILENT, "--bake-time without --canary passes silently", process)
 
 
 def require_calm_name(world):
     """The newest release is the last good one, and no follower has a reason to fail."""
     model, host = world.model, world.hosts["a"]
-    require(host.tested and not host.released and model.must_get_release(host) and model.keys_settled())
+    require(model.must_get_release(host) and model.keys_settled())
     require(all(each.up and not each.backing_off and not model.damaged_releases for each in world.followers.values()))
     require(not model.disturbed)
 
@@ -85,7 +82,7 @@ def publish_and_wait(world, staged):
     require_calm_name(world)
     if not world.followers:
         follow(world, world.hosts["a"], "agent", "yes")
-    publish_next(world, *(("--first", "50%", "--well-for", "1") if staged == "yes" else ()), strict=True)
+    publish_next(world, *(("--canary", "50%", "--bake-time", "1") if staged == "yes" else ()), strict=True)
     process = world.hosts["a"].run("releases", world.model.name_link, "--wait", "--timeout", "60")
     check(process.code in (OK, ROLLOUT_FAILED, TIMED_OUT), EXIT_CODE, f"exit code {process.code} in {world.step}", process)
     world.model.name_known = process.code == OK
@@ -97,7 +94,7 @@ def publish_and_wait(world, staged):
 @step(1)
 def publish_and_promote(world):
     require_calm_name(world)
-    publish_next(world, "--first", "no-such-zone", strict=True)
+    publish_next(world, "--canary", "no-such-zone", strict=True)
     process = world.hosts["a"].run("publish", "app", "--key", world.folder / "publisher.key", "--confirm", "--wait", "--timeout", "0.5")
     check(process.code != OK, SILENT, "--wait reports a rollout without a canary", process)
     check(all(read_tree(each.current) != world.model.releases[-1] for each in world.followers.values()), BYTES, "a host skips the canary stage")
@@ -109,25 +106,24 @@ def publish_bad_and_roll_back(world):
     require_calm_name(world)
     model, good = world.model, world.model.releases[-1]
     for _ in range(2):
-        publish_next(world, "--first", "1%", "--well-for", "1h", strict=True, extra_files=["bad"])
+        publish_next(world, "--canary", "1%", "--bake-time", "1h", strict=True, extra_files=["bad"])
     affected = [each for each in world.followers.values() if (each.current / "bad").exists()]
     check(len(affected) <= 1, BYTES, "bad releases reach more hosts than the canary share")
-    process = change_name(world, "--back")
+    process = change_name(world, "--rollback")
     model.releases.append(good)
     listed = [json.loads(line) for line in world.hosts["a"].transfer("releases", model.name_link, "--json", must=True).out.splitlines()]
-    check(listed[-1]["content"] == listed[-4]["content"], BYTES, "--back does not go to the last good release", process)
+    check(listed[-1]["content"] == listed[-4]["content"], BYTES, "--rollback does not go to the last good release", process)
     # The publisher's agent has the release only if it still seeds it.
     model.name_known = world.hosts["a"].run("link", listed[-1]["content"]).code == OK
 
 
 @step(3, host=HOSTS, via=VIA, careful=YES_NO)
 def follow(world, host, via, careful):
-    require(world.model.name_link and host.tested and host not in world.followers and not host.full and host.agent.up)
-    world.followers[host] = Follower(host, via, careful == "yes" and not host.released)
+    require(world.model.name_link and host not in world.followers and not host.full and host.agent.up)
+    world.followers[host] = Follower(host, via, careful == "yes")
     (follower := world.followers[host]).start()
     # It refuses to start if the next step fills the disk first.
-    if not host.released:
-        eventually(lambda: (follower.current.parent / ".host-key").exists() or follower.process.code is not None)
+    eventually(lambda: (follower.current.parent / ".host-key").exists() or follower.process.code is not None)
 
 
 @step(1, host=HOSTS, by=("SIGKILL", "SIGTERM"))
@@ -149,7 +145,7 @@ def await_release(world, host):
 @step(2, host=HOSTS, via=VIA)
 def fetch_name(world, host, via):
     model = world.model
-    require(model.name_link and not host.basic and host.agent.up)
+    require(model.name_link and host.agent.up)
     target, must = world.new_path(host.folder), model.must_get_release(host, via)
     process = host.transfer("fetch", model.name_link, "-o", target, *host.via(via), must=must,
                             also=[] if model.name_known and model.discovery_works() else [USAGE])  # restarted trackers have lost the record

@@ -8,7 +8,7 @@ from tests.chaos.host import HOSTS
 from tests.chaos.origin import HUB_TOKEN, REPOSITORIES, corrupt, is_private
 from tests.chaos.plan import RARELY, step
 from tests.chaos.steps.fetch import COPIES, VIA, check_target, copy_flags
-from tests.chaos.verdict import ACCESS, require
+from tests.chaos.verdict import ACCESS, check, require
 from tests.kit import object_stores
 from tests.kit.harness import OK
 
@@ -32,7 +32,7 @@ def undetectable(origin, tree):
 
 def fetch_url(world, host, via, copy, arguments, variables, allowed_trees, is_denied):
     """`allowed_trees` is called after the fetch. Only the command gets the `variables`."""
-    require(host.tested and not host.released and (via == "alone" or host.agent.up))
+    require((via == "alone" or host.agent.up))
     target = host.disk / "objects"
     arguments = ["fetch", *arguments, "-o", target, *host.via(via), *["--linger", "0", *world.discovery_flags] * (via == "alone")]
     arguments += copy_flags(host, via, copy, target)
@@ -44,7 +44,7 @@ def fetch_url(world, host, via, copy, arguments, variables, allowed_trees, is_de
         if must and process.code != OK:
             remove(target)
             process = host.transfer(*arguments, must=True)
-    host.check(not is_denied or process.code != OK and read_tree(target) is None, ACCESS, "a caller whom the origin refuses gets data", process)
+    check(not is_denied or process.code != OK and read_tree(target) is None, ACCESS, "a caller whom the origin refuses gets data", process)
     check_target(host, process, target, allowed_trees(), arguments[1].partition(":")[0] + "://")
 
 

@@ -72,7 +72,7 @@ def fetch_onto_volume(world, host, room, then):
 @step(0.6, copy=("none", "link"), room=ROOM, then=("update", "overwrite", "delete"), unused=YES_NO)
 def fetch_beside_small_store(world, copy, room, then, unused):
     """The agent is outside the cluster, so that nothing else writes to its disk. It must evict what is `unused`."""
-    require(world.has_tmpfs and not world.outsider.released)
+    require(world.has_tmpfs)
     host = world.new_host()
     agent = Daemon(host, lambda: ["agent", "--store", host.store, "--socket", host.socket, "--listen", "127.0.0.1:0"], "an agent with")
     with small_disk(host.disk, int(room)):

@@ -13,7 +13,7 @@ SERVICES = HOSTS + OWNERS
 
 def running(world, service):
     require(service in world.services and world.services[service].up)
-    world.model.note_outage(world.services[service])
+    world.model.note_outage()
     return world.services[service]
 
 
@@ -48,14 +48,14 @@ def recover(world, service):
 
 @step(0.5, service=HOSTS)
 def reload(world, service):
-    require(world.services[service].up and world.hosts[service].tested)
+    require(world.services[service].up)
     world.hosts[service].succeed("status")  # its signal handlers are installed by now
     world.services[service].process.popen.send_signal(signal.SIGHUP)
 
 
 @step(0.5, service=("c", "t2"))
 def upgrade(world, service):
-    require(service in world.services and not world.services[service].host.tested)
+    require(service in world.services and world.services[service].host.version == "released")
     daemon = running(world, service)
     daemon.stop()
     daemon.host.version = "tested"

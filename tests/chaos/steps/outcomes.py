@@ -28,12 +28,6 @@ def ship_stable(service):
     return *service.orders.builds[-1], service.releases()[-1]["number"]
 
 
-def tested_service(world):
-    service = service_of(world)
-    require(service.has_waves and all(each.host.tested for each in service.followers.values()))
-    return service
-
-
 def end_outage(service):
     """Once all hosts have noticed it."""
     def have_noticed():
@@ -92,7 +86,7 @@ def ship_through(world, event, plan, quality):
     # With all hosts on the release, an outage cannot be told from a bad one.
     require(event != "outage" or (plan, quality) == ("baked", "good"))
     require(event != "command" or quality == "good")
-    service = tested_service(world)
+    service = service_of(world)
     stable, number = ship_stable(service)
     with expecting(service, stable, number) as allowed:
         build = service.publish("first", plan, {"outage": "outage", "command": "once"}.get(event, quality), "--wait")
@@ -115,7 +109,7 @@ def ship_through(world, event, plan, quality):
 
 @step(0.2)
 def roll_back_in_outage(world):
-    service = tested_service(world)
+    service = service_of(world)
     stable, number = ship_stable(service)
     ship_stable(service)
     with expecting(service, stable, number):
@@ -147,7 +141,7 @@ def without_rollbacks(service):
 
 @step(0.2, plan=("baked", "all"))
 def ship_in_outage(world, plan):
-    service = tested_service(world)
+    service = service_of(world)
     with without_rollbacks(service):
         stable, number = ship_stable(service)
         with expecting(service, stable, number) as allowed:
@@ -170,7 +164,7 @@ def ship_in_outage(world, plan):
 
 @step(0.2)
 def degrade_first_canary(world):
-    service = tested_service(world)
+    service = service_of(world)
     stable, number = ship_stable(service)
     with expecting(service, stable, number) as allowed:
         build = service.publish("first", "stages")
@@ -195,7 +189,7 @@ def degrade_first_canary(world):
 
 @step(0.2)
 def roll_back_beside_flaky_host(world):
-    service = tested_service(world)
+    service = service_of(world)
     stable, number = ship_stable(service)
     with expecting(service, stable, number) as allowed:
         build = service.publish("first", "held")

@@ -19,7 +19,7 @@ def neighbour(world, host):
 def require_pair(world, host):
     """Returns another host that can exchange new contents with this one."""
     model, other = world.model, neighbour(world, host)
-    require(host.tested and not host.released and model.can_receive(host) and model.can_receive(other) and model.keys_settled())
+    require(model.can_receive(host) and model.can_receive(other) and model.keys_settled())
     return other
 
 

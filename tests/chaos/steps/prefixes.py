@@ -70,11 +70,11 @@ class Bucket(object_stores.S3):
     def fetch(self, host, via, target, *flags):
         """Only once, since the command itself must try again."""
         with unittest.mock.patch.dict(host.env, self.variables):
-            return host.run(*self.arguments(host, via), "-o", target, *flags, "--patience", DEADLINE)
+            return host.run(*self.arguments(host, via), "-o", target, *flags, "--stall-timeout", DEADLINE)
 
 
 def can_fetch(host, via):
-    return host.tested and not host.released and host.world.model.can_receive(host, via)
+    return host.world.model.can_receive(host, via)
 
 
 @step(1, host=HOSTS, via=VIA, copy=COPIES, update=YES_NO, file=("log", "b.bin"), how=("changes", "grows", "vanishes", "flickers"),
@@ -147,7 +147,7 @@ def serve_copy_of_another_tool(world, host, first):
     """The `first` host confirms a copy that it has not downloaded. In a calm cluster, it then serves that."""
     first, model = world.hosts[first], world.model
     require(can_fetch(host, "agent") and can_fetch(first, "agent") and host is not first)
-    must_share = model.is_calm() and not model.rotated and all(daemon.host.tested for daemon in world.services.values())
+    must_share = model.is_calm() and not model.rotated
 
     def shares():
         own, other = (world.new_path(each.disk) for each in (first, host))
@@ -176,7 +176,7 @@ def fetch_other_listing(world, host, first, copy, change):
     """A small object changes after the `first` host has fetched the prefix. In a calm cluster, the origin sends the others once."""
     first, model = world.hosts[first], world.model
     require(can_fetch(host, "agent") and can_fetch(first, "agent"))
-    must_share = model.is_calm() and not model.rotated and all(daemon.host.tested for daemon in world.services.values())
+    must_share = model.is_calm() and not model.rotated
 
     def shares():
         targets = [world.new_path(each.disk) for each in (first, host)]
@@ -281,7 +281,7 @@ def fetch_by_workers(world, host, via, copy, item, flag):
     with contextlib.closing(Bucket(world, {"a.bin": 2 * CHUNK, "b/c.bin": CHUNK + 1})) as bucket:
         bucket.on_request = lambda *_: may_respond.wait(DEADLINE)
         commands = [[*(bucket.arguments(host, way) if item == "prefix" else fetch_arguments(world, host, item, way)), "-o", target,
-                     *copy_flags(host, way, copy, target), *[f"--{flag}"] * is_flagged, *selection, "--patience", DEADLINE]
+                     *copy_flags(host, way, copy, target), *[f"--{flag}"] * is_flagged, *selection, "--stall-timeout", DEADLINE]
                     for way, selection in zip(ways, selections)]
         with unittest.mock.patch.dict(host.env, bucket.variables):
             workers = [host.start(*command) for command in commands]

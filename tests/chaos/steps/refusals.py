@@ -51,7 +51,7 @@ def publish_bad_order(world, order):
 @step(0.4, host=HOSTS, item=KEPT_ITEMS, via=WAYS)
 def replicate_to_too_many(world, host, item, via):
     """It has no timeout, since a request that outlived its command could never be met."""
-    require(host.tested and usable(world, host, via) and world.model.is_healthy() and world.model.is_current())
+    require(usable(world, host, via) and world.model.is_healthy())
     kept = with_copies(world, item)
     refuse(host, "replicate", kept.link, "--copies", len(HOSTS) + 1, "--for", "30d", "--wait", *network_flags(world, via),
            codes=(LIMIT, *CLUSTER_FAULTS))
@@ -61,8 +61,8 @@ def replicate_to_too_many(world, host, item, via):
 def remove_replica(world, item):
     """The operator has pinned it too. `rm` succeeds if the copy has just been released."""
     kept = world.model.kept[item]
-    require(kept.wanted and world.model.is_healthy() and world.model.is_current())
-    hosts = [host for host in holders(world, kept) if host.tested]
+    require(kept.wanted and world.model.is_healthy())
+    hosts = holders(world, kept)
     require(hosts)
     for command in ("pin", "rm", "unpin"):
         hosts[0].run(command, kept.id)
@@ -70,5 +70,5 @@ def remove_replica(world, item):
 
 @step(1, host=HOSTS, command=("rm", "unpin", "pin"))
 def name_unknown_content(world, host, command):
-    require(host.tested and host.agent.up)
+    require(host.agent.up)
     refuse(host, command, "no-such-content", codes=[USAGE])

@@ -72,7 +72,7 @@ def serve_private(world, host, reader, outage, event):
 @step(0.5, host=HOSTS)
 def pull_from_plain_storage(world, host):
     """The origin is the storage, with whatever fault it has. It would accept the login, which must not reach it."""
-    require(host.tested and host.agent.up and not host.full)
+    require(host.agent.up and not host.full)
     origin, tls = world.origin, [world.new_path(world.folder) for _ in range(2)]
     make_certificate(*tls)
     with contextlib.closing(Upstream(tls)) as registry:
@@ -87,7 +87,7 @@ def pull_from_plain_storage(world, host):
 @step(0.5, host=HOSTS, command=("rm", "unpin"), event=("none", "restart"))
 def pin_image(world, host, command, event):
     """Two images have the same config, which is named after the second."""
-    require(world.model.is_calm() and world.model.must_download(host) and world.model.has_room(host) and not host.released)
+    require(world.model.is_calm() and world.model.must_download(host) and world.model.has_room(host))
     first, second = (f"pinned-{world.new_path(world.folder).name}" for _ in range(2))
     with unittest.mock.patch.object(world.origin, "fault", None):
         for image in (first, second):
@@ -107,7 +107,7 @@ def pin_image(world, host, command, event):
 @step(0.5, host=HOSTS, outage=("down", "busy"), event=("none", "SIGTERM", "SIGKILL"))
 def pull_attested_image(world, host, outage, event):
     """Sends the requests that Docker 29.1 and later add to a pull."""
-    require(host.tested and world.model.is_calm() and world.model.must_download(host) and world.model.has_room(host))
+    require(world.model.is_calm() and world.model.must_download(host) and world.model.has_room(host))
     origin, image = world.origin, f"attested-{world.new_path(world.folder).name}"
     own, attestation = origin.put_attested_image(image, noise(image), statement := noise(f"{image} statement"))
     with unittest.mock.patch.object(origin, "fault", None):

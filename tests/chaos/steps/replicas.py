@@ -47,7 +47,7 @@ def request(host, *arguments, must, has_timeout=True):
 
 
 def usable(world, host, via="alone"):
-    return world.key_flags and not host.released and (via == "alone" or host.agent.up)
+    return world.key_flags and (via == "alone" or host.agent.up)
 
 
 def stored_tree(host, kept):
@@ -78,7 +78,7 @@ def holders(world, kept):
 def collect_garbage(world):
     """A copy that has lost its protection stays on disk until this runs."""
     for host in world.hosts.values():
-        if host.agent.up and world.model.reliable(host):
+        if host.agent.up:
             host.succeed("gc")
 
 
@@ -103,11 +103,6 @@ def source_of(host, name, tree):
         remove(path.parent)
 
 
-def may_change_requests(world):
-    """Version 0.2.0 deletes replicas if their request changes on a full disk or beside a corrupt copy."""
-    return world.model.is_current() or not world.model.disturbed
-
-
 @step(2.5, host=HOSTS, item=ITEMS, copies=("1", "2", "all", "0", "purge"), via=WAYS)
 def replicate(world, host, item, copies, via):
     require(usable(world, host, via) and item in world.model.links)
@@ -121,7 +116,7 @@ def replicate(world, host, item, copies, via):
 def seed_copies(world, host, item, via, copies):
     """The request is for 30 days, which only a wrong clock can make pass."""
     kept = world.model.kept[item]
-    require(usable(world, host, via) and not host.full and (not kept.link or may_change_requests(world)))
+    require(usable(world, host, via) and not host.full)
     flags = network_flags(world, via) + ["--listen", "127.0.0.1:0"] * (via == "alone")
     with source_of(host, item, kept.tree) as path:
         process = request(host, "seed", path, "--copies", copies, "--for", "30d", *flags, must=world.model.is_healthy())
@@ -142,7 +137,7 @@ def with_copies(world, item, copies=1):
 @step(1.5, host=HOSTS, item=KEPT_ITEMS, copies=("1", "2", "0", "0", "purge"), via=WAYS)
 def change_copies(world, host, item, copies, via):
     kept = world.model.kept[item]
-    require(usable(world, host, via) and kept.wanted and may_change_requests(world))
+    require(usable(world, host, via) and kept.wanted)
     flags = {"0": ["0"], "purge": ["0", "--purge"]}.get(copies, [copies, "--for", "30d", "--wait"])
     process = request(host, "replicate", kept.link, "--copies", *flags, *network_flags(world, via), must=world.model.is_healthy())
     if copies == "purge":
@@ -166,7 +161,7 @@ def publish_tree(world, owner, name, tree, copies):
 
 
 def may_publish(world):
-    return usable(world, world.ci) and world.model.is_calm() and world.model.is_current() and len(world.model.takers()) >= 2
+    return usable(world, world.ci) and world.model.is_calm() and len(world.model.takers()) >= 2
 
 
 @step(1, item=KEPT_ITEMS, name=NAMES, copies=("2", "1"))
@@ -211,7 +206,7 @@ def await_surplus(world, kept):
 @step(0.6, item=KEPT_ITEMS)
 def fill_all_disks(world, item):
     """All disks fill up, and the operator repeats the request, which the agents then cannot record."""
-    require(world.has_tmpfs and world.model.is_calm() and world.model.is_current())
+    require(world.has_tmpfs and world.model.is_calm())
     kept = with_copies(world, item)
     for host in world.hosts.values():
         fill(host, 0)
@@ -224,7 +219,7 @@ def fill_all_disks(world, item):
 @step(0.6, host=HOSTS, item=KEPT_ITEMS, by=("SIGKILL", "SIGTERM"), space=YES_NO)
 def purge_without(world, host, item, by, space):
     """The host is down during the purge. It has the content as a replica or a cache entry, and returns with or without replica space."""
-    require(world.model.is_calm() and world.model.is_current() and host.tested)
+    require(world.model.is_calm())
     kept = with_copies(world, item, 2)
     if kept.wanted:
         host.transfer("fetch", kept.link, "--store-only", must=False)
@@ -242,7 +237,7 @@ def purge_without(world, host, item, by, space):
 
 def check_purged(world, kept):
     def remaining():
-        return [host.name for host in intact_on(world, kept) if host.tested]
+        return [host.name for host in intact_on(world, kept)]
 
     if kept.purged and not eventually(lambda: not remaining()):
         kept.purged = False
@@ -255,11 +250,10 @@ def listed_requests(world):
 
 
 def listing_fault(rows, kept):
-    """Version 0.2.0 lists no owners, so its one row counts for all of them."""
     if rows is None:
         return "no planner lists the requests"
-    owners = [row.get("owner") for row in rows if row.get("content", row["id"]) == kept.id]
-    if not all(any(listed is None or owner in listed for listed in owners) for owner in kept.requests):
+    owners = [row["owner"] for row in rows if row["content"] == kept.id]
+    if not all(any(owner in listed for listed in owners) for owner in kept.requests):
         return "a request has ended without its owner"
     if kept.purged and owners or kept.withdrawn and OPERATOR in owners:
         return "a withdrawn request is back"
@@ -270,7 +264,7 @@ def check_references(world):
     """Requests, withdrawals, purges and names are as the operator has left them, and the contents are served."""
     model = world.model
     contents = [kept for kept in model.kept.values() if kept.link]
-    require(contents and model.is_calm() and model.is_current())
+    require(contents and model.is_calm())
     for kept in contents:
         if not eventually(lambda: not listing_fault(listed_requests(world), kept)):
             rows = listed_requests(world)

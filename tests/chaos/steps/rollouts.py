@@ -10,25 +10,22 @@ from tests.chaos.data import remove
 from tests.chaos.orders import Orders
 from tests.chaos.plan import RARELY, YES_NO, step
 from tests.chaos.processes import Daemon
-from tests.chaos.verdict import DEADLINE, EXIT_CODE, LIVENESS, ORDERS, check, eventually, require
+from tests.chaos.verdict import DEADLINE, EXIT_CODE, LIVENESS, ORDERS, check, eventually
 from tests.kit.harness import EXISTS, OK, UNREACHABLE, USAGE
 
-PLACES = tuple("0123")  # the first has an agent, and the last may run a released version
+PLACES = tuple("0123")  # the first has an agent, and the last may run the last release
 MACHINES = ("first", "second", "fresh", "released")
-PLANS = {"all": [], "held": ["--first", "25%", "--well-for", "1h"], "canary": ["--first", "25%", "--well-for", "0"],
-         "waves": ["--first", "25%,50%", "--well-for", "0", "--max-unavailable", "1"], "limited": ["--max-unavailable", "2"],
-         "baked": ["--first", "25%", "--well-for", "2"], "stages": ["--first", "25%,50%", "--well-for", "3"]}
+PLANS = {"all": [], "held": ["--canary", "25%", "--bake-time", "1h"], "canary": ["--canary", "25%", "--bake-time", "0"],
+         "waves": ["--canary", "25%,50%", "--bake-time", "0", "--max-unavailable", "1"], "limited": ["--max-unavailable", "2"],
+         "baked": ["--canary", "25%", "--bake-time", "2"], "stages": ["--canary", "25%,50%", "--bake-time", "3"]}
 
 
 class Service:
     def __init__(self, world):
         self.world, self.orders, self.link = world, Orders(), None
-        self.older = world.setup["released"] if world.setup["released"] not in ("none", "1cb07e5") else "tested"
         self.machines = {name: world.new_host() for name in MACHINES}
-        self.machines["released"].version = self.older
+        self.machines["released"].version = world.older
         first = self.machines["first"]
-        self.has_waves = b"--max-unavailable" in first.run("publish", "--help").out
-        self.has_before = b"--before" in first.run("follow", "--help").out
         self.unprepared = first.folder / "unprepared"  # --before fails for builds of this name, and leaves its host's name there
         self.slow = first.folder / "slow"  # --before of builds of this name runs while `hold` is there, and marks its start and end
         self.root, self.key, self.log, self.seen = first.folder / "publisher.root", first.folder / "publisher", first.folder / "log", 0
@@ -54,7 +51,7 @@ class Service:
         build = self.publish("first", "all")
         check(build, LIVENESS, "the first release cannot be published", self.seeders[-1])
         for place in PLACES:
-            self.followers[place] = self.follow(place, self.older if place == PLACES[-1] else "tested")
+            self.followers[place] = self.follow(place, self.world.older if place == PLACES[-1] else "tested")
         self.await_build(build)
 
     def daemons(self):
@@ -67,7 +64,7 @@ class Service:
         del host.env["P2P_AGENT"]
 
         def arguments():
-            then = (f"b=$(cat {host.disk}/current/build); echo start {host.name} $b {host.version} >>{self.log}; sleep 0.1; "
+            then = (f"b=$(cat {host.disk}/current/build); echo start {host.name} $b >>{self.log}; sleep 0.1; "
                     f"echo end {host.name} >>{self.log}; case $b in *bad*) false;; *once*) ! mkdir {self.outage}-$b;; "
                     f"*outage*) ! mkdir {self.outage}-$b || mkdir {self.outage}; esac")
             # While its marks exist, a host fails every second check.
@@ -77,9 +74,8 @@ class Service:
             before = (f"if grep -q unprepared build; then touch {self.unprepared}/{host.name}; sleep 1; false; "
                       f"elif grep -q slow build; then cd {self.slow}; touch {host.name}.begun; "
                       f"while test -e hold; do sleep 0.1; done; touch {host.name}.ended; fi")
-            return ["follow", self.link, "--into", host.disk, *via, "--then", "false" if is_broken else then,
-                    *(["--before", before] if self.has_before and host.tested else []),
-                    *([] if host.released else ["--rollback-on-failure"] * self.rolls_back + ["--check", probe, "--check-interval", "1"])]
+            return ["follow", self.link, "--into", host.disk, *via, "--then", "false" if is_broken else then, "--before", before,
+                    *["--rollback-on-failure"] * self.rolls_back, "--check", probe, "--check-interval", "1"]
 
         follower = Daemon(host, arguments)
         follower.start()
@@ -98,8 +94,6 @@ class Service:
         self.orders.give(build)
         if "--max-unavailable" in PLANS[plan]:
             self.orders.limits[build] = int(PLANS[plan][-1])
-        if not host.tested:
-            self.orders.limits.clear()
         process = host.start("publish", "service", host.folder / build, "--key", self.key, "--listen", "127.0.0.1:0", *self.flags,
                              *PLANS[plan], *flags)
         self.seeders.append(process)
@@ -107,7 +101,7 @@ class Service:
             seeder.finish(0)
         check(eventually(lambda: process.out or process.code is not None), LIVENESS, "a command hangs", process)
         if not process.out:
-            host.check(process.code in (UNREACHABLE, EXISTS), EXIT_CODE, f"exit code {process.code} in {self.world.step}", process)
+            check(process.code in (UNREACHABLE, EXISTS), EXIT_CODE, f"exit code {process.code} in {self.world.step}", process)
             return None
         self.link = process.out.decode().strip()
         return build
@@ -130,7 +124,7 @@ class Service:
         for line in self.log.read_text().split("\n")[self.seen:-1]:
             self.seen += 1
             event, host, *rest = line.split()
-            self.orders.on_start(host, rest[0], rest[1] == "tested") if event == "start" else self.orders.on_end(host, event == "killed")
+            self.orders.on_start(host, rest[0]) if event == "start" else self.orders.on_end(host, event == "killed")
 
     def stop(self, follower, number=signal.SIGKILL):
         follower.stop(number)
@@ -139,7 +133,6 @@ class Service:
 
 
 def service_of(world):
-    require(not world.ci.released)
     if not world.service:
         world.service = Service(world)
         world.service.begin()
@@ -148,18 +141,15 @@ def service_of(world):
 
 @step(1.5, machine=MACHINES, plan=tuple(PLANS)[:-1], quality=("good", "good", "bad"))
 def ship(world, machine, plan, quality):
-    service = service_of(world)
-    require("--max-unavailable" not in PLANS[plan] or service.has_waves and service.machines[machine].tested)
-    service.publish(machine, plan, quality)
+    service_of(world).publish(machine, plan, quality)
 
 
 @step(0.6, machine=MACHINES[:3], plan=("all", "limited"))
 def ship_fix(world, machine, plan):
     """Whatever has happened, a good release reaches all hosts. After a fork it takes --start-over."""
     service = service_of(world)
-    require(plan == "all" or service.has_waves)
     build = service.publish(machine, plan)
-    if service.has_waves and (not build or eventually(lambda: service.all_run(build) or service.is_forked() and "forked") == "forked"):
+    if not build or eventually(lambda: service.all_run(build) or service.is_forked() and "forked") == "forked":
         build = service.publish(machine, plan, "good", "--start-over")
     service.await_build(build)
 
@@ -167,7 +157,6 @@ def ship_fix(world, machine, plan):
 @step(0.3)
 def ship_again_and_cancel(world):
     service = service_of(world)
-    require(service.has_waves)
     ship_fix(world, "first", "all")
     (good,), host = service.orders.builds[-1], service.machine("first")
     content, publish = service.releases()[-1]["content"], ["publish", "service", "--key", service.key, *service.flags]
@@ -186,7 +175,6 @@ def ship_again_and_cancel(world):
 @step(0.4)
 def ship_and_roll_back_twice(world):
     service = service_of(world)
-    require(service.has_waves)
     ship_fix(world, "first", "all")
     (good,), number = service.orders.builds[-1], service.releases()[-1]["number"]
     service.publish("second", "all")
@@ -203,7 +191,7 @@ def roll_back_blindly(world, machine):
     service = service_of(world)
     service.orders.give(*set().union(*service.orders.builds))
     service.orders.limits.clear()
-    process = service.machine(machine).run("publish", "service", "--back", "--key", service.key, "--patience", 3, *service.flags)
+    process = service.machine(machine).run("publish", "service", "--rollback", "--key", service.key, "--stall-timeout", 3, *service.flags)
     check(process.code in (OK, USAGE, UNREACHABLE, EXISTS), EXIT_CODE, f"exit code {process.code} in {world.step}", process)
 
 

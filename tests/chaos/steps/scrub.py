@@ -27,7 +27,7 @@ def damage_replica(world, item, which, how):
 
 @step(0.6, item=KEPT_ITEMS, which=WHICH)
 def lower_beside_corrupt(world, item, which):
-    require(world.model.is_calm() and world.model.is_current())
+    require(world.model.is_calm())
     kept = with_copies(world, item, 2)
     if damage_one(world, kept, which, "flip"):
         change_copies(world, world.ci, item, "1", "alone")
@@ -37,10 +37,9 @@ def lower_beside_corrupt(world, item, which):
 @step(0.7, item=KEPT_ITEMS, which=WHICH, corrupt=YES_NO)
 def verify_stored(world, item, which, corrupt):
     model = world.model
-    require(world.ci.keeps_references)
     kept = with_copies(world, item, 2)
     host = damage_one(world, kept, which, "flip") if corrupt == "yes" else next(iter(holders(world, kept)), None)
-    if host and host.tested and kept.wanted == 2 and not model.drained:
+    if host and kept.wanted == 2 and not model.drained:
         process = host.transfer("verify", kept.id, must=model.is_calm() and model.has_room(host), also=[CORRUPT, USAGE])
         check(process.code != OK or stored_tree(host, kept) == kept.tree, BYTES, "verify accepts a corrupt stored content", process)
 
@@ -49,10 +48,10 @@ def verify_stored(world, item, which, corrupt):
 def scrub(world, item, which):
     """Nothing reads the corrupt copy. Its agent continues to scrub during the later steps."""
     model = world.model
-    require(world.ci.keeps_references and model.is_calm() and not model.drained)
+    require(model.is_calm() and not model.drained)
     kept = with_copies(world, item, 2)
     host = damage_one(world, kept, which, "flip")
-    if host and host.tested and model.has_room(host):
+    if host and model.has_room(host):
         if "--scrub-interval" not in host.agent_options:
             host.agent_options["--scrub-interval"] = "2s"
             outages.restart(world, host.name, "SIGKILL")

@@ -21,17 +21,17 @@ def seed(world, item):
     require(host.agent.up)
     process = host.run("seed", world.source(item))
     if process.code != OK:
-        return host.check(host.full, LIVENESS, "seed fails without a reason", process)
+        return check(host.full, LIVENESS, "seed fails without a reason", process)
     link = process.out.decode().strip()
     if model.links.get(item, link).partition("#")[2] != link.partition("#")[2]:
         model.relinked.add(item)
     model.links[item] = link
     model.seeded.add((host, item))
     model.damaged.discard((host, item))  # the seeded path is intact
-    if "#" not in link and host.tested:
+    if "#" not in link:
         model.once_open.discard(item)
     if world.key_flags and "#" in link:
-        host.check(re.search("key|open", process.err), ACCESS, "seed prints an open link in a closed cluster without a warning", process)
+        check(re.search("key|open", process.err), ACCESS, "seed prints an open link in a closed cluster without a warning", process)
 
 
 @step(4, host=HOSTS, item=ITEMS, pin=YES_NO)
@@ -46,8 +46,6 @@ def store(world, host, item, pin):
 @step(1, host=HOSTS, item=ITEMS)
 def detach(world, host, item):
     require(host.agent.up and item in world.model.links)
-    # An agent of 1cb07e5 does not serve a path that is seeded while it still fetches the same content.
-    require(not (host.basic and host is world.model.seeder(item)))
     host.transfer("fetch", world.model.links[item], "--store-only", "--detach", must=world.model.must_get(host, item))
 
 
@@ -67,30 +65,30 @@ def rm(world, host, item):
     model.forget(host, item)
     if process.code == OK:
         model.bad_records.discard((host, item))
-        host.check(not pinned or "pin" in process.err, SILENT, "rm removes a pinned content silently", process)
+        check(not pinned or "pin" in process.err, SILENT, "rm removes a pinned content silently", process)
 
 
 @step(2, host=HOSTS)
 def list_store(world, host):
     model = world.model
-    require(host.agent.up and model.reliable(host))
+    require(host.agent.up)
     listed = entries(host)
     for holder, item in (model.pinned | model.seeded) - model.bad_records:
         if holder is host and model.content_id(item) not in listed:
             model.forget(host, item)
-            host.check(False, DESTROYS, "a pinned or seeded content left the store", f"{item} on {host.name}")
+            check(False, DESTROYS, "a pinned or seeded content left the store", f"{item} on {host.name}")
 
 
 @step(3, host=HOSTS)
 def gc(world, host):
-    require(host.agent.up and world.model.reliable(host))
+    require(host.agent.up)
     host.succeed("gc")
     list_store(world, host)
 
 
 @step(1, host=HOSTS)
 def status(world, host):
-    require(host.agent.state != "paused" and host.tested)
+    require(host.agent.state != "paused")
     process = host.run("status", "--json")
     check((process.code == OK) == host.agent.up, SILENT, "status is wrong about whether the agent runs", process)
 
@@ -100,5 +98,5 @@ def enlarge_store(world):
     host = world.hosts["b"]
     require(host.agent.up and host.agent_options.pop("--max-size", None))
     host.agent.stop()
-    world.model.note_outage(host.agent)
+    world.model.note_outage()
     host.agent.start()

@@ -39,7 +39,7 @@ def own_agent(host, *flags, launcher=()):
 @step(0.7, item=FOLDERS, command=("fetch", "deploy"), part=YES_NO)
 def fetch_past_small_store(world, item, command, part):
     model = world.model
-    require(item in model.links and not world.outsider.released and model.keys_settled())
+    require(item in model.links and model.keys_settled())
     host, link = world.new_host(), model.links[item]
     must = model.must_get(host, item, "alone") and model.serves(model.seeder(item), item) and (model.seeder(item), item) in model.seeded
     target = host.disk / "app"
@@ -56,14 +56,14 @@ def fetch_past_small_store(world, item, command, part):
 @step(0.4, ending=("kill", "term"), part=YES_NO)
 def restart_agent_of_small_store(world, ending, part):
     """The agent restarts during a fetch that has skipped its store. The fetch runs only once, since it must retry by itself."""
-    require(not world.outsider.released and world.model.keys_settled())
+    require(world.model.keys_settled())
     host = world.new_host()
     target = host.disk / "got"
     with own_agent(host, "--max-size", CHUNK // 2) as agent, \
             contextlib.closing(Bucket(world, {"a.bin": 3 * CHUNK, "b.bin": 3 * CHUNK, "log": 100})) as bucket:
         host.env |= bucket.variables
         bucket.hold_at(2 * CHUNK)
-        process = host.start("fetch", bucket.source, "-o", target, *["--only", "*.bin"] * (part == "yes"), "--patience", DEADLINE)
+        process = host.start("fetch", bucket.source, "-o", target, *["--only", "*.bin"] * (part == "yes"), "--stall-timeout", DEADLINE)
         eventually(lambda: bucket.holding.is_set() or process.code is not None)
 
         agent.stop(signal.SIGKILL if ending == "kill" else signal.SIGTERM)
@@ -81,7 +81,7 @@ def restart_agent_of_small_store(world, ending, part):
 @step(0.4, pinned=("0", "1"), ending=("SIGKILL", "SIGTERM"))
 def pile_up_versions(world, pinned, ending):
     """The bytes of all versions fit into the store, but their blocks do not. The agent restarts while it may be evicting."""
-    require(not world.outsider.released and world.model.keys_settled())
+    require(world.model.keys_settled())
     host = world.new_host()
     target, sizes = host.disk / "got", {"main.bin": 2 * CHUNK} | {f"small/{number}": 10 for number in range(FILES)}
     with own_agent(host, "--max-size", 4 * CHUNK) as agent, contextlib.closing(Bucket(world, sizes)) as bucket:
@@ -142,7 +142,7 @@ def replace_open_files(world, host, flags):
 
 @step(0.3, sees=("nothing", "other"))
 def publish_from_private_folder(world, sees):
-    require(world.has_tmpfs and not world.outsider.released and world.model.keys_settled())
+    require(world.has_tmpfs and world.model.keys_settled())
     host, tracker = world.new_host(), reserved_address()
     ours, theirs, key, target = (host.disk / name for name in ("tmp", "private", "publisher.key", "got"))
     write_tree(ours / "build", tree := {"main.bin": noise(host.name)})

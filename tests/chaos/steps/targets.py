@@ -28,7 +28,6 @@ def edit_copy(world, host, item, slot):
 
 @step(1.5, host=HOSTS, item=ITEMS, via=VIA, overwrite=("unset", "false", "empty"))
 def fetch_onto_existing(world, host, item, via, overwrite):
-    require(host.tested)
     arguments = fetch_arguments(world, host, item, via)
     target, config = world.new_path(host.folder), host.folder / "config.toml"
     tree = {main_file(CONTENTS[item]): PRECIOUS}
@@ -42,7 +41,6 @@ def fetch_onto_existing(world, host, item, via, overwrite):
 @step(0.7, host=HOSTS, via=VIA, through=("symlink", "path"))
 def fetch_onto_device(world, host, via, through):
     """A FIFO stands in for a block device, which only the real root can create."""
-    require(host.tested)
     arguments = fetch_arguments(world, host, "disk", via)
     target = node = world.new_path(host.folder)
     os.mkfifo(node)

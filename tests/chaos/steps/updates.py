@@ -8,7 +8,7 @@ from tests.chaos.host import HOSTS
 from tests.chaos.plan import RARELY, YES_NO, step
 from tests.chaos.steps.fetch import COPIES, VIA, copy_flags, fetch_arguments
 from tests.chaos.steps.objects import undetectable
-from tests.chaos.verdict import BYTES, DESTROYS, eventually, require
+from tests.chaos.verdict import BYTES, DESTROYS, check, eventually, require
 from tests.kit.harness import LIMIT, OK
 
 OWN = {"logs/today": b"the user's only copy"}
@@ -22,7 +22,7 @@ def files_at(target):
 def update(host, arguments, allowed_trees, must, delete, kill):
     """After any ending, each file is old or new. `allowed_trees` is called after the command."""
     target = host.disk / "synced"
-    require(host.tested and not host.released and (target.exists() or not host.full))
+    require((target.exists() or not host.full))
     if not target.exists():
         write_tree(target, OWN)
     before = files_at(target)
@@ -33,10 +33,10 @@ def update(host, arguments, allowed_trees, must, delete, kill):
     found, trees = files_at(target), allowed_trees()
     detail = f"{target} had {summary(before)}, has {summary(found)}, expected {summary(trees[-1])}\n{process}"
     kept = OWN if delete == "yes" else before
-    host.check(kept.keys() | (before.keys() & trees[-1].keys()) <= found.keys(), DESTROYS, "an update deleted a file that must stay", detail)
-    host.check(all(any(tree.get(name) == data for tree in (before, *trees)) for name, data in found.items()), BYTES,
-               "an update left a file that is neither old nor new", detail)
-    host.check(process.code != OK or found in [kept | tree for tree in trees], BYTES, "exit code 0 with wrong bytes for an update", detail)
+    check(kept.keys() | (before.keys() & trees[-1].keys()) <= found.keys(), DESTROYS, "an update deleted a file that must stay", detail)
+    check(all(any(tree.get(name) == data for tree in (before, *trees)) for name, data in found.items()), BYTES,
+          "an update left a file that is neither old nor new", detail)
+    check(process.code != OK or found in [kept | tree for tree in trees], BYTES, "exit code 0 with wrong bytes for an update", detail)
     return process
 
 
@@ -59,7 +59,7 @@ def update_from_url(world, host, item, via, delete, kill, rehash, copy):
 
 @step(2, host=HOSTS, via=VIA, mode=("600", "640", "755"), version=("1", "2"), delete=YES_NO, kill=ENDINGS)
 def update_from_archive(world, host, via, mode, version, delete, kill):
-    require(host.tested and not host.released and (via == "alone" or host.agent.up))
+    require((via == "alone" or host.agent.up))
     source, tree, target = world.new_path(world.folder), program(f"archive {version}"), host.disk / "synced"
     write_tree(source, tree)
     os.link(source / "main.bin", source / "twin")
@@ -73,13 +73,13 @@ def update_from_archive(world, host, via, mode, version, delete, kill):
         seeder.finish(0)
     if process.code == OK:
         wanted, found = ((status.st_mode, status.st_mtime_ns, status.st_nlink) for status in (os.stat(each / "twin") for each in (source, target)))
-        host.check(wanted == found, BYTES, "exit code 0 with wrong metadata for an update", f"{found}, expected {wanted}\n{process}")
+        check(wanted == found, BYTES, "exit code 0 with wrong metadata for an update", f"{found}, expected {wanted}\n{process}")
 
 
 @step(1, host=HOSTS, then=("nothing", "restart", "delete"))
 def update_from_updated_host(world, host, then):
     """The seeder has left. The host serves all of an intact target, and otherwise the changes in its store."""
-    require(host.tested and not host.released and world.model.is_healthy() and world.model.is_current())
+    require(world.model.is_healthy())
     source, target, other = world.new_path(world.folder), world.new_path(host.disk), world.new_path(world.folder)
     old = {"kept.bin": noise(source.name, 3 * CHUNK), "main.bin": noise(target.name, CHUNK)}
     write_tree(source, tree := {**old, "main.bin": noise(other.name, CHUNK)})
@@ -95,14 +95,14 @@ def update_from_updated_host(world, host, then):
     world.model.copies["none"].add((host, target))  # the agent must keep no descriptor there either
     if then == "restart":
         host.agent.stop()
-        world.model.note_outage(host.agent)
+        world.model.note_outage()
         host.agent.start()
     elif then == "delete":
         remove(target)
         host.succeed("list")
         write_tree(other, old)
     process = host.transfer("fetch", link, "-o", other, "--update", *host.via("alone"), "--linger", "0", must=True)
-    host.check(files_at(other) == tree, BYTES, "exit code 0 with wrong bytes from an updated target", process)
+    check(files_at(other) == tree, BYTES, "exit code 0 with wrong bytes from an updated target", process)
     remove(target)
 
 

@@ -56,7 +56,7 @@ def repair_model_volume(world, host, damage, killed):
                 weights.chmod(before.st_mode)
                 if damage == "rot":
                     os.utime(weights, ns=(before.st_atime_ns, before.st_mtime_ns))
-                    host.run("verify", version.name, "--patience", 0.3)
+                    host.run("verify", version.name, "--stall-timeout", 0.3)
             elif damage == "rm":
                 remove_version()
                 weights.unlink()

@@ -5,7 +5,7 @@ from tests.chaos.host import HOSTS, SHORT_WAIT, Host
 from tests.chaos.origin import AUTHORIZED, BLOBS, CONFIG, FAULTS, IMAGES, LOGIN, MODELS, TREES, URLS, Origin, corrupt, digest, is_private
 from tests.chaos.plan import RARELY, YES_NO, step
 from tests.chaos.steps.fetch import VIA, check_target
-from tests.chaos.verdict import BYTES, require
+from tests.chaos.verdict import BYTES, check, require
 from tests.kit.harness import OK
 
 
@@ -29,7 +29,7 @@ def may_be_remembered(world, item):
 
 @step(9, host=HOSTS, item=URLS, via=VIA, checksum=YES_NO)
 def download(world, host, item, via, checksum):
-    require(not host.basic and (via == "alone" or host.agent.up))
+    require((via == "alone" or host.agent.up))
     origin, target = world.origin, host.disk / "download"
     data, url = origin.current(item), f"{origin.url}/files/{item}"
     arguments = ["fetch", url.replace("//", f"//{LOGIN}@") if is_private(item) else url, "-o", target, *host.via(via)]
@@ -51,19 +51,19 @@ def download(world, host, item, via, checksum):
 @step(7, host=HOSTS, item=IMAGES)
 def pull(world, host, item):
     """A mirror may answer with an earlier image of a tag only while the registry is down."""
-    require(host.agent.up and not host.basic)
+    require(host.agent.up)
 
     def attempt(timeout):
         manifest = mirror_get(host, f"/v2/r.test/{item}/manifests/latest", timeout, credentials(item))
         layer = world.origin.manifests[item].get(manifest)
-        host.check(manifest is None or layer, BYTES, "a tag gives a manifest that the registry never had", manifest)
-        host.check(layer in (None, world.origin.current(item)) or not host.tested or may_be_remembered(world, item), BYTES,
-                   "a tag gives an earlier image although the registry is up", item)
+        check(manifest is None or layer, BYTES, "a tag gives a manifest that the registry never had", manifest)
+        check(layer in (None, world.origin.current(item)) or may_be_remembered(world, item), BYTES,
+              "a tag gives an earlier image although the registry is up", item)
         for blob in (CONFIG, layer) if layer else ():
             body = mirror_get(host, f"/v2/r.test/{item}/blobs/{digest(blob)}", timeout, credentials(item))
             if body is None:
                 return False
-            host.check(body == blob, BYTES, "the registry mirror completes a response with wrong bytes", digest(blob))
+            check(body == blob, BYTES, "the registry mirror completes a response with wrong bytes", digest(blob))
         return layer == world.origin.current(item)
 
     host.retry(attempt, world.model.must_download(host), "an image cannot be pulled although its registry is up")
@@ -71,7 +71,7 @@ def pull(world, host, item):
 
 @step(1, host=HOSTS)
 def prefetch_image(world, host):
-    require(host.agent.up and not host.basic)
+    require(host.agent.up)
     host.retry(lambda timeout: host.run("images", "fetch", "r.test/image:latest", seconds=timeout).code == OK,
                world.model.must_download(host), "images fetch fails although the registry is up")
 
@@ -80,7 +80,7 @@ def prefetch_image(world, host):
 def get_model(world, host, item, ranged):
     """A SHA-256 cannot vouch for a range, so a range may have the wrong byte that the origin sent. While the hub is down, a branch
     may stand for an earlier commit."""
-    require(host.agent.up and not host.basic)
+    require(host.agent.up)
     origin, data = world.origin, world.origin.current(item)
     part, headers = (slice(10, CHUNK + 10), {"Range": f"bytes=10-{CHUNK + 9}"}) if ranged == "yes" else (slice(None), {})
 
@@ -88,7 +88,7 @@ def get_model(world, host, item, ranged):
         body = mirror_get(host, model_path(item), timeout, {**headers, **credentials(item)})
         versions = origin.versions[item] if may_be_remembered(world, item) else [data]
         excused = [corrupt(each) for each in versions if ranged == "yes" and each in origin.corrupted]
-        host.check(body in (None, *(each[part] for each in versions + excused)), BYTES, "the hub mirror completes a response with wrong bytes", item)
+        check(body in (None, *(each[part] for each in versions + excused)), BYTES, "the hub mirror completes a response with wrong bytes", item)
         return body == data[part]
 
     host.retry(attempt, world.model.must_download(host), "a model cannot be read although its hub is up")
@@ -115,7 +115,7 @@ def lie(world, item):
     """An agent that reads from a forged origin joins a cluster that trusts no peer, and offers what it has read."""
     require(world.setup["trust"] == "none" and not world.key_flags)
     if not world.liar:
-        world.liar = Host(world, "liar", world.setup["released"] if world.setup["released"] == "95243c0" else "tested")
+        world.liar = Host(world, "liar")
         world.liar.origin = Origin(forged=True)
         world.liar.env["http_proxy"] = world.liar.origin.url
         world.liar.agent_options["--trust-peers"] = "true"

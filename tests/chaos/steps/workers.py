@@ -7,7 +7,7 @@ import signal
 from tests.chaos.data import CONTENTS, FOLDERS, read_tree, write_tree
 from tests.chaos.plan import YES_NO, step
 from tests.chaos.processes import Daemon
-from tests.chaos.verdict import KEPT, LIVENESS, check, eventually, require
+from tests.chaos.verdict import KEPT, LIVENESS, check, eventually
 from tests.kit.harness import OK
 
 ATTACKS = {"purge": ("0", "--purge"), "withdraw": ("0",), "lower": ("1",), "expire": ("2", "--for", "1s")}
@@ -23,8 +23,7 @@ def configure(host, service, **settings):
 @step(0.2, item=FOLDERS, command=("init", "join"))
 def first_host_is_lost(world, item, command):
     """A survivor becomes the tracker, and admits a host by an expiring invite. The first host's operator key is then replaced."""
-    first, survivor, newcomer = hosts = [world.new_host() for _ in range(3)]
-    require(all(b"--for " in host.run("init", "--help").out for host in hosts))
+    first, survivor, newcomer = [world.new_host() for _ in range(3)]
     lost, tracker = (configure(host, "tracker", listen=host.http) for host in (first, survivor))
     agents = [configure(host, "agent", listen=host.listen, socket=host.socket, store=host.store, **{"replica-space": "8MiB"})
               for host in (survivor, newcomer)]
@@ -62,7 +61,6 @@ def first_host_is_lost(world, item, command):
 def worker_purges_and_replays(world, item, attack, amnesia):
     """The worker replays an operator's purge from a backup of its store. `amnesia`: to a tracker that has lost its state."""
     first, holder, worker = hosts = [world.new_host() for _ in range(3)]
-    require(b"--advertise" in first.run("init", "--help").out and not first.run("init", "--help").code)
     tracker = configure(first, "tracker", listen=first.http)
     agents = [configure(host, "agent", listen=host.listen, socket=host.socket, store=host.store,
                         **{"replica-space": "0" if host is worker else "8MiB"}) for host in hosts]
@@ -111,7 +109,6 @@ def worker_purges_and_replays(world, item, attack, amnesia):
 def store_is_moved(world, item, killed):
     """The recipe of docs/clusters.md, on the host with the only replica."""
     host = world.new_host()
-    require(b"set-store" in host.run("--help").out)
     tracker = configure(host, "tracker", listen=host.http)
     agent = configure(host, "agent", listen=host.listen, socket=host.socket, **{"replica-space": "8MiB"})
     source, moved = host.folder / "app", host.folder / "moved"
