@@ -31,7 +31,7 @@ std::string_view access_name(Access access);
 
 // Brings a record in line with the current cluster keys. A public blob is closed by them, or is no
 // longer shared if no SHA-256 proves it. A closed content on a host without keys is served to
-// nobody. Returns whether the record should be saved.
+// nobody. Returns whether the hosts that may fetch it have changed.
 bool follow_keys(EntryRecord& record, const Network& network);
 
 // kMalformed for a link without a secret on an agent without a cluster key.

@@ -167,7 +167,9 @@ Status Contents::load() {
 void Contents::restore(Left left) {
   Transfer& transfer = add(left.record.content, context_.cache);
   const CacheEntry& entry = transfer.entry();
-  const bool is_changed = follow_keys(left.record, context_.network) && context_.is_daemon;
+  const bool had_key = has_cluster_key(left.record), had_secret = left.record.has_link_secret;
+  const bool is_closed_now = follow_keys(left.record, context_.network) && had_secret;
+  const bool is_changed = (had_key || is_closed_now) && context_.is_daemon;
   transfer.edit().load(std::move(left), is_changed, *context_.store_time());
   if (entry.is_unknown) {
     net::log_warn(entry.title(), " is not served: ", entry.problem.text,

@@ -190,6 +190,8 @@ void EntryEditor::set_access(const EntryRecord& other) {
   const auto fields = [](auto& of) {
     return std::tie(of.psk, of.has_link_secret, of.trackers, of.seeders, of.members);
   };
+  // A cluster key is not saved, so a rotation writes nothing.
+  if (!entry_.record.has_link_secret && !other.has_link_secret) entry_.record.psk = other.psk;
   if (fields(entry_.record) != fields(other)) fields(record()) = fields(other);
 }
 

@@ -28,6 +28,18 @@ EntryRecord example() {
 
 }  // namespace
 
+TEST_CASE("a cluster key is saved as a random placeholder, and a link's secret as it is") {
+  EntryRecord record = example();
+  CHECK(has_cluster_key(record));
+  const EntryRecord saved = without_cluster_key(record);
+  CHECK_FALSE(has_cluster_key(saved));
+  CHECK(saved.psk != without_cluster_key(record).psk);
+
+  record.has_link_secret = true;
+  CHECK_FALSE(has_cluster_key(record));
+  CHECK(without_cluster_key(record).psk == record.psk);
+}
+
 TEST_CASE("what is remembered of a content comes back as it was") {
   const EntryRecord record = example();
   const auto read = decode_record(encode_record(record), record.content);

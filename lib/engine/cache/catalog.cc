@@ -265,7 +265,8 @@ Status Catalog::make_place(const ContentId& content) const {
 
 Status Catalog::save(const EntryRecord& record) const {
   P2P_TRY(make_place(record.content));
-  return write_file_atomically(folder_of(record.content) / kRecord, encode_record(record));
+  return write_file_atomically(folder_of(record.content) / kRecord,
+                               encode_record(without_cluster_key(record)));
 }
 
 fs::path Catalog::manifest_path(const ContentId& content) const {

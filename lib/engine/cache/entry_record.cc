@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/json.h"
+#include "content/zeros.h"
 #include "engine/options_json.h"
 
 namespace p2p::engine {
@@ -19,6 +20,8 @@ void json_fields(auto& f, SeededPath& r) {
 namespace {
 
 constexpr int kVersion = 1;
+// A placeholder for a cluster key begins with so many zeros.
+constexpr std::size_t kPlaceholderZeros = 8;
 constexpr std::string_view kStates[] = {"wanted", "partial", "complete"};        // by State
 constexpr std::string_view kBlobKinds[] = {"open", "closed", "url", "listing"};  // by BlobKind
 
@@ -122,6 +125,20 @@ OwnerKind kind_of_owner(std::string_view owner) {
 
 std::string_view state_name(EntryRecord::State state) {
   return kStates[static_cast<std::size_t>(state)];
+}
+
+EntryRecord without_cluster_key(EntryRecord record) {
+  if (record.has_link_secret) return record;
+
+  const Secret noise = Secret::random();
+  Bytes placeholder(noise.view().begin(), noise.view().end());
+  std::fill_n(placeholder.begin(), kPlaceholderZeros, 0);
+  record.psk = *Secret::from_bytes(placeholder);
+  return record;
+}
+
+bool has_cluster_key(const EntryRecord& saved) {
+  return !saved.has_link_secret && !is_all_zeros(saved.psk.view().first(kPlaceholderZeros));
 }
 
 std::string encode_record(EntryRecord record) {

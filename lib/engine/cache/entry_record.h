@@ -76,8 +76,8 @@ struct EntryRecord {
 
   ContentId content;
   State state = State::kWanted;
-  // Whom the content is closed by: the secret of its link, or the first cluster key. A saved
-  // cluster key is only for released versions: follow_keys() replaces it.
+  // Whom the content is closed by: the secret of its link, or the first cluster key. That key is
+  // not saved; follow_keys() puts it back.
   Secret psk;
   bool has_link_secret = true;                       // else psk is the cluster's
   std::vector<HostPort> trackers, seeders, members;  // of its link
@@ -138,11 +138,16 @@ inline constexpr const char* kSeedOwner = "seed of ";
 // Followed by the name of an image. On each of its blobs, this records why the operator has pinned
 // it, and ends with that pin.
 inline constexpr const char* kImageOwner = "operator, for the image ";
-// Released agents send only an owner's text, so its kind follows from that.
+// An agent sends only an owner's text, so its kind follows from that.
 enum class OwnerKind { kOperatorsPin, kOperatorsReplica, kSeed, kOther };
 OwnerKind kind_of_owner(std::string_view owner);
 
 std::string_view state_name(EntryRecord::State state);
+
+// The record as it is saved: with a random placeholder, which opens nothing, for a cluster key.
+EntryRecord without_cluster_key(EntryRecord record);
+// Whether a record that was just read has a real key, as versions up to 0.8.0 save it.
+bool has_cluster_key(const EntryRecord& saved);
 
 // JSON that includes the secret. Readers skip unknown fields, so new ones need no new version.
 std::string encode_record(EntryRecord record);
