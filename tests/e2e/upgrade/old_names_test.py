@@ -1,10 +1,10 @@
-"""Renamed flags: the old name works wherever the new one does. An invalid value shows which setting was taken."""
+"""Renamed flags: the old name works in files and variables, and --patience also on the command line. An invalid value shows which setting was taken."""
 
 import signal
 import unittest
 
 from tests.e2e.support.command_help import all_commands, command_help
-from tests.kit.harness import OK, USAGE, EndToEnd
+from tests.kit.harness import USAGE, EndToEnd
 
 RENAMED = {"--canary": "--first", "--bake-time": "--well-for", "--rollback": "--back", "--stall-timeout": "--patience", "--threads": "--lanes"}
 
@@ -20,31 +20,34 @@ class OldNames(EndToEnd):
         self.assertEqual(result.wait(), USAGE, result.error_text())
         return result.error_text()
 
-    def test_every_command_with_a_new_name_has_the_old_one(self):
+    def test_only_patience_is_still_a_flag(self):
         found = {}
         for command in all_commands(command_help(self.env)):
-            self.assertEqual(command.old_names, {flag: RENAMED[flag] for flag in command.flags if flag in RENAMED})
+            self.assertEqual(command.old_names, {flag: "--patience" for flag in command.flags if flag == "--stall-timeout"})
             found |= command.old_names
-        self.assertEqual(found, RENAMED)
+        self.assertEqual(found, {"--stall-timeout": "--patience"})
+        self.assertIn("--stall-timeout: ", self.error("publish", "app", "--patience", "x"))
 
-    def test_both_names_work_in_every_place(self):
+    def test_a_deleted_flag_names_the_new_one(self):
+        for flag in ("--canary", "--bake-time", "--rollback", "--threads"):
+            for words in ([RENAMED[flag], "5"], [RENAMED[flag] + "=5"]):
+                self.assertIn(f"Unknown flag '{RENAMED[flag]}' for `p2p publish`. Did you mean '{flag}'?", self.error("publish", "app", *words))
+
+    def test_both_names_work_in_files_and_variables(self):
         for flag in ("--bake-time", "--stall-timeout", "--threads"):
             for name in (flag, RENAMED[flag]):
                 with self.subTest(name):
-                    self.assertIn(f"{flag}: ", self.error("publish", "app", name, "x"))
-                    self.assertIn(f"{flag}: ", self.error("publish", "app", name + "=", "path"))
                     self.assertIn(f"line 2 of c.toml, {flag[2:]}: ", self.error("publish", "app", config=f'[publish]\n{name[2:]} = "x"'))
                     own = variable("publish", name)
                     self.assertIn(f"{own}: ", self.error("publish", "app", **{own: "x"}))
-            shared = variable(RENAMED[flag])
-            self.assertIn(f"{shared}: ", self.error("publish", "app", **{shared: "x"}))
+                    shared = variable(name)
+                    self.assertIn(f"{shared}: ", self.error("publish", "app", **{shared: "x"}))
 
     def test_canary_and_rollback(self):
         publish = ("publish", "app", "--key", "none")
         for canary, rollback in (("--canary", "--rollback"), ("--first", "--back")):
-            self.assertIn("--canary takes", self.error(*publish, rollback, canary, "5"))
             self.assertIn("--canary takes", self.error(*publish, config=f'[publish]\n{rollback[2:]} = true\n{canary[2:]} = "5"'))
-            self.assertIn("--canary takes", self.error(*publish, "--back", "--rollback", **{variable("publish", canary): "5"}))
+            self.assertIn("--canary takes", self.error(*publish, "--rollback", **{variable("publish", canary): "5"}))
         self.assertIn("--canary takes", self.error(*publish, "--rollback", P2P_FIRST="5"))
 
     def test_a_follower_inherits_both_names_from_fetch(self):
@@ -55,20 +58,12 @@ class OldNames(EndToEnd):
             self.assertIn(f"{own}: '97'", self.error("follow", "x", config="[fetch]\nthreads = 99", **{own: "97"}))
 
     def test_both_names_at_once(self):
-        self.assertIn("--threads: given 2 times", self.error("agent", "--lanes", "1", "--threads", "2"))
+        self.assertIn("--stall-timeout: given 2 times", self.error("fetch", "x", "--patience", "1", "--stall-timeout", "2"))
         self.assertIn("'99'", self.error("agent", config="[agent]\nlanes = 99\nthreads = 98"))
-        self.assertIn("'97'", self.error("agent", "--lanes", "97", config="[agent]\nthreads = 98"))
+        self.assertIn("'97'", self.error("agent", "--threads", "97", config="[agent]\nlanes = 98"))
         self.assertIn("P2P_AGENT_THREADS: '98'", self.error("agent", P2P_AGENT_LANES="99", P2P_AGENT_THREADS="98"))
-
-    def test_new_names_have_no_shared_variable(self):
-        self.random_file("data", 10)
-        theirs = {variable(flag): "x" for flag in RENAMED}
-        result = self.run_p2p("inspect", "data", env=theirs)
-        self.assertEqual(result.wait(), OK)
-        self.assertIn("P2P_STALL_TIMEOUT is ignored; set P2P_INSPECT_STALL_TIMEOUT", result.error_text())
-        publish = ("publish", "app", "--confirm", "--key", "none", "--no-agent")
-        errors = [line for line in self.run_p2p(*publish, env=theirs).error_text().splitlines() if " is ignored; set " not in line]
-        self.assertEqual(errors, self.run_p2p(*publish).error_text().splitlines())
+        self.assertIn("P2P_THREADS: '98'", self.error("agent", P2P_LANES="99", P2P_THREADS="98"))
+        self.assertIn("P2P_AGENT_LANES: '99'", self.error("agent", P2P_AGENT_LANES="99", P2P_THREADS="98"))
 
     def test_a_reload_takes_the_other_name_for_the_same_setting(self):
         config = self.folder / "c.toml"

@@ -181,8 +181,8 @@ std::string plain_name(const std::string& name) {
 const FlagSpec* option_called(const CommandSpec& app, const std::string& name) {
   for (const FlagSpec& flag : app.flags) {
     if (flag.is_builtin() || flag.name == "--config") continue;
-    for (const std::string& each : flag.accepted_names())
-      if (plain_name(each) == plain_name(name)) return &flag;
+    for (const std::string& each : {flag.name, flag.short_name, flag.old_name})
+      if (!each.empty() && plain_name(each) == plain_name(name)) return &flag;
   }
   return nullptr;
 }
@@ -361,14 +361,6 @@ std::string given_value(const Parser& typed, const Parser& filled, const Chain& 
   return "";
 }
 
-// A renamed flag keeps its old shared variable, so the obvious name has no effect.
-void warn_of_unread_variable(const std::string& command, const FlagSpec& flag) {
-  const std::string obvious = shared_name(flag.name);
-  if (flag.old_name.empty() || variable(obvious).empty()) return;
-  last_read.warnings.push_back(absl::StrCat(obvious, " is ignored; set ",
-                                            own_name(command, obvious), " or pass ", flag.name));
-}
-
 void fill_from_environment(Parser& parser, const std::vector<const FlagSpec*>& unset,
                            const GivenFlags& given, const FlagChecks& checks) {
   for (int dependency = 0; dependency < kDependencies; ++dependency)
@@ -376,22 +368,18 @@ void fill_from_environment(Parser& parser, const std::vector<const FlagSpec*>& u
       const std::string& command = flag->command;
       if (flag->variable.empty() || dependency_of(command, flag->name) != dependency) continue;
       const auto value = value_of_variable(command, *flag, given);
-      if (!value) {
-        warn_of_unread_variable(command, *flag);
-        continue;
-      }
+      if (!value) continue;
       remember_secrets(value->text);
       const std::string unrelated =
-          value->name == flag->variable
-              ? checks.unrelated_variable(command, flag->name, value->text, given)
-              : "";
+          value->is_shared ? checks.unrelated_variable(command, flag->name, value->text, given)
+                           : "";
       if (!unrelated.empty()) {
         last_read.warnings.push_back(absl::StrCat(value->name, " is ignored: ", unrelated));
         continue;
       }
       parser.add_value(*flag, value->text);
       last_read.places[flag->name] = value->name;
-      if (value->name == flag->variable) last_read.host_wide.insert(flag->name);
+      if (value->is_shared) last_read.host_wide.insert(flag->name);
     }
 }
 

@@ -20,12 +20,6 @@ std::vector<FlagSpec> flags_where(const std::list<FlagSpec>& flags, auto is_want
 
 FlagSpec* FlagSpec::from_environment() { return envname(shared_name(name)); }
 
-FlagSpec* FlagSpec::formerly(std::string_view old) {
-  old_name = old;
-  if (variable == shared_name(name)) variable = shared_name(old_name);
-  return this;
-}
-
 FlagSpec* FlagSpec::inherits(std::string_view other_command) {
   inherited_from.emplace_back(other_command);
   return this;
@@ -82,18 +76,12 @@ std::vector<std::string> FlagSpec::names() const {
 
 std::vector<std::string> FlagSpec::accepted_names() const {
   std::vector<std::string> all = names();
-  if (!old_name.empty()) all.push_back(old_name);
+  if (accepts_old_name) all.push_back(old_name);
   return all;
 }
 
 std::vector<std::string> FlagSpec::choice_names() const {
   return transformed(choices, [](const Choice& choice) { return std::string(choice.name); });
-}
-
-std::vector<std::string> FlagSpec::variables() const {
-  if (variable.empty()) return {};
-  if (old_name.empty()) return {variable};
-  return {own_name(command, shared_name(name)), variable};
 }
 
 std::string FlagSpec::value_name() const {
@@ -140,7 +128,7 @@ FlagSpec* CommandSpec::add(std::string_view names, FlagSpec::Target target,
 
 const FlagSpec* CommandSpec::find_flag(std::string_view flag_name) const {
   for (const FlagSpec& flag : flags)
-    if (flag.name == flag_name || (!flag.old_name.empty() && flag.old_name == flag_name))
+    if (flag.name == flag_name || (flag.accepts_old_name && flag.old_name == flag_name))
       return &flag;
   return nullptr;
 }

@@ -59,9 +59,10 @@ struct FlagSpec {
   FlagSpec* envname(std::string_view text) { return set(variable, text); }
   // Derives the variable from the name: --chunk-size is P2P_CHUNK_SIZE.
   FlagSpec* from_environment();
-  // The flag's name in earlier releases, which works wherever the new one does. The shared variable
-  // keeps the old name only, since scripts may use P2P_THREADS and the like for their own ends.
-  FlagSpec* formerly(std::string_view old);
+  // The flag's earlier name still works in files and variables. On the command line it is an error
+  // that names this flag, unless keeps_old_flag() follows.
+  FlagSpec* formerly(std::string_view old) { return set(old_name, old); }
+  FlagSpec* keeps_old_flag() { return set(accepts_old_name, true); }
   // Unless the flag is set for its own command, it takes the setting of that command: its section
   // in the file, then its variable (P2P_FETCH_ZONE). Both override the shared variable.
   FlagSpec* inherits(std::string_view other_command);
@@ -90,9 +91,8 @@ struct FlagSpec {
   bool repeats() const;
   ValueKind value_kind() const;
   std::vector<std::string> names() const;           // "-o", "--output"; or an argument's name
-  std::vector<std::string> accepted_names() const;  // those and the old name
+  std::vector<std::string> accepted_names() const;  // those, and an old flag that is kept
   std::vector<std::string> choice_names() const;    // all possible values; empty: any are
-  std::vector<std::string> variables() const;       // those that the help shows
   std::string value_name() const;  // stands for its value, like FILE; empty: it takes none
 
   std::string command;     // "seed"; empty for a global flag
@@ -102,7 +102,7 @@ struct FlagSpec {
   std::string help, variable, placeholder, default_text;
   std::vector<std::string> inherited_from;  // in order of precedence
   FlagGroup in_group = FlagGroup::kCommon;
-  bool is_frequent = false;
+  bool is_frequent = false, accepts_old_name = false;
   Target target;
   Validator validator;
   std::vector<Choice> choices;

@@ -102,6 +102,8 @@ Error unknown_flag(const CommandSpec& program, const CommandSpec& command,
     return usage_error("Unknown flag '--socket' for `", command.full_name(),
                        "`. Give the path of the agent's socket with --agent.");
   std::string others = suggest_synonym(flag, known);
+  for (const FlagSpec& each : command.flags)
+    if (each.old_name == flag) others = absl::StrCat(" Did you mean '", each.name, "'?");
   if (flag == "--only" && absl::c_linear_search(known, "--exclude"))
     others = " Use --exclude to leave files out.";
   for (const CommandSpec* other : program.all_commands())

@@ -56,6 +56,12 @@ bool makes_sense(const std::string& command, const std::string& flag, const std:
   return !is_for_own_process(command, flag) || !needs_agent(given);
 }
 
+// The shared variables of a flag, in order of precedence.
+std::vector<std::string> shared_names(const FlagSpec& flag) {
+  if (flag.old_name.empty()) return {flag.variable};
+  return {flag.variable, shared_name(flag.old_name)};
+}
+
 }  // namespace
 
 bool is_one_of(std::string_view word, std::initializer_list<std::string_view> words) {
@@ -91,19 +97,22 @@ int dependency_of(const std::string& command, const std::string& flag) {
 }
 
 std::optional<VariableValue> own_variable(const std::string& command, const FlagSpec& flag) {
-  if (command.empty()) return std::nullopt;
-  const std::string present = flag.old_name.empty() ? flag.variable : shared_name(flag.name);
-  for (const std::string& name : {own_name(command, present), own_name(command, flag.variable)})
+  if (command.empty() || flag.variable.empty()) return std::nullopt;
+  for (const std::string& shared : shared_names(flag)) {
+    const std::string name = own_name(command, shared);
     if (std::string value = variable(name); !value.empty()) return VariableValue{name, value};
+  }
   return std::nullopt;
 }
 
 std::optional<VariableValue> value_of_variable(const std::string& command, const FlagSpec& flag,
                                                const GivenFlags& given) {
   if (auto own = own_variable(command, flag)) return own;
-  std::string value = variable(flag.variable);
-  if (value.empty() || !makes_sense(command, flag.name, value, given)) return std::nullopt;
-  return VariableValue{flag.variable, std::move(value)};
+  for (const std::string& name : shared_names(flag))
+    if (std::string value = variable(name);
+        !value.empty() && makes_sense(command, flag.name, value, given))
+      return VariableValue{name, std::move(value), true};
+  return std::nullopt;
 }
 
 }  // namespace p2p::cli

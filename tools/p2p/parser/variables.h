@@ -24,6 +24,7 @@ std::string own_name(const std::string& command, const std::string& shared);
 
 struct VariableValue {
   std::string name, text;
+  bool is_shared = false;  // by all commands
 };
 
 // The first that is set of the flag's variables for this command alone. The variable with the

@@ -161,7 +161,7 @@ std::string zsh_flag(const FlagSpec& flag) {
                                               !flag.takes_value() ? "" : zsh_value(flag))));
   }
   // With '!' zsh recognises a flag and does not offer it.
-  if (!flag.old_name.empty())
+  if (flag.accepts_old_name)
     absl::StrAppend(
         &lines, " \\\n    ",
         shell_quoted("!" + flag.old_name + (!flag.takes_value() ? "" : "=" + zsh_value(flag))));

@@ -133,7 +133,7 @@ std::string parameter_text(const FlagSpec& parameter) {
   if (parameter.repeats() && !parameter.is_positional()) text += "\nMay be repeated.";
   if (!parameter.default_text.empty())
     absl::StrAppend(&text, "\nDefault: ", bold(parameter.default_text), ".");
-  if (!parameter.old_name.empty())
+  if (parameter.accepts_old_name)
     absl::StrAppend(&text, "\nIts old name ", bold(parameter.old_name), " works too.");
   return text;
 }
@@ -197,7 +197,7 @@ std::string environment_section(const CommandSpec& command) {
         const std::string text =
             "Sets " + (flag.is_positional() ? italic : bold)(flag.name) +
             (flag.splits_at_commas ? "; separate several values with commas." : ".");
-        for (const std::string& variable : flag.variables()) entries += entry(bold(variable), text);
+        if (!flag.variable.empty()) entries += entry(bold(flag.variable), text);
       }
   }
   return entries.empty() ? "" : section("ENVIRONMENT") + entries;
