@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/too_old.h"
 #include "base/transformed.h"
 #include "crypto/derived_key.h"
 #include "crypto/digest.h"
@@ -218,8 +219,9 @@ Status Handshake::State::on_message2(ByteView message) {
   const std::optional<Cipher> cipher = choose_cipher(ciphers, theirs);
   if (!cipher) return malformed_error("no cipher in common with the peer");
   const Abilities their_abilities = abilities_in(theirs);
+  if (!their_abilities.has(Ability::kSupported)) return too_old_error("the peer");
   Bytes payload = {static_cast<std::uint8_t>(*cipher)};
-  if (!their_abilities.none()) append_abilities(payload, abilities);
+  append_abilities(payload, abilities);
   P2P_TRY(send(payload));
   finish(*cipher, their_abilities);
   return {};
@@ -231,7 +233,7 @@ Status Handshake::State::on_message3(ByteView message) {
   const ByteView rest = ByteView(payload).subspan(payload.empty() ? 0 : 1);
   const auto is_ability = [](std::uint8_t byte) { return (byte & kAbilityBit) != 0; };
   if (payload.empty() || std::find(offered.begin(), offered.end(), payload[0]) == offered.end() ||
-      !std::all_of(rest.begin(), rest.end(), is_ability) || (abilities.none() && !rest.empty()))
+      !std::all_of(rest.begin(), rest.end(), is_ability))
     return malformed_error("the peer chose a cipher that was not offered");
   finish(static_cast<Cipher>(payload[0]), abilities_in(rest));
   return {};

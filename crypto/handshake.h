@@ -8,9 +8,9 @@
 //   responder -> u16 length and message 2, whose payload lists its ciphers and then its abilities
 //                (base/abilities.h): a byte each, the abilities with the top bit set.
 //   initiator -> u16 length and message 3, whose payload is the one cipher it chose, the best both
-//                have, and then its abilities, where the responder told any of its own.
-// The first released version tells no abilities, passes over those in message 2 as ciphers that it
-// does not know, and takes a message 3 with one byte only.
+//                have, and then its abilities.
+// An initiator refuses a responder without Ability::kSupported. A responder completes the handshake
+// with such an initiator, so that its caller can tell the reason in a message that it understands.
 // A responder that refuses answers message 1 with u16 length 1 and one byte, a HandshakeRefusal,
 // then closes. (Only an attacker who replays a hint gets further; message 3 fails then and the
 // connection is closed.)
@@ -52,7 +52,7 @@ struct HandshakeConfig {
   PskList psks;
   // In order of preference. Tests shorten it; the default is what this machine can do.
   std::vector<Cipher> ciphers = available_ciphers();
-  // What the other side is told; with none, the handshake is that of the first released version.
+  // What the other side is told.
   Abilities abilities = Abilities::own();
   // An initiator's psk is an invite's (crypto/invite_key.h), whose id follows the hint. A responder
   // also accepts the invites that are derived from its psks.
@@ -84,8 +84,8 @@ class Handshake {
 
   // Takes bytes from the wire and returns how many it used: what follows the last handshake message
   // is the first sealed frame. An error (kRefused when the other side refused us or knows none of
-  // our secrets, else kMalformed) ends the connection, after take_output() has been sent; every
-  // later call returns it again.
+  // our secrets, too_old_error(), else kMalformed) ends the connection, after take_output() has
+  // been sent; every later call returns it again.
   Result<std::size_t> on_bytes(ByteView bytes);
 
   // What must be sent now; empty when nothing. The initiator's first message is there from the

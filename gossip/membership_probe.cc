@@ -250,7 +250,7 @@ void Membership::on(const Sender& sender, const Ack& ack) {
   const bool is_there = pinged.endpoint == sender.from || is_proven(sender);
   if (behind_ && is_there && pinged.purpose == Purpose::kSync)
     send_digests(sender, ack.challenge);
-  else if (is_there && skips_unknown(ack.challenge) && !config_.observer)
+  else if (is_there && ack.challenge != 0 && !config_.observer)
     send(sender.from, {sender.id, sender.epoch}, Proof{ack.challenge});
 }
 

@@ -153,13 +153,11 @@ struct Proof {
 using Packet = std::variant<Ping, Ack, Relay, RelayAnswer, Greet, Welcome, Gossip, Digests, Listing,
                             Want, Records, AskAbsent, Absent, Proof>;
 
-// What its chooser understands is told by a number that the other side only sends back: of a
-// question, or a challenge. The released 1cb07e5 sets the top bit of all of them.
+// The number of a question or a challenge: never 0, and without the top bit. Version 0.8.0 sends a
+// Proof only to a member that chooses such numbers.
 inline std::uint32_t number_of_skipper(std::uint32_t random) {
   return (random | 0x40000000u) & 0x7fffffffu;  // always five bytes long
 }
-// Does it skip elements and packets that it does not know? Only then may such be sent to it.
-inline bool skips_unknown(std::uint32_t number) { return number != 0 && number < 0x80000000u; }
 
 // Their sizes, without building them.
 std::size_t encoded_bytes(const Packet& packet);

@@ -59,7 +59,6 @@ void Advertiser::tell(Neighbour& neighbour, Time now) {
 }
 
 void Advertiser::tell_wanted(Neighbour& neighbour, Time now) {
-  if (!neighbour.abilities.has(Ability::kHeedsWanted)) return;
   Bitfield wanted(state_.left_out.size(), true);
   wanted -= state_.left_out;
   state_.send(neighbour, Wanted{std::move(wanted)}, now);

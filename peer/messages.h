@@ -49,12 +49,12 @@ struct Join {
   SwarmId swarm;
   std::uint16_t port = 0;  // where the sender listens; 0: it does not
   std::string zone;        // base/zone.h; empty: none
-  // The sender dialled a local address: both sides are behind one NAT. Needs Ability::kSites.
+  // The sender dialled a local address: both sides are behind one NAT.
   bool local = false;
   // The edition is a hash of the times of an S3 blob's objects, or 0 if unknown. Peers with
   // different editions do not join.
   std::uint64_t edition = 0;
-  // The dialler is a neighbour already; see ExtraConnections. Needs Ability::kExtraConnections.
+  // The dialler is a neighbour already; see ExtraConnections.
   bool extra = false;
   bool operator==(const Join&) const = default;
 };
@@ -143,7 +143,7 @@ struct Bye {
   ByeReason reason = ByeReason::kStopping;
   std::string text;
   // With kFull, from a sender that is a source or is fed by one: for how long that source has sent
-  // nothing. Needs Ability::kCrowds.
+  // nothing.
   std::optional<std::uint32_t> source_silence_ms = {};
   bool operator==(const Bye&) const = default;
 };
@@ -205,8 +205,7 @@ struct Proof {
 };
 
 // "I want these chunks only", whether it has them or not: from who fetches a part of the content,
-// after both sides have sent Chunks. The last word counts. Said only to who has
-// Ability::kHeedsWanted.
+// after both sides have sent Chunks. The last word counts.
 struct Wanted {
   Bitfield chunks;
   bool operator==(const Wanted&) const = default;
@@ -214,14 +213,13 @@ struct Wanted {
 
 // Lower values are served first.
 enum class Priority : std::uint8_t { kBlocked = 0, kNormal = 1, kBackground = 2 };
-// The priority of the sender's requests from now on; kNormal before the first. May be ignored. Sent
-// only to peers with Ability::kSkipsUnknown.
+// The priority of the sender's requests from now on; kNormal before the first. May be ignored.
 struct Urgency {
   Priority priority = Priority::kNormal;
   bool operator==(const Urgency&) const = default;
 };
 
-// The next three are sent only to peers with Ability::kRepeats, after both sides' Chunks.
+// The next three are sent after both sides' Chunks.
 
 // Asks for the list of identical files (content/repeats.h).
 struct RepeatsRequest {
@@ -239,7 +237,7 @@ struct Hold {
   bool operator==(const Hold&) const = default;
 };
 
-// The next two are for OriginLeases, and are sent only to peers with Ability::kSkipsUnknown.
+// The next two are for OriginLeases.
 
 // The sender offers to read a range of the blob from its origin. It may get no response.
 struct LeaseRequest {
@@ -254,7 +252,7 @@ struct Lease {
 };
 
 // A source sent data this long ago, and the sender is that source or will get all of its chunks.
-// See SupplyWatch. Needs Ability::kCrowds.
+// See SupplyWatch.
 struct Heartbeat {
   std::uint32_t age_ms = 0;
   bool operator==(const Heartbeat&) const = default;

@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <vector>
 
-#include "base/abilities.h"
 #include "base/cache.h"
 #include "base/id.h"
 #include "base/time.h"
@@ -94,7 +93,6 @@ struct alignas(kCacheLineBytes) Neighbour {
   std::vector<Ask> asks;  // what we ask of it, in order of asking
   Bitfield have;          // what it has
   Bitfield left_out;      // what it lacks and does not want; of size 0 where it wants all
-  Abilities abilities;
   Priority told_priority = Priority::kNormal;  // of our requests
 
   // Chunks of which it was told that we lack only parts; of size 0 until the first. The count of

@@ -6,10 +6,8 @@
 
 namespace p2p::peer {
 
-Neighbour& Neighbourhood::add(ConnectionId connection, const PeerId& peer, Abilities abilities,
-                              Time now) {
+Neighbour& Neighbourhood::add(ConnectionId connection, const PeerId& peer, Time now) {
   Neighbour& added = *all_.emplace_back(std::make_unique<Neighbour>(connection, peer, now));
-  added.abilities = abilities;
   const bool is_new = by_connection_.emplace(connection, &added).second;
   P2P_CHECK(is_new);
   return added;

@@ -15,7 +15,7 @@ class Neighbourhood {
  public:
   explicit Neighbourhood(ChunkIndex chunks) : availability_(chunks) {}
 
-  Neighbour& add(ConnectionId connection, const PeerId& peer, Abilities abilities, Time now);
+  Neighbour& add(ConnectionId connection, const PeerId& peer, Time now);
   void remove(Neighbour& neighbour);
   // An extra connection gets its use before set_chunks().
   void set_use(Neighbour& neighbour, ConnectionUse use);

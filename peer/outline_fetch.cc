@@ -26,14 +26,7 @@ OutlineFetch::OutlineFetch(std::uint64_t total_bytes, Duration time, Time now, B
       deadline_(now + time),
       hope_until_(now + kOutlinePatience) {}
 
-// An earlier version would count the groups of the whole content.
-bool OutlineFetch::can_answer(ConnectionId connection) const {
-  return !outline_ || outline_->scope == 0 || knowing_ranges_.contains(connection);
-}
-
-void OutlineFetch::on_connected(ConnectionId connection, Time now, bool knows_ranges) {
-  if (knows_ranges) knowing_ranges_.insert(connection);
-  if (!can_answer(connection)) return;
+void OutlineFetch::on_connected(ConnectionId connection, Time now) {
   waiting_.push_back({connection, now});
   ask_next(now);
 }
@@ -60,7 +53,7 @@ void OutlineFetch::request(Time now) {
   if (wants_outline()) {
     if (collected_.empty()) answer_by_ += reading_time(total_bytes_);
     OutlineRequest message{static_cast<std::uint32_t>(collected_.size())};
-    if (knowing_ranges_.contains(*asked_)) message.ranges = ranges_;
+    message.ranges = ranges_;
     actions_.push_back(SendMessage{*asked_, std::move(message)});
     return;
   }
@@ -138,9 +131,8 @@ void OutlineFetch::want_details(std::shared_ptr<const Outline> outline,
   }
   if (runs_.empty()) actions_.emplace_back(DetailsDone{});
   hope_until_ = now + kOutlinePatience;
-  std::erase_if(waiting_, [&](const Neighbour& neighbour) {
-    return neighbour.not_before == kNever || !can_answer(neighbour.connection);
-  });
+  std::erase_if(waiting_,
+                [&](const Neighbour& neighbour) { return neighbour.not_before == kNever; });
   for (Neighbour& neighbour : waiting_) neighbour.not_before = now;
   if (now >= deadline_ && wants_details()) return give_up();
   ask_next(now);
@@ -164,7 +156,6 @@ void OutlineFetch::on_detail(ConnectionId connection, const DetailPart& part, Ti
 }
 
 void OutlineFetch::on_disconnected(ConnectionId connection, Time now) {
-  knowing_ranges_.erase(connection);
   std::erase_if(waiting_,
                 [&](const Neighbour& neighbour) { return neighbour.connection == connection; });
   if (asked_ != connection) return;

@@ -7,7 +7,6 @@
 #include <deque>
 #include <memory>
 #include <optional>
-#include <set>
 #include <variant>
 #include <vector>
 
@@ -53,7 +52,7 @@ class OutlineFetch {
   // The outline covers at least `ranges`; none stands for the whole content.
   OutlineFetch(std::uint64_t total_bytes, Duration time, Time now, ByteRuns ranges = {});
 
-  void on_connected(ConnectionId connection, Time now, bool knows_ranges = false);
+  void on_connected(ConnectionId connection, Time now);
   // What does not fit disconnects. What was not asked for, or comes late, is ignored: but a first
   // part that comes late is taken, where whoever was asked next has sent none.
   void on_part(ConnectionId connection, const OutlinePart& part, Time now);
@@ -79,7 +78,6 @@ class OutlineFetch {
   };
   bool wants_outline() const { return !outline_done_; }
   bool wants_details() const { return outline_ && !runs_.empty(); }
-  bool can_answer(ConnectionId connection) const;
   void ask_next(Time now);
   void request(Time now);
   bool take_late(ConnectionId connection, const OutlinePart& part, Time now);
@@ -89,7 +87,6 @@ class OutlineFetch {
 
   std::uint64_t total_bytes_;
   ByteRuns ranges_;
-  std::set<ConnectionId> knowing_ranges_;
   Duration time_;  // allowed at first, and again for each later round of details
   Time deadline_;
   std::vector<Neighbour> waiting_;

@@ -243,7 +243,7 @@ void PeerBook::on_dial_failed(const Endpoint& endpoint, bool for_good, Time now)
   dial(now);
 }
 
-// It cannot say whether it sends, so this counts like the refusal of a released source.
+// A busy source cannot say whether it sends, so it is taken to.
 void PeerBook::on_dial_busy(const Endpoint& endpoint, Time now) {
   Candidate* candidate = find_candidate(endpoint);
   if (candidate == nullptr || !candidate->dialling || !candidate->is_source)
@@ -686,19 +686,12 @@ void PeerBook::on_disconnected(ConnectionId connection, Time now) {
   dial(now);
 }
 
-// A released source is taken to send, until we have been its neighbour in vain.
-void PeerBook::on_full(ConnectionId connection, const Bye& bye, Abilities abilities, Time now) {
+void PeerBook::on_full(ConnectionId connection, const Bye& bye, Time now) {
   Neighbour* const neighbour = find_neighbour(connection);
-  const Candidate* const candidate =
-      neighbour != nullptr && neighbour->dialled ? find_candidate(*neighbour->dialled) : nullptr;
-  if (candidate == nullptr) return;
-
-  const bool has_settled = now - neighbour->since >= kSettled;
-  if (bye.source_silence_ms)
+  const bool is_candidate =
+      neighbour != nullptr && neighbour->dialled && find_candidate(*neighbour->dialled) != nullptr;
+  if (is_candidate && bye.source_silence_ms)
     neighbour->refused_with = now - std::chrono::milliseconds(*bye.source_silence_ms);
-  else if (!abilities.has(Ability::kCrowds) &&
-           (has_settled ? neighbour->has_sent : candidate->is_source))
-    neighbour->refused_with = now;
 }
 
 // --- heartbeats

@@ -92,7 +92,6 @@ struct SendPeers {
   ConnectionId connection;
   std::vector<Endpoint> endpoints;
 };
-// Only to a neighbour with Ability::kCrowds.
 struct SendHeartbeat {
   ConnectionId connection;
   Heartbeat heartbeat;
@@ -140,9 +139,8 @@ class PeerBook {
                  bool says_local = false);
   // Also for connections that a Close named: harmless where the connection is not known any more.
   void on_disconnected(ConnectionId connection, Time now);
-  // Before on_disconnected(), for a neighbour that has said Bye with kFull. `abilities` are its
-  // own: a released version does not say whether its source sends.
-  void on_full(ConnectionId connection, const Bye& bye, Abilities abilities, Time now);
+  // Before on_disconnected(), for a neighbour that has said Bye with kFull.
+  void on_full(ConnectionId connection, const Bye& bye, Time now);
   void on_heartbeat(ConnectionId connection, const Heartbeat& heartbeat, Time now);
   void on_source_progress(const SourceProgress& progress, Time now);
   // `for_good`: it is ourselves, or it refused our secret.

@@ -26,8 +26,8 @@ void RepeatsExchange::set_complete(bool was_list_wrong) {
   if (was_list_wrong) list_.reset();
 }
 
-void RepeatsExchange::on_ready(ConnectionId connection, bool is_able, bool is_complete, Time now) {
-  neighbours_.emplace(connection, Neighbour{is_able, is_complete});
+void RepeatsExchange::on_ready(ConnectionId connection, bool is_complete, Time now) {
+  neighbours_.emplace(connection, Neighbour{is_complete});
   advance(now);
 }
 
@@ -74,18 +74,11 @@ void RepeatsExchange::on_response(ConnectionId connection, const Repeats& respon
 void RepeatsExchange::advance(Time now) {
   wake_at_ = kNever;
   if (!wants_) return;
-  if (now >= deadline_ && !std::exchange(is_past_deadline_, true)) asked_.reset();
+  const bool is_overdue = now >= deadline_ && !std::exchange(is_past_deadline_, true);
+  if (is_overdue) asked_.reset();
   if (!asked_) ask_next(now);
   if (!is_past_deadline_) wake_at_ = std::min(wake_at_, deadline_);
-  // No list comes from a released seeder, or from neighbours that all are released versions.
-  bool any_able = false, any_unable = false, any_unable_seeder = false;
-  for (const auto& [connection, neighbour] : neighbours_) {
-    (neighbour.is_able ? any_able : any_unable) = true;
-    any_unable_seeder |= !neighbour.is_able && neighbour.is_complete;
-  }
-  const bool is_hopeless = !asked_ && (any_unable_seeder || (any_unable && !any_able));
-  if ((is_past_deadline_ || is_hopeless) && !std::exchange(is_overdue_, true))
-    actions_.emplace_back(RepeatsOverdue{});
+  if (is_overdue) actions_.emplace_back(RepeatsOverdue{});
 }
 
 // Complete neighbours come first, then the one that was asked least recently.
@@ -96,7 +89,7 @@ void RepeatsExchange::ask_next(Time now) {
   std::pair<const ConnectionId, Neighbour>* best = nullptr;
   for (auto& each : neighbours_) {
     const Neighbour& neighbour = each.second;
-    if (!neighbour.is_able || (is_past_deadline_ && neighbour.was_asked)) continue;
+    if (is_past_deadline_ && neighbour.was_asked) continue;
     if (best == nullptr || rank(neighbour) < rank(best->second)) best = &each;
   }
   if (best == nullptr) return;

@@ -21,7 +21,7 @@ Duration repeats_timeout(std::size_t files);
 struct FindRepeats {};
 // RepeatsExchange::list() has the list. Once.
 struct RepeatsReceived {};
-// No list is to be expected soon, though one may still be received. At most once.
+// The timeout has passed, though a list may still be received. At most once.
 struct RepeatsOverdue {};
 using RepeatsAction = std::variant<SendMessage, FindRepeats, RepeatsReceived, RepeatsOverdue>;
 
@@ -32,8 +32,8 @@ class RepeatsExchange {
   // All chunks are here. A list that has proved wrong is made anew when it is next requested.
   void set_complete(bool was_list_wrong);
 
-  // Both sides have sent Chunks. `is_able`: it has Ability::kRepeats.
-  void on_ready(ConnectionId connection, bool is_able, bool is_complete, Time now);
+  // Both sides have sent Chunks.
+  void on_ready(ConnectionId connection, bool is_complete, Time now);
   void on_disconnected(ConnectionId connection, Time now);
   // Both ignore a neighbour that is not ready. A connection is sent the list only once.
   void on_request(ConnectionId connection);
@@ -48,7 +48,7 @@ class RepeatsExchange {
 
  private:
   struct Neighbour {
-    bool is_able, is_complete;
+    bool is_complete;
     bool was_asked = false, owes_response = false;
     Time not_before = Time::min();
     bool awaits_list = false, has_list = false;  // ours
@@ -60,7 +60,7 @@ class RepeatsExchange {
   std::map<ConnectionId, Neighbour> neighbours_;
   std::optional<RepeatList> list_;
   bool is_complete_ = false, is_finding_ = false;
-  bool wants_ = false, is_overdue_ = false;
+  bool wants_ = false;
   std::optional<ConnectionId> asked_;
   Duration timeout_{};
   Time deadline_ = kNever, wake_at_ = kNever;

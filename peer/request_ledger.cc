@@ -114,7 +114,7 @@ void RequestLedger::release(ChunkIndex chunk, ReleaseAs how) {
 // A released chunk is told only while it is open. Otherwise the neighbour might give a chunk that
 // it has just sent for a request by name.
 void RequestLedger::tell_held(Neighbour& neighbour, Time now) {
-  if (held_.size() == 0 || !neighbour.abilities.has(Ability::kRepeats)) return;
+  if (held_.size() == 0) return;
   Bitfield& told = neighbour.told_held;
   if (told.size() == 0) told = Bitfield(held_.size());
   Hold hold;

@@ -199,7 +199,7 @@ bool Requester::feeds_swarm(const Neighbour& neighbour) const {
 }
 
 void Requester::tell_priority(Neighbour& neighbour, Time now) {
-  if (neighbour.told_priority != priority_ && neighbour.abilities.has(Ability::kSkipsUnknown))
+  if (neighbour.told_priority != priority_)
     state_.send(neighbour, Urgency{neighbour.told_priority = priority_}, now);
 }
 
@@ -309,12 +309,9 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
       !has_local_ && open_count() - ledger_.anys() <= kFewWindows * window();
   const bool prefers_names = has_many_seeders || is_nearly_done;
 
-  const bool has_needed_abilities =
-      (!ledger_.holds_any() || neighbour.abilities.has(Ability::kRepeats)) &&
-      (state_.left_out.size() == 0 || neighbour.abilities.has(Ability::kHeedsWanted));
-  const bool can_choose = !neighbour.any_refused && has_needed_abilities;
   const bool would_duplicate = is_spread || are_in_step;
-  if (can_choose && !would_duplicate && (!prefers_names || neighbour.unanswered_anys > 0))
+  if (!neighbour.any_refused && !would_duplicate &&
+      (!prefers_names || neighbour.unanswered_anys > 0))
     return kAnyChunk;
   if (neighbour.unanswered_anys > 0) return std::nullopt;
   return picker_.pick(neighbours.availability());

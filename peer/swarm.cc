@@ -101,10 +101,9 @@ Swarm::Swarm(Scheduler& scheduler, SwarmTag tag, SwarmConfig config, Layout layo
 
 Swarm::~Swarm() = default;
 
-void Swarm::on_connected(ConnectionId connection, const PeerId& peer, Abilities abilities,
-                         Time now) {
+void Swarm::on_connected(ConnectionId connection, const PeerId& peer, Time now) {
   SwarmState& state = parts_->state;
-  state.send(state.neighbours.add(connection, peer, abilities, now), Chunks{state.have}, now);
+  state.send(state.neighbours.add(connection, peer, now), Chunks{state.have}, now);
   state.wake_by(now + std::min(state.config.keep_alive, state.config.silence));
   finish_input(now);
 }

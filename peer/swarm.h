@@ -13,7 +13,6 @@
 #include <optional>
 #include <vector>
 
-#include "base/abilities.h"
 #include "base/random.h"
 #include "content/bitfield.h"
 #include "peer/scheduler.h"
@@ -35,7 +34,7 @@ class Swarm {
 
   // A neighbour that has said Join and been admitted. We have the manifest (or there would be no
   // Swarm): Chunks is sent.
-  void on_connected(ConnectionId connection, const PeerId& peer, Abilities abilities, Time now);
+  void on_connected(ConnectionId connection, const PeerId& peer, Time now);
   // Right after on_connected(): the neighbour is in our site, and shares our link to all others.
   void set_local(ConnectionId connection);
   // Right after on_connected(), for an extra connection.

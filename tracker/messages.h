@@ -137,16 +137,14 @@ struct Announce {
   std::optional<Bytes> word = {};
   // Beside a word: how the follower stands. Nothing where it has nothing to tell.
   std::optional<FollowerReport> report = {};
-  // The sender's listener as seen from its own network. Only for owners with Ability::kSites.
+  // The sender's listener as seen from its own network.
   std::optional<Endpoint> local = {};
-  // Whether a peer has connected to the sender. Needs Ability::kCrowds, and is never beside a word.
-  // A sender that states it understands Handout::disconnect.
+  // Whether a peer has connected to the sender. It is left out beside a word.
   std::optional<bool> reachable = {};
   bool operator==(const Announce&) const = default;
 };
 
-// An incomplete peer announces full progress if it holds a part and wants no more. That needs no
-// capability: earlier peers never announce this pair, and earlier owners accept it.
+// An incomplete peer announces full progress if it holds a part and wants no more.
 constexpr bool is_finished_part(std::uint16_t have_permille, bool complete) {
   return !complete && have_permille == kFullPermille;
 }
@@ -240,7 +238,7 @@ struct Reports {
   bool operator==(const Reports&) const = default;
 };
 
-// A fragment of a replica stream (replica/stream.h), in either direction. Needs Ability::kReplicas.
+// A fragment of a replica stream (replica/stream.h), in either direction.
 struct ReplicaFrame {
   SwarmId swarm;           // identifies the stream; the client draws it at random
   std::uint8_t acked = 0;  // frames with data that the sender has read since its last frame
@@ -250,7 +248,7 @@ struct ReplicaFrame {
 };
 
 // Asks an owner to connect to the sender. The message names no address: the owner dials the one
-// that the connection came from. At most once on a connection. Needs Ability::kConnectsBack.
+// that the connection came from. At most once on a connection.
 struct ConnectBack {
   SwarmId swarm;           // random; its bytes are the psk of the owner's dial
   std::uint16_t port = 0;  // never 0

@@ -184,7 +184,7 @@ void Owner::on_announce(ConnectionId id, Connection& connection, const Announce&
   note_use(connection, interval);
   Handout answer{announce.swarm, interval, {}};
   if (!complete) answer.peers = peers_for(announce, connection);
-  if (announce.reachable.has_value()) {
+  if (announce.reachable.has_value()) {  // it is left out beside a word
     if (complete && *announce.reachable) table_.set_reachable(announce.swarm, connection.peer);
     if (!complete && announce.starving && !newcomer)
       add_sources(answer.peers, announce, connection);

@@ -16,7 +16,7 @@ inline constexpr std::uint32_t kMaxChunks = 1u << 21;
 
 // Encoded sizes.
 inline constexpr std::size_t kMaxManifestBytes = std::size_t{2048} * 1024 * 1024;
-// The limit of versions up to 0.5.0; see Ability::kLargeManifests.
+// Up to this, a manifest is taken to fit into memory; see check_manifest_memory().
 inline constexpr std::size_t kMaxSmallManifestBytes = 64 * 1024 * 1024;
 inline constexpr std::size_t kMaxMessageBytes = 1024 * 1024;
 inline constexpr std::size_t kMaxNesting = 32;

@@ -59,11 +59,11 @@ Cause cause_of_errno(int number);
 
 // The side on which a request has failed. It decides whether another route can succeed.
 enum class Side {
-  kUnknown,  // also of every error from an agent of 0.6.0 or earlier
-  kSource,   // the peers, the origin, or the content itself
-  kStore,    // the agent's store
-  kTarget,   // the path that the user has named
-  kAgent,    // the agent's process, or the connection to it
+  kUnknown,
+  kSource,  // the peers, the origin, or the content itself
+  kStore,   // the agent's store
+  kTarget,  // the path that the user has named
+  kAgent,   // the agent's process, or the connection to it
 };
 
 // The name in the agent's responses, with the rules of a cause's name.

@@ -12,7 +12,7 @@ namespace {
 
 constexpr RecordKind kProofRecord{
     "chunk signature record", {'p', '2', 'p', 's'}, 1, "another file"};
-// The same, if any proof is all zeros. Earlier versions would send that to their peers.
+// The same, if any proof is all zeros.
 constexpr RecordKind kUnsignedProofRecord{kProofRecord.name, kProofRecord.magic, 2,
                                           kProofRecord.of_another};
 constexpr std::size_t kProofBytes = SignerId::kSize + Signature::kSize;
@@ -32,10 +32,9 @@ ChunkProof ChunkProofs::sign(ChunkIndex chunk, const Digest& digest) const {
 }
 
 bool ChunkProofs::vouch(ChunkIndex chunk, const Digest& digest) {
-  const ChunkProof proof = signs_on_demand_ ? ChunkProof() : sign(chunk, digest);
   std::lock_guard lock(mutex_);
   if (known_[chunk] && known_[chunk]->digest != digest) return false;
-  known_[chunk] = ProvenChunk{digest, proof, true};
+  known_[chunk] = ProvenChunk{digest, {}, true};
   return true;
 }
 

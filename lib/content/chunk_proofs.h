@@ -40,12 +40,10 @@ class ChunkProofs {
  public:
   ChunkProofs(const ContentId& content, ChunkIndex chunks, RefusedSigners refused = {});
 
-  // From now on vouch() leaves the signature, which costs as much as the hash, to proof_of().
-  // Versions before 0.5.0 cannot read such proofs from the disk. Not while others use this.
-  void sign_on_demand() { signs_on_demand_ = true; }
-  // This host has read the chunk from the origin, and vouches for it.
-  // The first hash of a chunk is final, since its bytes may have been handed out. So this and
-  // accept() return false for a different one, and the caller must not store the chunk.
+  // This host has read the chunk from the origin, and vouches for it. The signature costs as much
+  // as the hash, so it is left to proof_of(). The first hash of a chunk is final, since its bytes
+  // may have been handed out. So this and accept() return false for a different one, and the caller
+  // must not store the chunk.
   bool vouch(ChunkIndex chunk, const Digest& digest);
   // A chunk with this hash has come in with this proof. False: the signer vouches for another, or
   // is refused.
@@ -76,7 +74,6 @@ class ChunkProofs {
   const ContentId content_;
   const RefusedSigners refused_;
   const Signer own_ = Signer::random();
-  bool signs_on_demand_ = false;
   mutable std::mutex mutex_;
   std::vector<std::optional<ProvenChunk>> known_;  // guarded by mutex_
 };

@@ -184,7 +184,8 @@ Status check_manifest_memory(std::size_t entries, std::uint64_t encoded_bytes,
   // The encoding for peers, the decoded paths, and one copy while it is saved or sent.
   constexpr std::uint64_t kCopies = 3;
   const std::uint64_t needed = entries * bytes_per_entry + encoded_bytes * kCopies;
-  if (needed <= memory_bytes || !is_large_manifest(entries, encoded_bytes)) return {};
+  const bool is_small = entries <= kMaxSmallEntries && encoded_bytes <= kMaxSmallManifestBytes;
+  if (needed <= memory_bytes || is_small) return {};
 
   return limit_error(Cause::kOutOfResources, "a file list of ",
                      entries > 0 ? absl::StrCat(entries, " entries") : format_bytes(encoded_bytes),

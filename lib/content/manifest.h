@@ -19,7 +19,7 @@ namespace p2p {
 // The newest version of the format that this program reads and writes.
 inline constexpr std::uint32_t kManifestVersion = 4;
 inline constexpr std::size_t kMaxEntries = 10'000'000;
-// The limit of versions up to 0.5.0.
+// Up to this, a manifest is taken to fit into memory.
 inline constexpr std::size_t kMaxSmallEntries = 1'000'000;
 inline constexpr std::uint64_t kMaxContentBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
 
@@ -71,10 +71,6 @@ Result<Manifest> decode_manifest(ByteView bytes);
 // Looks only at the first fields.
 bool may_be_archive(ByteView encoded);
 
-// Whether versions up to 0.5.0 refuse a manifest of this size.
-inline bool is_large_manifest(std::size_t entries, std::uint64_t encoded_bytes) {
-  return entries > kMaxSmallEntries || encoded_bytes > kMaxSmallManifestBytes;
-}
 // Beside the decoded entry, a transfer keeps each file's offset and stamps.
 inline constexpr std::uint64_t kMemoryPerEntry = 300;
 // Refuses a large manifest that a transfer could not keep in `memory_bytes`, as kLimit with

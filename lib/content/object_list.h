@@ -37,7 +37,6 @@ struct ObjectList {
   FileIds ids;
   std::vector<std::string> unmatched = {};  // the patterns of --except that match no object
   // Paths of objects that are listed but were not found. An update leaves their files alone.
-  // Commands up to 0.4.0 refuse a list that has any.
   std::vector<std::string> missing = {};
 };
 

@@ -12,7 +12,7 @@
 namespace p2p {
 
 inline constexpr std::size_t kMaxPathBytes = 4096;
-// Folders above an entry. Versions before 0.2 allow one less.
+// Folders above an entry.
 inline constexpr std::size_t kMaxPathDepth = 100;
 inline constexpr std::size_t kMaxComponentBytes = 255;
 inline constexpr std::size_t kMaxSymlinkBytes = 4095;

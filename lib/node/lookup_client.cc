@@ -46,7 +46,7 @@ void LookupClient::on_event(const net::Event& event) {
     transport_.send(event.connection,
                     tracker::Message(tracker::Lookup{swarm_, kMaxPeersInMessage}));
     const auto& request = question.options.connect_back;
-    trace.awaits_connect_back = request && opened->abilities.has(Ability::kConnectsBack);
+    trace.awaits_connect_back = request.has_value();
     if (trace.awaits_connect_back) transport_.send(event.connection, tracker::Message(*request));
   } else if (const auto* closed = std::get_if<net::Closed>(&event.what)) {
     by_connection_.erase(found);

@@ -21,7 +21,7 @@ class LookupClient {
   struct Options {
     std::vector<Secret> psks;     // tried in order, in place of the owner's
     bool handshake_only = false;  // for a peer: the answer is empty
-    std::optional<tracker::ConnectBack> connect_back = std::nullopt;  // if the owner is able to
+    std::optional<tracker::ConnectBack> connect_back = std::nullopt;
   };
   // How far a question has come.
   struct Trace {

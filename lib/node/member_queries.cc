@@ -3,6 +3,7 @@
 #include <set>
 #include <tuple>
 
+#include "node/lookup_client.h"
 #include "node/member_state.h"
 #include "node/observer.h"
 #include "node/queries.h"
@@ -33,6 +34,35 @@ Result<MemberList> list_members(net::SteppedLoop& loop, const QueryConfig& confi
     return std::tie(a.claim->endpoint, a.claim->id) < std::tie(b.claim->endpoint, b.claim->id);
   });
   return list;
+}
+
+Result<std::vector<HostPort>> find_too_old_members(net::SteppedLoop& loop, const Keyring& keys,
+                                                   const MemberList& list) {
+  constexpr std::size_t kOpenHandshakes = 12;
+  std::vector<HostPort> members;
+  for (const auto& member : list.members)
+    if (const gossip::Claim& claim = *member.claim;
+        member.status == gossip::MemberStatus::kAlive && claim.service_port != 0)
+      members.push_back({claim.endpoint.address.to_string(), claim.service_port});
+
+  LookupClient client(loop.loop(), kProbeSwarm);
+  const LookupClient::Options options{
+      keys.empty() ? std::vector{open_tracker_key()} : keys.secrets(), true};
+  std::set<std::size_t> open;
+  std::size_t asked = 0;
+  P2P_TRY(loop.run_until(net::Loop::now() + kVersionSurveyTime, [&] {
+    std::erase_if(open, [&](std::size_t question) { return client.answer(question).has_value(); });
+    while (open.size() < kOpenHandshakes && asked < members.size())
+      open.insert(client.ask({members[asked++]}, options));
+    return open.empty();
+  }));
+
+  std::vector<HostPort> too_old;
+  for (std::size_t i = 0; i < asked; ++i)
+    if (const auto& answer = client.answer(i);
+        answer && !*answer && answer->error().cause == Cause::kUnsupported)
+      too_old.push_back(members[i]);
+  return too_old;
 }
 
 Result<MemberList> find_silent_members(net::SteppedLoop& loop, const QueryConfig& config) {

@@ -9,6 +9,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/str_join.h"
 #include "base/check.h"
+#include "base/too_old.h"
 #include "base/transformed.h"
 #include "crypto/keys.h"
 #include "net/log.h"
@@ -253,12 +254,28 @@ void Node::on_received(net::ConnectionId id, const net::WireMessage& message) {
   if (found == opened_.end() || found->second.closing) return;
   OpenConnection& connection = found->second;
   const net::Family family = net::family_of(message);
+  if (!connection.opened.abilities.has(Ability::kSupported))
+    return refuse_as_too_old(id, connection, family);
   if (connection.family.value_or(family) != family)
     return close(id, connection, "announces and swarm messages on one connection");
   connection.family = family;
   const auto* swarm = std::get_if<peer::Message>(&message);
   connection.settled |= !swarm || std::holds_alternative<peer::Join>(*swarm);
   hand_on(id, connection, message);
+}
+
+// Every release shows the text of these two messages to its user.
+void Node::refuse_as_too_old(net::ConnectionId id, OpenConnection& connection, net::Family family) {
+  const IpAddress& address = connection.opened.remote.address;
+  if (transport_.may_log_refusal(address))
+    net::log_warn("refused a connection: ", too_old_text(address.to_string()));
+
+  const std::string text = too_old_text("your host");
+  if (family == net::Family::kAnnounce)
+    transport_.send(id, tracker::Message(tracker::Refusal{{}, text}));
+  else
+    transport_.send(id, peer::Message(peer::Bye{peer::ByeReason::kVersion, text}));
+  close(id, connection, "too old");
 }
 
 // A member keeps lists for the whole cluster, and the secret of a link opens only its own.

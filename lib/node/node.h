@@ -128,6 +128,7 @@ class Node {
   void on_event(const net::Event& event);
   void on_opened(net::ConnectionId id, const net::Opened& opened);
   void on_received(net::ConnectionId id, const net::WireMessage& message);
+  void refuse_as_too_old(net::ConnectionId id, OpenConnection& connection, net::Family family);
   void on_announce(const net::Opened& from, const tracker::Announce& announce);
   bool find_swarm(net::ConnectionId id, OpenConnection& connection, const peer::Message& first);
   void hand_on(net::ConnectionId id, OpenConnection& connection, const net::WireMessage& message);

@@ -130,11 +130,10 @@ void NoteExchange::greet(net::ConnectionId id, const net::Opened& opened) {
   send(id, peer::Join{.swarm = session.id_under(opened.psk),
                       .port = connection.incoming ? std::uint16_t{0} : session.config().listen_port,
                       .zone = session.config().book.zone,
-                      .local = connection.is_local && opened.abilities.has(Ability::kSites)});
+                      .local = connection.is_local});
   if (connection.incoming) send(id, peer::ManifestRequest{0});
 }
 
-// Versions up to 0.6.0 also send the messages of an ordinary swarm, which need no response.
 void NoteExchange::on_message(net::ConnectionId id, const net::Opened& from,
                               const peer::Message& message) {
   update_soon();

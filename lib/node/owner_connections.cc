@@ -120,10 +120,6 @@ bool OwnerConnections::is_open(PlaceId place) const {
   return found != places_.end() && found->second.open;
 }
 
-bool OwnerConnections::owner_has(PlaceId place, Ability ability) const {
-  return owners_.at(places_.at(place).owner).abilities.has(ability);
-}
-
 void OwnerConnections::remind(PlaceId id) {
   const Place& place = places_.at(id);
   Owner& owner = owners_.at(place.owner);
@@ -141,13 +137,9 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   Place& place = places_.at(id);
   Owner& owner = owners_.at(place.owner);
   auto* announce = std::get_if<tracker::Announce>(&message);
-  if (announce && !owner.abilities.has(Ability::kSkipsUnknown))
-    announce->word.reset(), announce->report.reset();
-  if (announce && !owner.abilities.has(Ability::kCrowds)) announce->reachable.reset();
   const bool is_answered = announce && announce->event != tracker::Event::kStopped;
   const bool announces_listener = is_answered && announce->port != 0;
-  if (announces_listener && !announce->word && owner.abilities.has(Ability::kSites))
-    announce->local = owner.local;
+  if (announces_listener && !announce->word) announce->local = owner.local;
   // The owner would list the source address of this connection, where nothing listens.
   if (announces_listener && announce->advertised.empty() && !owner.local &&
       is_on_one_network(transport_.local()))
@@ -378,7 +370,6 @@ void OwnerConnections::on_opened(net::ConnectionId id, const net::Opened& opened
   const OwnerId owner_id = by_connection_.at(id);
   Owner& owner = owners_.at(owner_id);
   owner.at = opened.remote.address;
-  owner.abilities = opened.abilities;
   owner.local = listener_towards(opened.remote, transport_.local());
 
   const Endpoint& listener = transport_.local();

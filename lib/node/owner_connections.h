@@ -79,8 +79,6 @@ class OwnerConnections {
 
   PlaceId join(const OwnerAddress& owner, const SwarmId& swarm, PlaceHandlers handlers);
   bool is_open(PlaceId place) const;
-  // The place must be open.
-  bool owner_has(PlaceId place, Ability ability) const;
   // The place wants its owner now. One that has given up hears on_open in its turn; where the owner
   // has failed and is waited for, the place hears on_lost.
   void remind(PlaceId place);
@@ -128,7 +126,6 @@ class OwnerConnections {
     absl::flat_hash_map<SwarmId, PlaceId> places;
     net::ConnectionId connection = 0;  // 0: none, it is to be dialled at retry_at
     bool open = false;
-    Abilities abilities;
     std::optional<Endpoint> local;     // Announce::local for this owner
     std::optional<Endpoint> fallback;  // is dialled at once if `connection` does not open
     std::size_t attempts = 0;          // turns through the addresses of a name

@@ -45,6 +45,7 @@ TEST_CASE("proofs come back from the disk as they were, and of no other file") {
   std::vector<Digest> digests = {digest_of(1), digest_of(2)};
   for (ChunkIndex chunk : {0u, 1u}) reader.vouch(chunk, digests[chunk]);
   CHECK(reader.digests() == digests);
+  for (ChunkIndex chunk : {0u, 1u}) reader.proof_of(chunk);
   const Bytes bytes = reader.encode();
   const auto read = ChunkProofs::decode(bytes, content_of(1), digests);
   REQUIRE(read.has_value());
@@ -62,13 +63,12 @@ TEST_CASE("proofs come back from the disk as they were, and of no other file") {
 TEST_CASE("a chunk is signed on demand, also after a resume or a restart") {
   const std::vector<Digest> digests = {digest_of(1), digest_of(2)};
   ChunkProofs reader(content_of(1), 2), resumed(content_of(1), 2);
-  reader.sign_on_demand();
   for (ChunkIndex chunk : {0u, 1u}) reader.vouch(chunk, digests[chunk]);
   CHECK_FALSE(reader.find(1)->proof.is_signed());
   CHECK_FALSE(resumed.accept(1, digests[1], reader.find(1)->proof));
   CHECK(resumed.restore(1, *reader.find(1)));
   const Bytes bytes = reader.encode();
-  CHECK(get_u32(&bytes[4]) == 2);  // earlier versions would send the zeros
+  CHECK(get_u32(&bytes[4]) == 2);
   const auto restarted = ChunkProofs::decode(bytes, content_of(1), digests);
   REQUIRE(restarted.has_value());
   for (ChunkProofs* const host : {&reader, &resumed, restarted->get()})

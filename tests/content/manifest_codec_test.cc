@@ -434,7 +434,7 @@ TEST_CASE("a manifest over the size limit is refused, and one with the most chun
   manifest.entries[0].size_bytes = kMaxContentBytes;
   manifest.chunk_hashes.resize(kMaxChunks);
   const Bytes bytes = encode_manifest(manifest);
-  CHECK(is_large_manifest(1, bytes.size()));
+  CHECK(bytes.size() > kMaxSmallManifestBytes);
   CHECK_FALSE(may_be_archive(bytes));
   const auto decoded = decode_manifest(bytes);
   REQUIRE(decoded.has_value());

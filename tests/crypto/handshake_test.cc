@@ -214,7 +214,7 @@ TEST_CASE("each side tells the other its abilities, also those that have no name
   Random random(kSeed);
   const Secret psk = random_secret(random);
   HandshakeConfig a = config_with(random, psk), b = config_with(random, psk);
-  CHECK(a.abilities.has(Ability::kSkipsUnknown));
+  CHECK(a.abilities.has(Ability::kSupported));
   b.abilities.add(2);
   b.abilities.add(Abilities::kHighest);
   Pair pair(a, b, random);
@@ -225,24 +225,25 @@ TEST_CASE("each side tells the other its abilities, also those that have no name
   CHECK(pair.responder.take_session().abilities == a.abilities);
 }
 
-TEST_CASE("a side that tells no abilities, as the first released version, hears of none") {
+TEST_CASE("a responder before 0.8.0 is refused, and an initiator is known as such") {
   Random random(kSeed);
   const Secret psk = random_secret(random);
   const HandshakeConfig now = config_with(random, psk);
-  HandshakeConfig released = config_with(random, psk);
-  released.abilities = {};
-  for (const bool released_dials : {false, true}) {
-    Pair pair(released_dials ? released : now, released_dials ? now : released, random);
-    pair.run();
-    REQUIRE(pair.initiator.complete());
-    REQUIRE(pair.responder.complete());
-    Session ours = pair.initiator.take_session(), theirs = pair.responder.take_session();
-    CHECK(sessions_match(ours, theirs));
-    CHECK(ours.abilities == (released_dials ? now.abilities : Abilities()));
-    CHECK(theirs.abilities.none());
-    // It takes a third message with the cipher alone.
-    CHECK(pair.wire[2].size() == 2 + 32 + 16 + 1 + 16);
-  }
+  HandshakeConfig old = config_with(random, psk);
+  old.abilities = Abilities::up_to(GENERATE(0, 12));
+
+  Handshake dialling(Handshake::Role::kInitiator, now), answering(Handshake::Role::kResponder, old);
+  REQUIRE(answering.on_bytes(dialling.take_output()).has_value());
+  const auto refused = dialling.on_bytes(answering.take_output());
+  REQUIRE_FALSE(refused.has_value());
+  CHECK(refused.error().code == ErrorCode::kUnreachable);
+  CHECK(refused.error().cause == Cause::kUnsupported);
+  CHECK(dialling.take_output().empty());
+
+  Pair pair(old, now, random);
+  pair.run();
+  REQUIRE(pair.responder.complete());
+  CHECK_FALSE(pair.responder.take_session().abilities.has(Ability::kSupported));
 }
 
 TEST_CASE("the messages are on the wire as the format says") {

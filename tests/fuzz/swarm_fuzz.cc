@@ -122,7 +122,7 @@ class Game {
     neighbours_[slot] = {id, Bitfield(chunks_), {}, {}};
     PeerId peer;
     peer.bytes[0] = slot;
-    swarm_.on_connected(id, peer, slot % 2 == 1 ? Abilities::own() : Abilities(), now_);
+    swarm_.on_connected(id, peer, now_);
     drain();
   }
 

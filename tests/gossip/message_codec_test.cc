@@ -274,15 +274,13 @@ TEST_CASE("elements that a later version adds are passed over, in packets and in
   }
 }
 
-TEST_CASE("a number tells whether its chooser skips what it does not know") {
+TEST_CASE("a number is one to which 0.8.0 sends a Proof") {
   for (const std::uint32_t random : {0u, 1u, 0x3fffffffu, 0x80000000u, ~0u}) {
     const std::uint32_t number = number_of_skipper(random);
-    REQUIRE(skips_unknown(number));
+    REQUIRE((number != 0 && number < 0x80000000u));
     // As long as those of the first version, of which the lengths of answers depend.
     REQUIRE(encoded_bytes(Proof{number}) == encoded_bytes(Proof{random | 0x80000000u}));
-    REQUIRE_FALSE(skips_unknown(random | 0x80000000u));
   }
-  REQUIRE_FALSE(skips_unknown(0));  // no challenge at all
 }
 
 TEST_CASE("the largest packets of all kinds stay below the limit") {

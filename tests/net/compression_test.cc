@@ -47,8 +47,7 @@ ChunkInbox inbox_lacking(const std::vector<ByteRange>& ranges) {
 }
 
 // Sends the ranges from an outbox to an inbox, checks them, and returns the bytes on the wire.
-// Without `joins`, the inbox applies the rule of released versions: one range for each frame.
-std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges, bool joins) {
+std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges) {
   init_crypto();
   const Secret key = Secret::random();
   Sealer sealer(Cipher::kChaCha20Poly1305, key);
@@ -62,7 +61,7 @@ std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges
     for (const ByteRange& range : block->ranges)
       to = std::copy_n(&chunk[range.offset], range.bytes, to);
     const MutableBytes bytes(buffer->payload(), block->bytes);
-    outbox.on_read(*block, buffer, joins ? compress(bytes) : compress(bytes, block->ranges));
+    outbox.on_read(*block, buffer, compress(bytes));
   }
   Bytes out, plain(kPartBytes);
   std::size_t sent = 0, received = 0;
@@ -74,9 +73,8 @@ std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges
     const std::uint32_t field = get_u32(body.data() + 4), offset = field & ~kCompressedBit;
     ByteView payload = body.subspan(kDataHeaderBytes);
     if (field != offset) payload = ByteView(plain).first(decompress(payload, plain).value());
-    const auto progress = field != offset && joins
-                              ? inbox.on_decompressed(1, offset, payload, kTwoChunks)
-                              : inbox.on_data(1, offset, payload, kTwoChunks);
+    const auto progress = field != offset ? inbox.on_decompressed(1, offset, payload, kTwoChunks)
+                                          : inbox.on_data(1, offset, payload, kTwoChunks);
     REQUIRE(progress.has_value());
     received += progress->bytes;
     whole = progress->whole;
@@ -127,7 +125,7 @@ TEST_CASE("runs of zeros are left out at any alignment, with either effort") {
     }
     for (const Effort effort : {Effort::kZerosOnly, Effort::kFull}) {
       Bytes block = plain;
-      const auto parts = compress(block, {}, effort);
+      const auto parts = compress(block, effort);
       std::size_t sent = 0;
       for (const CompressedPart& part : parts)
         sent += part.compressed_bytes > 0 ? part.compressed_bytes : part.plain_bytes;
@@ -142,7 +140,7 @@ TEST_CASE("runs of zeros are left out at any alignment, with either effort") {
 TEST_CASE("on a fast link data with few zeros is sent as it is") {
   Bytes block = random_bytes(2 * kPartBytes, 2, 5);
   std::fill_n(block.begin(), 3000, 0);
-  CHECK(compress(block, {}, Effort::kZerosOnly).empty());
+  CHECK(compress(block, Effort::kZerosOnly).empty());
 }
 
 TEST_CASE("the frames of a run of zeros are written together, in order with messages") {
@@ -156,7 +154,7 @@ TEST_CASE("the frames of a run of zeros are written together, in order with mess
     const auto buffer = std::make_shared<ChunkBuffer>(Outbox::kMinBlockBytes);
     const MutableBytes bytes(buffer->payload(), block->bytes);
     std::ranges::fill(bytes, 0);
-    outbox.on_read(*block, buffer, compress(bytes, {}, Effort::kZerosOnly));
+    outbox.on_read(*block, buffer, compress(bytes, Effort::kZerosOnly));
   }
   for (int i = 0; i < 3; ++i) REQUIRE(outbox.gather(sealer, kTwoChunks));
   CHECK_FALSE(outbox.gather(sealer, kTwoChunks));  // the last frame of the chunk
@@ -215,9 +213,8 @@ TEST_CASE("whole chunks and random ranges arrive compressed, between incompressi
     std::vector<ByteRange> ranges;
     for (std::uint32_t at = length(); at < 500'000; at += ranges.back().bytes + length() / 8 + 1)
       ranges.push_back({at, length()});
-    CHECK(send_ranges(chunk, {}, true) < chunk.size() * 3 / 4);
-    for (const bool joins : {false, true})
-      CHECK(send_ranges(chunk, ranges, joins) < bytes_of_ranges(ranges) * 4 / 5);
+    CHECK(send_ranges(chunk, {}) < chunk.size() * 3 / 4);
+    CHECK(send_ranges(chunk, ranges) < bytes_of_ranges(ranges) * 4 / 5);
   }
 }
 
@@ -229,7 +226,7 @@ TEST_CASE("ranges that are compressed together cost less than their whole chunk"
     std::ranges::copy(phrase, &chunk[at]);
     ranges.push_back({at, 3800});
   }
-  CHECK(send_ranges(chunk, ranges, true) < send_ranges(chunk, {}, true));
+  CHECK(send_ranges(chunk, ranges) < send_ranges(chunk, {}));
 }
 
 TEST_CASE("a compressed frame must start at the next missing byte and end within the ranges") {

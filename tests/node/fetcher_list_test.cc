@@ -14,14 +14,13 @@ struct SeedersList {
   using Parting = node::FetcherList::Parting;
   using Event = tracker::Event;
 
-  void announce(Event event, std::uint16_t permille, bool is_released = false) {
+  void announce(Event event, std::uint16_t permille) {
     tracker::Announce message{.event = event, .complete = is_complete, .have_permille = permille};
-    if (!is_released) message.reachable = false;
     list.on_announce(host, "10.0.0.1", message, now);
   }
-  void complete(Event event = Event::kCompleted, bool is_released = false) {
+  void complete(Event event = Event::kCompleted) {
     is_complete = true;
-    announce(event, tracker::kFullPermille, is_released);
+    announce(event, tracker::kFullPermille);
   }
   void expire() {
     list.expire([](const PeerId&) { return false; }, now);
@@ -75,13 +74,6 @@ TEST_CASE_METHOD(SeedersList, "a host that loses its slot has not left") {
     CHECK(ends == "left ");
   }
   CHECK(list.count() == 0);
-}
-
-TEST_CASE_METHOD(SeedersList, "a released host counts when it completes") {
-  announce(Event::kStarted, 300, true);
-  CHECK(list.count() == 0);
-  complete(Event::kCompleted, true);
-  CHECK(ends == "whole ");
 }
 
 TEST_CASE_METHOD(SeedersList, "other seeders, and readers of the manifest, are no fetchers") {

@@ -1,8 +1,7 @@
-// A later version beside this one and beside the first released one. It puts an element behind
-// those of each message, and has messages of its own.
+// A later version beside this one. It puts an element behind those
+// of each message, and has messages of its own.
 #include <catch2/catch.hpp>
 
-#include "crypto/handshake.h"
 #include "net/transport/wire_message.h"
 #include "tests/net/hostile_peer.h"
 #include "tests/node/honest_side.h"
@@ -14,10 +13,9 @@ namespace {
 
 constexpr std::uint8_t kLaterNumber = 100;
 
-// The bodies of the frames by which a later version says this to a side with these abilities.
-std::vector<Bytes> later_bodies(const net::WireMessage& message, const Abilities& theirs) {
+// The bodies of the frames by which a later version says this.
+std::vector<Bytes> later_bodies(const net::WireMessage& message) {
   Bytes body = net::encode_wire(message);
-  if (!theirs.has(Ability::kSkipsUnknown)) return {body};
   const std::uint8_t family = body[0];
   ++body[1];  // one element more, a list: [7, "x"]
   body.insert(body.end(), {0x92, 0x07, 0xa1, 'x'});
@@ -33,30 +31,13 @@ const net::WireMessage some_messages[] = {
     peer::Message(peer::Request{7}),
 };
 
-// What a side with this config learns of another.
-Abilities learned(const Abilities& ours, const Abilities& theirs) {
-  const Secret psk = Secret::random();
-  const auto config = [&](const Abilities& abilities) {
-    return HandshakeConfig{.static_keys = KeyPair::random(), .psks = {psk}, .abilities = abilities};
-  };
-  Handshake dialling(Handshake::Role::kInitiator, config(ours));
-  Handshake answering(Handshake::Role::kResponder, config(theirs));
-  REQUIRE(answering.on_bytes(dialling.take_output()).has_value());
-  REQUIRE(dialling.on_bytes(answering.take_output()).has_value());
-  REQUIRE(answering.on_bytes(dialling.take_output()).has_value());
-  return dialling.take_session().abilities;
-}
-
 }  // namespace
 
 TEST_CASE("a later version is understood as far as this one goes") {
-  Abilities later = Abilities::own();
-  later.add(99);
-  const Abilities ours = learned(later, Abilities::own());
   for (const net::WireMessage& message : some_messages) {
     net::MessageReader reader;
     std::vector<net::WireMessage> understood;
-    for (const Bytes& body : later_bodies(message, ours)) {
+    for (const Bytes& body : later_bodies(message)) {
       const auto read = reader.read(body);
       REQUIRE(read.has_value());
       if (*read) understood.push_back(**read);
@@ -65,17 +46,11 @@ TEST_CASE("a later version is understood as far as this one goes") {
   }
 }
 
-TEST_CASE("the first released version hears what it always heard") {
-  const Abilities none = learned(Abilities::own(), Abilities());
-  for (const net::WireMessage& message : some_messages)
-    CHECK(later_bodies(message, none) == std::vector<Bytes>{net::encode_wire(message)});
-}
-
 TEST_CASE("a seeder gives a later version its chunks, and tells it who else has them") {
   const Content content(200'000);
   const Seeder seeder(content);
   const auto say = [](HostilePeer& later, const net::WireMessage& message) {
-    for (const Bytes& body : later_bodies(message, Abilities::own()))
+    for (const Bytes& body : later_bodies(message))
       REQUIRE(later.send(later.seal(FrameKind::kMessage, body)));
   };
   HostilePeer fetching(seeder.where(), content.secret);

@@ -19,11 +19,10 @@ struct Waiter : Keeper {
   }
 
   // The source admits the pending dial, and ends it after `stay` for lack of a slot.
-  void is_refused(std::optional<std::uint32_t> silence_ms, Abilities abilities = Abilities::own(),
-                  Duration stay = {}) {
+  void is_refused(std::optional<std::uint32_t> silence_ms, Duration stay = {}) {
     REQUIRE(answers(++last, source, 1));
     wait(stay);
-    book.on_full(last, {ByeReason::kFull, "", silence_ms}, abilities, now);
+    book.on_full(last, {ByeReason::kFull, "", silence_ms}, now);
     goes(last);
   }
   std::ptrdiff_t dials_to_source() const { return std::ranges::count(dials, source); }
@@ -116,19 +115,6 @@ TEST_CASE_METHOD(Waiter, "evidence ends when the source cannot be reached any mo
   CHECK_FALSE(is_in_line());
 }
 
-TEST_CASE_METHOD(Waiter, "a released source's refusal counts until it has served us nothing") {
-  const Abilities released{Ability::kSkipsUnknown};
-  is_refused({}, released);
-  CHECK(is_in_line());
-
-  wait_for_dial();
-  is_refused({}, released, kSettled);
-  CHECK_FALSE(is_in_line());
-  wait_for_dial();
-  is_refused({}, released);
-  CHECK_FALSE(is_in_line());
-}
-
 TEST_CASE_METHOD(Waiter, "only a source that is out of connections is worth waiting for") {
   candidates({place(2)});
   book.on_dial_busy(place(2), now);
@@ -138,10 +124,10 @@ TEST_CASE_METHOD(Waiter, "only a source that is out of connections is worth wait
   CHECK(wait_for_dial() <= kFirstRedial + 10ms);
 }
 
-TEST_CASE_METHOD(Waiter, "the refusal of a released fetcher is no evidence") {
+TEST_CASE_METHOD(Waiter, "a refusal that tells of no source is no evidence") {
   candidates({place(2)});
   REQUIRE(answers(2, place(2), 2));
-  book.on_full(2, {ByeReason::kFull, ""}, {}, now);
+  book.on_full(2, {ByeReason::kFull, ""}, now);
   goes(2);
   CHECK_FALSE(is_in_line());
 }

@@ -62,9 +62,7 @@ void World::connect(PeerNumber a, PeerNumber b) {
     peers_[end->owner].ends.push_back(end);
     PeerId id;
     put_u64(id.bytes.data(), end->other_owner);
-    peers_[end->owner].swarm->on_connected(
-        end->id, id,
-        peers_[end->other_owner].behaviour.is_released ? Abilities() : Abilities::own(), now_);
+    peers_[end->owner].swarm->on_connected(end->id, id, now_);
   }
   drain(a);
   drain(b);

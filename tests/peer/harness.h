@@ -32,7 +32,6 @@ struct WorldOptions {
 struct Behaviour {
   bool never_sends = false;                       // SendChunk is not carried out
   bool trickles = false;                          // a byte each ten seconds
-  bool is_released = false;                       // is not told what others want
   bool never_reads = false;                       // what is sent to it does not end
   bool rejects_all = false;                       // answers each Request by kNotHere
   std::function<bool(ChunkIndex)> corrupts = {};  // flips a bit of this chunk

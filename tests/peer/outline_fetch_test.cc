@@ -294,21 +294,16 @@ TEST_CASE("a second round of details goes to the neighbour that answered the fir
   CHECK(fetch.all<DetailsDone>().size() == 2);
 }
 
-TEST_CASE("only neighbours that know ranges are asked for them, or for their details") {
+TEST_CASE("the requests name the ranges, and those for details their scope") {
   const ByteRuns ranges = {{4096, 8192}};
   Fetch fetch{.core = {kTotal, outline_time(kTotal), {}, ranges},
               .encoded = encode_outline(outline_of(2))};
-  fetch.core.on_connected(1, fetch.now, false);
-  fetch.core.on_connected(2, fetch.now, true);
-  fetch.core.on_part(1, {}, fetch.now);
-  CHECK(fetch.asked<OutlineRequest>().front().second.ranges.empty());
+  fetch.core.on_connected(2, fetch.now);
   CHECK((fetch.asked<OutlineRequest>().back().second.ranges == ranges));
 
   fetch.give(2);
   const auto outline = std::make_shared<Outline>(fetch.all<OutlineDone>().at(0)->outline.value());
   fetch.core.want_details(outline, {1}, fetch.now);
-  fetch.core.on_disconnected(2, fetch.now);
-  fetch.core.on_connected(3, fetch.now, false);
   REQUIRE(fetch.asked<DetailRequest>().size() == 1);
   CHECK(fetch.asked<DetailRequest>()[0].second.scope == outline_scope(ranges));
 }

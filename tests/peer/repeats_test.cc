@@ -38,9 +38,9 @@ TEST_CASE("A fetcher asks around for the list of repeats, and passes it on") {
   RepeatsExchange exchange;
   Time now{};
   exchange.want(2s, now);
-  exchange.on_ready(1, true, false, now);
-  exchange.on_ready(2, true, false, now);
-  exchange.on_ready(3, true, true, now);
+  exchange.on_ready(1, false, now);
+  exchange.on_ready(2, false, now);
+  exchange.on_ready(3, true, now);
   exchange.on_request(2);
   exchange.on_response(2, kSomeRepeats, now);  // not asked for
   CHECK(actions_of(exchange) == "ask1 none2");
@@ -66,7 +66,7 @@ TEST_CASE("A fetcher asks around for the list of repeats, and passes it on") {
 TEST_CASE("A seeder looks for repeats once, when it is first asked") {
   RepeatsExchange exchange;
   exchange.set_complete(false);
-  for (const ConnectionId id : {1u, 2u, 3u}) exchange.on_ready(id, true, false, {});
+  for (const ConnectionId id : {1u, 2u, 3u}) exchange.on_ready(id, false, {});
   CHECK(actions_of(exchange).empty());
   exchange.on_request(1);
   exchange.on_request(2);
@@ -76,20 +76,17 @@ TEST_CASE("A seeder looks for repeats once, when it is first asked") {
   CHECK(actions_of(exchange) == "list1 list2 list3");
 }
 
-TEST_CASE("Nobody waits for the list of a released or a silent seeder, but a late one counts") {
+TEST_CASE("Nobody waits for the list of a silent seeder, but a late one counts") {
   RepeatsExchange exchange;
   Time now{};
   exchange.want(2s, now);
-  const bool is_released = GENERATE(false, true);
-  exchange.on_ready(1, !is_released, true, now);
-  if (!is_released) {
-    CHECK(actions_of(exchange) == "ask1");
-    exchange.on_timeout(now = exchange.next_timeout());
-    CHECK(now == Time{} + 2s);
-  }
+  exchange.on_ready(1, true, now);
+  CHECK(actions_of(exchange) == "ask1");
+  exchange.on_timeout(now = exchange.next_timeout());
+  CHECK(now == Time{} + 2s);
   CHECK(actions_of(exchange) == "overdue");
-  exchange.on_ready(2, true, true, now);
-  exchange.on_response(is_released ? 2 : 1, kSomeRepeats, now);
+  exchange.on_ready(2, true, now);
+  exchange.on_response(1, kSomeRepeats, now);
   CHECK(actions_of(exchange) == "ask2 received");
 }
 
@@ -112,10 +109,9 @@ TEST_CASE("A seeder gives no held chunk until it is released, and stays connecte
 
 TEST_CASE("Held chunks do not cross the network, and released ones only by their ranges") {
   constexpr ChunkIndex kChunks = 300, kFirstHeld = 100, kFirstPartial = 200;
-  const bool is_released = GENERATE(false, true);
   const std::size_t count = GENERATE(1u, 10u);
   World world({.seed = 3, .layout = layout_of(kChunks)});
-  const auto seeder = world.add_seeder({}, {.is_released = is_released});
+  const auto seeder = world.add_seeder();
   Bitfield held(kChunks);
   std::vector<PartialChunk> partial;
   for (ChunkIndex chunk = kFirstHeld; chunk < kChunks; ++chunk) {
@@ -138,7 +134,7 @@ TEST_CASE("Held chunks do not cross the network, and released ones only by their
     CHECK(world.swarm(fetcher).hunger() == Hunger::kFed);
     CHECK(world.connected(seeder, fetcher));
   }
-  if (!is_released) CHECK(world.sends(seeder).size() < 2 * kFirstHeld);
+  CHECK(world.sends(seeder).size() < 2 * kFirstHeld);
   std::vector<std::uint64_t> before;
   before.reserve(fetchers.size());
   for (const auto fetcher : fetchers) before.push_back(world.swarm(fetcher).stats().received_bytes);

@@ -22,11 +22,10 @@ struct SwarmParts {
         requester(state, ledger, advertiser, requests, tag, Random(tag), {}) {}
 
   // The same number is the same peer in all swarms.
-  Neighbour& join(std::uint8_t number, const Bitfield& have,
-                  Abilities abilities = Abilities::own()) {
+  Neighbour& join(std::uint8_t number, const Bitfield& have) {
     PeerId peer;
     peer.bytes[0] = number;
-    Neighbour& added = state.neighbours.add(number, peer, abilities, {});
+    Neighbour& added = state.neighbours.add(number, peer, {});
     state.neighbours.set_chunks(added, have);
     return added;
   }

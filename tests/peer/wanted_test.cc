@@ -34,9 +34,8 @@ void check_has_only(const World& world, World::PeerNumber peer, const Bitfield& 
 }  // namespace
 
 TEST_CASE("Who wants a part gets that, and no other chunk crosses the network") {
-  const bool released = GENERATE(false, true);
   World world({.seed = 7, .layout = layout_of(kChunks)});
-  const auto seeder = world.add_seeder({}, {.is_released = released});
+  const auto seeder = world.add_seeder();
   const auto first = add_part(world, run_of(0, 8)), second = add_part(world, run_of(30, 20));
   world.connect_all();
   REQUIRE(world.run_to_completion(60s));

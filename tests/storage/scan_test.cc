@@ -172,15 +172,13 @@ TEST_CASE("what is left out of a folder is counted, and the first are named") {
   CHECK(scan->manifest->entries[2] == Entry{Entry::Kind::kEmptyFolder, "run", 0, ""});
 }
 
-TEST_CASE("a name with a backslash is seeded, and who cannot fetch it is said") {
+TEST_CASE("a name with a backslash is seeded") {
   const TempFolder temp;
   write_file(temp / "tree/system/dev-disk-by\\x2duuid.swap", "x");
   const auto scan = scan_path(temp / "tree", {});
   REQUIRE(scan.has_value());
   CHECK(version_of(*scan->manifest) == 2);
-  REQUIRE(scan->notes.size() == 1);
-  CHECK(contains(scan->notes.front(), "older versions of p2p cannot fetch this"));
-  CHECK(contains(scan->notes.front(), "system/dev-disk-by\\x2duuid.swap"));
+  CHECK(scan->notes.empty());
   fs::remove_all(temp / "tree/system");
   write_file(temp / "tree/a", "x");
   CHECK(version_of(scanned(temp / "tree")) == 1);

@@ -114,14 +114,14 @@ TEST_CASE("notes name lost modes and symlinks that leave the folder") {
   CHECK(scan_with({temp / "tree"}, kArchiveTree).notes == Lines{notes[0]});
 }
 
-TEST_CASE("a file in the hundredth folder is seeded, with a note about released versions") {
+TEST_CASE("a file in the hundredth folder is seeded") {
   const TempFolder temp;
   fs::path deep = temp / "tree";
   for (int i = 0; i < 99; ++i) deep /= "d";
   write_file(deep / "file", "x");
   CHECK(scan_with({temp / "tree"}, {}).notes.empty());
   write_file(deep / "d/file", "x");
-  CHECK(contains(scan_with({temp / "tree"}, {}).notes.at(0), "before 0.2 cannot fetch this"));
+  CHECK(scan_with({temp / "tree"}, {}).manifest->entries.size() == 2);
 }
 
 TEST_CASE("lost+found is left out where it cannot be read, and else stays an entry") {

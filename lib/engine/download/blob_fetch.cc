@@ -326,7 +326,7 @@ void BlobFetch::apply(const CheckNote& note) {
 }
 
 void BlobFetch::end_check() {
-  // Version 0.2 cannot tell two versions of an object with one ETag apart.
+  // A peer without an edition cannot tell two versions of an object with one ETag apart.
   const bool doubts_etags = session_->has_met_undated_peer() && !proofs_->signers().empty();
   check_->check_rest(doubts_etags, [this](const Status& read) {
     if (!read) return on_checked_(read);

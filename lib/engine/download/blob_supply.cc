@@ -31,8 +31,6 @@ class BlobSupply final : public Supply {
     config.may_read_origin = blob_.has_origin();
     config.schedule.prefers_order = true;
     handlers.on_turn = [this](bool reads) { blob_.on_turn(reads); };
-    // A copy in the store must survive a downgrade.
-    if (!is_for_cache_) blob_.proofs()->sign_on_demand();
   }
 
   void begin() override {

@@ -83,9 +83,7 @@ void OldSearch::plan() {
 void OldSearch::index() {
   const std::uint64_t total = manifest_->layout().total_bytes,
                       missing = bytes_of_runs(planned_.missing);
-  const bool costs_peers_too_much =
-      session_->lacks_ranged_outlines() && total > missing * kMaxSearchRatio;
-  if (missing == 0 || costs_peers_too_much) return finish_without_search();
+  if (missing == 0) return finish_without_search();
 
   const auto job = [this, stop = stop_indexing_.get_token()] {
     return old_->index_groups({.stop = stop}, unreadable(), planned_.unkept);

@@ -104,15 +104,11 @@ CompressedPart compress_part(MutableBytes part, Effort effort) {
 
 }  // namespace
 
-std::vector<CompressedPart> compress(MutableBytes block, std::span<const ByteRange> ranges,
-                                     Effort effort) {
-  const ByteRange whole{0, static_cast<std::uint32_t>(block.size())};
+std::vector<CompressedPart> compress(MutableBytes block, Effort effort) {
   std::vector<CompressedPart> parts;
-  for (const ByteRange& range : ranges.empty() ? std::span(&whole, 1) : ranges) {
-    for (std::uint32_t at = 0; at < range.bytes; at += kPartBytes)
-      parts.push_back(
-          compress_part(block.subspan(at, std::min(range.bytes - at, kPartBytes)), effort));
-    block = block.subspan(range.bytes);
+  for (std::size_t at = 0; at < block.size(); at += kPartBytes) {
+    const std::size_t bytes = std::min<std::size_t>(block.size() - at, kPartBytes);
+    parts.push_back(compress_part(block.subspan(at, bytes), effort));
   }
   if (std::ranges::none_of(parts, &CompressedPart::compressed_bytes)) parts.clear();
   return parts;

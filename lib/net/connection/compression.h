@@ -33,9 +33,7 @@ enum class Effort { kZerosOnly, kFull };
 
 // Splits the block into parts, and overwrites the start of each part that shrinks enough with its
 // compressed form. Returns all parts in order, or none if the block is unchanged.
-// If `ranges` is given, the block is their concatenation, and no part spans two of them.
-std::vector<CompressedPart> compress(MutableBytes block, std::span<const ByteRange> ranges = {},
-                                     Effort effort = Effort::kFull);
+std::vector<CompressedPart> compress(MutableBytes block, Effort effort = Effort::kFull);
 
 // The payload bytes that a slow connection sends for this data.
 std::size_t compressed_size(Bytes data);

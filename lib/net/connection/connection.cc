@@ -95,7 +95,7 @@ std::size_t Connection::shake_hands(ByteView data) {
     // Who is busy has nothing against our secret.
     const bool busy = handshake_->refusal() == HandshakeRefusal::kBusy;
     const std::string text = absl::StrCat(remote_.to_string(), ": ", used.error().message);
-    close(busy ? unreachable_error(Cause::kServerBusy, text) : Error{used.error().code, text});
+    close(busy ? unreachable_error(Cause::kServerBusy, text) : used.error().reworded(text));
     return 0;
   }
   if (!handshake_->complete()) return *used;

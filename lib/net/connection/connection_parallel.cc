@@ -16,8 +16,7 @@ static_assert(ParallelCount::kMost <= MoreConnections::kMost);
 }  // namespace
 
 void Connection::expect_parallel() {
-  if (!lane_.parallel_connections() || !session_->abilities.has(Ability::kParallelConnections))
-    return;
+  if (!lane_.parallel_connections()) return;
   parallel_.emplace(lane_, session_->parallel_connections, remote_,
                     static_cast<ParallelUser&>(*this));
   if (!outbound_) lane_.parallel_connections()->expect(parallel_->name(), lane_, id_);

@@ -329,7 +329,7 @@ Status Connection::on_data_frame(ByteView body) {
   if (!progress_) progress_ = ChunkData{chunk, 0, fate};
   progress_->bytes += received->bytes;
   if (received->whole) store(chunk, std::move(received->whole), received->partial);
-  if ((packed || load_.is_overloaded()) && session_->abilities.has(Ability::kParallelConnections) &&
+  if ((packed || load_.is_overloaded()) &&
       load_.update(std::chrono::nanoseconds(uv_metrics_idle_time(lane_.loop().raw())), Loop::now()))
     send(ParallelMessage(Overloaded{load_.is_overloaded()}));
   return {};

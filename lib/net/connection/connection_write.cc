@@ -95,8 +95,7 @@ struct Connection::Reading {
   std::shared_ptr<const ContentIo> io;
   Outbox::Block block;
   BufferRef buffer;
-  std::optional<Effort> effort;  // empty: the other side takes no compressed frames
-  bool joins_ranges;             // a compressed frame may span ranges
+  Effort effort;
   std::vector<CompressedPart> packed = {};
   Status read = {};
 
@@ -107,9 +106,7 @@ struct Connection::Reading {
       if (!read) return;
       to += range.bytes;
     }
-    const MutableBytes bytes(buffer->payload(), block.bytes);
-    if (effort)
-      packed = joins_ranges ? compress(bytes, {}, *effort) : compress(bytes, block.ranges, *effort);
+    packed = compress(MutableBytes(buffer->payload(), block.bytes), effort);
   }
 };
 
@@ -120,12 +117,9 @@ void Connection::read_ahead() {
     BufferRef buffer = lane_.buffers()->take(std::min(block_bytes, io_->layout.chunk_bytes));
     const bool slow =
         !peer_load_.is_set && (pace_.is_slow() || link_.is_slow().value_or(last_link_was_slow));
-    std::optional<Effort> effort;
-    if (session_->abilities.has(Ability::kUnpacks))
-      effort = slow && pack_choice_.tries_next() ? Effort::kFull : Effort::kZerosOnly;
-    const auto reading =
-        std::make_shared<Reading>(Reading{weak_from_this(), io_, *block, std::move(buffer), effort,
-                                          session_->abilities.has(Ability::kUnpacksRanges)});
+    const Effort effort = slow && pack_choice_.tries_next() ? Effort::kFull : Effort::kZerosOnly;
+    const auto reading = std::make_shared<Reading>(
+        Reading{weak_from_this(), io_, *block, std::move(buffer), effort});
     lane_.reader_of(*io_).post(
         [reading] {
           if (!reading->connection.expired()) reading->run();
@@ -155,9 +149,7 @@ bool Connection::can_write() const { return sends_fragments_ ? parallel_->can_se
 
 void Connection::pump() {
   if (closed_) return;  // its lane may be gone
-  // The receiving key counts too, since senders up to version 0.4.0 have no limit.
-  if (session_ &&
-      std::max(session_->sealer.bytes(), session_->opener.bytes()) >= lane_.max_key_bytes())
+  if (session_ && session_->sealer.bytes() >= lane_.max_key_bytes())
     return close(unreachable_error(Cause::kConnectionLost,
                                    "the connection's key has reached its data limit"));
   begin_fragments();

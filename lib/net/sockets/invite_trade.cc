@@ -3,6 +3,7 @@
 #include <cstring>
 #include <ctime>
 
+#include "base/too_old.h"
 #include "crypto/invite_key.h"
 #include "net/log.h"
 #include "net/sockets/encrypted_stream.h"
@@ -35,12 +36,11 @@ Result<Secret> trade_invite(const HostPort& tracker, const Secret& invite, Durat
   auto session = shake_hands(socket, Handshake::Role::kInitiator, {invite}, timeout, true);
   if (!session && session.error().code == ErrorCode::kRefused)
     return refused_error(name + " does not have the invite's cluster key");
+  if (!session && session.error().cause == Cause::kUnsupported) return too_old_error(name);
   set_timeout(socket, SO_RCVTIMEO, timeout);
   Bytes frame(kFrameOverheadBytes + Secret::kSize);
   const auto body = session && receive_all(socket, frame) ? session->opener.open(frame) : Error{};
-  if (!body)
-    return unreachable_error(
-        name + " did not respond to the invite; it may be busy, or older than version 0.5.0");
+  if (!body) return unreachable_error(name + " did not respond to the invite; it may be busy");
   const Secret key = *Secret::from_bytes(*body);
   if (key == Secret()) return refused_error("the invite has expired, says " + name);
   // Another holder of the invite could pose as the tracker.

@@ -307,7 +307,7 @@ bool Transport::note(Event& event) {
     return found == opened_.end() || !found->second.is_revoked;
   } else if (const auto* refused = std::get_if<KeyRefused>(&event.what)) {
     ++turned_away_.by_key;
-    if (excess_lines_.allow(refused->address, Loop::now()))
+    if (may_log_refusal(refused->address))
       log_info(refused->address.to_string() +
                " was rejected: wrong or missing cluster key, or a link to a content that is not "
                "served here");

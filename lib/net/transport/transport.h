@@ -90,6 +90,11 @@ class Transport {
   // peer needs one for each content, and may fetch thousands.
   void refund_handshake(const IpAddress& address) { handshakes_.refund(address); }
 
+  // Whether the log may have another line about this address being turned away.
+  bool may_log_refusal(const IpAddress& address) {
+    return excess_lines_.allow(address, Loop::now());
+  }
+
   // Whoever has one of these may connect from now on; who is connected, or in his handshake, stays.
   void set_accepted_psks(const PskList& psks) {
     for (auto& lane : lanes_) lane->accept(psks);

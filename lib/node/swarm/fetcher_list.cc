@@ -39,8 +39,7 @@ void FetcherList::on_announce(const PeerId& peer, const std::string& address,
       announce.complete || tracker::is_finished_part(announce.have_permille, announce.complete);
   const bool has_stopped = announce.event == tracker::Event::kStopped;
   const bool has_completed = announce.event == tracker::Event::kCompleted;
-  // A released version does not say when it has finished a part, so only its completion counts.
-  const bool is_fetching = announce.reachable.has_value() && !is_finished && !has_stopped;
+  const bool is_fetching = !is_finished && !has_stopped;
 
   auto found = hosts_.find(peer);
   if (found == hosts_.end()) {

@@ -239,17 +239,6 @@ void SwarmSession::reload(std::shared_ptr<const net::ContentIo> io) {
       on_message(id, neighbour.opened, message);
 }
 
-// Such a peer would take the manifest's size for a protocol violation, and not tell its user.
-bool SwarmSession::refuse_if_too_old(net::ConnectionId id, const Neighbour& neighbour) {
-  if (!io_ || io_->encoded_manifest.size() <= kMaxSmallManifestBytes ||
-      neighbour.opened.abilities.has(Ability::kLargeManifests))
-    return false;
-  say_bye(id,
-          {peer::ByeReason::kVersion, absl::StrCat("a content of ", io_->manifest->entries.size(),
-                                                   " files needs p2p 0.6.0 or later")});
-  return true;
-}
-
 void SwarmSession::on_done() {
   book_.set_complete(net::Loop::now());
   if (swarm_->complete()) {
@@ -372,22 +361,12 @@ bool SwarmSession::drain_turn() {
   return any;
 }
 
-bool SwarmSession::lacks_ranged_outlines() const {
-  return !neighbours_.empty() && std::ranges::none_of(neighbours_, [](const auto& each) {
-    return each.second.opened.abilities.has(Ability::kOutlineRanges);
-  });
-}
-
 void SwarmSession::fetch_outline(std::uint64_t total_bytes, ByteRuns ranges, Duration time,
                                  OutlineHandlers handlers) {
   outline_handlers_ = std::move(handlers);
   outline_fetch_.emplace(total_bytes, time, net::Loop::now(), std::move(ranges));
-  // They are asked in this order.
-  for (const bool knows_ranges : {true, false})
-    for (const auto& [id, neighbour] : neighbours_)
-      if (neighbour.joined && !neighbour.closing &&
-          neighbour.opened.abilities.has(Ability::kOutlineRanges) == knows_ranges)
-        outline_fetch_->on_connected(id, net::Loop::now(), knows_ranges);
+  for (const auto& [id, neighbour] : neighbours_)
+    if (neighbour.joined && !neighbour.closing) outline_fetch_->on_connected(id, net::Loop::now());
   drain();
 }
 
@@ -420,7 +399,7 @@ bool SwarmSession::on_outline_message(net::ConnectionId id, const peer::Message&
 
 void SwarmSession::enter_swarm(net::ConnectionId id, Neighbour& neighbour) {
   transport_.attach(id, io_);
-  swarm_->on_connected(id, neighbour.opened.peer, neighbour.opened.abilities, net::Loop::now());
+  swarm_->on_connected(id, neighbour.opened.peer, net::Loop::now());
   if (book_.is_local(extras_.first_of(id))) swarm_->set_local(id);
   if (extras_.contains(id))
     return swarm_->set_use(id, neighbour.opened.outbound ? peer::ConnectionUse::kDialledExtra
@@ -438,8 +417,7 @@ void SwarmSession::pass_to_swarm(net::ConnectionId id, Neighbour& neighbour,
   swarm_->on_message(id, message, now);
   if (extras_.contains(id)) return;
   if (const auto* chunks = std::get_if<peer::Chunks>(&message))
-    repeats_.on_ready(id, neighbour.opened.abilities.has(Ability::kRepeats), chunks->have.all(),
-                      now);
+    repeats_.on_ready(id, chunks->have.all(), now);
   else if (std::holds_alternative<peer::RepeatsRequest>(message))
     repeats_.on_request(id);
   else if (const auto* repeats = std::get_if<peer::Repeats>(&message))
@@ -449,8 +427,7 @@ void SwarmSession::pass_to_swarm(net::ConnectionId id, Neighbour& neighbour,
   else if (std::holds_alternative<peer::LeaseRequest>(message) && leases_)
     leases_->on_request(id);
   else if (const auto* source = std::get_if<peer::Source>(&message);
-           source && leases_ && source->peer == neighbour.opened.peer &&
-           neighbour.opened.abilities.has(Ability::kSkipsUnknown))
+           source && leases_ && source->peer == neighbour.opened.peer)
     leases_->on_source(id);
   note_share(id, neighbour);
 }
@@ -563,7 +540,6 @@ void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const pee
       config_.edition == 0 || join.edition == config_.edition || may_omit_edition;
   if (join.swarm != id_under(neighbour.opened.psk) || !accepts_edition)
     return say_bye(id, {peer::ByeReason::kNotServed, ""});
-  if (refuse_if_too_old(id, neighbour)) return;
   if (extras_.contains(id) || (join.extra && !neighbour.dialled))
     return on_extra_join(id, neighbour);
   has_met_undated_peer_ |= join.edition == 0;
@@ -576,17 +552,13 @@ void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const pee
                        net::Loop::now(), join.local))
     return;
   neighbour.joined = true;
-  extras_.on_neighbour(
-      id, neighbour.opened.peer,
-      neighbour.opened.abilities.has(Ability::kExtraConnections) ? listens : std::nullopt);
+  extras_.on_neighbour(id, neighbour.opened.peer, listens);
   if (!neighbour.dialled) transport_.refund_handshake(neighbour.opened.remote.address);
   if (met_.size() < kMaxMet) met_.insert(neighbour.opened.peer);
   if (neighbour.dialled) failures_.erase(*neighbour.dialled);
   net::log_debug("connected to peer ", who(id), " (",
                  std::string(cipher_name(neighbour.opened.cipher)), ")");
-  if (outline_fetch_)
-    outline_fetch_->on_connected(id, net::Loop::now(),
-                                 neighbour.opened.abilities.has(Ability::kOutlineRanges));
+  if (outline_fetch_) outline_fetch_->on_connected(id, net::Loop::now());
   if (swarm_)
     enter_swarm(id, neighbour);
   else if (!neighbour.dialled)
@@ -657,31 +629,18 @@ void SwarmSession::give_up_dial(net::ConnectionId id, const Endpoint& where, boo
   if (!swarm_) manifest_fetch_.on_disconnected(id, now);
 }
 
-// Released versions accept all their cluster keys in the handshake, but serve a content under only
-// one. False: no key is left to try.
-bool SwarmSession::redial_with_next_key(net::ConnectionId id, const Neighbour& neighbour) {
-  const std::vector<Secret> keys = psks();
-  auto next = std::ranges::find(keys, neighbour.opened.psk);
-  if (next == keys.end() || ++next == keys.end()) return false;
-  if (!swarm_) manifest_fetch_.on_disconnected(id, net::Loop::now());
-  dials_[transport_.dial_with_any(*neighbour.dialled, {next, keys.end()})] = *neighbour.dialled;
-  return true;
-}
-
 void SwarmSession::on_bye(net::ConnectionId id, Neighbour& neighbour, const peer::Bye& bye) {
   std::string text = absl::StrCat(who(id), " ", std::string(text_of_bye(bye.reason)));
   if (!bye.text.empty()) absl::StrAppend(&text, " (", bye.text, ")");
   net::log_debug(text);
   if (neighbour.dialled) note_failure(*neighbour.dialled, {text, bye.reason});
-  if (bye.reason == peer::ByeReason::kFull)
-    book_.on_full(id, bye, neighbour.opened.abilities, net::Loop::now());
+  if (bye.reason == peer::ByeReason::kFull) book_.on_full(id, bye, net::Loop::now());
   if (bye.reason == peer::ByeReason::kBanned && neighbour.joined && handlers_.on_banned)
     handlers_.on_banned();
   // "Not served" may pass: an agent can fetch or repair the content later.
   const bool never_again =
       bye.reason == peer::ByeReason::kSelf || bye.reason == peer::ByeReason::kVersion;
-  if (neighbour.dialled && !neighbour.joined &&
-      !(bye.reason == peer::ByeReason::kNotServed && redial_with_next_key(id, neighbour)))
+  if (neighbour.dialled && !neighbour.joined)
     give_up_dial(id, *neighbour.dialled, never_again, net::Loop::now());
   if (neighbour.joined) leave_cores(id, net::Loop::now());
   neighbour.closing = true;
@@ -835,7 +794,6 @@ void SwarmSession::say_bye(net::ConnectionId id, peer::Bye bye) {
   } else if (neighbour.dialled) {
     give_up_dial(id, *neighbour.dialled, true, now);
   }
-  if (!neighbour.opened.abilities.has(Ability::kCrowds)) bye.source_silence_ms.reset();
   send(id, std::move(bye));
   transport_.close(id);
 }
@@ -909,9 +867,7 @@ void SwarmSession::act(peer::PeerBookAction action) {
   } else if (auto* peers = std::get_if<peer::SendPeers>(&action)) {
     send(peers->connection, peer::Peers{std::move(peers->endpoints)});
   } else if (const auto* beat = std::get_if<peer::SendHeartbeat>(&action)) {
-    const auto to = neighbours_.find(beat->connection);
-    if (to != neighbours_.end() && to->second.opened.abilities.has(Ability::kCrowds))
-      send(beat->connection, beat->heartbeat);
+    if (neighbours_.contains(beat->connection)) send(beat->connection, beat->heartbeat);
   }
 }
 

@@ -159,8 +159,6 @@ class SwarmSession final : public PeerHandler {
   // come, for the segments of these groups of it.
   void fetch_outline(std::uint64_t total_bytes, ByteRuns ranges, Duration time,
                      OutlineHandlers handlers);
-  // Whether there are neighbours, and each would read the whole content for an outline.
-  bool lacks_ranged_outlines() const;
   void want_details(std::shared_ptr<const Outline> outline,
                     const std::vector<std::uint32_t>& groups);
 
@@ -249,18 +247,16 @@ class SwarmSession final : public PeerHandler {
             id_under(to.psk),
             config_.listen_port,
             config_.book.zone,
-            to.outbound && to.abilities.has(Ability::kSites) && book_.is_local(to.remote),
+            to.outbound && book_.is_local(to.remote),
             config_.edition,
             is_extra};
   }
   void on_join(net::ConnectionId id, Neighbour& neighbour, const peer::Join& join);
   void defer(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message);
-  bool refuse_if_too_old(net::ConnectionId id, const Neighbour& neighbour);
   void on_extra_join(net::ConnectionId id, Neighbour& neighbour);
   void steer_extras(Time now);
   void ban(const PeerId& peer);
   void on_bye(net::ConnectionId id, Neighbour& neighbour, const peer::Bye& bye);
-  bool redial_with_next_key(net::ConnectionId id, const Neighbour& neighbour);
   void give_up_dial(net::ConnectionId id, const Endpoint& where, bool for_good, Time now);
   void on_early(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message);
   void note_failure(const Endpoint& peer, PeerFailure failure);

@@ -65,7 +65,7 @@ class FetchTurn {
   void send_heartbeats(const std::stop_token& stop);
 
   std::vector<std::pair<Fd, std::string>> folders_;  // with the place's name in each
-  // The source's key, and the selection's, which is the only one of version 0.4.0.
+  // The source's key, and the selection's; 0.8.0 locks both.
   const std::vector<std::string> turn_keys_;
   const std::string listener_key_, source_key_, selection_key_,
       lacks_key_ = "lacks\n" + source_key_;

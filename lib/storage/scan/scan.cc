@@ -134,7 +134,7 @@ void suggest_file_cuts(const ScanOptions& options, const Looks& looks, const Lay
     walked.notes.push_back(absl::StrCat(
         "read ", format_bytes(hashed_bytes - changed),
         " of unchanged files again, because their chunks have moved; to avoid that, pass "
-        "--chunking files once all hosts have p2p 0.7"));
+        "--chunking files"));
 }
 
 }  // namespace
@@ -261,9 +261,6 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
 
   add_expected_archive(paths, options, *manifest, walked.notes);
   suggest_file_cuts(options, looks, layout, bytes_of_chunks(layout, unknown), walked);
-  if (!manifest->cuts &&
-      is_large_manifest(manifest->entries.size(), encoded_manifest_bytes(*manifest)))
-    walked.notes.emplace_back("versions of p2p before 0.6 cannot fetch this many files");
   files->expect(looks.files);  // now there are hashes to check it by
   std::vector<FileStamp> suspects;
   if (options.known && options.rehashes)

@@ -51,8 +51,6 @@ class WalkReport {
     kOutsideLink,
     kPrivate,
     kSetuid,
-    kBackslash,
-    kDeep,
     kTopics
   };
 
@@ -101,10 +99,6 @@ constexpr std::array<NoteWording, WalkReport::kTopics> kNoteWordings = {{
      "$0 will be readable by other users in a copy, and through an agent's --http: $1; pass "
      "--archive to keep modes, or --exclude to skip files"},
     {"file", "files", "$0 will lose the setuid or setgid bit: $1; pass --archive to keep modes"},
-    {"name contains", "names contain",
-     "older versions of p2p cannot fetch this, because $0 a backslash: $1"},
-    {"path is", "paths are",
-     "versions of p2p before 0.2 cannot fetch this, because $0 100 folders deep: $1"},
 }};
 
 void WalkReport::note(Topic topic, const std::string& example) {
@@ -265,10 +259,7 @@ class Walk {
     sort_entries();
     Manifest& manifest = walked.manifest;
     manifest.entries = std::move(entries_);
-    if (options_.tree.archive)
-      manifest.archive = archive_of(manifest);
-    else if (!options_.tree.cuts_at_files)
-      note_newer_paths(manifest);
+    if (options_.tree.archive) manifest.archive = archive_of(manifest);
 
     std::size_t files = 0;
     for (std::size_t i = 0; i < stamps_.size(); ++i)
@@ -303,8 +294,7 @@ class Walk {
     if (options_.tree.cuts_at_files) return check(text, NameRules::kLinux);
     Status portable = check(text, NameRules::kPortable);
     if (portable || !check(text, NameRules::kLinux)) return portable;
-    return portable.error().reworded(portable.error().message,
-                                     ", which needs --chunking files and p2p 0.7 on all hosts");
+    return portable.error().reworded(portable.error().message, ", which needs --chunking files");
   }
 
   bool is_skipped(int folder, const Listed& listed, const std::string& path) {
@@ -530,19 +520,6 @@ class Walk {
     if ((status.st_mode & needed) != needed) note(WalkReport::kPrivate);
     if (S_ISREG(status.st_mode) && (status.st_mode & (S_ISUID | S_ISGID)) != 0)
       note(WalkReport::kSetuid);
-  }
-
-  // Paths that released versions refuse.
-  void note_newer_paths(const Manifest& manifest) {
-    const auto note_backslash = [&](const std::string& text) {
-      if (text.find('\\') != std::string::npos) report_.note(WalkReport::kBackslash, text);
-    };
-    note_backslash(manifest.name);
-    for (const Entry& entry : manifest.entries) {
-      note_backslash(entry.path);
-      if (std::cmp_equal(std::ranges::count(entry.path, '/'), kMaxPathDepth))
-        report_.note(WalkReport::kDeep, entry.path);
-    }
   }
 
   Archive archive_of(const Manifest& manifest) {

@@ -254,7 +254,7 @@ void World::on_join(EndIndex index) {
 void World::enter_swarm(EndIndex index) {
   End& end = ends_[index];
   const PeerId other = id_at(index ^ 1);
-  tell_swarm(end.session, &peer::Swarm::on_connected, index + 1, other, Abilities::own());
+  tell_swarm(end.session, &peer::Swarm::on_connected, index + 1, other);
   if (const auto early = std::exchange(end.early, std::nullopt))
     tell_swarm(end.session, &peer::Swarm::on_message, index + 1, peer::Message(*early));
   Core& core = *sessions_[end.session].core;
@@ -263,7 +263,7 @@ void World::enter_swarm(EndIndex index) {
 
 void World::on_bye(EndIndex index, const peer::Bye& bye) {
   if (bye.reason == peer::ByeReason::kFull)
-    sessions_[ends_[index].session].core->book->on_full(index + 1, bye, Abilities::own(), now_);
+    sessions_[ends_[index].session].core->book->on_full(index + 1, bye, now_);
   part(index, bye.reason == peer::ByeReason::kSelf);
   close_end(index);
 }

@@ -552,7 +552,7 @@ function rolloutLines(rollout) {
   if (rollout.halted) lines.push(['halted, waiting for:', true]);
   else if (rollout.state === 'canary' && rollout.bake_left_seconds) lines.push([`${timeText(rollout.bake_left_seconds)} of bake time left`, false]);
   if (rollout.stalled_seconds >= kShownStall) lines.push([`no progress for ${timeText(rollout.stalled_seconds)}`, true]);
-  for (const { host, why } of rollout.problems) lines.push([`${host || 'a host with an older p2p'}: ${why}`, true]);
+  for (const { host, why } of rollout.problems) lines.push([`${host || 'a host without a name'}: ${why}`, true]);
   if (rollout.failed > rollout.problems.length) lines.push([`${rollout.failed} hosts have failed; p2p releases --json lists all`, true]);
   return lines;
 }
