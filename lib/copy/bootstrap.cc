@@ -11,6 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
+#include "base/too_old.h"
 #include "copy/frames.h"
 #include "crypto/digest.h"
 #include "net/log.h"
@@ -25,10 +26,8 @@ constexpr std::size_t kBinaryHashDigits = 16;
 // Hosts may share a home over NFS, where replacing a running binary would crash it. So `ln` lets
 // the first upload win. With `as_root`, a program runs only if no third user can change it or any
 // folder above it.
-// The script prefers a cached binary, then a recent p2p in PATH, then an upload. An older p2p is
-// the last resort: 0.7.0 lacks --as-is, 0.6.0 needs fixed cuts and withholds all deletions or none,
-// 0.5.0 cannot take a further round, and 0.4.0 also lacks the checks of the folder level and the
-// top folder's permissions, and --delete with an exclude that rsync reads differently.
+// The script prefers a cached binary, then a recent p2p in PATH, then an upload. A p2p with the
+// oldest supported frames is the last resort.
 constexpr const char* kScript = R"sh({
 unset P2P_CONFIG
 say() { printf '\n%s%s\n' '@MARKER@' "$*"; }
@@ -40,9 +39,12 @@ guarded() {
   [ "${1#/}" != "$1" ] && [ -n "$(find "$1" -prune \( -user 0 -o -user "$(id -u)" \) \( ! -perm -020 ! -perm -002 -o -type d -perm -1000 \))" ] &&
     { [ "$1" = / ] || guarded "$(dirname "$1")"; }
 }
-works() {
+trusted() {
   program=$1
-  [ -z "$as_root" ] || { program=$(readlink -f "$(command -v "$1")") && guarded "$program"; } 2>/dev/null || return
+  [ -z "$as_root" ] || { program=$(readlink -f "$(command -v "$1")") && guarded "$program"; } 2>/dev/null
+}
+works() {
+  trusted "$1" || return
   [ "$($sudo "$program" cp-host $version @SECONDS@ --check </dev/null 2>/dev/null)" = '
 @MARKER@ready' ]
 }
@@ -53,12 +55,12 @@ own() { [ -O "$1" ] && [ ! -h "$1" ] && case $(ls -ld "$1") in ?????w* | ???????
 new=
 refuse() {
   rm -f "$new"
-  for version in 4 3 2; do
-    if works p2p; then say earlier $version; run p2p; fi
-  done
-  version=1
-  if [ -z "$as_root" ] && works p2p; then say earlier 1; run p2p; fi
-  say "unsupported $*"
+  version=@OLDEST@
+  if works p2p; then say earlier $version; run p2p; fi
+  case $(trusted p2p && "$program" --version </dev/null 2>/dev/null) in
+    'p2p 0.'[1-7].*) say "unsupported $*. @TOO_OLD@" ;;
+    *) say "unsupported $*" ;;
+  esac
   exit 1
 }
 machine= name=none
@@ -170,12 +172,15 @@ Result<Bootstrap> Bootstrap::make(Duration timeout) {
   const std::string version = absl::StrCat(kProtocolVersion),
                     seconds =
                         absl::StrCat(std::chrono::ceil<std::chrono::seconds>(timeout).count());
-  std::string script = absl::StrReplaceAll(kScript, {{"@MARKER@", std::string(kMarker)},
-                                                     {"@VERSION@", version},
-                                                     {"@SECONDS@", seconds},
-                                                     {"@BINARIES@", cases},
-                                                     {"@SYSTEM@", "Linux " + binaries[0].machine},
-                                                     {"@OTHER@", other}});
+  std::string script =
+      absl::StrReplaceAll(kScript, {{"@MARKER@", std::string(kMarker)},
+                                    {"@OLDEST@", absl::StrCat(kOldestProtocolVersion)},
+                                    {"@TOO_OLD@", too_old_text("The host")},
+                                    {"@VERSION@", version},
+                                    {"@SECONDS@", seconds},
+                                    {"@BINARIES@", cases},
+                                    {"@SYSTEM@", "Linux " + binaries[0].machine},
+                                    {"@OTHER@", other}});
   return Bootstrap{{self, "cp-host", version, seconds}, std::move(script), std::move(binaries)};
 }
 

@@ -18,16 +18,6 @@ namespace {
 // At the source, the number of a stream has that of its host in these upper bits.
 constexpr int kHostShift = 32;
 
-std::string describe_version(unsigned version) {
-  return absl::StrCat("it cannot run this p2p, and its own is version ",
-                      version == 1 ? "0.4.0" : "0.5.0", ", which ");
-}
-
-bool names_home(const std::vector<std::string>& patterns) {
-  return std::ranges::any_of(
-      patterns, [](const std::string& each) { return each.starts_with("~/") && each != "~/"; });
-}
-
 // A file that the user has named is copied in spite of --exclude-from.
 std::vector<std::string> excludes_for(const SeedJob& seed, const Seeding& source) {
   const std::vector<std::string>& all = seed.tree.excludes;
@@ -118,7 +108,7 @@ void Coordinator::on_timeout(Time now) {
     const auto give_up = [&](const char* what, Duration time) {
       on_closed(number, {ErrorCode::kUnreachable, what + format_duration(time), Cause::kTimeout});
     };
-    const bool has_job = source_ && number > 0 && !awaits_fixed_cuts(member);
+    const bool has_job = source_ && number > 0;
     const bool is_receiving = has_job && member.state == State::kReady && !member.is_done;
     if (now - member.heard > timeout)
       give_up(member.state == State::kStarting ? "its shell did not start p2p, and was silent for "
@@ -130,33 +120,8 @@ void Coordinator::on_timeout(Time now) {
           "for ",
           kStuckTimeouts * timeout);
   }
-  restart_for_earlier_hosts(now);
   advance_rounds(now);
   start_more(now);
-}
-
-bool Coordinator::awaits_fixed_cuts(const Member& member) const {
-  if (member.state != State::kReady || member.version >= kCutsVersion) return false;
-  if (source_) return source_->has_cuts;
-  return plan_.seeds.front().tree.cuts_at_files && members_[0].version >= kCutsVersion;
-}
-
-void Coordinator::restart_for_earlier_hosts(Time now) {
-  const auto waiting =
-      std::ranges::count_if(members_, [&](const Member& each) { return awaits_fixed_cuts(each); });
-  if (waiting == 0 || ended_ + waiting + 1 < members_.size() || source_failure_) return;
-
-  for (SeedJob& seed : plan_.seeds) seed.tree.cuts_at_files = false;
-  if (members_[0].state != State::kReady) return;  // it has no jobs yet
-
-  for (std::size_t number = 1; number < members_.size(); ++number)
-    if (members_[number].is_done) on_closed(number, {});
-  handlers_.kill(0);
-  members_[0] = {};
-  logins_.restart(0, now + kSourceRestartPause);
-  seeded_.clear();
-  namesakes_.clear();
-  source_.reset();
 }
 
 void Coordinator::start_more(Time now) {
@@ -171,45 +136,8 @@ void Coordinator::on_activity(std::size_t number, Time now) {
   logins_.on_activity(number, now);
 }
 
-// Fails if the job needs a feature or a check that this version lacks.
-Status Coordinator::check_version(std::size_t number, unsigned version) const {
-  if (version >= kRoundsVersion) return {};
-  const auto refuse = [&](const char* why) {
-    return io_error(Cause::kUnsupported, describe_version(version), why, "; upgrade it");
-  };
-  const bool deletes = number > 0 && (plan_.fetch.placement.deletes || plan_.fetch.overwrite);
-  const std::vector<std::string>& excludes = plan_.seeds.front().tree.excludes;
-
-  const bool has_doubts =
-      std::ranges::any_of(plan_.seeds, [](const SeedJob& job) { return !job.doubts.empty(); });
-  if (has_doubts && (number == 0 || deletes)) return refuse("cannot check these excludes");
-  if (deletes && (names_home(excludes) || names_home(plan_.fetch.part.except)))
-    return refuse("cannot check an exclude that begins with ~/");
-  if (version > 1) return {};
-
-  if (plan_.fetch.up_limit > 0 || plan_.seeds.size() > 1)
-    return refuse("has neither --up-limit nor several sources");
-  // The name is not known yet, so any pattern with a slash may begin with it.
-  const auto is_plain = [](const std::string& each) {
-    return each.find('/') >= each.size() - 1 && !absl::StrContains(each, "**");
-  };
-  if (deletes && !std::ranges::all_of(excludes, is_plain))
-    return refuse("may delete what these excludes protect in rsync");
-  return {};
-}
-
 void Coordinator::on_ready(std::size_t number, Time now, unsigned version) {
   if (members_[number].state != State::kStarting) return;
-  if (const Status supported = check_version(number, version); !supported)
-    return on_closed(number, supported.error());
-  if (version == 1)
-    handlers_.warn(std::nullopt, plan_.names[number] + ": " + describe_version(version) +
-                                     "does not guard against a target that is one level off, or "
-                                     "more private than the source");
-  if (number == 0 && plan_.seeds.front().as_is && version < kAsIsVersion)
-    handlers_.warn(std::nullopt, plan_.names[number] +
-                                     ": --as-is has no effect, since it cannot run this p2p, and "
-                                     "its own is older than 0.8.0; upgrade it");
 
   logins_.on_ready(number);
   members_[number].state = State::kReady;
@@ -227,20 +155,12 @@ void Coordinator::send_jobs(std::size_t number, Time now) {
 
 void Coordinator::send_job(std::size_t number, RoundTracker& source, Time now) {
   const Member& member = members_[number];
-  if (awaits_fixed_cuts(member)) return source.on_lost(number);
   if (member.state != State::kReady || !source.take_job(number)) return;
 
   const Seeding& offer = source.offer();
-  if (offer.round.kind != Round::Kind::kWhole && member.version < kRoundsVersion)
-    return on_closed(number, corrupt_error(Cause::kSourceChanged, describe_version(member.version),
-                                           "cannot copy a source that changes; upgrade it"));
-
   plan_.fetch.host = plan_.names[number].substr(plan_.names[number].rfind('@') + 1);
   plan_.fetch.namesakes = namesakes_[offer.name];
-  FetchJob job = job_for(plan_.fetch, plan_.seeds[offer.index], offer);
-  if (member.version < kSparingVersion && !offer.round.spared_extensions.empty())
-    job.source.round.kind = Round::Kind::kWithheldDeletions;
-  send(number, frame_of(job));
+  send(number, frame_of(job_for(plan_.fetch, plan_.seeds[offer.index], offer)));
   progressed_ = received_ = now;
 }
 
@@ -286,9 +206,9 @@ void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
   if (!namesakes_.try_emplace(seeding.name).second)
     return on_closed(0, {ErrorCode::kUsage, "two sources are named " + seeding.name +
                                                 ", and one would replace the other"});
-  Seeding offer = seeding;
-  offer.index = seeded_.size();  // earlier versions send none
-  RoundTracker& source = seeded_.emplace_back(std::move(offer), members_.size() - 1);
+  if (seeding.index != seeded_.size())
+    return on_closed(0, malformed_error("the source has numbered its contents wrongly"));
+  RoundTracker& source = seeded_.emplace_back(seeding, members_.size() - 1);
   for (std::size_t number = 1; number < logins_.started(); ++number)
     if (members_[number].state == State::kClosed) source.on_lost(number);
   begin_copy(now);
@@ -341,7 +261,6 @@ void Coordinator::begin_copy(Time now) {
     const Seeding& each = source.offer();
     source_->bytes += each.bytes;
     source_->unreadable += each.unreadable;
-    source_->has_cuts |= each.has_cuts;
     for (const std::filesystem::path& name : std::filesystem::path(each.path))
       if (const auto other = namesakes_.find(name); other != namesakes_.end() && name != each.name)
         other->second.emplace_back(each.path, each.inode);
@@ -396,7 +315,7 @@ void Coordinator::on_message(std::size_t number, const Marker& marker, Time) {
 
 void Coordinator::on_message(std::size_t number, const Done& done, Time now) {
   Member& member = members_[number];
-  const std::size_t index = done.index.value_or(member.complete_sources);
+  const std::size_t index = done.index;
   if (!source_ || index >= seeded_.size()) return;
   RoundTracker& source = seeded_[index];
   if (member.is_done || source.is_complete(number)) return;

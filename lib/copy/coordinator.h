@@ -8,9 +8,6 @@
 //      there, then on_frame(), and on_closed() at any point.
 //   3. When is_finished(), close all shells.
 //
-// Folders are cut at file borders. Hosts that cannot read such a manifest wait until all others
-// have ended; then the source starts again, with chunks of equal size.
-//
 // The handlers must not call back.
 #pragma once
 
@@ -27,8 +24,6 @@ namespace p2p::copy {
 
 inline constexpr Duration kCoordinatorTick = std::chrono::milliseconds(100);
 inline constexpr Duration kPingInterval = std::chrono::seconds(1);
-// A source gets this long to free its port before it is started again.
-inline constexpr Duration kSourceRestartPause = std::chrono::milliseconds(200);
 // In stall timeouts: hosts that respond fail if none of them has got on for this long.
 inline constexpr int kStuckTimeouts = 4;
 // Hosts that receive nothing for this long cannot get from each other what the source has lost.
@@ -87,9 +82,6 @@ class Coordinator {
     std::set<std::uint32_t> streams = {};  // of its tunnel
   };
 
-  Status check_version(std::size_t number, unsigned version) const;
-  bool awaits_fixed_cuts(const Member& member) const;
-  void restart_for_earlier_hosts(Time now);
   void start_more(Time now);
   void send_jobs(std::size_t number, Time now);
   void send_job(std::size_t number, RoundTracker& source, Time now);

@@ -11,14 +11,9 @@
 
 namespace p2p::copy {
 
-// A change that the other side must understand needs a new version. A host accepts all versions.
-// Version 2 adds the guards against rsync's habits, and 3 the check of doubtful excludes, and
-// rounds. Version 4 adds Round::spared_extensions, Warning, and manifests with cuts. Version 5 adds
-// SeedJob::as_is, and its hosts wait for their turn in a crowd.
-inline constexpr unsigned kProtocolVersion = 5;
-inline constexpr unsigned kRoundsVersion = 3;
-inline constexpr unsigned kSparingVersion = 4, kWarningsVersion = 4, kCutsVersion = 4;
-inline constexpr unsigned kAsIsVersion = 5;
+// A change that the other side must understand needs a new version. A host accepts all versions
+// from that of p2p 0.8.0 on.
+inline constexpr unsigned kProtocolVersion = 5, kOldestProtocolVersion = 5;
 // Above the patterns of one command.
 inline constexpr std::size_t kMaxFramePayloadBytes = std::size_t{8} << 20;
 

@@ -141,7 +141,6 @@ Result<LiveSource::Offer> LiveSource::first() {
 }
 
 Result<LiveSource::Offer> LiveSource::revise(const FileSizes& earlier_sizes) {
-  if (!first_revision_) first_revision_ = content_id_of(encode_manifest(latest_->manifest()));
   P2P_ASSIGN(Scan scan, latest_->revise(hashing_, earlier_sizes));
   return offer(std::move(scan));
 }
@@ -190,7 +189,7 @@ void LiveSource::add_open_files(Round& round) {
 }
 
 Result<LiveSource::Offer> LiveSource::offer(Scan scan) {
-  Round round{.number = round_, .skipped = dropped_entries(*latest_), .resumes = first_revision_};
+  Round round{.number = round_, .skipped = dropped_entries(*latest_)};
   const bool is_file = scan.manifest->root == Manifest::Root::kFile;
   const bool has_nothing =
       (is_file || round_ > 0) && std::ranges::all_of(latest_->files(), &LiveScan::File::is_dropped);
@@ -220,7 +219,6 @@ Result<LiveSource::Offer> LiveSource::next() {
   if (job_.as_is)
     for (LiveScan::File& file : again) file.accept_any_length();
 
-  first_revision_.reset();
   if (++round_ == kTriesPerFile || again.empty()) return close(again);
   latest_ = latest_->retry(again);
   P2P_ASSIGN(Scan scan, latest_->hash({.job = hashing_, .tree = job_.tree}, space_));

@@ -50,7 +50,6 @@ class LiveSource {
   std::shared_ptr<LiveScan> whole_, latest_;
   unsigned round_ = 0;
   std::size_t unreadable_ = 0;
-  std::optional<ContentId> first_revision_;  // of this round
   std::vector<std::string> vanished_, matched_excludes_;
   std::set<std::string> spared_extensions_;
 };

@@ -52,8 +52,6 @@ class LoginQueue {
   void on_ready(std::size_t number) { starting_.erase(number); }
   // Returns whether next() will return this participant again.
   bool on_failed(std::size_t number, LoginFailure failure, Time now);
-  // For a participant that was ready, and whose shell has been closed.
-  void restart(std::size_t number, Time at) { retries_.emplace(at, number); }
 
   // The participants below this number have been started at least once.
   std::size_t started() const { return started_; }

@@ -63,8 +63,6 @@ struct Round {
   unsigned number = 0;
   Kind kind = Kind::kWhole;
   EntryRanges skipped = {};
-  // For hosts of version 3: the content that this one is a revision of.
-  std::optional<ContentId> resumes = std::nullopt;
   std::string failure = {};   // in the last round: names the files that could not be copied
   FileSizes half_saved = {};  // possibly so; they must not replace copies above these sizes
   FileSizes open_text = {};   // these replace longer copies, with a warning
@@ -75,7 +73,7 @@ struct Round {
   bool is_last() const { return kind != Kind::kPartial; }
   bool has_files() const { return kind == Kind::kWhole || kind == Kind::kPartial; }
   friend void json_fields(auto& f, Round& r) {
-    P2P_KEYS(kOptional, number, kind, skipped, resumes, failure, half_saved, vanished_bytes);
+    P2P_KEYS(kOptional, number, kind, skipped, failure, half_saved, vanished_bytes);
     P2P_KEYS(kOptional, open_text, spared_extensions);
   }
 };
@@ -102,7 +100,7 @@ struct Seeding {
   unsigned plain_mode = 0;   // of a new top folder, which does not get the ACL
   std::size_t index = 0;     // among the sources that have not vanished
   Round round = {};
-  bool has_cuts = false;  // so hosts need kCutsVersion
+  bool has_cuts = false;  // only a coordinator of 0.8.0 reads it
   std::uint32_t group = 0;
   GroupNames project_groups = {};
   std::size_t unreadable = 0;  // the number of paths that it has skipped
@@ -242,7 +240,7 @@ struct Done {
   std::uint64_t bytes_fetched = 0;
   std::optional<UpdateCounts> updated = std::nullopt;  // if the target existed
   std::optional<UpdateCounts> written = std::nullopt;  // otherwise, or if it was overwritten
-  std::optional<std::size_t> index = std::nullopt;     // of the source; earlier versions send none
+  std::size_t index = 0;                               // of the source
   unsigned round = 0;
   bool has_written = false;  // else it has only compared
   std::size_t withheld_deletions = 0;

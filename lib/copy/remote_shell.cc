@@ -165,7 +165,7 @@ void RemoteShell::on_line(std::string_view line) {
   } else if (wanted != bootstrap_.binaries.end() && ++uploads_ <= kMaxUploads) {
     upload(*wanted, line.ends_with(" gzip"));
   } else if (line.starts_with(kEarlier)) {
-    if (!absl::SimpleAtoi(std::string(line.substr(kEarlier.size())), &version_)) version_ = 1;
+    version_ = kOldestProtocolVersion;
   } else if (line != "login") {
     fail(io_error(
         Cause::kUnsupported,
@@ -198,8 +198,8 @@ void RemoteShell::upload_from(const std::string& bytes, std::size_t offset) {
   });
 }
 
-// An earlier `p2p cp-host` logs JSON. Other lines are from ssh or the shell, and may explain a
-// failure.
+// `p2p cp-host` logs JSON outside its frames. Other lines are from ssh or the shell, and may
+// explain a failure.
 void RemoteShell::on_error_line(std::optional<std::string_view> line) {
   if (!line) return;
   const nlohmann::json logged = parse_untrusted_json(*line);

@@ -12,7 +12,7 @@ using namespace std::chrono_literals;
 namespace {
 
 struct TestCopy {
-  explicit TestCopy(std::size_t hosts, bool has_jump_host = false, bool has_cuts = false)
+  explicit TestCopy(std::size_t hosts, bool has_jump_host = false)
       : core({std::vector<std::string>(hosts + 1, "h"),
               {{}},
               {},
@@ -25,7 +25,7 @@ struct TestCopy {
              now) {
     core.on_timeout(now);
     core.on_ready(0, now);
-    core.on_frame(0, frame_of(Seeding{.name = "name", .bytes = 100, .has_cuts = has_cuts}), now);
+    core.on_frame(0, frame_of(Seeding{.name = "name", .bytes = 100}), now);
   }
   void run(Duration time, std::initializer_list<std::size_t> responding) {
     for (const Time until = now + time; now < until; core.on_timeout(now += kCoordinatorTick))
@@ -76,43 +76,6 @@ TEST_CASE("a silent host fails, and so does one that responds without progress")
   CHECK_FALSE(test.core.is_finished());
   test.run(1s, {0, 2});
   CHECK((test.core.is_finished() && !test.is_ok.at(2)));
-}
-
-TEST_CASE("a host that cannot spare some files withholds all deletions") {
-  TestCopy test(2);
-  test.core.on_ready(1, test.now);
-  test.core.on_ready(2, test.now, kSparingVersion - 1);
-  const Round round{.number = 1, .kind = Round::Kind::kDeletions, .spared_extensions = {".pt"}};
-  test.core.on_frame(0, frame_of(Seeding{.name = "name", .round = round}), test.now);
-
-  const auto kind_at = [&](std::size_t host) {
-    return parse_exact(test.last[host].payload).get<FetchJob>().source.round.kind;
-  };
-  CHECK(kind_at(1) == Round::Kind::kDeletions);
-  CHECK(kind_at(2) == Round::Kind::kWithheldDeletions);
-}
-
-TEST_CASE("a host that cannot read cuts gets fixed ones after the others") {
-  TestCopy test(2, false, true);
-  const auto has_cuts = [&] {
-    return parse_exact(test.last[0].payload).get<SeedJob>().tree.cuts_at_files;
-  };
-  CHECK(has_cuts());
-  test.core.on_ready(1, test.now);
-  test.core.on_ready(2, test.now, kCutsVersion - 1);
-  CHECK_FALSE(test.last.contains(2));
-  test.run(1s, {0, 1, 2});
-  CHECK(test.started == 3);
-
-  test.core.on_frame(1, frame_of(Done{}), test.now);
-  test.run(1s, {2});
-  CHECK((test.started == 4 && !test.core.is_finished()));
-  test.core.on_ready(0, test.now);
-  CHECK_FALSE(has_cuts());
-  test.core.on_frame(0, frame_of(Seeding{.name = "name"}), test.now);
-  CHECK(test.last[2].type == Frame::Type::kMessage);
-  test.core.on_frame(2, frame_of(Done{}), test.now);
-  CHECK((test.core.is_finished() && test.is_ok.at(1) && test.is_ok.at(2)));
 }
 
 TEST_CASE("the streams of a host that fails are closed at the source") {

@@ -67,7 +67,6 @@ TEST_CASE_METHOD(ChangingFolder,
   CHECK(revised.round.number == 0);
   CHECK(revised.round.kind == Kind::kPartial);
   CHECK(revised.round.skipped == EntryRanges{{1, 2}});
-  CHECK(revised.round.resumes == content_id_of(encode_manifest(*whole.scan.manifest)));
   CHECK_FALSE(live->is_stale());
 
   const Offer retry = live->next().value();

@@ -180,7 +180,7 @@ class CopyHost {
                          {.answers_announces = true, .trusts_advertised = true}));
     tunnel_.lead_to(port());
 
-    CopySources::Config config{options_.version};
+    CopySources::Config config;
     if (const auto named = address_of_login(options_.connection))
       config.address = named->to_string();
     config.hashing.progress = [this](std::uint64_t done, std::uint64_t total) {
@@ -300,7 +300,7 @@ class CopyHost {
 void run_host(HostOptions options) {
   net::set_log_format(net::LogFormat::kJson);
   net::set_log_level(net::LogLevel::kWarn);
-  if (options.version >= kWarningsVersion) net::set_log_sink(PendingWarnings::add);
+  net::set_log_sink(PendingWarnings::add);
   CopyHost(std::move(options)).run();
 }
 

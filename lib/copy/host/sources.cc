@@ -138,8 +138,6 @@ void CopySources::on_message(const Rescan& rescan) {
 // The engine stops serving the earlier content of the same path.
 void CopySources::serve(Source& source, Result<Offer> offer) {
   if (!offer) return handlers_.on_failed(offer.error());
-  if (offer->round.kind != Round::Kind::kWhole && config_.version < kRoundsVersion)
-    return fail_as_changed(source.job.path);
   source.seeding.round = offer->round;
 
   const auto manifest = offer->scan.manifest;
@@ -164,7 +162,6 @@ void CopySources::serve(Source& source, Result<Offer> offer) {
 void CopySources::check() {
   for (Source& source : sources_) {
     if (source.state != Source::State::kServing || !source.live.is_stale()) continue;
-    if (config_.version < kRoundsVersion) return fail_as_changed(source.job.path);
     source.state = Source::State::kStale;
     handlers_.send(Stale{source.seeding.index});
   }

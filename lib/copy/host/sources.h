@@ -16,8 +16,7 @@ class CopySources {
     std::function<void(const Error&)> on_failed;
   };
   struct Config {
-    unsigned version = 0;  // of the frames
-    std::string address;   // for Seeding
+    std::string address;  // for Seeding
     HashJob hashing;
   };
 

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "absl/strings/str_cat.h"
+#include "base/too_old.h"
 #include "copy/bootstrap.h"
 #include "copy/host/host.h"
 #include "copy/location.h"
@@ -24,7 +25,9 @@ void take_own_home() {
 
 Result<int> serve_copy(const CopyHostOptions& given) {
   CopyHostOptions options = given;
-  if (options.version == 0 || options.version > copy::kProtocolVersion)
+  if (options.version < copy::kOldestProtocolVersion)
+    return too_old_error("the host of `p2p cp`", ErrorCode::kUsage);
+  if (options.version > copy::kProtocolVersion)
     return usage_error(Cause::kUnsupported, "unknown version of `p2p cp`");
   struct stat input {};
   if (!options.only_checks &&
